@@ -502,7 +502,7 @@ pub trait Ranges: Send + Sync {
         range: RangeId,
         gc_threshold: Timestamp,
     ) -> BoxFuture<'static, Result<Timestamp, ProposeError>>;
-    /// Returns a replica's node that is low on disk space, in which case no rows may be added.
+    /// Returns a node that is low on disk space, if the range needs it. No rows may then be added.
     fn shortage(&self, _range: &RangeDescriptor) -> Option<DiskShortage> {
         None
     }

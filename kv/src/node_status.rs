@@ -37,8 +37,10 @@ pub struct NodeInfo {
     pub condition: Condition,
     /// It is being decommissioned.
     pub is_leaving: bool,
-    /// The node last reported a nearly full disk, so its ranges reject new rows.
+    /// The node last reported a nearly full disk.
     pub is_full: bool,
+    /// The node answers, but is much slower than the others.
+    pub is_slow: bool,
     /// Number of established replicas, or of all remaining ones while decommissioning.
     pub replicas: u64,
     /// Last reported lease count.
@@ -72,8 +74,9 @@ impl NodeInfo {
             Condition::Gone => return "decommissioned".to_owned(),
         };
         let full = if self.is_full { ", disk full" } else { "" };
+        let slow = if self.is_slow { ", slow" } else { "" };
         let leaving = if self.is_leaving { ", leaving" } else { "" };
-        format!("{condition}{full}{leaving}")
+        format!("{condition}{slow}{full}{leaving}")
     }
 }
 
@@ -94,6 +97,7 @@ impl NodesAnswer {
             };
             let is_leaving = node.membership_status() == MembershipStatus::Leaving;
             let is_full = node.room() != DiskStatus::Enough;
+            let is_slow = node.is_slow && node.silent_since_ms == 0;
             let NodeDescriptor { node_id: id, address, build, locality, .. } = node;
             NodeInfo {
                 id,
@@ -101,6 +105,7 @@ impl NodesAnswer {
                 condition,
                 is_leaving,
                 is_full,
+                is_slow,
                 replicas,
                 leases,
                 bytes,

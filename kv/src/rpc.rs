@@ -13,7 +13,7 @@ use bytes::Bytes;
 use protobuf::ProtobufEnum;
 
 pub use self::check::{CheckRequest, CheckResult, CheckScope, CheckStatus, KeySpan};
-pub use self::health::{Obstacles, ProgressAnswer, ProgressRequest, ReplicaProgress};
+pub use self::health::{NodeHealth, Obstacles, ProgressAnswer, ProgressRequest, ReplicaProgress};
 pub use self::upgrade::{NodeUpgrade, UpgradeStatus, VersionRequest};
 use crate::engine::EngineError;
 use crate::keys;
@@ -356,6 +356,9 @@ pub struct SupportAnswer {
     /// End of support. Earlier than requested only if the supporter's clock bound limits it.
     #[prost(fixed64, tag = "2")]
     pub until: u64,
+    /// The supporter's health. Requires `Gate::SickNodes`.
+    #[prost(message, optional, tag = "3")]
+    pub health: Option<NodeHealth>,
 }
 
 /// Asks for the digest of some of a replica's entries.
@@ -646,6 +649,9 @@ pub struct NodeReport {
     /// Disk space status.
     #[prost(enumeration = "crate::range::nodes::DiskStatus", tag = "11")]
     pub room: i32,
+    /// See [`NodeHealth::is_slow`]. Requires `Gate::SickNodes`.
+    #[prost(bool, tag = "12")]
+    pub is_slow: bool,
     /// In a join request, the cluster versions that the binary supports.
     #[prost(message, optional, tag = "20")]
     pub supported: Option<VersionRange>,
@@ -822,6 +828,10 @@ pub struct HorizonReport {
     /// The cross-region round trips that the sender waited for. Requires `Gate::Regions`.
     #[prost(uint32, tag = "761")]
     pub round_trips: u32,
+    /// If not zero, the node proposes no write before its clock reads this. Requires
+    /// `Gate::SickNodes`.
+    #[prost(fixed64, tag = "5")]
+    pub abstains_until: u64,
 }
 
 /// The nodes whose horizon reports the recipient gathers.

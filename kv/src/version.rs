@@ -98,6 +98,7 @@ gates! {
     PlanHistory = 4, "the history of statements' latencies and plans";
     NameOrder = 4, "names in the order of the search path, and a lock for each publication";
     StatementCalls = 4, "statements that run at their leaseholder";
+    SickNodes = 4, "leases and writes that avoid slow nodes and full disks";
     Definitions4 = 4, "the additions of release 0.3 to stored definitions";
 }
 

@@ -55,6 +55,10 @@ fn changes(
                 DiskStatus::Enough => ("disk_ok", "has enough disk space again"),
                 DiskStatus::Short | DiskStatus::Out => ("disk_full", "has a nearly full disk"),
             },
+            match node.is_slow {
+                false => ("node_fast", "is no longer slow"),
+                true => ("node_slow", "is much slower than the others"),
+            },
         ]
     };
     facts(new).into_iter().filter(|fact| !facts(old).contains(fact)).collect()

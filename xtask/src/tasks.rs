@@ -119,6 +119,9 @@ const LONG_TESTS: &[Task] = &[
     task("many-locks", "Lock and reference ten million rows, with bounds on memory and CPU time", &[
         "LOCKED_ROWS=10000000 cargo test --release --locked -p meridian --test processes many_locks -- --ignored --nocapture",
     ]),
+    task("sick-node", "Compare the p99 beside a node that is paused 90% of the time with that beside a dead one", &[
+        "cargo test --release --locked -p meridian --test processes a_mostly_paused_node -- --ignored --nocapture",
+    ]),
     task("terminal", "The interactive shell and the demo (needs tmux and less)", &[
         "cargo test --locked -p meridian --test processes terminal:: -- --ignored",
     ]),

@@ -27,6 +27,14 @@ groups:
           summary: "{{ $labels.instance }} is not ready for clients"
           description: "Read `/health?ready=1`."
 
+      - alert: MeridianNodeSlow
+        expr: meridian_node_slow == 1
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is much slower than the other nodes"
+          description: "Check its CPU, disk and network."
+
       - alert: MeridianNodeRestarting
         expr: changes(process_start_time_seconds{job=~"meridian.*"}[15m]) > 2
         labels: { severity: warning }
@@ -70,7 +78,7 @@ groups:
         expr: meridian_disk_full == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} rejects writes for lack of disk space"
+          summary: "{{ $labels.instance }} has a full disk"
           description: "Free space now."
 
       - alert: MeridianDiskSlow

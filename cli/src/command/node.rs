@@ -283,6 +283,7 @@ mod tests {
             condition,
             is_leaving,
             is_full: false,
+            is_slow: false,
             replicas: 12,
             leases: 3,
             bytes: 5 << 20,

@@ -74,3 +74,10 @@ fn exchange(mut stream: impl Read + Write, request: &str) -> Option<Reply> {
         body: body.into(),
     })
 }
+
+/// Scrapes an insecure node, and returns the value of a series without labels.
+pub(crate) fn metric(address: &str, name: &str) -> u64 {
+    let body = send(address, None, "GET /metrics", &[], "").unwrap().body;
+    let value = body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.unwrap().parse().unwrap()
+}

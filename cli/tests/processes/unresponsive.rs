@@ -1,10 +1,11 @@
-//! The other two nodes must keep serving while one is frozen, partitioned or shut down gracefully.
+//! The other two nodes must keep serving while one is frozen, slow, partitioned or shut down.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, connect, eventually, readiness};
+use crate::harness::{Cluster, connect, eventually, readiness, wait_until};
+use crate::http::metric;
 use crate::kill::{Written, write};
 use crate::links::Links;
 
@@ -128,4 +129,69 @@ fn node_reports_a_lost_majority() {
     assert!(why.contains("does not hear from a majority"), "{why}");
     cluster.restart(1);
     eventually("ready", || readiness(&http).filter(|(status, _)| *status == 200));
+}
+
+/// Runs updates and reading blocks through the last two nodes, and returns their p99. A statement
+/// that fails is a failure of the test.
+async fn p99_of_the_others(addresses: &[String], time: Duration) -> Duration {
+    let client = async |id: usize| {
+        let client = connect(&addresses[1 + id % 2]).await.unwrap();
+        let (update, read) = ("UPDATE t SET writer = writer + 1", "SELECT writer FROM t");
+        let kinds = [
+            vec![format!("{update} WHERE id = {id}")],
+            vec!["BEGIN".into(), format!("{read} WHERE id = {id}"), "COMMIT".into()],
+        ];
+        let (end, mut times) = (Instant::now() + time, Vec::new());
+        for statements in kinds.iter().cycle().take_while(|_| Instant::now() < end) {
+            let began = Instant::now();
+            for statement in statements {
+                client.batch_execute(statement).await.unwrap();
+            }
+            times.push(began.elapsed());
+            tokio::time::sleep(PAUSE).await;
+        }
+        times
+    };
+    let mut times = futures::future::join_all((0..4).map(client)).await.concat();
+    times.sort_unstable();
+    times[times.len() * 99 / 100]
+}
+
+#[test]
+#[ignore = "takes a minute, and compares latencies: cargo xtask sick-node"]
+fn a_mostly_paused_node_costs_no_more_than_a_dead_one() {
+    let mut cluster = Cluster::temporary();
+    cluster.node(0).sql("CREATE TABLE t (id bigint PRIMARY KEY, writer bigint NOT NULL)");
+    cluster.node(0).sql("INSERT INTO t SELECT id, 0 FROM generate_series(0, 3) id");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let addresses = cluster.sql_addresses().to_vec();
+    let p99 =
+        |seconds| runtime.block_on(p99_of_the_others(&addresses, Duration::from_secs(seconds)));
+    let metric = |name| metric(cluster.http_address(0), name);
+    // Leases follow the workload.
+    wait_until("a lease on the first node", || {
+        cluster.node(0).sql(&"SELECT writer FROM t WHERE id = 0;".repeat(500));
+        metric("meridian_leases") > 0
+    });
+    let slow = std::thread::scope(|scope| {
+        let clients = scope.spawn(|| {
+            p99(15);
+            p99(15)
+        });
+        while !clients.is_finished() {
+            for (signal, millis) in [("-STOP", 450), ("-CONT", 50)] {
+                cluster.node(0).signal(signal);
+                std::thread::sleep(Duration::from_millis(millis));
+            }
+        }
+        clients.join().unwrap()
+    });
+    assert_eq!(["meridian_node_slow", "meridian_leases"].map(metric), [1, 0]);
+    assert_eq!(cluster.node(1).sql("SHOW CLUSTER").matches("live, slow").count(), 1);
+    assert_eq!(cluster.node(1).sql("SHOW EVENTS").matches("node_slow").count(), 1);
+    cluster.kill(0);
+    std::thread::sleep(Duration::from_secs(10));
+    let dead = p99(15);
+    eprintln!("p99 beside a paused node: {slow:?}; beside a dead one: {dead:?}");
+    assert!(slow <= 3 * dead);
 }

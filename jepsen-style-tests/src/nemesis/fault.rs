@@ -212,7 +212,7 @@ pub enum Fault {
     BlackHole(NodeId),
     /// The disk is full, and the node must stop. Healed by freeing space and restarting.
     DiskFull(NodeId),
-    /// The disk is nearly full, so the node's ranges reject row writes. Healed by freeing space.
+    /// The disk is nearly full, so the node sheds its leases. Healed by freeing space.
     DiskShort(NodeId),
     /// All engine reads fail, and the node must stop. Healed by a repair and restart.
     DiskRot(NodeId),

@@ -60,6 +60,7 @@ mod schedules;
 pub mod schema;
 pub(crate) mod seed;
 pub mod settings;
+pub mod sickness;
 mod single_node;
 mod table_rewrite;
 mod tally;

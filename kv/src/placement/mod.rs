@@ -10,6 +10,7 @@
 //! - KV-PLACEMENT-1. A range gets its configured replica count, or the largest odd count that the
 //!   nodes allow: with two voters, either failure blocks it. Missing nodes never reduce the count.
 //! - KV-PLACEMENT-2. Replicas move off decommissioning and dead nodes as soon as a target exists.
+//!   So do those of a node that is out of disk space, since they get no writes (DISK-RESERVE-5).
 //! - KV-PLACEMENT-3. No move loses a live quorum, even temporarily. A range without one is left
 //!   alone, since a missing replica may hold acknowledged writes.
 //! - KV-PLACEMENT-4. A range has one move at a time. Concurrent moves are limited overall and per
@@ -37,7 +38,7 @@
 //! estimate of CPU load, [`affinity`] for the ranges that commit together, and [`planner`] for what
 //! one round remembers of earlier ones.
 //!
-//! Not supported: weighting by disk size (a nearly full disk just accepts no replicas), and
+//! Not supported: weighting by disk size (a nearly full disk accepts no replicas), and
 //! multiple stores per node.
 
 pub mod affinity;
@@ -124,9 +125,9 @@ pub struct Host {
     pub node: NodeId,
     /// The node is live.
     pub is_up: bool,
-    /// The node keeps its replicas: it is neither decommissioning nor dead (KV-PLACEMENT-2).
+    /// The node keeps its replicas: it is not decommissioning, dead or full (KV-PLACEMENT-2).
     pub stays: bool,
-    /// The node is shedding its leases.
+    /// The node is shedding its leases, before a stop or because it is sick.
     pub is_draining: bool,
     /// The node has enough disk space.
     pub has_room: bool,
@@ -141,14 +142,19 @@ impl Host {
     }
 }
 
-/// Builds the planner's view of registered nodes. `responsive` lists the live ones.
+/// Builds the planner's view of registered nodes. `responsive` lists the live ones, and
+/// `avoids_sick` is the state of `Gate::SickNodes`.
 pub fn hosts(
     nodes: &Nodes,
     responsive: &BTreeSet<NodeId>,
     draining: &BTreeSet<NodeId>,
     now_ms: u64,
     policy: &Policy,
+    avoids_sick: bool,
 ) -> Vec<Host> {
+    let has_room = |node: &NodeDescriptor| node.room() == DiskStatus::Enough;
+    let roomy = nodes.iter().filter(|node| has_room(node) && responsive.contains(&node.id()));
+    let evacuates = avoids_sick && roomy.count() >= policy.replicas;
     let host = |node: &NodeDescriptor| {
         let silence = node.silence(now_ms);
         let is_up = responsive.contains(&node.id())
@@ -157,9 +163,12 @@ pub fn hosts(
         Host {
             node: node.id(),
             is_up,
-            stays: node.membership_status() == MembershipStatus::Member && !is_dead,
-            is_draining: draining.contains(&node.id()),
-            has_room: node.room() == DiskStatus::Enough,
+            stays: node.membership_status() == MembershipStatus::Member
+                && !is_dead
+                && !(evacuates && node.room() == DiskStatus::Out),
+            is_draining: draining.contains(&node.id())
+                || avoids_sick && (node.is_slow || !has_room(node)),
+            has_room: has_room(node),
             locality: Locality::known(&node.locality),
         }
     };

@@ -101,6 +101,8 @@ pub struct Group<W> {
     announce_until: u64,
     /// Replicas that were not in the last commit's quorum.
     spare: Vec<u64>,
+    /// Replicas that are sent no entries.
+    paused: Vec<ReplicaId>,
     /// The log's last index at each of the last ticks, oldest first.
     recent_ends: [u64; 3],
 }
@@ -160,6 +162,7 @@ impl<W> Group<W> {
             notified_index: 0,
             announce_until: 0,
             spare: Vec::new(),
+            paused: Vec::new(),
             recent_ends: [u64::MAX; 3],
         };
         group.draw_election_timeout();
@@ -494,7 +497,8 @@ impl<W> Group<W> {
     /// Sends few appends at a time to the followers that lack more than `lag_max` entries.
     pub(crate) fn pace_laggards(&mut self, lag_max: u64) {
         let (first, last) = (self.truncated_index(), self.node.raft.raft_log.committed);
-        for (_, progress) in self.node.raft.mut_prs().iter_mut() {
+        let all = self.node.raft.mut_prs().iter_mut();
+        for (_, progress) in all.filter(|(id, _)| !self.paused.contains(&ReplicaId(**id))) {
             let lags = last.saturating_sub(progress.matched.max(first)) > lag_max;
             progress.ins.set_cap(if lags { CATCH_UP_MESSAGES_MAX } else { INFLIGHT_MESSAGES_MAX });
             // If these were lost, raft-rs would forget only one for each heartbeat.
@@ -502,6 +506,26 @@ impl<W> Group<W> {
                 progress.ins.reset();
             }
         }
+    }
+
+    /// Stops appends to exactly these followers. Only a probe still carries entries.
+    pub(crate) fn pause_appends(&mut self, paused: Vec<ReplicaId>) {
+        let before = std::mem::replace(&mut self.paused, paused);
+        for (id, progress) in self.node.raft.mut_prs().iter_mut() {
+            if self.paused.contains(&ReplicaId(*id)) {
+                progress.ins.set_cap(0);
+            } else if before.contains(&ReplicaId(*id)) {
+                progress.ins.set_cap(INFLIGHT_MESSAGES_MAX);
+            }
+        }
+    }
+
+    pub(crate) fn has_paused(&self) -> bool {
+        !self.paused.is_empty()
+    }
+
+    pub(crate) fn is_paused(&self, replica: ReplicaId) -> bool {
+        self.paused.contains(&replica)
     }
 
     /// Estimates the log size, counting only entries written since the group was opened.

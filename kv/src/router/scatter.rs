@@ -31,7 +31,8 @@ pub(super) async fn split_and_scatter<P: Protocol>(
     let Some(mut range) = sides.pop() else { return Ok(()) };
     let request = NodesRequest { with_reports: true, ..NodesRequest::default() };
     let mut nodes = router.nodes(request).await?.infos(now_ms);
-    nodes.retain(|node| node.condition == Condition::Live && node.stays() && !node.is_full);
+    nodes.retain(|node| node.condition == Condition::Live && node.stays());
+    nodes.retain(|node| !node.is_full && !node.is_slow);
     if nodes.len() < 2 {
         return Ok(());
     }
@@ -92,6 +93,7 @@ mod tests {
             condition: Condition::Live,
             is_leaving: false,
             is_full: false,
+            is_slow: false,
             replicas: *replicas,
             leases: 0,
             bytes: 0,

@@ -1,4 +1,33 @@
-//! Messages about the health of replicas: see `service::health`.
+//! Messages about the health of nodes and replicas: see `store::sickness` and `service::health`.
+
+use crate::range::nodes::DiskStatus;
+
+/// What a node tells its neighbours about itself.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct NodeHealth {
+    /// The worst recent delay of its CPU, disk or network, in percent of that resource's limit.
+    #[prost(uint32, tag = "1")]
+    pub slowness: u32,
+    /// It has lately waited for the CPU, so a round trip to it does not measure the network.
+    #[prost(bool, tag = "2")]
+    pub is_starved: bool,
+    /// It is much slower than most of its neighbours.
+    #[prost(bool, tag = "3")]
+    pub is_slow: bool,
+    /// Disk space status.
+    #[prost(enumeration = "DiskStatus", tag = "4")]
+    pub room: i32,
+    /// It may refuse a lease for another reason: it is draining, stalled or damaged.
+    #[prost(bool, tag = "5")]
+    pub is_impaired: bool,
+}
+
+impl NodeHealth {
+    /// Returns true if the node is slow or lacks disk space.
+    pub fn is_sick(&self) -> bool {
+        self.is_slow || self.room() != DiskStatus::Enough
+    }
+}
 
 /// Asks a node about its replicas. The default request selects none and serves as a probe.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -352,6 +352,7 @@ impl<P: Protocol> Service<P> {
                 build: report.build.clone(),
                 locality: report.locality.clone(),
                 room: report.room,
+                is_slow: report.is_slow,
                 silent_since_ms: 0,
                 ..known.clone()
             };

@@ -139,7 +139,8 @@ impl<P: Protocol> Service<P> {
             let in_progress = moving.ranges().clone();
             let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
             let (draining, now_ms) = (self.node_reports.draining(), env.clock.now().wall_ms());
-            let hosts = hosts(&nodes, &responsive, &draining, now_ms, &policy);
+            let avoids_sick = env.version.is_active(Gate::SickNodes);
+            let hosts = hosts(&nodes, &responsive, &draining, now_ms, &policy, avoids_sick);
             moving.hosts().clone_from(&hosts);
             if last.is_calm(&hosts, &directory, &rules) {
                 continue;

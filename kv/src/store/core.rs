@@ -24,7 +24,7 @@
 //!   acknowledged when applied ([`certain`]).
 //!
 //! See also [`uninitialised`] replicas, [`snapshots`], membership ([`members`]) and quiescence
-//! ([`quiesce`]), and the [`refill`] of damaged replicas.
+//! ([`quiesce`]), the [`refill`] of damaged replicas, and [`full_followers`].
 //!
 //! HAZARD: raft-rs drops proposals during a leadership transfer and aborts it only after an
 //! election timeout. The core therefore starts none that could overlap the lease's expiration.
@@ -33,6 +33,7 @@ mod alone;
 mod certain;
 mod closed_ts;
 mod fortification;
+mod full_followers;
 mod joint;
 mod leases;
 mod members;
@@ -259,6 +260,14 @@ impl Replica {
         true
     }
 
+    /// Returns true if `node` must be ready to replace a `slow` member in the quorum (SICKNESS-3).
+    fn may_need(&self, node: NodeId, slow: &[NodeId]) -> bool {
+        let has_slow = |state: &Arc<Published>| {
+            state.descriptor.voters().any(|voter| slow.contains(&voter.node()))
+        };
+        !slow.is_empty() && !slow.contains(&node) && self.state.as_ref().is_some_and(has_slow)
+    }
+
     /// Returns the bytes that are uncommitted, awaiting apply budget or being applied.
     fn pending_bytes(&self) -> usize {
         self.group.uncommitted_bytes() + self.group.withheld_bytes() + self.applying
@@ -310,6 +319,8 @@ pub struct Core {
     applying: Applying,
     /// Groups whose committed entries await apply budget.
     waiting: BTreeSet<RangeId>,
+    /// The slow neighbours, as of the last tick.
+    slow: Vec<NodeId>,
     refills: refill::Refills,
     retention: retention::Retention,
     ticks: u64,
@@ -362,6 +373,7 @@ impl Core {
             turned: BTreeSet::new(),
             applying: Applying::default(),
             waiting: BTreeSet::new(),
+            slow: Vec::new(),
             refills: refill::Refills::default(),
             retention: retention::Retention::default(),
             ticks: 0,
@@ -566,6 +578,7 @@ impl Core {
         self.release_unsupported_followers(now);
         self.maintain_watermark(now);
         let outlook = self.outlook(now);
+        self.slow = self.shared.health.peers_with(|peer| peer.is_slow);
         self.maintain_quiesced(&outlook);
         let (mut due, mut idle) = (Vec::new(), Vec::new());
         self.awake.retain(|&range| {
@@ -579,6 +592,7 @@ impl Core {
             }
             replica.group.tick();
             replica.maintain_fortification(&outlook);
+            replica.spare_full_followers(&outlook);
             if replica.group.has_turn() {
                 self.active.insert(range);
             }
@@ -799,7 +813,9 @@ impl Core {
                             let (node, to) = (NodeId(message.to_node), ReplicaId(message.to));
                             // Only appends that the quorum does not need may be delayed for
                             // batching.
-                            if !(message.is_append() && replica.group.is_spare(to)) {
+                            if !(message.is_append() && replica.group.is_spare(to))
+                                || replica.may_need(node, &self.slow)
+                            {
                                 effects.awaited.insert(node);
                             }
                             by_node.entry(node).or_default().push(message);

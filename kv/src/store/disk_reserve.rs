@@ -5,21 +5,24 @@
 //!     all writes    │  row deletes only     │  no row changes      │ the store stops
 //! ```
 //!
-//! Each node reports its disk status to the meta range ([`crate::range::nodes`]), and write
-//! evaluation checks [`crate::api::Ranges::shortage`]. etcd's NOSPACE alarm and Elasticsearch's
-//! flood stage are similar.
+//! Each node reports its disk status to its neighbours ([`super::sickness`]) and to the meta range
+//! ([`crate::range::nodes`]). Write evaluation checks [`crate::api::Ranges::shortage`]. etcd's
+//! NOSPACE alarm and Elasticsearch's flood stage are similar.
 //!
-//! - DISK-RESERVE-1. A range rejects writes while any replica's node is low on space. Unresponsive
-//!   nodes receive no writes and do not count.
+//! - DISK-RESERVE-1. A range rejects writes while its quorum needs a node that is low on space.
+//!   Before `Gate::SickNodes`, one such replica suffices. Unresponsive nodes do not count.
 //! - DISK-RESERVE-2. Leases, log truncation, catalog writes, intent resolution and GC are always
 //!   allowed, so reads work and tables can be dropped.
 //! - DISK-RESERVE-3. A node low on space gets no new replicas. A node out of space accepts no
 //!   snapshots.
 //! - DISK-RESERVE-4. To avoid flapping, the status improves only at an eighth of the reserve above
 //!   a threshold.
+//! - DISK-RESERVE-5. A follower that is out of space gets no entries of a data range, unless the
+//!   quorum needs it (`core::full_followers`). It falls behind as if it were down.
 //!
-//! HAZARD: other nodes learn the status within two seconds. Their writes until then, and those of
-//! other programs, consume the reserve. If it runs out, a write fails and the store stops.
+//! HAZARD: other nodes learn the status within a second. Their writes until then, those of other
+//! programs, and the backlog of a follower that is needed again consume the reserve. If it runs
+//! out, a write fails and the store stops.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,9 +32,10 @@ use crate::api::DiskShortage;
 use crate::engine::{DiskSpace, Engine};
 use crate::env::Env;
 use crate::ids::NodeId;
-use crate::range::descriptor::{RangeDescriptor, Replica};
+use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 use crate::range::nodes::DiskStatus;
 use crate::store::shared::{Shared, SharedRef};
+use crate::version::Gate;
 
 /// Interval between disk space checks.
 const LOOK: Duration = Duration::from_millis(250);
@@ -43,7 +47,7 @@ const RESERVE_MIN: u64 = 256 << 20;
 const RESERVE_MAX: u64 = 1 << 30;
 
 impl DiskSpace {
-    /// Returns the free space below which the store rejects row writes.
+    /// Returns the free space below which the store counts as full.
     pub fn reserve(self) -> u64 {
         (self.total / RESERVE_PART).clamp(RESERVE_MIN, RESERVE_MAX)
     }
@@ -76,11 +80,17 @@ pub(crate) async fn disk_reserve_loop(env: Env, engine: Arc<dyn Engine>, shared:
             match room {
                 DiskStatus::Enough => tracing::info!(free_mib, "disk space recovered"),
                 DiskStatus::Short => {
-                    tracing::warn!(free_mib, "disk nearly full: rejecting writes, deletes allowed")
+                    tracing::warn!(
+                        free_mib,
+                        "disk nearly full: rejecting writes that need this node"
+                    )
                 }
-                DiskStatus::Out => tracing::warn!(free_mib, "the disk is full: rejecting writes"),
+                DiskStatus::Out => {
+                    tracing::warn!(free_mib, "the disk is full: rejecting deletes too")
+                }
             }
             shared.room.store(room as i32, Ordering::Relaxed);
+            shared.health.fell_sick.notify_one();
         }
         env.clock.pace(LOOK).await;
     }
@@ -92,15 +102,41 @@ impl Shared {
         DiskStatus::try_from(self.room.load(Ordering::Relaxed)).unwrap_or_default()
     }
 
-    /// Returns the worst disk shortage among the range's replicas, if any (DISK-RESERVE-1).
-    pub(super) fn least_room(&self, own: NodeId, range: &RangeDescriptor) -> Option<DiskShortage> {
+    /// Returns the shortage that keeps the range from taking writes, if any (DISK-RESERVE-1).
+    pub(super) fn shortage(&self, env: &Env, range: &RangeDescriptor) -> Option<DiskShortage> {
+        if !env.version.is_active(Gate::SickNodes) {
+            return self.least_room(env.node_id, range.replicas.iter());
+        }
+        let own = self.room();
+        if own == DiskStatus::Enough && !self.health.has_short_peer() {
+            return None;
+        }
+        let peers = self.health.peers();
+        let status = |node: NodeId| {
+            let room = if node == env.node_id { own } else { peers.get(&node)?.report.room() };
+            Some(DiskShortage { node, room })
+        };
+        let voters = range.replicas.iter().filter(|member| member.kind() != ReplicaKind::Learner);
+        let mut live: Vec<_> = voters.clone().map(Replica::node).filter_map(status).collect();
+        live.sort_by_key(|one| one.room);
+        // The fullest member of the emptiest majority.
+        let needed = live.get(voters.count() / 2).or(live.last());
+        needed.copied().filter(|one| one.room != DiskStatus::Enough)
+    }
+
+    /// Returns the worst disk shortage among these replicas, if any.
+    pub(super) fn least_room<'r>(
+        &self,
+        own: NodeId,
+        replicas: impl Iterator<Item = &'r Replica>,
+    ) -> Option<DiskShortage> {
         let nodes = self.nodes();
         let room_of = |node: NodeId| match nodes.get(node) {
             _ if node == own => self.room(),
             Some(other) if other.silent_since_ms == 0 => other.room(),
             Some(_) | None => DiskStatus::Enough,
         };
-        let all = range.replicas.iter().map(Replica::node);
+        let all = replicas.map(Replica::node);
         let all = all.map(|node| DiskShortage { node, room: room_of(node) });
         all.filter(|one| one.room != DiskStatus::Enough).max_by_key(|one| one.room)
     }

@@ -401,6 +401,7 @@ impl StoreHandle {
             bytes,
             is_draining: self.is_draining(),
             room: self.shared.room().into(),
+            is_slow: self.shared.is_slow(),
             ..own.clone()
         }
     }
@@ -469,7 +470,8 @@ impl StoreHandle {
         let valid = trusts_clock
             && lease.covers(ts, now, margin)
             && !published.tracker.is_revoked(lease.sequence)
-            && !published.is_frozen();
+            && !published.is_frozen()
+            && !self.abstains(now);
         (valid || self.env.mutation(Mutant::StaleLeaseRead)).then_some(lease)
     }
 
@@ -751,7 +753,7 @@ impl Ranges for StoreHandle {
     }
 
     fn shortage(&self, range: &RangeDescriptor) -> Option<DiskShortage> {
-        self.shared.least_room(self.env.node_id, range)
+        self.shared.shortage(&self.env, range)
     }
 
     fn is_split_overdue(&self, range: RangeId) -> bool {

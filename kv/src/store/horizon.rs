@@ -18,9 +18,15 @@
 //! - HORIZON-4. A gathered report covers every node of its branch, or lists it as missing.
 //! - HORIZON-5. Each node on the way answers from a request that it sent later (ROUNDS-1).
 //!
+//! A slow node would delay every poll, so it answers in advance ([`abstention`]).
+//!
+//! - HORIZON-6. A node without leases may promise to use none before some time. Its report then
+//!   holds until that time by every clock, but tells nothing of whom the node has heard since.
+//!
 //! A poll of one region yields no horizon for the cluster. Each of its reports vouches only for the
 //! node that sent it, so any node may be left out.
 
+mod abstention;
 mod runs;
 
 use std::collections::BTreeSet;
@@ -30,6 +36,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 
+pub(super) use self::abstention::collect_abstentions;
 use crate::clock::Timestamp;
 use crate::env::Env;
 use crate::ids::NodeId;
@@ -137,7 +144,11 @@ async fn ask_region(env: &Env, shared: &Shared) -> Vec<(NodeId, Timestamp)> {
     for node in shared.nodes().iter() {
         let is_live =
             node.membership_status() != MembershipStatus::Removed && node.silent_since_ms == 0;
-        if is_live && node.id() != env.node_id && env.regions.of(node.id()) == region {
+        if is_live
+            && !node.is_slow
+            && node.id() != env.node_id
+            && env.regions.of(node.id()) == region
+        {
             calls.push(ask_neighbour(env, node.id()));
         }
     }
@@ -182,6 +193,7 @@ async fn poll(
 ) -> Option<Timestamp> {
     let mut reports = vec![report(env, shared)?];
     let (mut asked, mut missing) = (BTreeSet::from([env.node_id.0]), Vec::new());
+    let mut abstaining = 0;
     loop {
         let named = reports
             .iter()
@@ -189,8 +201,16 @@ async fn poll(
         let named = named.copied().chain(meta.replicas.iter().map(|replica| replica.node_id));
         let mut nodes: Vec<u64> = named.filter(|node| asked.insert(*node)).collect();
         if nodes.is_empty() {
-            return combine(&reports, &missing);
+            return combine(&reports, &missing, abstaining);
         }
+        nodes.retain(|node| {
+            let Some(given) = abstention::report_of(env, shared, NodeId(*node)) else {
+                return true;
+            };
+            abstaining += 1;
+            reports.push(given);
+            false
+        });
         // Successive polls then form the same branches, and keep few links in use.
         nodes.sort_unstable();
         let gathered = gather(env, &nodes, fan_out).await;
@@ -266,10 +286,12 @@ fn merge(reports: Vec<HorizonReport>) -> HorizonReport {
 }
 
 /// Returns the highest reported timestamp if only a silent minority is missing (HORIZON-3).
-fn combine(reports: &[HorizonReport], missing: &[u64]) -> Option<Timestamp> {
+fn combine(reports: &[HorizonReport], missing: &[u64], abstaining: usize) -> Option<Timestamp> {
     let tolerated = reports.iter().filter_map(|report| report.tolerated).min().unwrap_or(0);
     let is_recent = |node| reports.iter().any(|report| report.recent_peers.contains(node));
-    if missing.len() as u64 > tolerated || missing.iter().any(is_recent) {
+    // A missing node may have committed through the votes of abstaining ones (HORIZON-6).
+    let unheard = if missing.is_empty() { 0 } else { missing.len() + abstaining };
+    if unheard as u64 > tolerated || missing.iter().any(is_recent) {
         return None;
     }
     reports.iter().map(|report| Timestamp::from_raw(report.latest)).max()
@@ -313,7 +335,9 @@ fn largest_minority(shared: &Shared) -> Option<u64> {
 impl StoreHandle {
     /// Answers another node's poll.
     pub(crate) fn horizon_report(&self) -> Option<HorizonReport> {
-        let mut own = report(&self.env, &self.shared)?;
+        // The promise comes first, so that the report covers every write before it.
+        let abstains_until = self.abstain().map_or(0, Timestamp::raw);
+        let mut own = HorizonReport { abstains_until, ..report(&self.env, &self.shared)? };
         if self.env.regions.are_several() && self.env.version.is_active(Gate::Regions) {
             own.clock = self.env.clock.now().raw();
         }
@@ -361,8 +385,8 @@ mod tests {
                 HorizonReport { latest: 7, recent_peers: vec![2], tolerated, ..Default::default() };
             let second =
                 HorizonReport { latest: 9, recent_peers: vec![1, 3], ..HorizonReport::default() };
-            let apart = combine(&[first.clone(), second.clone()], missing);
-            assert_eq!(combine(&[merge(vec![first, second])], missing), apart);
+            let apart = combine(&[first.clone(), second.clone()], missing, 0);
+            assert_eq!(combine(&[merge(vec![first, second])], missing, 0), apart);
             apart.map(Timestamp::raw)
         };
         assert_eq!(horizon(None, &[]), Some(9));
@@ -370,5 +394,8 @@ mod tests {
         assert_eq!(horizon(Some(1), &[3]), None, "it may have committed through node 2");
         assert_eq!(horizon(Some(1), &[4, 5]), None, "they may be a majority");
         assert_eq!(horizon(None, &[4]), None, "the sizes of ranges are unknown");
+        let reports = [HorizonReport { latest: 7, tolerated: Some(1), ..Default::default() }];
+        assert!(combine(&reports, &[], 2).is_some());
+        assert_eq!(combine(&reports, &[4], 1), None, "the two may be a majority");
     }
 }

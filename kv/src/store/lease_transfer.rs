@@ -100,15 +100,15 @@ impl StoreHandle {
     /// Answers a lease offer with this store's incarnation, if it can serve (LEASE-TRANSFER-3).
     pub fn answer_lease_offer(&self, range: RangeId) -> Result<LeaseCandidate, RangeError> {
         let published = self.shared.published(range);
-        let would = self.unavailable_reason().is_none() && self.trusts_clock();
-        match published {
-            // A damaged replica takes none (DAMAGE-5).
-            Some(published) if would && !self.shared.is_damaged(&published.descriptor) => {
-                Ok(LeaseCandidate {
-                    incarnation: self.holder.incarnation,
-                    applied_index: published.applied_index,
-                })
-            }
+        let would =
+            self.unavailable_reason().is_none() && self.trusts_clock() && !self.may_abstain();
+        // A damaged replica takes none (DAMAGE-5), and neither does a sick node (SICKNESS-1).
+        let declines = |range| self.shared.is_damaged(range) || self.shared.yields_lease(range);
+        match &published {
+            Some(published) if would && !declines(&published.descriptor) => Ok(LeaseCandidate {
+                incarnation: self.holder.incarnation,
+                applied_index: published.applied_index,
+            }),
             published => {
                 Err(self.refuse(range, published.as_deref(), RangeErrorReason::Unavailable))
             }
@@ -134,7 +134,7 @@ impl StoreHandle {
             self.find_transfer_target(range, &published, to).await.ok_or(TransferError::NoTaker)?;
         let observer = self.shared.observer().ok_or(TransferError::Refused)?;
         let is_damaged = self.shared.is_damaged(&published.descriptor);
-        if is_damaged || self.is_draining() {
+        if is_damaged || self.is_draining() || self.shared.yields_lease(&published.descriptor) {
             observer.persist_for_transfer(&published.descriptor).await;
         }
         // Stop serving before summarizing, or a later read would be missing from the summary
@@ -243,13 +243,15 @@ impl StoreHandle {
         Err(TransferError::Refused)
     }
 
-    /// Picks a willing voter by lease preference, then by applied index. `to` restricts the node.
+    /// Picks a willing voter by health, lease preference and applied index. `to` restricts the node.
     async fn find_transfer_target(
         &self,
         range: RangeId,
         published: &Published,
         to: Option<NodeId>,
     ) -> Option<(Replica, LeaseCandidate)> {
+        // A slow node's offers are slow too.
+        let timeout = if self.shared.is_slow() { STEP_TIMEOUT } else { ASK_TIMEOUT };
         let ask = |replica: &Replica| {
             let body = Some(RequestBody::LeaseOffer(range.0));
             let call = self.env.transport.call(NodeId(replica.node_id), RpcRequest { body });
@@ -257,7 +259,7 @@ impl StoreHandle {
             let distance = self.env.regions.round_trip(replica.node(), clock.monotonic());
             async move {
                 let answer =
-                    clock.timeout(ASK_TIMEOUT + distance.unwrap_or_default(), call).await?.ok()?;
+                    clock.timeout(timeout + distance.unwrap_or_default(), call).await?.ok()?;
                 match answer.body {
                     Some(ResponseBody::LeaseTaker(taker)) => Some((replica, taker)),
                     _ => None,
@@ -278,7 +280,8 @@ impl StoreHandle {
             takers.filter(|(_, taker)| taker.applied_index + BEHIND_MAX >= published.applied_index);
         let rank = |node: u64| self.shared.rank(&published.descriptor, NodeId(node));
         able.min_by_key(|(replica, taker)| {
-            (rank(replica.node_id), Reverse(taker.applied_index), replica.node_id)
+            let is_sick = self.shared.is_peer_sick(replica.node());
+            (is_sick, rank(replica.node_id), Reverse(taker.applied_index), replica.node_id)
         })
     }
 

@@ -34,7 +34,8 @@
 //! - After a lost majority, [`salvage`] reads the surviving stores and their [`closed_record`].
 //! - Peers refuse an outdated copy of a store by its [`stamps`].
 //! - The store records the cluster [`versions`] that a binary must support to open it.
-//! - A nearly full disk rejects row writes ([`disk_reserve`]).
+//! - A nearly full disk ([`disk_reserve`]) or [`slowness`] is a [`sickness`], which ends in the
+//!   [`shedding`] of leases.
 //! - [`StoreHandle`] provides [`crate::api::Ranges`] to the transaction server, and administration
 //!   to the node.
 //!
@@ -84,6 +85,9 @@ pub mod salvage;
 mod scanner;
 mod scrub;
 mod shared;
+mod shedding;
+mod sickness;
+mod slowness;
 mod snapshot;
 mod stall;
 mod stamps;

@@ -8,6 +8,7 @@ mod counters;
 mod damage;
 mod demand;
 mod disk;
+mod health;
 mod notices;
 mod scrub;
 mod store_liveness;
@@ -25,6 +26,7 @@ use tokio::sync::Notify;
 
 use self::counters::{KeySample, LogCounters};
 use self::damage::Damage;
+use self::health::Health;
 use self::scrub::Scrub;
 use self::store_liveness::StoreLiveness;
 use self::topology::Topology;
@@ -49,6 +51,7 @@ pub(crate) use closed_ts::{Changes, ClosedTsReceiver, IdleRanges, LogPosition};
 pub(crate) use damage::{LossCount, LostSpans, SpanSet};
 pub(crate) use demand::{Demand, TopRequester};
 pub(crate) use disk::{Disk, DiskOperation};
+pub(crate) use health::{PeerHealth, Speed};
 pub(crate) use notices::{Answer, Installed, Notices, Unsynced};
 pub use notices::{SnapshotRequest, Staged};
 pub(crate) use store_liveness::{Promise, ReceivedSupport, WithdrawnSupport};
@@ -129,6 +132,7 @@ pub struct Shared {
     /// Set at startup. Weak because the observer may reference the store.
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
+    pub(crate) health: Health,
     pub(crate) damage: Damage,
     pub(crate) scrub: Scrub,
     pub(crate) log_counters: LogCounters,

@@ -43,8 +43,10 @@ pub struct Totals {
     pub log_sync_micros: u64,
     /// The disk does not complete operations.
     pub is_stalled: bool,
-    /// Free space is below the reserve, so row writes are rejected.
+    /// Free space is below the reserve.
     pub is_full: bool,
+    /// The resource in which this node is much slower than the others, if any.
+    pub slow: Option<&'static str>,
     /// The node is shedding its leases.
     pub is_draining: bool,
     /// Damaged files and differences between replicas that this node has found.
@@ -102,6 +104,7 @@ pub fn totals(store: &StoreHandle) -> Totals {
         log_sync_micros: log.sync_micros.load(Ordering::Relaxed),
         is_stalled: shared.disk.is_suspected(),
         is_full: shared.room() != DiskStatus::Enough,
+        slow: shared.health.speed().slow,
         is_draining: store.is_draining(),
         damage_found: shared.damage.found.load(Ordering::Relaxed),
         damage_repaired: shared.damage.repaired.load(Ordering::Relaxed),

@@ -50,7 +50,9 @@ use crate::rpc::{
     SupportRequest,
 };
 use crate::store::handle::StoreHandle;
-use crate::store::shared::{Promise, SharedRef};
+use crate::store::horizon::collect_abstentions;
+use crate::store::shared::{PeerHealth, Promise, SharedRef};
+use crate::version::Gate;
 
 impl StoreHandle {
     /// Another node asks for support. See `StoreLiveness::give`.
@@ -72,10 +74,11 @@ impl StoreHandle {
             });
         }
         let number = self.env.rng.next_u64() | 1;
+        let health = self.env.version.is_active(Gate::SickNodes).then(|| self.shared.own_health());
         let mut supports = self.shared.supports();
         let Promise { number, until } =
             supports.give(from, request.incarnation, until, (now, number));
-        Ok(SupportAnswer { number, until: until.raw() })
+        Ok(SupportAnswer { number, until: until.raw(), health })
     }
 }
 
@@ -87,6 +90,7 @@ pub fn ask(
     duration: Duration,
 ) -> Vec<BoxFuture<'static, ()>> {
     let neighbours = shared.supports().neighbours().clone();
+    shared.health.change_peers(|peers| peers.retain(|node, _| neighbours.contains(node)));
     let ask_one = |node: NodeId| -> BoxFuture<'static, ()> {
         let until = env.clock.now().saturating_add(duration).raw();
         let body = Some(RequestBody::Support(SupportRequest { incarnation, until }));
@@ -105,12 +109,19 @@ pub fn ask(
                     None => distances.failed(node, now),
                 }
             }
-            if let Some(ResponseBody::Support(SupportAnswer { number, until })) =
-                answer.and_then(|answer| answer.body)
-            {
-                let until = Timestamp::from_raw(until);
-                shared.supports().take(node, Promise { number, until });
+            let mut health = None;
+            if let Some(ResponseBody::Support(answer)) = answer.and_then(|answer| answer.body) {
+                let until = Timestamp::from_raw(answer.until);
+                shared.supports().take(node, Promise { number: answer.number, until });
+                health = answer.health;
             }
+            let round_trip = clock.monotonic().saturating_sub(start);
+            shared.health.change_peers(|peers| {
+                match health {
+                    Some(report) => peers.insert(node, PeerHealth { report, round_trip }),
+                    None => peers.remove(&node),
+                };
+            });
         })
     };
     neighbours.into_iter().map(ask_one).collect()
@@ -134,5 +145,6 @@ pub(crate) async fn support_loop(
         for question in ask(&env, &shared, incarnation, duration) {
             env.tasks.spawn_urgent("support", question);
         }
+        collect_abstentions(&env, &shared);
     }
 }

@@ -1,6 +1,7 @@
 //! The sync loop: makes applied state durable in the background, which allows log truncation.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::engine::Engine;
@@ -31,10 +32,13 @@ pub(crate) async fn sync_loop(
         }
         // Published state is already in the engine, so the sync covers it.
         let unsynced = shared.take_unsynced();
+        let began = env.clock.monotonic();
         if let Err(error) = sync_with_stamp(&*engine, &shared).await {
             shared.fail((&error).into());
             return;
         }
+        let micros = env.clock.monotonic().saturating_sub(began).as_micros() as u64;
+        shared.health.engine_sync_micros.store(micros, Ordering::Relaxed);
         clock_bound.limit_support(&shared);
         notify_synced(&shared, unsynced);
     }

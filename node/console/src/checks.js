@@ -29,6 +29,10 @@ const total = (overview, of) =>
 /** @param {Summary | null} summary */
 export const diskUsed = (summary) => summary?.disk && 1 - summary.disk.free / summary.disk.total;
 
+/** @param {Summary} summary */
+export const troubleOf = ({ slow, trouble }) =>
+  slow ? `its ${slow} is slow, so other nodes take its leases` : trouble;
+
 /**
  * @param {Overview} overview
  * @returns {Result}
@@ -39,7 +43,7 @@ function liveness(overview) {
   const value = `${nodes.length - down.length} of ${nodes.length} live`;
   if (down.length) return ['critical', value, `Cannot reach ${list(down)}`];
   for (const { id, summary, error } of nodes) {
-    const trouble = summary ? summary.trouble : `no report (${error})`;
+    const trouble = summary ? troubleOf(summary) : `no report (${error})`;
     if (trouble) return ['warning', value, `${nodeName(id)}: ${trouble}`];
   }
   const skewed = reports(overview).find((report) => report.clockOffset > report.maxOffset / 2);
@@ -106,7 +110,7 @@ function replication(overview) {
 function capacity(overview) {
   const all = reports(overview).sort((a, b) => (diskUsed(b) ?? 0) - (diskUsed(a) ?? 0));
   const full = all.filter((report) => report.full).map((report) => nodeName(report.id));
-  if (full.length) return ['critical', 'Disk full', `Ranges on ${list(full)} reject writes`];
+  if (full.length) return ['critical', 'Disk full', `Free space on ${list(full)}`];
   const used = diskUsed(all[0]);
   if (used == null) return ['neutral', 'Unknown', 'No node reports the size of its disk'];
   const detail = `${bytes(all[0].disk?.free)} free on ${nodeName(all[0].id)}, the fullest disk`;

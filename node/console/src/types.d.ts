@@ -66,6 +66,8 @@ interface Summary {
   underReplicated: number;
   disk: { free: number; total: number } | null;
   full: boolean;
+  /** The resource in which the node is much slower than the others. An earlier build omits it. */
+  slow?: string | null;
   clockOffset: number;
   maxOffset: number;
   certificates: { name: string; expires: number; renewed: boolean }[];

@@ -66,6 +66,7 @@ test('a problem on one node shows in the matching check', () => {
     [{ underReplicated: 1 }, 'Replication warning'],
     [{ disk: { free: 14, total: 100 } }, 'Disk space warning'],
     [{ full: true }, 'Disk space critical'],
+    [{ slow: 'CPU' }, 'Nodes warning'],
     [{ clockOffset: 0.3 }, 'Nodes warning'],
     [{ worstSlot: { ...slot, lag: 899 } }, ''],
     [{ worstSlot: { ...slot, lag: 901 } }, 'Change streams warning'],

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio_postgres::SimpleQueryMessage;
 
 use crate::harness::{Cluster, Node, connect, eventually, free, meridian, run, text, wait_until};
-use crate::http;
+use crate::http::metric;
 
 const ROWS: u64 = 6_000;
 /// A row's text, which does not compress.
@@ -67,12 +67,6 @@ fn lose_block(store: &Path, tenths: u64) {
 
 fn check(rpc: &str) -> Output {
     run(&["node", "check", "--insecure", "--rpc-addr", rpc])
-}
-
-fn metric(address: &str, name: &str) -> u64 {
-    let body = http::send(address, None, "GET /metrics", &[], "").unwrap().body;
-    let value = body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    value.unwrap().parse().unwrap()
 }
 
 fn intact_rows(table: &str) -> String {

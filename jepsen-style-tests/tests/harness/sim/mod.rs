@@ -20,6 +20,7 @@ mod regions;
 mod restore;
 mod round_trips;
 mod scale;
+mod sick_nodes;
 mod upgrade;
 
 use std::cell::RefCell;
@@ -385,19 +386,21 @@ async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
             let system = write(&[SYSTEM_PREFIX, 9], Some("v")).await;
             [write(KEY, Some("v")).await, write(KEY, None).await, system]
         };
-        for full in [holder, follower] {
-            cluster.disk(full).set_free(Some(512 << 20));
-            assert_eq!(all().await, ["53100", "done", "done"]);
-            cluster.disk(full).set_free(Some(100 << 20));
-            assert_eq!(all().await, ["53100", "53100", "done"]);
-            cluster.disk(full).set_free(None);
-            assert_eq!(all().await, ["done"; 3]);
+        let (short, out) = (Some(512 << 20), Some(100 << 20));
+        for (free, expected) in [
+            ([None, out], ["done"; 3]),
+            ([short, None], ["done"; 3]),
+            ([short, out], ["53100", "done", "done"]),
+            ([out, out], ["53100", "53100", "done"]),
+            ([None, None], ["done"; 3]),
+            ([None, out], ["done"; 3]),
+        ] {
+            cluster.disk(holder).set_free(free[0]);
+            cluster.disk(follower).set_free(free[1]);
+            assert_eq!(all().await, expected, "{free:?}");
         }
-        cluster.disk(follower).set_free(Some(0));
-        assert_eq!(all().await[0], "53100");
         cluster.crash(follower).await;
-        tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(all().await, ["done"; 3], "who is gone keeps nobody from writing");
+        assert_eq!(all().await, ["done"; 3], "a dead node's disk does not count");
         cluster.stop().await;
         assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
     })

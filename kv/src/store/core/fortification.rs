@@ -34,6 +34,7 @@ use crate::range::bootstrap::META_RANGE;
 use crate::range::command::CommandKind;
 use crate::range::descriptor::Replica as Member;
 use crate::range::lease::{Holder, Lease};
+use crate::range::nodes::DiskStatus;
 use crate::rpc::{Fortification, RaftMessage};
 use crate::store::shared::{Published, ReceivedSupport, WithdrawnSupport};
 
@@ -171,6 +172,8 @@ pub(super) struct TickInputs {
     pub(super) calm_ticks: u64,
     /// The node is not draining and its disk is not stalled.
     pub(super) is_well: bool,
+    /// The neighbours that are out of disk space.
+    pub(super) full: Vec<NodeId>,
     /// The selected mutant, if it concerns pledges or sleep.
     pub(super) mutant: Option<Mutant>,
 }
@@ -292,6 +295,7 @@ impl Core {
             .into_iter()
             .find(|mutant| self.env.mutation(*mutant)),
             is_well: !is_draining && !self.shared.disk.is_suspected(),
+            full: self.shared.health.peers_with(|peer| peer.room() == DiskStatus::Out),
         }
     }
 

@@ -76,10 +76,11 @@ impl Core {
                 }
                 return;
             }
-            // An outgoing replica takes no lease (MEMBERS-2). A draining node takes one only if the
-            // range has long had none.
+            // An outgoing replica takes no lease (MEMBERS-2). A draining or sick node takes one
+            // only if the range has long had none (SICKNESS-2).
             _ if !state.descriptor.may_lead(id)
-                || self.shared.draining.load(Ordering::SeqCst)
+                || (self.shared.draining.load(Ordering::SeqCst)
+                    || self.shared.yields_lease(&state.descriptor))
                     && !others.is_empty()
                     && now < end.saturating_add(duration * 2) =>
             {

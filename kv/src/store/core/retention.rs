@@ -66,7 +66,7 @@ impl Replica {
             // A replica is silent while installing a snapshot (STORE-SNAPSHOT-8). The sender
             // detects its failure.
             if follower.state != FollowerState::TakesSnapshot
-                && tick - last_live > FOLLOWER_DOWN_TICKS
+                && (tick - last_live > FOLLOWER_DOWN_TICKS || self.group.is_paused(id))
             {
                 follower.state = FollowerState::Gone;
             }
@@ -135,8 +135,10 @@ impl Core {
             return;
         };
         let mut retention = self.retention;
-        // Every replica stores the same log.
-        if self.shared.least_room(self.env.node_id, &state.descriptor).is_some() {
+        // Every replica that gets the entries stores the same log.
+        let members = state.descriptor.replicas.iter();
+        let receiving = members.filter(|member| !replica.group.is_paused(member.id()));
+        if self.shared.least_room(self.env.node_id, receiving).is_some() {
             retention.pressure = retention.pressure.max(Pressure::High);
         }
         let index = replica.may_truncate(&self.config, retention, state, self.ticks, is_due);

@@ -39,7 +39,7 @@ impl Core {
     }
 
     /// Schedules a snapshot at `index` or later. Returns false if its slot is taken, or if it
-    /// would fail at a lost span.
+    /// would fail at a lost span or a full disk.
     pub(super) fn start_snapshot(
         &mut self,
         range: RangeId,
@@ -47,6 +47,7 @@ impl Core {
         index: u64,
     ) -> bool {
         let replica = self.replicas.get(&range).filter(|replica| !self.refills.is_damaged(replica));
+        let replica = replica.filter(|replica| !replica.group.is_paused(to));
         let address = replica.and_then(|replica| replica.peers.address(to));
         let bytes = replica.and_then(|it| it.state.as_ref()).map_or(0, |state| state.size.total());
         let is_large = bytes > self.shared.default_zone_config().segment_bytes()

@@ -8,7 +8,9 @@ const TONES = {
   node_down: 'critical',
   quorum_lost: 'critical',
   disk_full: 'critical',
+  node_slow: 'warning',
   node_up: 'good',
+  node_fast: 'good',
   quorum_restored: 'good',
   disk_ok: 'good',
 };

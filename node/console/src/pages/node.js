@@ -1,6 +1,7 @@
 import { get } from '../api.js';
 import { imbalanceOf } from '../balance.js';
 import { Charts } from '../chart.js';
+import { troubleOf } from '../checks.js';
 import { el, patch } from '../dom.js';
 import { bytes, count, dateTime, latency, nodeName } from '../format.js';
 import { Table, numeric } from '../table.js';
@@ -34,7 +35,7 @@ const TRIPS = {
 /** @param {ClusterNode} node */
 function details(node) {
   const { summary } = node;
-  const trouble = summary?.trouble ?? node.error;
+  const trouble = (summary && troubleOf(summary)) ?? node.error;
   const expiries = summary?.certificates.map(({ name, expires, renewed }) => [
     `${name === 'ca' ? 'CA' : 'Node'} certificate expires`,
     dateTime(expires) + (renewed ? ' (renewed automatically)' : ''),

@@ -19,6 +19,8 @@ export function stateOf({ reachable, leaving, summary }) {
   if (!summary) return 'no report';
   if (leaving) return 'leaving';
   if (summary.draining) return 'draining';
+  if (summary.slow) return 'slow';
+  if (summary.full) return 'disk full';
   return summary.trouble ? 'not ready' : 'live';
 }
 

@@ -176,6 +176,7 @@ async fn summary(monitor: &Monitor) -> Value {
         "underReplicated": ranges.under_replicated,
         "disk": disk.map(|disk| json!({ "free": disk.free, "total": disk.total })),
         "full": totals.is_full,
+        "slow": totals.slow,
         "clockOffset": clock.largest_offset().as_secs_f64(),
         "maxOffset": clock.max_offset().as_secs_f64(),
         "certificates": Value::from_iter(certificates),
