@@ -38,6 +38,7 @@ mod past_copy;
 mod plain_oids;
 mod recomputation;
 
+mod locale;
 mod rekey;
 mod roles;
 mod schedules;

@@ -38,7 +38,7 @@ use crate::schedules::{PlacedSchedules, ScheduleMerge};
 use crate::selection::{self, Descriptors};
 use crate::source::Source;
 use crate::state::{DatabasePlan, RestorePlan};
-use crate::{plain_oids, sequences};
+use crate::{locale, plain_oids, sequences};
 
 /// Everything that a restore adds to the catalog.
 pub(crate) struct Placement {
@@ -133,7 +133,10 @@ impl Placement {
                 }
             }
             schedules.add_ttl(target, &source.descriptors, &rewriter)?;
-            let contents = renumbered(&source, database.id, is_whole, &mut rewriter)?;
+            let mut contents = renumbered(&source, database.id, is_whole, &mut rewriter)?;
+            for table in contents.descriptors.values_mut().filter_map(Descriptor::relation_mut) {
+                locale::adopt(table, &database.locale)?;
+            }
             contents.check_names(&existing).map_err(|error| {
                 error.hint("Drop it, or restore under another name or into another database.")
             })?;
@@ -334,7 +337,7 @@ fn new_database(plan: &RestorePlan, target: &DatabasePlan, from: &Database) -> D
         Some(copy) => (copy.owner, copy.allows_connections, copy.is_template),
         None => (new.first_owner, from.allows_connections, from.is_template),
     };
-    Database { id: new.id, name: new.name, first_owner, allows_connections, is_template }
+    Database { first_owner, allows_connections, is_template, locale: from.locale.clone(), ..new }
 }
 
 /// Reduces `source` to the plan's tables and those of their dependencies that the target lacks.

@@ -2,6 +2,7 @@
 //!
 //! Only the key prefix changes, except in tables with `regclass` and similar columns. Their rows
 //! are rewritten, and the generated values and entries that depend on such values are derived again.
+//! So are all entries of a table that moves to a database with another collation.
 
 use std::ops::Range;
 
@@ -53,6 +54,8 @@ struct RowChange<'t> {
     columns: Vec<&'t ColumnDescriptor>,
     /// The positions and expressions of those that are computed from OIDs.
     computed: Vec<(usize, Generation)>,
+    /// The table with the order of its new keys, if they cannot be those that it had.
+    reordered: Option<Box<TableDescriptor>>,
 }
 
 impl<'t> RowChange<'t> {
@@ -75,18 +78,34 @@ impl<'t> RowChange<'t> {
                 computed.push((at, generation));
             }
         }
-        RowChange { table, columns, computed }
+        let has_other_keys = |index: &IndexDescriptor| {
+            index.key.iter().enumerate().any(|(at, (id, _))| {
+                table.position(*id).map(|place| table.columns[place].ty).is_some_and(|ty| {
+                    !table.key_type(index, at, ty).orders_like(new.key_type(index, at, ty))
+                })
+            })
+        };
+        // This build cannot derive some entries of an outdated index and keep the others.
+        let is_reordered = table.indexes.iter().any(has_other_keys)
+            || table.has_outdated_index() && !columns.is_empty();
+        let reordered = is_reordered.then(|| {
+            let mut reordered = TableDescriptor { locale: new.locale.clone(), ..table.clone() };
+            reordered.renew_collation_version();
+            Box::new(reordered)
+        });
+        RowChange { table, columns, computed, reordered }
     }
 
     /// Returns whether an index's entries may change.
     fn affects(&self, index: &IndexDescriptor) -> bool {
-        self.columns.iter().any(|column| {
-            let mut keys =
-                self.table.primary().into_iter().chain([index]).flat_map(|index| &index.key);
-            self.table.holds_rows(index)
-                || index.include.contains(&column.id)
-                || keys.any(|(id, _)| *id == column.id)
-        })
+        self.reordered.is_some()
+            || self.columns.iter().any(|column| {
+                let mut keys =
+                    self.table.primary().into_iter().chain([index]).flat_map(|index| &index.key);
+                self.table.holds_rows(index)
+                    || index.include.contains(&column.id)
+                    || keys.any(|(id, _)| *id == column.id)
+            })
     }
 }
 
@@ -124,7 +143,7 @@ impl<'t> Rekeyer<'t> {
                     }
                 }
             }
-            if !change.columns.is_empty() {
+            if !change.columns.is_empty() || change.reordered.is_some() {
                 let source = row::index_span(old.place(), old.primary_id());
                 let (target, rewritten) = (row::table_prefix(new.place()), Some(change));
                 mappings.push(Mapping { source, target, rewritten, has_headers: false });
@@ -211,6 +230,7 @@ impl<'t> Rekeyer<'t> {
             for (at, generation) in &change.computed {
                 values[*at] = generation.evaluate(&values)?;
             }
+            let table = change.reordered.as_deref().unwrap_or(table);
             let prefix = row::table_prefix(table.place()).len();
             for index in table.indexes.iter().filter(|index| change.affects(index)) {
                 for entry in bulk::all_entries(table, index, &values, &self.version)? {

@@ -204,6 +204,8 @@ impl Rewriter {
                     is_recorded: _,
                     next_hidden: _,
                 },
+            // The caller chooses the database.
+            locale: _,
             checks,
             foreign_keys,
             references,
@@ -354,6 +356,7 @@ impl Rewriter {
             partial: _,
             predicate_buckets: _,
             canonical_keys: _,
+            collation_version: _,
             stores_include: _,
             is_side: _,
             include: _,

@@ -9,6 +9,7 @@ pub mod extension;
 pub mod family;
 pub mod foreign_key;
 mod index;
+mod key_order;
 pub mod layout;
 pub mod locality;
 pub mod logins;

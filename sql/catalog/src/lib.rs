@@ -19,7 +19,7 @@ use std::sync::Arc;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{CollationDef, Loaded, NamedCollation, SqlType, TextStyle};
+use sql_values::types::{CollationDef, DatabaseLocale, Loaded, NamedCollation, SqlType, TextStyle};
 
 use descriptor::database::{Database, DatabaseId};
 use descriptor::policy::{AppliedPolicies, TableAccess};
@@ -301,6 +301,10 @@ pub trait CatalogView: Send + Sync {
     /// Returns the current database's ID.
     fn database_id(&self) -> DatabaseId {
         DatabaseId::FIRST
+    }
+    /// Returns the current database's locale.
+    fn locale(&self) -> DatabaseLocale {
+        DatabaseLocale::default()
     }
     /// Every database, for a statement that asks about them.
     fn databases(&self) -> Vec<Database> {

@@ -67,8 +67,8 @@ pub struct ColumnStatistics {
     pub distinct: f64,
     /// The most common non-NULL values, each with its fraction of all rows.
     pub common: Vec<(Datum, f64)>,
-    /// Bounds that divide the other non-NULL values into equally large groups, ascending by
-    /// [`SqlType::compare`]. May be empty.
+    /// Bounds that divide the other non-NULL values into equally large groups, in the order
+    /// of the column's collation. May be empty.
     pub histogram: Vec<Datum>,
 }
 

@@ -27,7 +27,7 @@ fn comparable_form(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Returns a string's collation sort key as stored in indexes, or the keys of an array's elements.
 fn collation_key(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let order = IcuOrder::of_text(text(args, 1)?)?;
+    let order = IcuOrder::cached(text(args, 1)?)?;
     ctx.reserve(heap_bytes(&args[0]).saturating_mul(KEY_GROWTH))?;
     let key = |value: &Datum| match value {
         Datum::Text(text) => Ok(Datum::Bytea(order.key(text).into())),

@@ -224,6 +224,20 @@ pub struct SortKey {
     pub descending: bool,
     /// NULLs before all others.
     pub nulls_first: bool,
+    /// The type whose order applies, unless it is the expression's own.
+    pub ordered_as: Option<SqlType>,
+}
+
+impl SortKey {
+    /// Creates a key in the order of the expression's type, with NULL above all values.
+    pub fn of(expr: Expr, descending: bool) -> SortKey {
+        SortKey { expr, descending, nulls_first: descending, ordered_as: None }
+    }
+
+    /// Returns the type that compares its values.
+    pub fn ty(&self) -> SqlType {
+        self.ordered_as.unwrap_or_else(|| self.expr.ty())
+    }
 }
 
 impl Expr {

@@ -195,7 +195,7 @@ pub fn index_span(table: QualifiedTableId, index: IndexId) -> Range<Bytes> {
     prefix_span(&index_prefix(table, index))
 }
 
-/// A key column's type, and whether it descends.
+/// The type that encodes a key column, and whether the column descends.
 pub fn key_column(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -204,7 +204,7 @@ pub fn key_column(
     let (id, descending) =
         *index.key.get(at).ok_or_else(|| SqlError::internal("an index has fewer columns"))?;
     let position = table.position(id).ok_or_else(|| SqlError::internal("a key column is gone"))?;
-    Ok((table.columns[position].ty, descending))
+    Ok((table.key_type(index, at, table.columns[position].ty), descending))
 }
 
 /// Appends one key column. `is_canonical` is [`IndexDescriptor::canonical_keys`].
@@ -229,6 +229,7 @@ fn append_columns(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<bool> {
+    index.check_current()?;
     let mut has_null = false;
     for (at, (id, _)) in index.key.iter().enumerate() {
         let (ty, descending) = key_column(table, index, at)?;
@@ -417,6 +418,7 @@ fn append_values(
 ) -> SqlResult<Vec<u8>> {
     let mut out = index_prefix(table.place(), index.id);
     for (at, value) in values.iter().enumerate() {
+        index.check_current()?;
         let (ty, descending) = key_column(table, index, at)?;
         encode_column(&mut out, ty, value, descending, index.canonical_keys)?;
     }
@@ -445,6 +447,7 @@ pub fn bounded_span(
     if lower.is_none() && upper.is_none() {
         return Ok(Some(prefix_span(&prefix)));
     }
+    index.check_current()?;
     let (ty, descending) = key_column(table, index, equal.len())?;
     let with = |value: &Datum| -> SqlResult<Vec<u8>> {
         let mut key = prefix.clone();

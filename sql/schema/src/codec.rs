@@ -35,7 +35,7 @@ use sql_catalog::descriptor::{
 use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
-use sql_values::types::{Datum, Held, UserType};
+use sql_values::types::{DatabaseLocale, Datum, Held, UserType};
 use txn::db::{Txn, TxnError};
 use txn::version::NodeVersion;
 
@@ -139,6 +139,9 @@ struct Table {
     /// Since version 23.
     #[prost(message, repeated, tag = "645")]
     subobject_oids: Vec<subobject::StoredOid>,
+    /// Since version 23: [`DatabaseLocale::names`].
+    #[prost(string, repeated, tag = "830")]
+    locale: Vec<String>,
     /// Since version 22: it is a cast.
     #[prost(message, optional, tag = "330")]
     cast: Option<cast::StoredCast>,
@@ -563,6 +566,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         made,
         family,
         layout,
+        locale: table.locale.names().to_vec(),
         routines: descriptor.routines().iter().map(encode_routine).collect(),
         triggers: table.triggers.iter().map(encode_trigger).collect(),
         disabled_foreign_keys: table.disabled_foreign_keys.clone(),
@@ -866,12 +870,13 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
         (None, Some(view)) => RelationKind::View(decode_view(view)?),
         (None, None) => RelationKind::Table,
     };
-    Ok(Descriptor::from(TableDescriptor {
+    let mut relation = TableDescriptor {
         header,
         kind,
         family: decode_family(table.family)?,
         row_security: policy::decode(table.row_security)?,
         layout: decode_layout(table.layout)?,
+        locale: DatabaseLocale::of_stored(&table.locale)?,
         triggers: table.triggers.into_iter().map(decode_trigger).collect::<SqlResult<_>>()?,
         disabled_foreign_keys: table.disabled_foreign_keys,
         persistence: numbered(&PERSISTENCES, table.persistence)?,
@@ -892,7 +897,9 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
         replica_index: table.replica_index,
         publications: publication::decode_entries(table.publication_entries)?,
         next_index: table.next_index,
-    }))
+    };
+    relation.adopt_collation_version();
+    Ok(relation.into())
 }
 
 /// Converts a decoding error to a transaction error.

@@ -7,6 +7,7 @@ use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME, MAINTENANCE, TEMPLATES};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::DatabaseLocale;
 use txn::db::{Txn, TxnError};
 
 use crate::{codec, keys};
@@ -26,13 +27,17 @@ struct Record {
     allows_connections: bool,
     #[prost(bool, tag = "5")]
     is_template: bool,
+    /// [`DatabaseLocale::names`]. Written only once `Gate::Definitions4` is active.
+    #[prost(string, repeated, tag = "6")]
+    locale: Vec<String>,
 }
 
 fn decode(bytes: &[u8]) -> Result<Option<Database>, TxnError> {
-    let Record { id, name, first_owner, allows_connections, is_template } =
+    let Record { id, name, first_owner, allows_connections, is_template, locale } =
         codec::decode_in_txn(bytes)?;
+    let locale = DatabaseLocale::of_stored(&locale).map_err(codec::invalid)?;
     let id = id.map(DatabaseId);
-    Ok(id.map(|id| Database { id, name, first_owner, allows_connections, is_template }))
+    Ok(id.map(|id| Database { id, name, first_owner, allows_connections, is_template, locale }))
 }
 
 /// Returns the immutable built-in databases.
@@ -90,8 +95,10 @@ pub(crate) fn decode_all(rows: Vec<txn::rows::Row>) -> SqlResult<Vec<Database>> 
 
 /// Writes a database under its name.
 pub fn put(txn: &mut Txn, database: &Database) -> SqlResult<()> {
-    let Database { id, name, first_owner, allows_connections, is_template } = database.clone();
-    let record = Record { id: Some(id.0), name, first_owner, allows_connections, is_template };
+    let Database { id, name, first_owner, allows_connections, is_template, locale } =
+        database.clone();
+    let (id, locale) = (Some(id.0), locale.names().to_vec());
+    let record = Record { id, name, first_owner, allows_connections, is_template, locale };
     txn.put(keys::database(&database.name), codec::encode(&record)).or_sql()
 }
 

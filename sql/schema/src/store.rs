@@ -52,6 +52,7 @@ use sql_catalog::descriptor::{
 };
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::DatabaseLocale;
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
@@ -340,6 +341,11 @@ impl TxnCatalog {
         self.database
     }
 
+    /// Returns the database's locale.
+    pub fn locale(&self) -> DatabaseLocale {
+        self.presence.as_ref().map(|known| known.database.locale.clone()).unwrap_or_default()
+    }
+
     fn place(&self, id: TableId) -> QualifiedTableId {
         self.database.place(id)
     }
@@ -539,6 +545,9 @@ impl TxnCatalog {
             if !table.is_relation() && !table.is_type() {
                 table.rights.own.grants = None;
             }
+        }
+        if let Some(relation) = table.relation_mut() {
+            relation.locale = self.locale();
         }
         self.created.insert(table.id);
         self.changing.insert(table.id);

@@ -19,6 +19,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
 use sql_values::temp::{TempFile, TempSpace};
+use sql_values::types::DatabaseLocale;
 use txn::Env;
 use txn::db::{Db, SpillFile, SpillStorage};
 use txn::zone_config::RegionConfig;
@@ -212,6 +213,11 @@ impl SqlEngine {
         let database = found.id;
         let presence = (database != DatabaseId::FIRST).then(|| self.presences.guest(found));
         Arc::new(SqlEngine { database, presence, ..self.clone() })
+    }
+
+    /// Returns the database's locale.
+    pub fn locale(&self) -> DatabaseLocale {
+        self.presence.as_ref().map(|known| known.database.locale.clone()).unwrap_or_default()
     }
 
     /// Returns the database's regions, if the cluster has several. The answer may lag by a second.

@@ -33,7 +33,7 @@ use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::interrupt::Interrupt;
-use sql_values::types::{SqlType, TextStyle};
+use sql_values::types::{DatabaseLocale, SqlType, TextStyle};
 
 /// The session context for catalog lookups.
 #[derive(Clone, Debug)]
@@ -668,8 +668,13 @@ impl CatalogView for StatementCatalog<'_> {
         self.catalog.database()
     }
 
+    fn locale(&self) -> DatabaseLocale {
+        self.catalog.locale()
+    }
+
     fn databases(&self) -> Vec<Database> {
         let own = Database::new(self.database_id(), self.database());
+        let own = Database { locale: self.locale(), ..own };
         let Some(all) = self.catalog.known_databases() else { return vec![own] };
         // Use the session's name for the current database.
         let others = all.iter().filter(|known| known.id == own.id || known.name != own.name);

@@ -40,7 +40,7 @@ pub async fn start_copy(
     if as_of.is_some() {
         Box::pin(crate::past_copy::check_owner(cx, &source, template)).await?;
     }
-    let Database { id, name, first_owner: owner, allows_connections, is_template } = new;
+    let Database { id, name, first_owner: owner, allows_connections, is_template, .. } = new;
     let subject = [&name, &template.name].map(|name| quoted_identifier(name)).join(" TEMPLATE ");
     let mut plan = RestorePlan {
         at: source.at.raw(),

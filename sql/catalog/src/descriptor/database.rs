@@ -1,5 +1,7 @@
 //! Databases. Each has its own schemas, names and key space. Roles and object IDs are cluster-wide.
 
+use sql_values::types::DatabaseLocale;
+
 use super::TableId;
 use super::rights::BOOTSTRAP_ROLE;
 
@@ -41,6 +43,8 @@ pub struct Database {
     pub allows_connections: bool,
     /// IS_TEMPLATE: it cannot be dropped.
     pub is_template: bool,
+    /// How it orders text and maps case.
+    pub locale: DatabaseLocale,
 }
 
 impl Database {
@@ -52,6 +56,7 @@ impl Database {
             first_owner: BOOTSTRAP_ROLE,
             allows_connections: true,
             is_template: false,
+            locale: DatabaseLocale::default(),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Indexes, and the key constraints that they enforce.
 
+use sql_values::types::COLLATION_VERSION;
+
 use super::method::{ExclusionOperator, IndexMethod};
 use super::{ColumnId, IndexId};
 
@@ -35,6 +37,8 @@ pub struct IndexDescriptor {
     pub predicate_buckets: bool,
     /// True if keys omit the weights and prefix marks of a `tsquery`, which equality ignores.
     pub canonical_keys: bool,
+    /// The [`COLLATION_VERSION`] under which its entries were computed.
+    pub collation_version: u32,
     /// INCLUDE columns.
     pub include: Vec<ColumnId>,
     /// True if each entry has a copy with the INCLUDE columns, in the index's side span.
@@ -94,6 +98,7 @@ impl IndexDescriptor {
             partial: false,
             predicate_buckets: false,
             canonical_keys: false,
+            collation_version: COLLATION_VERSION,
             include: Vec::new(),
             stores_include: false,
             is_side: false,

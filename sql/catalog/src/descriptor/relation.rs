@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::ops::{Deref, DerefMut};
 
+use sql_values::types::DatabaseLocale;
+
 use super::family::Family;
 use super::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use super::layout::{FIRST_HIDDEN, Layout};
@@ -73,6 +75,8 @@ pub struct TableDescriptor {
     pub building: Vec<IndexDescriptor>,
     /// The physical row layout.
     pub layout: Layout,
+    /// Its database's locale, which the catalog sets when it is created.
+    pub locale: DatabaseLocale,
     /// Check constraints.
     pub checks: Vec<CheckDescriptor>,
     /// Outgoing foreign keys.
@@ -131,6 +135,7 @@ impl TableDescriptor {
             indexes: Vec::new(),
             building: Vec::new(),
             layout: Layout::default(),
+            locale: DatabaseLocale::default(),
             checks: Vec::new(),
             foreign_keys: Vec::new(),
             references: Vec::new(),

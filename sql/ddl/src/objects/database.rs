@@ -3,6 +3,8 @@
 //! A new database is a single catalog row. DROP deletes that row once no session remains
 //! (`sql_schema::presence`), and the database's keys after the commit.
 
+mod locale;
+
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
@@ -42,7 +44,8 @@ impl Run for CreateDatabase {
         if self.template().is_some() {
             return Err(SqlError::unsupported("copying a database from a function"));
         }
-        let (new, notices) = prepare(cx, self).await?;
+        let (locale, notices) = locale::choose(cx, self, None)?;
+        let new = Database { locale, ..prepare(cx, self).await? };
         databases::put(&mut cx.open.txn, &new)?;
         if !self.regions.is_empty() {
             let config = sql_schema::regions::with_clauses(None, &self.regions)?;
@@ -56,14 +59,10 @@ impl Run for CreateDatabase {
     }
 }
 
-/// Does all of CREATE DATABASE except storing the new database.
-async fn prepare(
-    cx: &mut CatalogEditor<'_>,
-    create: &CreateDatabase,
-) -> SqlResult<(Database, Vec<SqlError>)> {
+/// Does all of CREATE DATABASE except choosing the locale and storing the new database.
+async fn prepare(cx: &mut CatalogEditor<'_>, create: &CreateDatabase) -> SqlResult<Database> {
     let mut new = Database::new(DatabaseId::FIRST, &create.name);
     new.first_owner = cx.current_role.role;
-    let mut notices = Vec::new();
     for option in &create.options {
         match (option.name.as_str(), option.value.as_deref()) {
             ("owner", Some(name)) => {
@@ -72,11 +71,6 @@ async fn prepare(
                 rights::check_may_become(&cx.current_role, new.first_owner, &spec)?;
             }
             ("encoding", Some(name)) => check_encoding(name)?,
-            ("locale" | "lc_collate" | "icu_locale" | "builtin_locale", Some(name))
-                if !orders_by_bytes(name) =>
-            {
-                notices = vec![ignored_locale(name)];
-            }
             ("tablespace", Some(name)) if name != "pg_default" => {
                 return Err(undefined_object(format!("tablespace \"{name}\" does not exist")));
             }
@@ -105,7 +99,7 @@ async fn prepare(
     new.id = DatabaseId(Catalog::of(cx).allocate(1).await?);
     set_database_limit(cx, new.id, &create.options).await?;
     confine_first_zone(&mut cx.open.txn).await?;
-    Ok((new, notices))
+    Ok(new)
 }
 
 /// Checks CREATE DATABASE with a template. Returns the database that the copy will publish, the
@@ -123,7 +117,7 @@ pub async fn prepare_copy(
         return Err(SqlError::unsupported("naming regions for a copy of a database")
             .hint("The copy has the regions of its template. Change them with ALTER DATABASE."));
     }
-    let (new, notices) = prepare(cx, create).await?;
+    let new = prepare(cx, create).await?;
     let name = create.template().unwrap_or_default();
     let Some(template) = lookup::find_database(cx, name).await? else {
         let text = format!("template database \"{name}\" does not exist");
@@ -138,7 +132,8 @@ pub async fn prepare_copy(
             }
         })?;
     }
-    Ok((new, template, notices))
+    let (locale, notices) = locale::choose(cx, create, Some(&template.locale))?;
+    Ok((Database { locale, ..new }, template, notices))
 }
 
 /// Applies an option that is valid in both CREATE and ALTER.
@@ -169,16 +164,6 @@ fn check_encoding(name: &str) -> SqlResult<()> {
         "utf8" | "unicode" | "6" => Ok(()),
         _ => Err(SqlError::unsupported(format!("a database with the encoding \"{name}\""))),
     }
-}
-
-fn orders_by_bytes(locale: &str) -> bool {
-    matches!(locale.split('.').next(), Some("C" | "POSIX"))
-}
-
-/// Warns that a locale is ignored. Nearly all dumps name one and must still restore.
-fn ignored_locale(name: &str) -> SqlError {
-    SqlError::new(SqlState::WARNING, format!("the database has the locale \"C\", not \"{name}\""))
-        .detail("Text is ordered by its bytes unless COLLATE says otherwise.")
 }
 
 impl Run for DropDatabase {

@@ -43,6 +43,15 @@ pub(super) async fn create_range(
     if let Some(difference) = &new.difference {
         check_difference(cx, difference, subtype).await?;
     }
+    // Ranges compare their bounds without a type, and so by bytes.
+    let (locale, mut subtype) = (cx.open.catalog.locale(), subtype);
+    if locale.affects(subtype) {
+        subtype = lookup::collated(cx, subtype, new.collation.as_ref()).await?;
+    }
+    if locale.affects(subtype) {
+        let what = format!("a range over {} under the locale \"{locale}\"", subtype.name());
+        return Err(SqlError::unsupported(what).hint("Give a range of strings COLLATION = \"C\"."));
+    }
     let schema = names::target_schema(cx, name).await?;
     if Catalog::of(cx).is_named(&schema, &name.name).await? {
         return Err(type_exists(&name.name));

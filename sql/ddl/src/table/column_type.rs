@@ -28,8 +28,10 @@ use crate::{bodies, definition, field_users, virtual_column};
 use crate::{ingestion, lookup, publications};
 
 /// Returns whether every stored `from` value is a valid `to` value without conversion.
-fn are_kept(from: SqlType, to: SqlType) -> bool {
-    let (is_alike, from, to) = (from.orders_like(to), from.uncollated(), to.uncollated());
+fn are_kept(table: &TableDescriptor, from: SqlType, to: SqlType) -> bool {
+    let is_alike =
+        from.orders_like(to) && table.locale.ordered(from).orders_like(table.locale.ordered(to));
+    let (from, to) = (from.uncollated(), to.uncollated());
     let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_));
     let length = |ty: SqlType| match ty {
         SqlType::Varchar(length) => length,
@@ -131,7 +133,7 @@ pub(super) async fn set_types(
     }
     for Conversion { name, ty, using, .. } in &conversions {
         let from = column(old, name)?.ty;
-        if using.is_some() || !are_kept(from, *ty) && !is_widening(from, *ty) {
+        if using.is_some() || !are_kept(old, from, *ty) && !is_widening(from, *ty) {
             Box::pin(super::key::global_key::check_converted(cx, old, name)).await?;
             foreign_key::check_keys_with(cx, old.id, name).await?;
         }
@@ -209,7 +211,7 @@ async fn converted_value(
     let users = Box::pin(field_users::of_column(cx, old, id)).await?;
     match field_users::check_none(&users, name) {
         // A view casts the values back to the old type, which could round or cut any others.
-        Err(refusal) if are_kept(ty, from) || is_widening(from, ty) => cx.tolerate(refusal),
+        Err(refusal) if are_kept(old, ty, from) || is_widening(from, ty) => cx.tolerate(refusal),
         checked => checked?,
     }
     if let Some(text) = &found.generated {
@@ -246,7 +248,7 @@ async fn converted_value(
             index_method::check_column(index, at, ty)?;
         }
     }
-    if using.is_none() && are_kept(from, ty) {
+    if using.is_none() && are_kept(old, from, ty) {
         return Ok((value, Origin::Same));
     }
     let is_computed_with = is_computed_with(cx, old, id).await?;

@@ -4,7 +4,7 @@
 //! which blocks no query, and rebuilds only if one differs.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::bulk;
 use sql_parse::{Reindex, ReindexTarget};
 use sql_plan::Expr;
@@ -206,6 +206,9 @@ pub(super) async fn reindex(
     indexes: &[u32],
     compares_first: bool,
 ) -> SqlResult<()> {
+    if table.has_outdated_index() {
+        return Box::pin(renew_collation_version(cx, table)).await;
+    }
     if table.is_partitioned() {
         return Ok(());
     }
@@ -237,13 +240,7 @@ pub(super) async fn reindex(
     }
     if let Some(values) = Box::pin(changed_values(cx, &old, indexes)).await? {
         // Rows hold the values of index expressions, so they change too.
-        rows::check_no_index_build(&old)?;
-        let mut new = (*old).clone();
-        Box::pin(ingestion::rewrite(cx, &old, &mut new, values)).await?;
-        for index in new.indexes.iter().filter(|index| index.is_checked_late()) {
-            rows::check_constraint(cx, &new, index).await?;
-        }
-        return Catalog::of(cx).update(&old, new);
+        return Box::pin(rewrite(cx, &old, values)).await;
     }
     for oid in indexes {
         let table = cx.follow_change(table.id).await?;
@@ -252,6 +249,34 @@ pub(super) async fn reindex(
             rows::clear_index(&mut cx.open.txn, &table, index).await?;
             rows::backfill(cx, &table, index).await?;
         }
+    }
+    Ok(())
+}
+
+/// Rewrites a table that has an outdated index (KEY-ORDER-2). That may be its primary index, whose
+/// keys all other entries contain.
+async fn renew_collation_version(cx: &mut DataEditor<'_>, table: &Table) -> SqlResult<()> {
+    cx.check_not_read_only(Reindex::NAME)?;
+    cx.check_unused("REINDEX", table).await?;
+    let old = cx.begin_change(table.id).await?;
+    if old.is_partitioned() {
+        return Catalog::of(cx).edit(&old, TableDescriptor::renew_collation_version);
+    }
+    let changed = Box::pin(changed_values(cx, &old, &computed_indexes(&old))).await?;
+    let values = changed.map_or_else(|| rows::values_of_rows(&old, &old), Ok)?;
+    Box::pin(rewrite(cx, &old, values)).await
+}
+
+/// Writes all rows and all index entries anew.
+async fn rewrite(cx: &mut DataEditor<'_>, old: &Table, values: Vec<Expr>) -> SqlResult<()> {
+    rows::check_no_index_build(old)?;
+    let mut new = (**old).clone();
+    new.renew_collation_version();
+    Box::pin(ingestion::rewrite(cx, old, &mut new, values)).await?;
+    // The checks query the table, so they need its new descriptor.
+    Catalog::of(cx).update(old, new.clone())?;
+    for index in new.indexes.iter().filter(|index| index.is_checked_late()) {
+        rows::check_constraint(cx, &new, index).await?;
     }
     Ok(())
 }

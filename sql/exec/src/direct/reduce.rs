@@ -17,7 +17,7 @@ pub(super) struct Keys(Vec<(SqlType, bool, bool)>);
 
 impl Keys {
     pub(super) fn ordering(keys: &[SortKey]) -> Keys {
-        Keys(keys.iter().map(|key| (key.expr.ty(), key.descending, key.nulls_first)).collect())
+        Keys(keys.iter().map(|key| (key.ty(), key.descending, key.nulls_first)).collect())
     }
 
     pub(super) fn grouping(types: impl IntoIterator<Item = SqlType>) -> Keys {

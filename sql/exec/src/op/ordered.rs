@@ -29,7 +29,7 @@ fn key_of(keys: &[SortKey], batch: &Batch, row: usize) -> SqlResult<Row> {
 fn order(keys: &[SortKey], left: &[Datum], right: &[Datum]) -> Ordering {
     let mut each = keys.iter().zip(left.iter().zip(right)).map(|(key, (a, b))| {
         let is_reversed = if a.is_null() || b.is_null() { key.nulls_first } else { key.descending };
-        let order = compare(key.expr.ty(), a, b);
+        let order = compare(key.ty(), a, b);
         if is_reversed { order.reverse() } else { order }
     });
     each.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)

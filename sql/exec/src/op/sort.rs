@@ -102,10 +102,12 @@ async fn read(
     let (mut by, mut computed) = (Vec::new(), Vec::new());
     for key in &node.keys {
         match &key.expr {
-            Expr::Slot(slot, ty) if types.get(*slot) == Some(ty) => by.push((*slot, options(key))),
+            Expr::Slot(slot, _) if types.get(*slot) == Some(&key.ty()) => {
+                by.push((*slot, options(key)));
+            }
             expr => {
                 by.push((types.len(), options(key)));
-                types.push(expr.ty());
+                types.push(key.ty());
                 computed.push(expr);
             }
         }

@@ -28,13 +28,15 @@ pub(crate) struct Reduction {
 }
 
 impl Reduction {
-    /// Keeps the leading rows of a stable sort. Returns `None` if they exceed one batch.
+    /// Keeps the leading rows of a stable sort. Returns `None` if they exceed one batch, or if
+    /// the database's collation orders them.
     pub(crate) fn top(keys: &[SortKey], limit: usize) -> Option<Self> {
         let options = |key: &SortKey| SortOptions {
             descending: key.descending,
             nulls_first: key.nulls_first,
         };
-        (1..=MAX_ROWS).contains(&limit).then(|| Reduction {
+        let is_plain = keys.iter().all(|key| key.ty() == key.expr.ty());
+        (is_plain && (1..=MAX_ROWS).contains(&limit)).then(|| Reduction {
             keys: keys.iter().map(|key| key.expr.clone()).collect(),
             order: keys.iter().map(options).collect(),
             limit,

@@ -56,6 +56,7 @@ pub(crate) fn entries(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<impl Iterator<Item = (Bytes, Bytes)> + use<>> {
+    index.check_current()?;
     let values = key_values(table, index, row);
     let is_excluded = index.partial && values.last().is_some_and(Datum::is_null);
     let (mut prefixes, mut stored) = (Vec::new(), Bytes::from_static(&[VALUE_VERSION]));

@@ -52,7 +52,7 @@ async fn a_cancelled_statement_reports_the_cause() {
 async fn a_statement_beyond_its_memory_fails_with_a_hint() {
     let many: Vec<[Option<i32>; 1]> = (0..1_000).map(|n| [Some(n)]).collect();
     let many = values(&many.iter().map(|row| &row[..]).collect::<Vec<_>>());
-    let keys = vec![SortKey { expr: slot(0), descending: false, nulls_first: false }];
+    let keys = vec![SortKey::of(slot(0), false)];
     let sort = node::Sort::of(many.clone(), keys);
     let join = Node::Join(node::Join::new(
         JoinKind::Inner,

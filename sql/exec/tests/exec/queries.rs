@@ -206,7 +206,7 @@ async fn groups_and_aggregates() {
 }
 
 fn key(expr: Expr, descending: bool, nulls_first: bool) -> SortKey {
-    SortKey { expr, descending, nulls_first }
+    SortKey { nulls_first, ..SortKey::of(expr, descending) }
 }
 
 #[tokio::test(start_paused = true)]

@@ -30,6 +30,8 @@ pub struct PartitionKeyPart {
     pub column: Option<String>,
     /// The expression as SQL text.
     pub expr: String,
+    /// The expression with its bytewise COLLATE clause, if `expr` omits one.
+    pub collated: Option<String>,
     /// The operator class, if one is named.
     pub class: Option<String>,
     /// The position in the query text.
@@ -132,7 +134,7 @@ fn key_part(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Partitio
         tokens => (tokens, None),
     };
     let expr = cursor.source.parse(tokens, cursor.end, |parser| parser.parse_expr())?;
-    let mut bare = &*expr;
+    let (mut bare, mut collated) = (&*expr, None);
     while let ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } = bare {
         if let ast::Expr::Collate { collation, .. } = bare
             && crate::name::parts(collation)?
@@ -143,13 +145,16 @@ fn key_part(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Partitio
             // Keep this collation, because it is part of the key's type.
             break;
         }
+        if matches!(bare, ast::Expr::Collate { .. }) {
+            collated.get_or_insert_with(|| plainly(bare));
+        }
         bare = inner;
     }
     let column = match bare {
         ast::Expr::Identifier(ident) => Some(fold(ident)),
         _ => None,
     };
-    Ok(PartitionKeyPart { column, expr: plainly(bare), class, position })
+    Ok(PartitionKeyPart { column, expr: plainly(bare), collated, class, position })
 }
 
 /// FOR VALUES …, or DEFAULT.

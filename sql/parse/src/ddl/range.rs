@@ -17,6 +17,8 @@ pub struct NewRange {
     pub multirange: Option<Name>,
     /// The SUBTYPE_DIFF function.
     pub difference: Option<Name>,
+    /// The COLLATION, which is a built-in one other than ICU's.
+    pub collation: Option<Name>,
 }
 
 impl NewRange {
@@ -24,6 +26,7 @@ impl NewRange {
     pub(super) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Self> {
         cursor.expect_token(&Token::LParen)?;
         let (mut subtype, mut multirange, mut difference) = (None, None, None);
+        let mut collation = None;
         loop {
             let position = cursor.position();
             let option = cursor.ident()?;
@@ -39,8 +42,12 @@ impl NewRange {
                         "a range type with a non-bytewise collation",
                     ));
                 }
+                "collation" => {
+                    collation = Some(name()?);
+                    false
+                }
                 // Ignored, because each type has only one ordering.
-                "collation" | "subtype_opclass" => false,
+                "subtype_opclass" => false,
                 "canonical" => {
                     return Err(SqlError::unsupported("the canonical form of a range type"));
                 }
@@ -62,6 +69,6 @@ impl NewRange {
             let text = "type attribute \"subtype\" is required";
             SqlError::new(SqlState::SYNTAX_ERROR, text)
         })?;
-        Ok(NewRange { subtype, multirange, difference })
+        Ok(NewRange { subtype, multirange, difference, collation })
     }
 }

@@ -139,6 +139,11 @@ fn position(ty: SqlType, value: Datum, zone: &dyn Fn() -> Zone) -> Position {
             let offset = i64::from(zone().offset_for_local(local)) * SECOND;
             Position::At(Datum::TimestampTz(finite(local.saturating_sub(offset))))
         }
+        // Partition bounds are strings, which the sort key of a deterministic collation contains.
+        (Form::Text | Form::Padded, Datum::Bytea(key)) => {
+            let text = ty.text_order().and_then(|order| order.text_in(&key).map(Datum::text));
+            Position::At(text.unwrap_or(Datum::Bytea(key)))
+        }
         (_, value) => Position::At(value),
     }
 }

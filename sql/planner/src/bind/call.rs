@@ -583,7 +583,7 @@ impl Binder<'_> {
                     for key in keys {
                         let (expr, place) = self.located(&key.expr)?;
                         let expr = self.settle(expr, place)?;
-                        order.push(super::output::sort_key(expr, &key.options)?);
+                        order.push(super::output::written_key(expr, &key.options)?);
                         places.push(place);
                     }
                 }
@@ -619,8 +619,7 @@ impl Binder<'_> {
             // Feed DISTINCT values in sorted order.
             for arg in args.iter().filter(|arg| !arg.is_volatile()) {
                 if !matches!(arg, Expr::Const(..)) && order.iter().all(|key| key.expr != *arg) {
-                    let (descending, nulls_first) = (false, false);
-                    order.push(SortKey { expr: arg.clone(), descending, nulls_first });
+                    order.push(SortKey::of(arg.clone(), false));
                 }
             }
         }
@@ -632,6 +631,8 @@ impl Binder<'_> {
             && matches!(args.as_slice(), [Expr::Row(..)]);
         let args = if counts_rows { self.normalize_values(args)? } else { args };
         let (function, args) = in_collation(&self.resolver, function, args)?;
+        let order = order.into_iter().map(|key| self.resolver.in_database_order(key));
+        let order = order.collect::<SqlResult<_>>()?;
         let call = AggregateCall { function, args, distinct, filter, order, ty, fold };
         self.levels.note_aggregate(call, position)
     }

@@ -26,7 +26,10 @@ impl Binder<'_> {
         context: CastContext,
         position: Option<u32>,
     ) -> SqlResult<Option<Expr>> {
-        let own = derivation_of(&expr);
+        let own = match derivation_of(&expr) {
+            None => self.resolver.collation_from_name(expr.ty(), to)?,
+            own => own,
+        };
         if own.is_none() && expr.ty().derivation().is_none() && to == to.uncollated() {
             return self.coerce_value(expr, to, context, position);
         }
@@ -481,7 +484,13 @@ impl Resolver<'_> {
     ) -> SqlResult<SqlType> {
         let derivation = together(types.iter().map(|(ty, place)| (ty.derivation(), *place)))?;
         if derivation.is_none() {
-            return self.common_plain_type(types, what);
+            let common = self.common_plain_type(types, what)?;
+            for (ty, _) in types.iter().filter(|_| self.locale.is_set()) {
+                if let of_name @ Some(_) = self.collation_from_name(*ty, common)? {
+                    return common.collated(of_name);
+                }
+            }
+            return Ok(common);
         }
         let plain: Vec<_> = types.iter().map(|(ty, place)| (ty.uncollated(), *place)).collect();
         let common = self.common_plain_type(&plain, what)?;

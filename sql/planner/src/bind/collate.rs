@@ -3,7 +3,8 @@
 //! An expression's type carries its collation. Before overload resolution, collatable operands
 //! receive their common collation, as does the result. Under an ICU collation, ordering operators
 //! compare sort keys, and so does equality if the collation is nondeterministic. Expressions
-//! without a collation are unchanged, except that comparisons of `citext` also use sort keys.
+//! without a collation are unchanged, except that comparisons of `citext` also use sort keys, and so
+//! do ordering operators if the [database's collation](super::locale) is not bytewise.
 
 use sql_catalog::function::{Body, Function, FunctionRef, ParamType};
 use sql_parse::name;
@@ -11,7 +12,6 @@ use sql_plan::Expr;
 use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
-use sql_values::types::pattern::pattern_of;
 use sql_values::types::{
     CollationDef, DEFAULT_COLLATION, Datum, Derivation, SqlType, TextOrder, TypeId,
 };
@@ -137,9 +137,13 @@ pub(super) fn check_searchable(name: &str, derivation: Option<Derivation>) -> Sq
     }
 }
 
+fn is_ordering(operator: &str) -> bool {
+    matches!(operator, "<" | "<=" | ">" | ">=")
+}
+
 /// Returns the ICU order if the operator must compare sort keys.
 fn order_for(operator: &str, derivation: Derivation) -> SqlResult<Option<TextOrder>> {
-    let orders = matches!(operator, "<" | "<=" | ">" | ">=");
+    let orders = is_ordering(operator);
     if !orders && !matches!(operator, "=" | "<>") {
         return Ok(None);
     }
@@ -206,7 +210,12 @@ impl Binder<'_> {
     ) -> SqlResult<(Vec<LocatedExpr>, Option<Derivation>)> {
         let (operands, derivation) = agreed(operands)?;
         let folded = operands.iter().map(|(expr, _)| expr.ty()).find(|ty| ty.ignores_case());
-        if derivation.is_none() && folded.is_none() {
+        let locale = &self.resolver.locale;
+        let own_types = operands.iter().map(|(expr, _)| expr.ty());
+        let follows_locale = locale.collation().is_some()
+            && is_ordering(operator)
+            && self.resolver.has_default_collation(derivation, own_types);
+        if derivation.is_none() && folded.is_none() && !follows_locale {
             return Ok((operands, None));
         }
         let compared = |(at, (expr, place)): (usize, &LocatedExpr)| match expr.ty().element() {
@@ -224,18 +233,23 @@ impl Binder<'_> {
                 && types.iter().all(|(ty, _)| matches!(ty, SqlType::Citext | SqlType::Unknown))
         });
         let order = match (folded, derivation) {
+            (Some(ty), _) if follows_locale => locale.ordered(ty).text_order(),
             (Some(ty), _) => ty.text_order(),
+            (None, _) if follows_locale => locale.ordered(SqlType::Text).text_order(),
             (None, Some(known)) => order_for(operator, known)?,
             (None, None) => None,
         };
         let Some(order) = order.filter(|_| are_texts) else {
             return Ok((operands, derivation));
         };
-        // A literal compared with `character` takes that type and ignores trailing blanks.
-        let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_) | SqlType::Unknown);
+        // A literal or `varchar` compared with `character` takes that type and ignores trailing blanks.
+        let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_));
+        let may_pad = |it: &(SqlType, _)| {
+            is_padded(it) || matches!(it.0, SqlType::Varchar(_) | SqlType::Unknown)
+        };
         let steps: &[TypeId] = if folded.is_some() {
             &[TypeId::Citext, TypeId::Text]
-        } else if types.iter().all(is_padded) {
+        } else if types.iter().any(is_padded) && types.iter().all(may_pad) {
             &[TypeId::Char, TypeId::Text]
         } else {
             &[TypeId::Text]
@@ -303,23 +317,30 @@ fn is_from_name(expr: &Expr) -> bool {
 }
 
 /// Like [`case_rules`], but examines only the operands of a pattern operator.
-pub(super) fn operator_rules(operator: &str, operands: &[LocatedExpr]) -> CaseRules {
-    if operator.contains('~') { case_rules(operands) } else { CaseRules::Database }
+pub(super) fn operator_rules(
+    resolver: &Resolver<'_>,
+    operator: &str,
+    operands: &[LocatedExpr],
+) -> CaseRules {
+    if operator.contains('~') { case_rules(resolver, operands) } else { CaseRules::Database }
 }
 
 /// Returns the rules for letters and their case under the operands' collation.
-fn case_rules(operands: &[LocatedExpr]) -> CaseRules {
+fn case_rules(resolver: &Resolver<'_>, operands: &[LocatedExpr]) -> CaseRules {
     let collation = operands.iter().find_map(|(expr, _)| expr.ty().collation());
     match collation.as_ref().map(|collation| &collation.def) {
+        Some(def) if def.oid == DEFAULT_COLLATION => resolver.locale.case_rules(),
         Some(def) if def.is_icu => CaseRules::of_icu_locale(&def.locale),
         Some(def) if matches!(def.locale.as_str(), "C" | "POSIX") => CaseRules::Ascii,
         None if operands.iter().any(|(expr, _)| is_from_name(expr)) => CaseRules::Ascii,
-        _ => CaseRules::Database,
+        None => resolver.locale.case_rules(),
+        Some(_) => CaseRules::Database,
     }
 }
 
 /// Returns the argument that passes the rules to a built-in function, if it needs one.
 pub(super) fn case_argument(
+    resolver: &Resolver<'_>,
     function: &Function,
     derivation: Option<Derivation>,
     args: &[LocatedExpr],
@@ -338,7 +359,7 @@ pub(super) fn case_argument(
     if derivation.is_some_and(|derivation| derivation.collation().is_none()) {
         return Err(indeterminate(&what));
     }
-    let rules = case_rules(args);
+    let rules = case_rules(resolver, args);
     Ok((rules != CaseRules::Database)
         .then_some(Expr::Const(Datum::Int2(rules as i16), SqlType::Int2)))
 }
@@ -384,22 +405,17 @@ pub(super) fn in_collation(
     function: FunctionRef,
     mut args: Vec<Expr>,
 ) -> SqlResult<(FunctionRef, Vec<Expr>)> {
-    let (ty, name) = match args.as_slice() {
-        [only] if only.ty().derivation().is_some() || only.ty().ignores_case() => {
-            (only.ty(), &*function.name)
-        }
+    let (ty, name) = match (args.as_slice(), &*function.name, &function.body) {
+        ([only], name @ ("min" | "max"), Body::Aggregate(_)) => (only.ty(), name),
         _ => return Ok((function, args)),
     };
-    let more = match (name, &function.body, ty.collation()) {
-        ("min" | "max", Body::Aggregate(_), None) if !ty.ignores_case() => {
-            return Err(indeterminate("string comparison"));
-        }
-        ("min" | "max", Body::Aggregate(_), _) if ty.text_order().is_some() => {
-            constant(pattern_of(ty))
-        }
-        _ => return Ok((function, args)),
-    };
-    args.push(more);
+    if ty.derivation().is_some() && ty.collation().is_none() && !ty.ignores_case() {
+        return Err(indeterminate("string comparison"));
+    }
+    if ty.text_order().is_none() && !resolver.locale.affects(ty) {
+        return Ok((function, args));
+    }
+    args.push(constant(resolver.locale.pattern(ty)));
     Ok((internal_function(resolver, &format!("collated_{name}"))?.into(), args))
 }
 
@@ -413,8 +429,8 @@ pub(super) fn collated_min_max(
     if ty.derivation().is_some_and(|known| known.collation().is_none()) {
         return Err(indeterminate("string comparison"));
     }
-    let pattern = pattern_of(ty);
-    if pattern.is_null() || ty.is_text() && ty.text_order().is_none() {
+    let pattern = resolver.locale.pattern(ty);
+    if pattern.is_null() || ty.is_text() && resolver.locale.ordered(ty).text_order().is_none() {
         return Ok(None);
     }
     args.insert(0, constant(pattern));

@@ -6,8 +6,8 @@
 use sql_catalog::function::{Function, FunctionRef, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::pattern::{of_fields, pattern_of};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::pattern::of_fields;
+use sql_values::types::{DatabaseLocale, Datum, SqlType};
 
 use super::access::row_fields;
 use super::fold::fold_constant;
@@ -18,6 +18,20 @@ use super::{Binder, Resolver};
 const SEARCHES: [&str; 2] = ["array_position", "array_positions"];
 /// Array functions that also return the compared values, and so take the pattern as an argument.
 const CHANGES: [&str; 3] = ["array_remove", "array_replace", "array_sort"];
+/// Other functions that order their first two arguments, and return neither.
+const ORDERS: [&str; 11] = [
+    "bpcharge",
+    "bpchargt",
+    "bpcharle",
+    "bpcharlt",
+    "bttextcmp",
+    "jsonb_cmp",
+    "text_ge",
+    "text_gt",
+    "text_le",
+    "text_lt",
+    "width_bucket",
+];
 
 /// Merges two operands' patterns. A row constructor may have less type information than the other
 /// side.
@@ -29,6 +43,8 @@ fn of_both(one: Datum, other: Datum) -> Datum {
         (Datum::Array(a), Datum::Array(b)) if a.last().is_some_and(Datum::is_null) => {
             Datum::Array(b)
         }
+        // A pattern for each field is more exact than one for all strings.
+        (Datum::Array(_), exact @ Datum::Record(_)) => exact,
         (Datum::Null, only) | (only, _) => only,
     }
 }
@@ -38,22 +54,27 @@ pub(super) fn constant(pattern: Datum) -> Expr {
     Expr::Const(pattern, SqlType::Record)
 }
 
-fn comparison_pattern(levels: &Levels, expr: &Expr) -> Datum {
+/// Returns the pattern that orders an expression's values under `locale`. Equality is the same under
+/// all locales, so it takes the default one.
+fn ordering_pattern(locale: &DatabaseLocale, levels: &Levels, expr: &Expr) -> Datum {
     match expr {
-        Expr::Row(parts, _) => of_fields(parts.iter().map(|part| comparison_pattern(levels, part))),
+        Expr::Row(parts, _) => {
+            of_fields(parts.iter().map(|part| ordering_pattern(locale, levels, part)))
+        }
         Expr::Array(items, ty) if ty.element() == Some(SqlType::Record) => {
-            common_pattern(levels, items)
+            common_pattern(locale, levels, items)
         }
-        _ if expr.ty() == SqlType::Record => {
-            let fields = row_fields(levels, expr).unwrap_or_default();
-            of_fields(fields.into_iter().map(|(_, ty)| pattern_of(ty)))
+        _ if expr.ty() == SqlType::Record
+            && let Some(fields) = row_fields(levels, expr) =>
+        {
+            of_fields(fields.into_iter().map(|(_, ty)| locale.pattern(ty)))
         }
-        _ => pattern_of(expr.ty()),
+        _ => locale.pattern(expr.ty()),
     }
 }
 
-fn common_pattern(levels: &Levels, exprs: &[Expr]) -> Datum {
-    exprs.iter().map(|expr| comparison_pattern(levels, expr)).fold(Datum::Null, of_both)
+fn common_pattern(locale: &DatabaseLocale, levels: &Levels, exprs: &[Expr]) -> Datum {
+    exprs.iter().map(|expr| ordering_pattern(locale, levels, expr)).fold(Datum::Null, of_both)
 }
 
 /// Returns the patterns that mark the first field in which the types of two rows differ. The
@@ -88,9 +109,23 @@ pub(super) fn internal_function(
 }
 
 impl Binder<'_> {
-    /// Normalizes values so that they compare without type information.
+    /// Normalizes values so that they compare for equality without type information.
     pub(super) fn normalize_values(&self, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
-        let pattern = common_pattern(&self.levels, &exprs);
+        self.normalize_under(&DatabaseLocale::default(), exprs)
+    }
+
+    /// Like [`Self::normalize_values`], for values that are ordered.
+    fn normalize_ordered(&self, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
+        let has_own =
+            |expr: &Expr| expr.ty().is_collatable() && !self.resolver.locale.affects(expr.ty());
+        match exprs.iter().any(has_own) {
+            true => self.normalize_values(exprs),
+            false => self.normalize_under(&self.resolver.locale, exprs),
+        }
+    }
+
+    fn normalize_under(&self, locale: &DatabaseLocale, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
+        let pattern = common_pattern(locale, &self.levels, &exprs);
         if pattern.is_null() {
             return Ok(exprs);
         }
@@ -124,6 +159,10 @@ impl Binder<'_> {
         // Record image operators compare the stored values.
         let compares = function.result == ParamType::Exact(SqlType::Bool)
             && !function.name.starts_with("record_image");
+        let orders = ["_lt", "_le", "_gt", "_ge"].iter().any(|end| function.name.ends_with(end));
+        if orders && *function.args == [ParamType::Exact(SqlType::Jsonb); 2] {
+            return self.normalize_ordered(exprs);
+        }
         if !takes_parts || !compares {
             return Ok(exprs);
         }
@@ -131,7 +170,8 @@ impl Binder<'_> {
             [left, right] => dissimilar_fields(&self.levels, left, right),
             _ => None,
         };
-        let exprs = self.normalize_values(exprs)?;
+        let exprs =
+            if orders { self.normalize_ordered(exprs) } else { self.normalize_values(exprs) }?;
         let Some(marks) = marks else { return Ok(exprs) };
         let function = internal_function(&self.resolver, "comparable_form")?;
         let marked = |(expr, mark): (Expr, Datum)| Expr::Call {
@@ -154,8 +194,11 @@ impl Binder<'_> {
         if SEARCHES.contains(&&*function.name) {
             return self.normalize_values(args);
         }
+        if ORDERS.contains(&&*function.name) && args.len() == 2 {
+            return self.normalize_ordered(args);
+        }
         if CHANGES.contains(&&*function.name) {
-            let pattern = common_pattern(&self.levels, &args);
+            let pattern = common_pattern(&self.resolver.locale, &self.levels, &args);
             args.extend((!pattern.is_null()).then(|| constant(pattern)));
         }
         Ok(args)

@@ -242,8 +242,7 @@ impl Window {
 
     /// Returns the required input order: partition keys, then ORDER BY keys.
     pub(crate) fn sort_keys(&self) -> Vec<SortKey> {
-        let key =
-            |expr: &Expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false };
+        let key = |expr: &Expr| SortKey::of(expr.clone(), false);
         self.partition.iter().map(key).chain(self.order.iter().cloned()).collect()
     }
 }

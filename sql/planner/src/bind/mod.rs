@@ -45,6 +45,7 @@ mod leaves;
 mod level;
 mod list;
 mod literals;
+mod locale;
 mod lock;
 mod merge;
 mod merge_action;
@@ -99,7 +100,7 @@ use sql_parse::{Edits, Expression, MAX_NESTING, Name, Query, QueryKind, too_comp
 use sql_plan::{Expr, Node, OutputColumn, Plan, RequiredPrivilege, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
-use sql_values::types::{SqlType, UserType};
+use sql_values::types::{DatabaseLocale, SqlType, UserType};
 use sqlparser::ast;
 
 use level::{Clause, Level, Levels};
@@ -244,6 +245,8 @@ pub(crate) struct Binder<'a> {
 pub(crate) struct Resolver<'a> {
     catalog: &'a dyn CatalogView,
     functions: &'static Functions,
+    /// The meaning of the collation "default".
+    locale: DatabaseLocale,
     /// True while overload resolution tries the built-in casts alone.
     ignores_user_casts: Cell<bool>,
     /// True while implicit user-defined casts rank like built-in ones, and not after them.
@@ -376,6 +379,7 @@ impl<'a> Binder<'a> {
             resolver: Resolver {
                 catalog,
                 functions,
+                locale: catalog.locale(),
                 ignores_user_casts: Cell::new(false),
                 ranks_user_casts: false,
                 tables: Vec::new(),
@@ -576,6 +580,7 @@ impl<'a> Binder<'a> {
         column: &str,
         ty: SqlType,
     ) -> SqlResult<Expr> {
+        self.resolver.adopt_locale(table);
         let mut scope = Scope::default();
         scope.add(Item::of(table), table::columns(table));
         let source_map =

@@ -86,7 +86,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
         }
         let keys = args[count..].iter().zip(options);
-        let order = keys.map(|(key, options)| output::sort_key(key.clone(), options));
+        let order = keys.map(|(key, options)| self.sort_key(key.clone(), options));
         let order = order.collect::<SqlResult<Vec<SortKey>>>()?;
         // `mode` compares its values, so it needs their collation.
         let pattern = Some(pattern_of(ty)).filter(|pattern| name == "mode" && !pattern.is_null());
@@ -126,8 +126,8 @@ impl Binder<'_> {
             let (Some(column), Some(given)) = (both.next(), both.next()) else {
                 return Err(SqlError::internal("expected two operands"));
             };
-            let key = output::sort_key(column, options)?;
-            let SortKey { expr: column, descending, nulls_first } = key;
+            let key = output::written_key(column, options)?;
+            let SortKey { expr: column, descending, nulls_first, .. } = key;
             pairs.push(Pair { column, given, descending, nulls_first });
         }
         Ok(pairs)

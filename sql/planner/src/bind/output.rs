@@ -7,6 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Derivation, SqlType};
 use sqlparser::ast;
 
+use super::Binder;
 use super::scope::Field;
 
 /// A column of the select list.
@@ -125,9 +126,17 @@ pub(crate) fn check_ordered(ty: SqlType, what: &str) -> SqlResult<()> {
     })
 }
 
-/// Builds a sort key. By default, NULL sorts above all values.
-pub(crate) fn sort_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
+impl Binder<'_> {
+    /// Builds a sort key. By default, NULL sorts above all values.
+    pub(crate) fn sort_key(&self, expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
+        self.resolver.in_database_order(written_key(expr, options)?)
+    }
+}
+
+/// Like [`Binder::sort_key`], without the database's collation.
+pub(crate) fn written_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
     check_ordered(expr.ty(), "ordering")?;
+    let mut ordered_as = None;
     let descending = match &options.sort {
         Some(ast::OrderBySort::Desc) => true,
         Some(ast::OrderBySort::Using(operator)) => {
@@ -141,6 +150,7 @@ pub(crate) fn sort_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlResu
                         let ty = expr.ty().base();
                         expr = super::collate::labelled(expr, ty);
                     }
+                    ordered_as = Some(expr.ty());
                     operator == "~>~"
                 }
                 other => {
@@ -157,5 +167,6 @@ pub(crate) fn sort_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlResu
         }
         _ => false,
     };
-    Ok(SortKey { expr, descending, nulls_first: options.nulls_first.unwrap_or(descending) })
+    let nulls_first = options.nulls_first.unwrap_or(descending);
+    Ok(SortKey { expr, descending, nulls_first, ordered_as })
 }

@@ -11,7 +11,7 @@ use super::level::{Clause, Level};
 use super::lock::not_lockable;
 use super::order_limit::{Tail, limited, ordinal, sorted};
 use super::scope::Scope;
-use super::{Binder, output};
+use super::{Binder};
 
 impl Binder<'_> {
     /// Binds a query. `wanted` holds the destination column types, which untyped literals adopt.
@@ -194,7 +194,7 @@ impl Binder<'_> {
                 .at_if(position));
             };
             let ty = columns.get(slot).map_or(SqlType::Unknown, |column| column.ty);
-            keys.push(output::sort_key(Expr::Slot(slot, ty), &key.options)?);
+            keys.push(self.sort_key(Expr::Slot(slot, ty), &key.options)?);
         }
         Ok(keys)
     }

@@ -74,11 +74,11 @@ impl Binder<'_> {
         node = window::look(node, &mut parts, &mut level, &self.resolver)?;
         let mut distinct = select.distinct.as_ref();
         if expands_last {
-            node = first_rows(node, &mut parts)?;
+            node = first_rows(self, node, &mut parts)?;
             distinct = None;
         }
         node = set_returning::expand_all(node, &mut parts, &mut level);
-        finish_select(node, parts, distinct, tail)
+        finish_select(self, node, parts, distinct, tail)
     }
 
     /// Binds a SELECT's clauses in PostgreSQL's order, which determines parameter type inference.
@@ -160,6 +160,7 @@ impl Binder<'_> {
 }
 
 fn finish_select(
+    binder: &Binder<'_>,
     node: Node,
     parts: BoundSelect,
     distinct: Option<&Distinct>,
@@ -177,7 +178,7 @@ fn finish_select(
     let keys: Vec<SortKey> = parts
         .order
         .iter()
-        .map(|(index, options)| output::sort_key(slot(*index), options))
+        .map(|(index, options)| binder.sort_key(slot(*index), options))
         .collect::<SqlResult<_>>()?;
     let mut on = None;
     match distinct {
@@ -219,7 +220,7 @@ fn expands_after_distinct_on(parts: &BoundSelect) -> bool {
 }
 
 /// Applies DISTINCT ON below the select list, which then reads the keys from added slots.
-fn first_rows(node: Node, parts: &mut BoundSelect) -> SqlResult<Node> {
+fn first_rows(binder: &Binder<'_>, node: Node, parts: &mut BoundSelect) -> SqlResult<Node> {
     let slots = node.types().into_iter().enumerate();
     let mut exprs: Vec<Expr> = slots.map(|(slot, ty)| Expr::Slot(slot, ty)).collect();
     let positions = key_positions(parts);
@@ -232,7 +233,7 @@ fn first_rows(node: Node, parts: &mut BoundSelect) -> SqlResult<Node> {
     let keys: Vec<SortKey> = parts
         .order
         .iter()
-        .map(|(index, options)| output::sort_key(targets[*index].clone(), options))
+        .map(|(index, options)| binder.sort_key(targets[*index].clone(), options))
         .collect::<SqlResult<_>>()?;
     let on = parts.distinct_on.iter().map(|index| targets[*index].clone()).collect();
     let input = sorted(Node::Project(node::Project { input: Box::new(node), exprs }), &keys);

@@ -293,7 +293,7 @@ impl Binder<'_> {
         let operands = vec![input, (array, place)];
         let name = super::extension::plain_operator(name, &operands).to_owned();
         let (operands, _) = self.collated_operands(&name, operands, true)?;
-        let rules = super::collate::operator_rules(&name, &operands);
+        let rules = super::collate::operator_rules(&self.resolver, &name, &operands);
         let Ok([input, (array, _)]) = <[LocatedExpr; 2]>::try_from(operands) else {
             return Err(SqlError::internal("an operator without its operands"));
         };

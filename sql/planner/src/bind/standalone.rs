@@ -69,6 +69,7 @@ fn bind_over(
     let mut scope = Scope::default();
     scope.add(Item::of(table), table::columns(table));
     guarded(Some(expression), environment, |binder| {
+        binder.resolver.adopt_locale(table);
         Ok(binder.within(Level::new(scope, clause), |binder| binder.expr(&expression.ast))?.0)
     })
 }

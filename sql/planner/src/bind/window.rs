@@ -139,7 +139,8 @@ impl Binder<'_> {
         let mut order = Vec::with_capacity(spec.order_by.len());
         for key in &spec.order_by {
             let (expr, place) = self.located(&key.expr)?;
-            order.push(output::sort_key(self.settle(expr, place)?, &key.options)?);
+            let expr = self.settle(expr, place)?;
+            order.push(self.sort_key(expr, &key.options)?);
         }
         if let Some(ident) = base {
             let NamedWindow { name, window, has_frame } = self.known_window(ident)?;

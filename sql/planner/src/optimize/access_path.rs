@@ -149,11 +149,15 @@ fn paths(scan: &node::Scan, parts: &[Expr], demand: Demand<'_>, facts: &Facts<'_
     let proofs = predicate_proofs(table, columns, parts, facts);
     let parts: Vec<_> =
         parts.iter().cloned().chain(proofs.iter().filter_map(Proof::column)).collect();
-    let paths = table.indexes.iter().filter(|index| index.is_ordered()).map(|index| {
-        let key = index.key.iter().map_while(|(id, _)| {
+    // KEY-ORDER-2.
+    let is_usable = |index: &&IndexDescriptor| {
+        index.is_ordered() && (!index.is_outdated() || index.id == table.primary_id())
+    };
+    let paths = table.indexes.iter().filter(is_usable).map(|index| {
+        let key = index.key.iter().enumerate().map_while(|(at, (id, _))| {
             let slot = columns.iter().position(|column| column == id)?;
-            let ty = table.columns[table.position(*id)?].ty;
-            Some(KeyColumn { slot, ty, is_partition_key: false })
+            let ty = table.key_type(index, at, table.columns[table.position(*id)?].ty);
+            (!index.is_outdated()).then_some(KeyColumn { slot, ty, is_partition_key: false })
         });
         let found = spans_of(&key.collect::<Vec<_>>(), &parts, facts);
         let widest = found.spans.iter().map(|span| Score::of(span, index)).min();

@@ -35,8 +35,9 @@ fn computed(
     let mut found = Vec::new();
     for (slot, id) in columns.iter().enumerate() {
         let column = table.position(*id).map(|at| &table.columns[at]);
-        // The column is incomplete until its index has been built.
-        let is_due = !table.indexes.iter().any(|index| index.key.iter().any(|(key, _)| key == id));
+        // The column is incomplete until its index has been built, or rebuilt (KEY-ORDER-2).
+        let mut current = table.indexes.iter().filter(|index| !index.is_outdated());
+        let is_due = !current.any(|index| index.key.iter().any(|(key, _)| key == id));
         if is_due || !column.is_some_and(|column| column.hidden && column.generated.is_some()) {
             continue;
         }

@@ -12,7 +12,7 @@ use crate::bind::KEY;
 pub(super) struct KeyColumn {
     pub(super) slot: usize,
     pub(super) ty: SqlType,
-    /// Partition bounds can be searched neither for NULL nor by collation sort keys.
+    /// Partition bounds cannot be searched for NULL.
     pub(super) is_partition_key: bool,
 }
 
@@ -131,9 +131,8 @@ impl KeyColumn {
         }
         let is_key = match (self.ty.text_order(), side) {
             (Some(order), Expr::Call { function, args, .. }) if function.name == KEY => {
-                !self.is_partition_key
-                    && matches!(args.as_slice(), [text, Expr::Const(Datum::Text(of), _)]
-                        if **of == *order.text() && self.is(text))
+                matches!(args.as_slice(), [text, Expr::Const(Datum::Text(of), _)]
+                    if **of == *order.text() && (self.is(text) || self.is_unpadded(text, facts)))
             }
             (Some(order), _) => how == Comparison::Equal && order.is_deterministic && self.is(side),
             (None, _) => self.is(side) || self.is_widened(side, value, facts),
@@ -157,6 +156,15 @@ impl KeyColumn {
             Expr::Checked { input, rule: None, ty: SqlType::Collated(_) } => self.is(input),
             _ => false,
         }
+    }
+
+    /// True for the cast of a `character` column to `text`, which drops the padding as its keys do.
+    fn is_unpadded(self, expr: &Expr, facts: &Facts<'_>) -> bool {
+        let Expr::Call { function, args, .. } = expr else { return false };
+        let cast = facts.functions.cast(SqlType::Char(None), SqlType::Text);
+        self.ty.form() == Form::Padded
+            && matches!(args.as_slice(), [input] if self.is(input))
+            && cast.is_some_and(|cast| cast.method == CastMethod::Function(function.oid))
     }
 
     /// True for a cast of the column to the wider type `value`, as IN lists and joins have.

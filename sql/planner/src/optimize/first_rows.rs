@@ -3,7 +3,6 @@
 
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::descriptor::family::{Bound, KeySource, Strategy};
-use sql_catalog::function::Body;
 use sql_plan::node::{self, SortMethod};
 use sql_plan::{Expr, Node, PlanMethod, SortKey};
 use sql_values::types::{Datum, SqlType};
@@ -95,9 +94,9 @@ fn is_divided_by(append: &node::Append, key: &SortKey) -> bool {
     let Some(node::Choice { table, places, .. }) = &append.choice else { return false };
     let by = table.family.partitioning.as_ref().filter(|by| by.strategy == Strategy::Range);
     let Some([part]) = by.map(|by| &by.key[..]) else { return false };
-    let (KeySource::Column(id), Expr::Slot(slot, ty)) = (&part.of, &key.expr) else { return false };
+    let (KeySource::Column(id), Expr::Slot(slot, _)) = (&part.of, &key.expr) else { return false };
     table.position(*id) == Some(*slot)
-        && part.ty.orders_like(*ty)
+        && part.ty.orders_like(key.ty())
         && places
             .iter()
             .all(|at| matches!(table.family.children[*at].bound, Some(Bound::Range(..))))
@@ -107,20 +106,15 @@ fn is_divided_by(append: &node::Append, key: &SortKey) -> bool {
 pub(super) fn extreme_of_group(node: &Node, planner: Planner, facts: &Facts<'_>) -> Option<Node> {
     let Node::Aggregate(all) = node else { return None };
     let ([call], Node::Scan(_)) = (&all.aggregates[..], &*all.input) else { return None };
-    let ([column @ Expr::Slot(..)], None, Body::Aggregate(_)) =
-        (&call.args[..], &call.filter, &call.function.body)
-    else {
-        return None;
-    };
-    let applies = matches!(&*call.function.name, "min" | "max")
-        && all.sets.is_empty()
+    let key = super::min_max::sort_key(call, facts)?;
+    let column = &key.expr;
+    let applies = all.sets.is_empty()
         && !all.keys.is_empty()
         && all.keys.iter().all(|key| is_constant(key, &all.input, facts))
         && facts.never_null(column, &all.input)
         && is_reorderable(node, facts);
     applies.then_some(())?;
-    let (descending, [slots, _]) = (call.function.name == "max", SlotSet::ALL.below(node));
-    let order = &[SortKey { expr: column.clone(), descending, nulls_first: descending }];
+    let (order, [slots, _]) = (std::slice::from_ref(&key), SlotSet::ALL.below(node));
     let mut input = planner((*all.input).clone(), Demand { order, rows: Some(1.0), slots }, facts);
     // An index of the column alone could be read to its end for each group.
     let has_key =
@@ -177,7 +171,9 @@ pub(super) fn improve(
         Node::Aggregate(node::Aggregate { input, keys, .. }) => {
             let order = match demand.order {
                 [] => {
-                    vec![SortKey { expr: keys[0].clone(), descending: false, nulls_first: false }]
+                    // Any order groups the rows, and this is the one that indexes have.
+                    let ordered_as = facts.catalog.locale().reordered(keys[0].ty());
+                    vec![SortKey { ordered_as, ..SortKey::of(keys[0].clone(), false) }]
                 }
                 order => through(keys, order)?,
             };

@@ -203,8 +203,8 @@ pub(super) fn direction(
     // Constant and repeated columns do not affect the order.
     let mut decided: Vec<ColumnId> = index.key.iter().take(given).map(|(id, _)| *id).collect();
     // Entries with equal keys are in primary key order.
-    let rows = table.primary().map(|primary| primary.key.as_slice()).unwrap_or_default();
-    let mut rest = index.key.iter().skip(given).chain(rows);
+    let parts = [index].into_iter().chain(table.primary());
+    let mut rest = parts.flat_map(|part| (0..part.key.len()).map(move |at| (part, at))).skip(given);
     let is_unique = index.unique && index.key.iter().all(|(column, _)| never_null(column));
     let mut turned = None;
     for key in keys {
@@ -218,16 +218,18 @@ pub(super) fn direction(
             break;
         }
         let first = decided.len() == given;
-        let Some((next, descending)) = rest.find(|(next, _)| !decided.contains(next)) else {
+        let Some((part, at)) = rest.find(|(part, at)| !decided.contains(&part.key[*at].0)) else {
             break;
         };
+        let (next, descending) = &part.key[at];
         // NULLs come last in ascending order and first in descending order.
         let without_nulls =
             never_null(column) || first && !spans.is_empty() && spans.iter().all(excludes_null);
-        let is_alike = table
-            .position(*column)
-            .is_some_and(|at| table.columns[at].ty.orders_like(key.expr.ty()));
-        let is_alike = is_alike && key.expr.ty().has_ordered_keys();
+        let stored =
+            table.position(*column).map(|it| table.key_type(part, at, table.columns[it].ty));
+        let is_alike = stored.is_some_and(|ty| ty.orders_like(key.ty()))
+            && key.ty().has_ordered_keys()
+            && !part.is_outdated();
         if next != column || !is_alike || !(without_nulls || key.nulls_first == key.descending) {
             return None;
         }

@@ -32,7 +32,7 @@ fn method(join: &node::Join, facts: &Facts<'_>) -> Option<JoinMethod> {
     use Form as F;
     let [(Expr::Slot(left, ty), Expr::Slot(right, right_ty))] = join.equal[..] else { return None };
     let ascends = |input, slot| {
-        let key = SortKey { expr: Expr::Slot(slot, ty), descending: false, nulls_first: false };
+        let key = SortKey::of(Expr::Slot(slot, ty), false);
         needs_reversal(input, &[key], facts) == Some(false)
     };
     let build = if join.method == JoinMethod::BuildLeft { &join.left } else { &join.right };

@@ -142,7 +142,7 @@ fn operator(kind: TermKind, function: &Function, side: usize) -> Option<SearchOp
 fn indexed_columns(scan: &node::Scan, parts: &[Expr], facts: &Facts<'_>) -> Vec<IndexedColumn> {
     let node::Scan { table, columns, .. } = scan;
     let mut indexes: Vec<&IndexDescriptor> =
-        table.indexes.iter().filter(|index| !index.is_ordered()).collect();
+        table.indexes.iter().filter(|index| !index.is_ordered() && !index.is_outdated()).collect();
     if indexes.iter().any(|index| index.partial) {
         let implied = super::computed::implied(table, columns, parts, facts);
         let implied: Vec<_> = implied.iter().flat_map(Expr::slots).map(|at| columns[at]).collect();

@@ -298,7 +298,12 @@ fn constraint(
     }
     let [slot] = condition.slots()[..] else { return None };
     let key = KeyColumn { slot, ty: columns.get(slot)?.ty, is_partition_key: false };
-    Some((slot, key.constraint(condition, facts)?.0))
+    // A collation keeps the strings with a prefix close enough together for an estimate.
+    let bytewise = || {
+        let ty = Some(key.ty.uncollated()).filter(|ty| *ty != key.ty)?;
+        KeyColumn { ty, ..key }.constraint(condition, facts)
+    };
+    Some((slot, key.constraint(condition, facts).or_else(bytewise)?.0))
 }
 
 /// Returns the selectivity of a conjunction, and the columns that it restricts.

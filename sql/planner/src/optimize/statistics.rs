@@ -201,7 +201,7 @@ impl Column {
             grouped: all
                 .filter(|all| !all.groups.is_empty() || !all.expressions.is_empty())
                 .map(|all| (all.clone(), column.id)),
-            ..Column::computed(column.ty, known.unwrap_or(default).min(rows))
+            ..Column::computed(table.locale.ordered(column.ty), known.unwrap_or(default).min(rows))
         }
     }
 
@@ -325,6 +325,9 @@ pub(super) fn probability(value: f64) -> f64 {
 fn compare(ty: SqlType, known: &Datum, value: &Datum) -> Option<Ordering> {
     if std::mem::discriminant(known) == std::mem::discriminant(value) {
         return Some(ty.compare(known, value));
+    }
+    if let (Datum::Text(text), Datum::Bytea(key), Some(order)) = (known, value, ty.text_order()) {
+        return Some(order.key(ty.unpadded(text))[..].cmp(key));
     }
     magnitude(known)?.partial_cmp(&magnitude(value)?)
 }

@@ -171,7 +171,7 @@ fn keep_first(
     reach: Reach,
     facts: &Facts<'_>,
 ) -> Option<()> {
-    let key = |expr: &Expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false };
+    let key = |expr: &Expr| SortKey::of(expr.clone(), false);
     let partition = window.partition.iter().map(key);
     let (more, ties): (i64, Vec<SortKey>) = match reach {
         Reach::Nothing => (0, Vec::new()),

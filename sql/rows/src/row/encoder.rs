@@ -21,6 +21,7 @@ pub struct KeyEncoder {
 impl KeyEncoder {
     /// Resolves an index.
     pub fn new(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResult<Self> {
+        index.check_current()?;
         let columns = (0..index.key.len()).map(|at| key_column(table, index, at));
         let (types, descending) = columns.collect::<SqlResult<_>>()?;
         Ok(KeyEncoder {

@@ -15,6 +15,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CollationDef, SqlType};
 use txn::version::{Gate, GateError, NodeVersion};
 
+use super::index::FIRST_COLLATION_VERSION;
+
 mod newer_expressions;
 
 /// A version byte, its gate, and the test for descriptors that need it.
@@ -57,6 +59,14 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         byte: 23,
         gate: Gate::Definitions4,
         is_needed: |table| !table.subobject_oids.is_empty(),
+    },
+    GatedVersion {
+        byte: 23,
+        gate: Gate::Definitions4,
+        is_needed: |table| {
+            table.relation().is_some_and(|it| it.locale.is_set())
+                || maintained(table).any(|it| it.collation_version != FIRST_COLLATION_VERSION)
+        },
     },
     GatedVersion {
         byte: 22,

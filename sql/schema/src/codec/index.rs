@@ -7,6 +7,9 @@ use sql_values::error::SqlResult;
 
 use super::{DEFERRALS, column_id, column_ids, corrupted, number_of, numbered, numbers};
 
+/// The collation version of all releases that recorded none.
+pub(super) const FIRST_COLLATION_VERSION: u32 = 1;
+
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Index {
     #[prost(uint32, tag = "1")]
@@ -57,6 +60,9 @@ pub(super) struct Index {
     /// Gated.
     #[prost(bool, tag = "111")]
     stores_include: bool,
+    /// Gated. Absent for the [first](FIRST_COLLATION_VERSION).
+    #[prost(uint32, optional, tag = "112")]
+    collation_version: Option<u32>,
     /// Since version 17.
     #[prost(message, repeated, tag = "102")]
     options: Vec<StorageOption>,
@@ -95,6 +101,8 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
         predicate_buckets: index.predicate_buckets,
         canonical_keys: index.canonical_keys,
         stores_include: index.stores_include,
+        collation_version: Some(index.collation_version)
+            .filter(|it| *it != FIRST_COLLATION_VERSION),
         include: numbers(&index.include),
         buckets: index.buckets.into(),
         method: number_of(&IndexMethod::ALL, &index.method),
@@ -127,6 +135,7 @@ pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         predicate_buckets: index.predicate_buckets,
         canonical_keys: index.canonical_keys,
         stores_include: index.stores_include,
+        collation_version: index.collation_version.unwrap_or(FIRST_COLLATION_VERSION),
         is_side: false,
         include: column_ids(&index.include)?,
         method: numbered(&IndexMethod::ALL, index.method)?,

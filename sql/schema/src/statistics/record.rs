@@ -166,8 +166,9 @@ impl StoredColumn {
         let (id, ty) = self.subject(table)?;
         let histogram = decode_values(ty, &self.histogram)?;
         let common = decode_values(ty, &self.common)?.into_iter();
+        let order = table.locale.ordered(ty);
         // A new collation may order the bounds differently.
-        histogram.is_sorted_by(|a, b| ty.compare(a, b).is_le()).then(|| ColumnStatistics {
+        histogram.is_sorted_by(|a, b| order.compare(a, b).is_le()).then(|| ColumnStatistics {
             id,
             ty,
             null_fraction: self.null_fraction,

@@ -362,13 +362,15 @@ impl Sample<'_> {
             let fitting = MAX_RECORD_BYTES / count / (2 * widest + 24);
             self.sampler.interrupt.spend(self.kept.len() as u32)?;
             let target = self.sampler.target;
-            let statistics = summarize((id, ty), sample, self.rows, target.min(fitting));
+            let order = self.table.locale.ordered(ty);
+            let mut statistics = summarize((id, order), sample, self.rows, target.min(fitting));
+            statistics.ty = ty;
             let mut details = Details::default();
             if self.has_details {
                 let values = in_order.iter().map(|row| &row.values[at]);
                 let values: Vec<&Datum> = values.filter(|value| !value.is_null()).collect();
                 let fitting = MAX_RECORD_BYTES / count / MAX_VALUE_BYTES;
-                details = details::describe(ty, &values, target.min(fitting));
+                details = details::describe(order, &values, target.min(fitting));
             }
             let nth = at.checked_sub(self.table.columns.len());
             let expression = nth.map(|nth| self.expressions[nth].0.clone());

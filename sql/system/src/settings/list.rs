@@ -157,6 +157,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("cursor_tuple_fraction", "0.1", Kind::Real(0.0, 1.0)),
     // `pg_recvlogical` creates its files with this mode.
     known("data_directory_mode", "0700", Kind::Internal),
+    // Meridian-specific: CREATE DATABASE applies its locale options.
+    known("database_locales", "off", Kind::Bool),
     reported("DateStyle", "ISO, MDY", Kind::DateStyle),
     // Ignored: deadlock detection does not wait for this timeout.
     known("deadlock_timeout", "1s", Kind::Amount(Unit::Time, 1)),

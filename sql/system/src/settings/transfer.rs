@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use sql_values::types::DatabaseLocale;
+
 use super::Settings;
 use super::values::Value;
 
@@ -11,6 +13,13 @@ const SESSION_ROLE: &str = "session role";
 const HAS_SCHEMA: &str = "has schema";
 
 impl Settings {
+    /// Makes `lc_collate` and `lc_ctype` show a database's locale. They are exported with the rest.
+    pub fn in_locale(mut self, locale: &DatabaseLocale) -> Settings {
+        let names = ["lc_collate", "lc_ctype"].map(str::to_owned);
+        self.start.extend(names.into_iter().zip(locale.names().iter().cloned()));
+        self
+    }
+
     /// Returns the names and values, in turn, of all settings that may differ from the built-in ones.
     pub fn export(&self) -> Vec<String> {
         let assigned = self.session.iter().chain(&self.local).map(|(name, it)| (name, it.text()));

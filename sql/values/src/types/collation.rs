@@ -2,7 +2,8 @@
 //!
 //! - COLLATION-1. A collated type behaves like its base type except for ordering. Comparing,
 //!   hashing and key encoding through the type use the collation.
-//! - COLLATION-2. Other types use the database collation, which is bytewise like "C".
+//! - COLLATION-2. Other types order bytewise. The [database's locale](super::DatabaseLocale) tells
+//!   which type orders their values in its collation.
 //! - COLLATION-3. Functions see values, not types. The binder derives an operation's collation as
 //!   PostgreSQL does, and either passes it to the function or makes the function compare sort keys.
 
@@ -14,7 +15,7 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
-pub use icu::IcuOrder;
+pub use icu::{COLLATION_VERSION, IcuOrder};
 
 use super::{Collation, SqlType, TypeId};
 use crate::accounts::string_bytes;

@@ -2,15 +2,18 @@
 //!
 //! A string's pattern is an array of a padding flag and a collation ([`IcuOrder::text`], or NULL
 //! for byte order). A record's pattern is a record of patterns. An array uses its element's
-//! pattern. A value that compares correctly without a pattern uses NULL.
+//! pattern. A value that compares correctly without a pattern uses NULL. Applied to a record or to
+//! `jsonb`, a string's pattern orders all strings in it that have no collation of their own.
 //!
 //! A field whose type differs from that of the other operand's field has its type's name as its
 //! pattern. The comparison fails if it reaches that field ([`dissimilar_type`]).
 
 use std::sync::Arc;
 
-use super::{Datum, Form, IcuOrder, Names, Record, SqlType};
+use super::json::{Json, Step, Writer};
+use super::{Datum, Form, IcuOrder, Names, Record, SqlType, TypeId};
 use crate::error::SqlResult;
+use crate::stack::grow_stack;
 
 /// Starts the name of the field that wraps a dissimilar value. No column name has this character.
 const DISSIMILAR: char = '\0';
@@ -62,17 +65,63 @@ pub fn comparable(value: &Datum, pattern: &Datum) -> SqlResult<Datum> {
         {
             let text = if *is_padded { text.trim_end_matches(' ') } else { text };
             match order {
-                // The result must stay a string, so encode each key byte as code point byte + 1.
-                Datum::Text(order) => {
-                    let key = IcuOrder::of_text(order)?.key(text).into_iter();
-                    Datum::text(
-                        key.filter_map(|byte| char::from_u32(u32::from(byte) + 1))
-                            .collect::<String>(),
-                    )
-                }
+                Datum::Text(order) => Datum::text(key_text(text, &*IcuOrder::cached(order)?)),
                 _ => Datum::text(text),
             }
         }
+        (Datum::Record(fields), Datum::Array(how)) if let [_, order] = &how[..] => {
+            let each = |(at, field)| comparable(field, &field_pattern(fields, at, order));
+            let all = grow_stack(|| fields.iter().enumerate().map(each).collect::<SqlResult<_>>());
+            Datum::record(all?)
+        }
+        (Datum::Packed(TypeId::Jsonb, bytes), Datum::Array(how))
+            if let [_, Datum::Text(order)] = &how[..] =>
+        {
+            comparable_json(Json::of(bytes), &*IcuOrder::cached(order)?)?
+        }
         _ => value.clone(),
     })
+}
+
+/// Returns a sort key as a string, with each byte as code point byte + 1.
+fn key_text(text: &str, order: &IcuOrder) -> String {
+    order.key(text).into_iter().filter_map(|byte| char::from_u32(u32::from(byte) + 1)).collect()
+}
+
+/// Returns the pattern of a record's field, which has `order` unless the record gives it another.
+fn field_pattern(record: &Record, at: usize, order: &Datum) -> Datum {
+    let own = match record.pattern() {
+        Some(Datum::Record(patterns)) => patterns.get(at),
+        _ => None,
+    };
+    let is_padded = match own {
+        Some(Datum::Array(how)) if let [is_padded, Datum::Null] = &how[..] => is_padded.clone(),
+        Some(own @ Datum::Array(_)) => return own.clone(),
+        _ if record.declared().contains(&(at, SqlType::Name.oid())) => return Datum::Null,
+        _ => Datum::Bool(false),
+    };
+    Datum::Array(vec![is_padded, order.clone()].into())
+}
+
+/// Replaces a document's strings by their sort keys. Keys would change the order of an object's
+/// members, so each key and each value becomes a member of its own, under a rising number.
+fn comparable_json(json: Json<'_>, order: &IcuOrder) -> SqlResult<Datum> {
+    let mut out = Writer::with_capacity(json.bytes().len());
+    for (at, step) in json.steps().enumerate() {
+        match step {
+            Step::Array(_) => out.array(),
+            Step::Object(_) => out.object(),
+            Step::End => out.end(),
+            Step::Key(key) => {
+                out.key(&format!("{at}k"));
+                out.string(&key_text(key, order));
+                out.key(&format!("{at}v"));
+            }
+            Step::Scalar(value) => match value.as_str() {
+                Some(text) => out.string(&key_text(text, order)),
+                None => out.copy(value),
+            },
+        }
+    }
+    Ok(out.finish()?.into())
 }

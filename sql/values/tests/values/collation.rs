@@ -1,6 +1,6 @@
 //! Tests of ICU sort keys.
 
-use sql_values::types::IcuOrder;
+use sql_values::types::{COLLATION_VERSION, IcuOrder};
 
 const TEXTS: [&str; 18] = [
     "", " ", "-a", "a", "A", "ä", "a\u{308}", "ab", "a b", "a-c", "ß", "ss", "10", "9", "z",
@@ -27,7 +27,7 @@ fn keys_are_ordered_as_their_texts() {
     }
 }
 
-/// Sort keys are persisted. An ICU upgrade that fails this test needs a new key format.
+/// Sort keys are persisted. An ICU upgrade that fails this test must raise `COLLATION_VERSION`.
 #[test]
 fn sort_keys_are_stable() {
     let mut sum = 0u64;
@@ -40,5 +40,5 @@ fn sort_keys_are_stable() {
                 .fold(sum, |sum, byte| sum.wrapping_mul(1_099_511_628_211) ^ u64::from(*byte));
         }
     }
-    assert_eq!(sum, 742_986_662_350_785_224);
+    assert_eq!((COLLATION_VERSION, sum), (1, 742_986_662_350_785_224));
 }

@@ -11,7 +11,7 @@ use arrow_array::types::UInt32Type;
 use arrow_array::{Array, UInt32Array};
 use arrow_schema::SortOptions;
 use sql_catalog::function::EvalContext;
-use sql_plan::{AggregateCall, Expr};
+use sql_plan::{AggregateCall, Expr, SortKey};
 use sql_values::error::SqlResult;
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::{Datum, SqlType};
@@ -50,8 +50,8 @@ struct SortedInput {
 
 impl CallState {
     pub(super) fn new(call: &AggregateCall, is_grouped: bool, pool: &Pool) -> SqlResult<Self> {
-        let exprs = call.args.iter().chain(call.order.iter().map(|key| &key.expr));
-        let types: Vec<_> = [GROUP].into_iter().chain(exprs.map(Expr::ty)).collect();
+        let own = call.args.iter().map(Expr::ty).chain(call.order.iter().map(SortKey::ty));
+        let types: Vec<_> = [GROUP].into_iter().chain(own).collect();
         let args_end = 1 + call.args.len();
         let collects = is_grouped && call.function.name.ends_with("_agg");
         let method = if collects || call.fold.is_some() || !call.order.is_empty() {

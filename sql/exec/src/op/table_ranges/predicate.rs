@@ -56,10 +56,16 @@ fn literal(value: &Datum, ty: SqlType) -> String {
 impl<'t> KeyColumns<'t> {
     /// Has no columns unless `divides`.
     pub(super) fn of(table: &'t TableDescriptor, divides: bool) -> Self {
-        let key = table.primary().filter(|_| divides).into_iter().flat_map(|index| &index.key);
-        let column = |id: ColumnId| table.columns.get(table.position(id)?);
-        let columns = key.map_while(|(id, _)| column(*id).filter(|it| is_comparable(it))).collect();
-        KeyColumns { table, columns }
+        let primary = table.primary().filter(|index| divides && !index.is_outdated());
+        let column = |(at, (id, _)): (usize, &(ColumnId, bool))| {
+            let column = table.columns.get(table.position(*id)?)?;
+            // The predicates compare by the database's collation, which not all keys follow.
+            let has_order = !table.locale.affects(column.ty)
+                || table.key_type(primary?, at, column.ty) != column.ty;
+            (has_order && is_comparable(column)).then_some(column)
+        };
+        let key = primary.into_iter().flat_map(|index| &index.key);
+        KeyColumns { table, columns: key.enumerate().map_while(column).collect() }
     }
 
     pub(super) fn is_empty(&self) -> bool {

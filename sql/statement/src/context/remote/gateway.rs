@@ -135,6 +135,7 @@ impl CallHistory {
                 database_id: engine.database.0,
                 database: session.database.to_owned(),
                 first_owner: engine.presence.as_ref().map_or(0, |it| it.database.first_owner),
+                locale: engine.locale().names().to_vec(),
                 role: session.identity.connected.role(),
                 user: session.identity.connected.name().to_owned(),
                 region: engine.env.regions.own().map(|region| region.to_string()),

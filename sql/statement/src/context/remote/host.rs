@@ -27,7 +27,7 @@ use sql_values::accounts::Payer;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::loaded::Holder;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{DatabaseLocale, Datum, SqlType};
 use txn::api::{CallReply, Decline, StatementCall, StatementHost};
 use txn::db::LoanTerms;
 
@@ -93,9 +93,11 @@ impl StandIn {
             settings,
             temporary,
             temporary_oid,
+            locale,
         } = Identity::decode(encoded).ok()?;
         let engine = node.as_guest(Database {
             first_owner,
+            locale: DatabaseLocale::of_stored(&locale).ok()?,
             ..Database::new(DatabaseId(database_id), &database)
         });
         let (memory, scheduler) =

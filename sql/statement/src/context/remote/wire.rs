@@ -45,6 +45,9 @@ pub(super) struct Identity {
     pub(super) temporary: Option<String>,
     #[prost(uint32, tag = "9")]
     pub(super) temporary_oid: u32,
+    /// The names of the database's locale.
+    #[prost(string, repeated, tag = "10")]
+    pub(super) locale: Vec<String>,
 }
 
 /// A statement with its inputs.

@@ -1,7 +1,9 @@
 //! ICU collators, opened by the locale names that PostgreSQL accepts, and the order of `citext`.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::cmp::Ordering;
+use std::rc::Rc;
 
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_collator::{CollatorBorrowed, CollatorPreferences};
@@ -9,6 +11,15 @@ use icu_locale_core::Locale;
 
 use crate::case::{fold, fold_char};
 use crate::error::{SqlError, SqlResult, SqlState};
+
+/// Identifies the sort keys of the compiled-in library. Each index records it.
+///
+/// An update that changes any key must raise it. It must then also change [`IcuOrder::text`], so
+/// that a node of the other version declines a pushed-down comparison.
+pub const COLLATION_VERSION: u32 = 1;
+
+/// The number of collators that each thread keeps open.
+const RECENT_ORDERS: usize = 4;
 
 /// Prefix that marks a nondeterministic collator in its text form.
 const LOOSE: char = '~';
@@ -155,6 +166,22 @@ impl IcuOrder {
             Some(inner) => IcuOrder::folded(inner),
             None => IcuOrder::of_icu_text(text),
         }
+    }
+
+    /// Like [`IcuOrder::of_text`], for code that runs for each row.
+    pub fn cached(text: &str) -> SqlResult<Rc<IcuOrder>> {
+        thread_local! {
+            static RECENT: RefCell<Vec<Rc<IcuOrder>>> = const { RefCell::new(Vec::new()) };
+        }
+        RECENT.with_borrow_mut(|recent| {
+            if let Some(known) = recent.iter().find(|known| known.text == text) {
+                return Ok(Rc::clone(known));
+            }
+            let order = Rc::new(IcuOrder::of_text(text)?);
+            recent.truncate(RECENT_ORDERS - 1);
+            recent.insert(0, Rc::clone(&order));
+            Ok(order)
+        })
     }
 
     fn of_icu_text(text: &str) -> SqlResult<IcuOrder> {
