@@ -230,7 +230,8 @@ impl Session {
         startup: &[(String, String)],
     ) -> SqlResult<Session> {
         let memory = engine.memory.session();
-        let settings = Settings::new(user, startup)?.charged_to(&memory);
+        let settings =
+            Settings::new(user, startup)?.in_locale(&engine.locale()).charged_to(&memory);
         let started = engine.now();
         let scheduler = SessionScheduler::new(&engine.admission);
         let interrupt = Interrupt::new(scheduler.clone());

@@ -598,6 +598,7 @@ fn zone_labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
 
 fn database(rows: &mut Builder<'_>, database: &Database) {
     let rights = rows.known.database(database);
+    let icu = database.locale.icu().map_or(Datum::Null, Datum::text);
     let limit = rows.known.roles.logins.database_limits.get(&database.id).copied();
     rows.add(&[
         ("oid", Datum::Oid(database.id.0)),
@@ -605,12 +606,14 @@ fn database(rows: &mut Builder<'_>, database: &Database) {
         ("datdba", Datum::Oid(rights.owner)),
         ("datacl", rows.known.grants(&rights)),
         ("encoding", Datum::Int4(6)),
-        ("datlocprovider", letter('c')),
+        ("datlocprovider", letter(if icu.is_null() { 'c' } else { 'i' })),
         ("datistemplate", Datum::Bool(database.is_template)),
         ("datallowconn", Datum::Bool(database.allows_connections)),
         ("datconnlimit", Datum::Int4(limit.map_or(-1, u32::cast_signed))),
         ("dattablespace", Datum::Oid(oids::TABLESPACE)),
-        ("datcollate", text("C")),
-        ("datctype", text("C")),
+        ("datcollate", text(database.locale.collate())),
+        ("datctype", text(database.locale.ctype())),
+        ("daticulocale", icu.clone()),
+        ("datlocale", icu),
     ]);
 }

@@ -24,7 +24,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quoted;
 use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::Datum;
+use sql_values::types::{Datum, Derivation};
 use txn::Mutant;
 use txn::version::Gate;
 
@@ -119,10 +119,20 @@ pub(super) async fn partitioning_of(
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
     }
     let whole = Arc::new(table.clone());
+    let locale = cx.open.catalog.locale();
+    let follows_locale = strategy == Strategy::Range && locale.collation().is_some();
     let mut key = Vec::with_capacity(by.parts.len());
     for part in &by.parts {
         let class = part.class.as_deref();
-        let part = key_part(cx, &whole, part).await?;
+        let mut part = match &part.collated {
+            // The clause matters only where the default is not bytewise too.
+            Some(expr) if follows_locale => {
+                let whole_part =
+                    PartitionKeyPart { column: None, expr: expr.clone(), ..part.clone() };
+                key_part(cx, &whole, &whole_part).await?
+            }
+            _ => key_part(cx, &whole, part).await?,
+        };
         let method =
             if strategy == Strategy::Hash { IndexMethod::Hash } else { IndexMethod::Btree };
         // The class has no effect, because each type has only one order.
@@ -144,6 +154,16 @@ pub(super) async fn partitioning_of(
             let text =
                 format!("data type {ty} has no default operator class for access method \"hash\"");
             return Err(undefined_object(text).hint("You must specify a hash operator class or define a default hash operator class for the data type."));
+        }
+        if follows_locale && locale.affects(part.ty) {
+            let collation =
+                locale.collation().filter(|_| part.ty.is_collatable()).ok_or_else(|| {
+                    let ty = part.ty.name();
+                    SqlError::unsupported(format!(
+                        "a range partition key of type {ty} under the locale \"{locale}\""
+                    ))
+                })?;
+            part.ty = part.ty.collated(Some(Derivation::Implicit(collation.handle())))?;
         }
         key.push(part);
     }

@@ -104,9 +104,10 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let name = extension::plain_operator(name, &operands);
         let (operands, derivation) = self.collated_operands(name, operands, false)?;
-        let rules = collate::operator_rules(name, &operands);
+        let rules = collate::operator_rules(&self.resolver, name, &operands);
         let first = operands.first().map(|(operand, _)| operand.ty());
         let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
+        let derivation = self.resolver.result_collation(derivation, &exprs, ty)?;
         let function = self.resolver.functions.function_of(&operator)?;
         let function = collate::matching_function(&self.resolver, function, rules, exprs.last())?;
         let mut exprs = self.normalize_operands(function, exprs)?;
@@ -297,13 +298,13 @@ impl Binder<'_> {
         let args = self.json_arguments(&function, args)?;
         let first = args.first().map(|(arg, _)| arg.ty());
         let (args, derivation) = agreed(args)?;
-        let rules = collate::case_argument(&function, derivation, &args)?;
+        let rules = collate::case_argument(&self.resolver, &function, derivation, &args)?;
         let is_built_in = !matches!(function.body, Body::UserFunction(_));
         let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
         if is_built_in {
             check_searchable(&function.name, derivation)?;
             search_object::note_call(&mut self.resolver, &function, &exprs)?;
-            ty = ty.collated(derivation)?;
+            ty = ty.collated(self.resolver.result_collation(derivation, &exprs, ty)?)?;
         }
         let mut exprs = self.normalize_search_arguments(&function, exprs)?;
         // `hstore` of a NULL row, such as OLD in an INSERT trigger, still has the row's keys.

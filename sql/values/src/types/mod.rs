@@ -24,6 +24,7 @@ mod identity;
 mod integer;
 pub mod json;
 pub mod jsonpath;
+mod locale;
 mod lsn;
 pub mod ltree;
 mod macaddr;
@@ -61,8 +62,8 @@ pub use array::{
 pub use bit::{Bits, MAX_BITS};
 pub use catalog::AclItem;
 pub use collation::{
-    C_COLLATION, CollatedHandle, CollatedType, CollationDef, DEFAULT_COLLATION, Derivation,
-    IcuOrder, NamedCollation, TextOrder,
+    C_COLLATION, COLLATION_VERSION, CollatedHandle, CollatedType, CollationDef, DEFAULT_COLLATION,
+    Derivation, IcuOrder, NamedCollation, TextOrder,
 };
 pub use composite::{CompositeType, Field};
 pub use datetime::{Interval, IntervalFields, IntervalModifier, MAX_TIME_DIGITS, Zone};
@@ -75,6 +76,7 @@ pub use enumeration::{EnumType, EnumValue, Label, place_between, places};
 pub use float::{add_deviation, write_f64};
 pub use hash::{partition_hash, value_hash};
 pub use integer::push_decimal;
+pub use locale::DatabaseLocale;
 pub use network::Network;
 pub use numeric::{Numeric, WideNumeric};
 pub use range::{Bound, Range};
