@@ -24,8 +24,9 @@ def parts(block):
     """Comments, head, SQL of a block, and whether it says what is told."""
     comments = [line for line in block if line.startswith("#")]
     rest = [line for line in block if not line.startswith("#")]
-    if not rest:
-        return comments, None, [], False
+    # DATABASE must already have the options of a `database` record.
+    if not rest or rest[0].startswith("database "):
+        return block, None, [], False
     sql = rest[1:]
     told = rest[0].startswith("statement") and "----" in sql
     if "----" in sql:

@@ -10,6 +10,7 @@
 //! query [rowsort] [names]       it returns the rows below `----`, values separated by ` | `;
 //!                               with `names`, the column names come first
 //! session name                  the records below run in this session
+//! database LOCALE 'de_DE'       first: the script runs in a new database with these options
 //! version 3                     first: the cluster starts at this version; later: it is upgraded
 //! ```
 //!
@@ -166,6 +167,14 @@ impl Runner {
         let words: Vec<_> = record.head.splitn(4, ' ').collect();
         if let ["session", name] = words.as_slice() {
             self.current = (*name).to_owned();
+            return None;
+        }
+        if let Some(options) = record.head.strip_prefix("database ") {
+            for text in ["SET database_locales = on", &format!("CREATE DATABASE logic {options}")] {
+                self.run(text).await.map_err(|(_, error)| error).expect("creates the database");
+            }
+            self.sessions.clear();
+            self.engine = self.engine.of_database("logic").await.expect("opens the database");
             return None;
         }
         if let ["version", number] = words.as_slice() {

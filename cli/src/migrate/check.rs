@@ -12,7 +12,7 @@ use super::search_path::{self, Paths};
 use super::tables::{self, Table};
 use super::text::{list, quote};
 use super::trial::{self, Trial};
-use super::{bodies, fallback, slot, unlogged};
+use super::{bodies, fallback, locale, slot, unlogged};
 use crate::args::Migrate;
 
 /// The size of a row that a node with the default `--sql-memory` can copy.
@@ -40,6 +40,7 @@ pub(super) async fn run(
     for [what, remedy] in source.rows(&excluded.fill(include_str!("refusals.sql"))).await? {
         findings.refuse(what, remedy);
     }
+    locale::check(source, target, &mut findings).await?;
     for [what, remedy] in source.rows(&excluded.fill(include_str!("differences.sql"))).await? {
         findings.differ(what, remedy);
     }
@@ -75,6 +76,9 @@ pub(super) async fn run(
             true => Box::pin(trial::run(source, target, &tables, &mut findings)).await?,
             false => Trial::default(),
         };
+        if trial.is_whole {
+            locale::compare_orders(source, target, &mut findings).await?;
+        }
         check_rest(source, target, &schema, &trial, &excluded, &mut findings).await?;
     }
     target.run("ROLLBACK").await?;

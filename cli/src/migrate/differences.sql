@@ -14,22 +14,7 @@ WITH this AS (
     SELECT 'Function ' || oid::regprocedure AS name, prosrc AS text FROM pg_proc
     WHERE oid >= 16384 AND pronamespace <> ALL ($SCHEMAS)
     UNION ALL SELECT 'View ' || name, pg_get_viewdef(oid) FROM relations WHERE relkind IN ('v', 'm')
-), locale AS (
-    SELECT coalesce(fields ->> 'daticulocale', fields ->> 'datlocale', datcollate::text) AS name FROM this
 )
-SELECT format('The source sorts text by the locale %s, and Meridian by bytes. ORDER BY, comparisons, min and max can give other results.', name),
-    'Where the order matters, give the column or the query an ICU collation, such as COLLATE "en-x-icu".'
-FROM locale WHERE name !~* '^(C|POSIX|C\.UTF-?8|PG_UNICODE_FAST)$'
-UNION ALL
-SELECT format('%s is partitioned by ranges of text. The copy fails if a row is outside its partition in byte order.', r.name),
-    'Make sure that the bounds divide the rows in the same way under COLLATE "C".'
-FROM locale, relations r JOIN pg_partitioned_table ON partrelid = r.oid
-WHERE partstrat = 'r' AND 100 = ANY (partcollation::oid[]) AND locale.name !~* '^(C|POSIX|C\.UTF-?8|PG_UNICODE_FAST)$'
-UNION ALL
-SELECT 'The source treats only ASCII characters as letters. On Meridian, upper, lower, ILIKE and regular expressions know all of Unicode.',
-    'Use COLLATE "C" where only ASCII letters may count.'
-FROM this WHERE datctype IN ('C', 'POSIX')
-UNION ALL
 SELECT format('The source stores %s, and Meridian stores UTF-8. The copy fails at text that cannot be converted.', pg_encoding_to_char(encoding)),
     'Correct such text, and set client_encoding in applications that do not use UTF-8.'
 FROM this WHERE pg_encoding_to_char(encoding) <> 'UTF8'

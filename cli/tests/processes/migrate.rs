@@ -2,6 +2,7 @@
 
 mod checking;
 mod late_code;
+mod locale;
 pub(crate) mod postgres;
 mod proxy;
 mod resuming;

@@ -43,6 +43,7 @@ mod jobs;
 mod large_changes;
 mod large_values;
 mod loaded_types;
+mod locales;
 mod lock_levels;
 mod lock_matrix;
 mod lock_rights;

@@ -7,11 +7,11 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, OrderByKind, SetExpr};
 
+use super::Binder;
 use super::level::{Clause, Level};
 use super::lock::not_lockable;
 use super::order_limit::{Tail, limited, ordinal, sorted};
 use super::scope::Scope;
-use super::{Binder};
 
 impl Binder<'_> {
     /// Binds a query. `wanted` holds the destination column types, which untyped literals adopt.
