@@ -211,8 +211,12 @@ impl Config {
         self.get("user").unwrap_or(node::sessions::USER)
     }
 
-    pub(super) fn database(&self) -> &str {
+    pub(crate) fn database(&self) -> &str {
         self.get("dbname").unwrap_or(node::sessions::DATABASE)
+    }
+
+    pub(crate) fn set_database(&mut self, name: &str) {
+        self.parameters.insert("dbname".into(), name.to_owned());
     }
 
     /// Returns the file that a parameter names, or `default` in the home directory if it exists.

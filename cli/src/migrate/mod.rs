@@ -19,6 +19,7 @@ mod findings;
 mod follow;
 mod large_objects;
 mod load;
+mod locale;
 mod migration;
 mod mismatch;
 mod partitions;
@@ -81,10 +82,12 @@ const SUCCESS: Outcome = Outcome::Exit(ExitCode::SUCCESS);
 
 pub(crate) fn run(runtime: &Runtime, options: &Migrate) -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
+        let source = Endpoint::new("source", &options.from, !options.no_password).await?;
+        let (target, is_new) = Box::pin(locale::open_target(options, &source)).await?;
         let job = Job {
             options,
-            source: Endpoint::new("source", &options.from, !options.no_password).await?,
-            target: Endpoint::new("target", &options.to, !options.no_password).await?,
+            source,
+            target,
             name: RefCell::new(None),
             failures: Cell::new(0),
             cutovers: Cell::new(0),
@@ -105,6 +108,9 @@ pub(crate) fn run(runtime: &Runtime, options: &Migrate) -> anyhow::Result<ExitCo
             outcome => outcome,
         };
         warn_of_leftovers(&job, outcome.is_err()).await;
+        if is_new && job.name.take().is_none() {
+            Box::pin(locale::drop_if_unused(job.target)).await;
+        }
         outcome
     })
 }
