@@ -1,5 +1,4 @@
-//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks, and two answers that
-//! follow from PostgreSQL's storage.
+//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks.
 //!
 //! Each needs an experiment that shows its cause, so that other waits remain findings.
 
@@ -140,7 +139,7 @@ impl<'a> ExtraWait<'a> {
 
 /// If the step at `at` is a FETCH, returns its cursor's query, and whether its session has updated or
 /// deleted rows since the DECLARE.
-fn cursor_of(schedule: &Schedule, at: usize) -> Option<(&str, bool)> {
+pub(super) fn cursor_of(schedule: &Schedule, at: usize) -> Option<(&str, bool)> {
     let fetch = Some(&schedule.steps[at]).filter(|step| step.verb() == "FETCH")?;
     let mut has_written = false;
     for step in schedule.steps[..at].iter().rev().filter(|step| step.session == fetch.session) {
@@ -150,45 +149,6 @@ fn cursor_of(schedule: &Schedule, at: usize) -> Option<(&str, bool)> {
         has_written |= step.sql.contains(" SET ") || step.sql.contains("DELETE");
     }
     None
-}
-
-/// A locking cursor skips a row that its own transaction has since written. Under FOR KEY SHARE,
-/// PostgreSQL misses that write if another transaction has updated the row first. Returns true if
-/// the step at `at` is such a FETCH. PostgreSQL must then answer like Meridian without that update.
-pub(super) fn misses_own_write(
-    script: &Script,
-    at: usize,
-    ours: &Trace,
-    postgres: &mut Postgres,
-) -> Result<bool> {
-    let cursor = cursor_of(&script.schedule, at);
-    if !cursor.is_some_and(|(query, has_written)| has_written && query.contains("KEY SHARE")) {
-        return Ok(false);
-    }
-    Ok(!decisive_updates(script, at, ours, postgres)?.is_empty())
-}
-
-/// Returns the other sessions' updates without any one of which PostgreSQL answers the step at `at`
-/// like Meridian.
-fn decisive_updates(
-    script: &Script,
-    at: usize,
-    ours: &Trace,
-    postgres: &mut Postgres,
-) -> Result<Vec<usize>> {
-    let (steps, mut found) = (&script.schedule.steps, Vec::new());
-    for (update, step) in steps[..at].iter().enumerate() {
-        if step.session == steps[at].session || !step.sql.contains(" SET ") {
-            continue;
-        }
-        let mut without = script.schedule.clone();
-        without.steps[update].sql = "SELECT".into();
-        let theirs = postgres.run(&script.setup, &without, &[])?;
-        if theirs.outcomes[at].answer == ours.outcomes[at].answer {
-            found.push(update);
-        }
-    }
-    Ok(found)
 }
 
 /// Returns a step up to `last` that has failed after its referential action waited, where PostgreSQL
@@ -228,24 +188,4 @@ pub(super) fn failing_action(
         }
     }
     Ok(None)
-}
-
-/// PostgreSQL checks a foreign key again if a transaction updates a row twice, which locks the parent.
-/// Returns true if the step at `at` has skipped or refused such a lock there. PostgreSQL must then
-/// answer like Meridian without either one of two updates by another session.
-pub(super) fn meets_repeated_check(
-    script: &Script,
-    at: usize,
-    ours: &Trace,
-    postgres: &mut Postgres,
-) -> Result<bool> {
-    let steps = &script.schedule.steps;
-    if !steps[at].avoids_waits() || !steps[at].sql.contains("FOR UPDATE") {
-        return Ok(false);
-    }
-    let updates = decisive_updates(script, at, ours, postgres)?;
-    let is_repeated = |one: &usize| {
-        updates.iter().any(|other| other != one && steps[*other].session == steps[*one].session)
-    };
-    Ok(updates.iter().any(is_repeated))
 }

@@ -11,6 +11,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "clients run outside the nodes, on tokio's clock")]
 
+mod accidents;
 mod checks;
 mod connection;
 mod driver;

@@ -6,8 +6,9 @@ use std::fmt;
 use anyhow::Result;
 use kv::mutant::Mutant;
 
+use super::accidents;
 use super::checks::{ORPHAN, TWO_HOLDERS};
-use super::extra_waits::{ExtraWait, failing_action, meets_repeated_check, misses_own_write};
+use super::extra_waits::{ExtraWait, failing_action};
 use super::meridian::Meridian;
 use super::postgres::Postgres;
 use super::script::{Schedule, Script};
@@ -134,15 +135,11 @@ impl Tester {
                     allowances.iter().for_each(|it| count(&format!("allowed: {it:?}"), 1));
                     return Ok(None);
                 }
-                (Verdict::Differs(Problem { step: Some(at), .. }), _)
-                    if meets_repeated_check(&script, at, &ours, postgres)? =>
+                (Verdict::Differs(problem), _)
+                    if let Some((at, cause)) =
+                        accidents::find(&script, &problem, &ours, postgres)? =>
                 {
-                    (at, "a repeated foreign key check".to_owned())
-                }
-                (Verdict::Differs(Problem { step: Some(at), kind, .. }), _)
-                    if kind == "other rows" && misses_own_write(&script, at, &ours, postgres)? =>
-                {
-                    (at, "an own write that PostgreSQL misses".to_owned())
+                    (at, cause.to_owned())
                 }
                 (Verdict::Differs(problem), theirs) => {
                     let step = problem.step.filter(|_| !self.is_strict);

@@ -85,6 +85,12 @@ impl Judge<'_> {
                 continue;
             }
             let Some(&at) = differing.last() else {
+                // A loop's rows show only in the table that it writes.
+                let is_loop = |at: &usize| self.steps[*at].verb() == "DO";
+                let mut loops = (0..self.steps.len()).filter(is_loop);
+                if let Some(at) = loops.find(|at| self.skips_across_pause(*at)) {
+                    break Verdict::Undefined(at);
+                }
                 let detail = "the tables differ at the end".to_owned();
                 break Verdict::Differs(Problem::new("other contents", None, detail));
             };
@@ -325,6 +331,12 @@ impl Judge<'_> {
         Ok(false)
     }
 
+    /// Returns true if the plan decides whether a step skips a row before its pause or after it.
+    fn skips_across_pause(&self, at: usize) -> bool {
+        let mut blockers = self.ours.outcomes[at].blockers.values().flatten();
+        self.steps[at].sql.contains("SKIP LOCKED") && blockers.any(|session| *session == PAUSER)
+    }
+
     /// Returns a step that met the locks of an unfinished or restarted statement, or a pause. The
     /// plan decides which rows such a statement has locked, and whether it reaches a pause.
     fn undefined_step(
@@ -361,9 +373,7 @@ impl Judge<'_> {
             blockers.any(|session| *session == PAUSER || has_unknown_locks(*session))
                 || hides_blocker
                     && (0..PAUSER).any(|it| it != step.session && has_unknown_locks(it))
-                // The plan decides whether a row is skipped before the pause or after it.
-                || step.sql.contains("SKIP LOCKED")
-                    && ours[*at].blockers.values().flatten().any(|session| *session == PAUSER)
+                || self.skips_across_pause(*at)
                 || is_victim && (0..PAUSER).any(has_unknown_locks)
         })
     }
