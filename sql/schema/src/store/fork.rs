@@ -56,7 +56,7 @@ impl TxnCatalog {
 
     /// Merges a fork back, so that the commit depends on its descriptors too
     /// (SCHEMA-STORE-1).
-    pub fn join(&mut self, mut other: TxnCatalog) {
+    pub fn join(&mut self, other: &mut TxnCatalog) {
         if other.has_nested_change {
             return self.replace_with(other);
         }
@@ -94,11 +94,11 @@ impl TxnCatalog {
     }
 
     /// Continues with the state of a fork that has changed the schema.
-    fn replace_with(&mut self, mut fork: TxnCatalog) {
+    fn replace_with(&mut self, fork: &mut TxnCatalog) {
         fork.pending_drops.append(&mut self.pending_drops);
         swap(&mut fork.creator, &mut self.creator);
         (fork.statement, fork.change_level) = (self.statement, self.change_level);
         fork.lock_timeout = self.lock_timeout;
-        *self = fork;
+        swap(self, fork);
     }
 }

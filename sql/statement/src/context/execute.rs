@@ -320,8 +320,8 @@ impl StatementContext<'_> {
         sequences.await_resets().await;
         let inner = routines.end(txn);
         open.copy_clock = open.copy_clock.max(last_time.load(Ordering::Relaxed));
-        if let Some(inner) = inner {
-            open.join(*inner, done.is_err(), &engine.memory)?;
+        if let Some(mut inner) = inner {
+            open.join(&mut inner, done.is_err(), &engine.memory)?;
         }
         let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
         let written = changes.take_counts(&count);

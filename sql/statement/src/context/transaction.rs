@@ -360,19 +360,19 @@ impl OpenTxn {
     /// Merges the state of nested statements. After a failure, only their locks and leases remain.
     pub(crate) fn join(
         &mut self,
-        inner: OpenTxn,
+        inner: &mut OpenTxn,
         has_failed: bool,
         memory: &Memory,
     ) -> SqlResult<()> {
-        self.catalog.join(inner.catalog);
+        self.catalog.join(&mut inner.catalog);
         self.has_locked_table |= inner.has_locked_table;
         self.has_lock_warning |= inner.has_lock_warning;
         if has_failed {
             return Ok(());
         }
-        self.jobs.extend(inner.jobs);
-        self.constraints.join(inner.constraints);
-        self.temporary.extend(inner.temporary);
+        self.jobs.append(&mut inner.jobs);
+        self.constraints.join(std::mem::take(&mut inner.constraints));
+        self.temporary.append(&mut inner.temporary);
         self.uses_temporary |= inner.uses_temporary;
         self.notes.join(memory, &inner.notes)
     }
