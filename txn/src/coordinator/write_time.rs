@@ -9,6 +9,8 @@
 //! - WRITE-TIME-2. A failed move must not push the transaction's own writes. A refresh records its
 //!   spans as read at the new timestamp, and no write lands below such a read. The written keys are
 //!   therefore refreshed last, once all other reads have passed.
+//! - WRITE-TIME-3. A commit follows the last call of [`Txn::follow_present`], with the exception
+//!   of WRITE-TIME-1.
 //!
 //! Moving the commit needs a refresh. It therefore follows the arrival of a request rather than its
 //! end, and a transaction within the tolerance stays where it is.
@@ -35,6 +37,8 @@ const MAX_CUTS: usize = 1_000;
 pub(super) struct RequestTimes {
     current: Timestamp,
     last_writing: Timestamp,
+    /// See [`Txn::follow_present`].
+    floor: Timestamp,
     /// See [`Txn::set_strict_commit_time`].
     is_strict: bool,
 }
@@ -43,6 +47,11 @@ impl RequestTimes {
     /// Attributes a write to the current request.
     pub(super) fn note_write(&mut self) {
         self.last_writing = self.current;
+    }
+
+    /// True after [`Txn::follow_present`].
+    pub(super) fn has_floor(&self) -> bool {
+        self.floor > Timestamp::ZERO
     }
 }
 
@@ -63,12 +72,26 @@ impl Txn {
         self.requests.is_strict = is_strict;
     }
 
-    /// Moves the commit up to the last writing request if WRITE-TIME-1 requires it.
+    /// Orders the commit after all that this node has seen so far, unless the transaction's reads
+    /// have changed by now (WRITE-TIME-3). [`Txn::commit_after`] would fail it in that case.
+    pub fn follow_present(&mut self) {
+        self.requests.floor = self.sender.env.clock.now();
+    }
+
+    /// Moves the commit up as far as WRITE-TIME-1 and WRITE-TIME-3 require.
     pub(super) async fn follow_last_write(&mut self) -> Result<(), TxnError> {
-        let sent = self.requests.last_writing;
-        if self.state.write_ts().saturating_add(MAX_BACKDATING) >= sent {
-            return Ok(());
+        let RequestTimes { last_writing, floor, .. } = self.requests;
+        if self.state.write_ts().saturating_add(MAX_BACKDATING) < last_writing {
+            self.follow(last_writing).await?;
         }
+        // The moves are separate, because reads may be valid at only the earlier of the two times.
+        if self.state.write_ts() < floor {
+            self.follow(floor).await?;
+        }
+        Ok(())
+    }
+
+    async fn follow(&mut self, sent: Timestamp) -> Result<(), TxnError> {
         if self.requests.is_strict
             || self.state.reads.is_empty()
             || self.mutation(Mutant::SkipReadRefresh)

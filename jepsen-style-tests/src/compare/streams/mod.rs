@@ -5,6 +5,9 @@
 //!   from IDs, positions, empty transactions and the order within one statement.
 //! - COMPARE-STREAMS-2. Only PostgreSQL emits a message after each statement, which shows where its
 //!   changes end. In Meridian such a message would change how the next statement is recorded.
+//! - COMPARE-STREAMS-3. A message that the comparison ignores follows each of these. PostgreSQL gives
+//!   a message the LSN of its record's end, and a row that of its record's start. If the two belong
+//!   to different subtransactions, it can therefore send a row before the message that precedes it.
 
 mod lines;
 mod statements;
@@ -16,6 +19,8 @@ use statements::{Generator, Table};
 
 /// The prefix of the messages that end a statement (COMPARE-STREAMS-2).
 const BOUNDARY: &str = "boundary";
+/// The prefix of the messages that follow them (COMPARE-STREAMS-3).
+const PADDING: &str = "padding";
 
 /// Each stream's plugin and options.
 const STREAMS: [(&str, &str); 3] = [
@@ -170,7 +175,8 @@ impl History {
         if !["ALTER", "CREATE", "DROP"].iter().any(|word| text.starts_with(word)) {
             self.tables = Some(tables);
         }
-        let end = format!("; SELECT pg_logical_emit_message(true, '{BOUNDARY}', '')");
+        let emit = |prefix| format!("; SELECT pg_logical_emit_message(true, '{prefix}', '')");
+        let end = emit(BOUNDARY) + &emit(PADDING);
         let bounded = text.clone() + if is_in_block { &end[..] } else { "" };
         let expected = self.theirs.submit(&bounded).await;
         // Meridian lets the rows of one statement swap unique values in any order.
@@ -209,6 +215,7 @@ async fn stream(session: &Session, plugin: &str, query: &str) -> anyhow::Result<
             Line::Begin => open = Some(vec![Vec::new()]),
             Line::Commit => all.extend(open.take().filter(|it| !it.concat().is_empty())),
             Line::Schema => {}
+            Line::Change(text) if text.contains(PADDING) => {}
             Line::Change(text) => match (&mut open, text.contains(BOUNDARY)) {
                 (Some(statements), true) => statements.push(Vec::new()),
                 (Some(statements), false) => {

@@ -12,7 +12,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexId, TableId};
 use sql_catalog::function::{
     ExecutorRequest, Function, FunctionRef, RequestFn, SetRows, SizeTarget, SlotCall,
-    UserFunctionCall,
+    SlotFunction, UserFunctionCall,
 };
 use sql_plan::Expr;
 use sql_rows::{OrSql, row};
@@ -152,7 +152,13 @@ impl Run<'_> {
     pub(crate) async fn call_slot(&mut self, call: SlotCall) -> SqlResult<SetRows> {
         let has_written = !self.txn.has_only_read() || self.shared.pending.has_entries();
         let writes_since = has_written.then(|| self.txn.began().raw());
-        self.ctx.eval.session.slot(call, writes_since, self.ctx.eval.memory).await
+        let is_message = call.function == SlotFunction::Emit;
+        let rows = self.ctx.eval.session.slot(call, writes_since, self.ctx.eval.memory).await?;
+        // The message has committed by itself, and a stream has commits in timestamp order.
+        if is_message {
+            self.txn.follow_present();
+        }
+        Ok(rows)
     }
 
     /// Executes an asynchronous request.

@@ -160,3 +160,34 @@ async fn any_role_can_emit_a_message_within_the_limits() {
     ];
     assert_eq!(changes(&mut session).await, sent.map(|it| format!("transactional: {it}")));
 }
+
+const EMIT: &str = "select pg_logical_emit_message(false, 'p', '')";
+const EMITTED: &str = "transactional: 0 prefix: p, sz: 0 content:";
+
+#[tokio::test(start_paused = true)]
+async fn a_message_outside_its_transaction_precedes_that_transaction() {
+    let node = engine(&LocalCluster::new());
+    let mut session = with_slot(&node).await;
+    for level in ["serializable", "repeatable read", "read committed"] {
+        for [first, second] in [[OUTBOX, EMIT], [EMIT, OUTBOX]] {
+            let begin = format!("begin isolation level {level}");
+            for text in [&begin, "select from t", first, second, "commit"] {
+                ok(&mut session, text).await;
+            }
+            assert_eq!(changes(&mut session).await, [EMITTED, EVENT[0], EVENT[1]], "{level}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_fails_no_transaction_whose_reads_have_changed() {
+    let node = engine(&LocalCluster::new());
+    let (mut reader, mut writer) = (with_slot(&node).await, session(&node));
+    ok(&mut reader, "begin; select from t where a = 2").await;
+    ok(&mut writer, "insert into t values (2)").await;
+    for text in [OUTBOX, EMIT, "commit"] {
+        ok(&mut reader, text).await;
+    }
+    // The reader must precede the writer, which the message must follow.
+    assert_eq!(changes(&mut reader).await, [EVENT[0], EVENT[1], "INSERT: a[integer]:2", EMITTED]);
+}
