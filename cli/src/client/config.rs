@@ -102,6 +102,9 @@ pub(crate) struct Config {
     pub known_password: Option<Vec<u8>>,
     /// Ask for a missing password on the terminal.
     pub may_prompt: bool,
+    /// Answer a request for an MD5 hash. Meridian never sends one, but an impostor could, and would
+    /// get a hash that is easy to crack.
+    pub accepts_md5: bool,
 }
 
 impl Config {
@@ -156,6 +159,7 @@ impl Config {
             parameters,
             known_password: None,
             may_prompt: false,
+            accepts_md5: false,
         })
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
+use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{
     ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
 };
@@ -110,6 +111,13 @@ async fn start(
             send_token(&mut client, &bytes).await?;
             client.password = Some(bytes);
         }
+        Message::AuthenticationMd5Password(body) if config.accepts_md5 => {
+            ensure!(config.binding != Binding::Require, UNBOUND);
+            let Some(Password { bytes, .. }) = password() else { return Ok(None) };
+            let hash = md5_hash(config.user().as_bytes(), &bytes, body.salt());
+            send_password(&mut client, hash.as_bytes()).await?;
+            client.password = Some(bytes);
+        }
         _ => bail!("the server requires an unsupported authentication method"),
     }
     loop {
@@ -150,8 +158,12 @@ async fn send_token(client: &mut Client, token: &[u8]) -> anyhow::Result<()> {
     let is_token =
         matches!(token, [b'e', b'y' | b'w', ..]) && token.split(|byte| *byte == b'.').count() == 3;
     ensure!(is_token, "the server asks for a JSON Web Token, and the password is not one");
+    send_password(client, token).await
+}
+
+async fn send_password(client: &mut Client, password: &[u8]) -> anyhow::Result<()> {
     let mut out = BytesMut::new();
-    frontend::password_message(token, &mut out)?;
+    frontend::password_message(password, &mut out)?;
     client.send(&mut out).await?;
     ensure!(matches!(reply(client).await?, Message::AuthenticationOk), "unexpected login message");
     Ok(())

@@ -90,7 +90,7 @@ impl Endpoint {
         let login = async {
             let mut config = Config::new(url, |name| std::env::var(name).ok())?;
             config.settings = vec![("application_name", APPLICATION.to_owned())];
-            config.may_prompt = prompts;
+            (config.may_prompt, config.accepts_md5) = (prompts, name == "source");
             let client = Box::pin(client::connect(config)).await?;
             // The server that answered comes first. The others take over if it fails.
             let mut config = client.sibling();
