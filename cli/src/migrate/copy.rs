@@ -5,16 +5,14 @@ use std::collections::BTreeSet;
 use anyhow::{Context, bail, ensure};
 
 use super::connection::{Connection, Interruption};
-use super::definitions;
+use super::definitions::Definitions;
 use super::dump::{self, Selection};
 use super::findings::Findings;
 use super::follow::Follower;
 use super::migration::Migration;
 use super::roles::{self, Carried};
 use super::slot::{self, Snapshot};
-use super::state::{
-    DEFINITIONS, EARLY, FINAL, IDENTITIES, Items, LATE, Phase, ROLES, SET_ASIDE, State, UNDO,
-};
+use super::state::{EARLY, FINAL, IDENTITIES, Items, LATE, Phase, ROLES, SET_ASIDE, State, UNDO};
 use super::tables::{self, Table};
 
 /// Statements in one transaction, while tables are empty.
@@ -43,14 +41,15 @@ pub(super) async fn prepare(migration: &mut Migration<'_>) -> anyhow::Result<()>
         bail!(Interruption("the source's tables changed while they were being published".into()));
     }
     let excluded = state.scope.resolve(holder).await?;
-    let definitions = definitions::read(holder, &name, &excluded).await?;
+    let definitions =
+        Definitions::of_source(holder, &name, &excluded, &Definitions::default()).await?;
     let selection = Selection::without(holder, &excluded).await?;
     let schema = dump::read(&job.options.pg_dump, &job.source, Some(&snapshot.name), &selection);
     let schema = schema.await?;
     carry_roles(migration).await?;
     let Migration { target, state, .. } = migration;
     state.begin(target).await?;
-    DEFINITIONS.write(target, definitions).await?;
+    definitions.store(target).await?;
     for (items, statements) in [(EARLY, schema.early), (LATE, schema.late), (FINAL, schema.last)] {
         items.write_list(target, statements).await?;
     }

@@ -1,4 +1,5 @@
 -- A hash of each definition in the source. It leaves out what VACUUM, ANALYZE, TRUNCATE and REINDEX change.
+-- The hash of a partition also covers the objects that go when it is dropped or detached.
 WITH spaces AS (
     SELECT oid FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname NOT IN ('information_schema', 'meridian_read_only')
         AND oid <> ALL ($SCHEMAS)
@@ -19,12 +20,17 @@ WITH spaces AS (
     UNION ALL SELECT 'pg_class'::regclass, seqrelid, x::text FROM pg_sequence x WHERE seqrelid IN (SELECT oid FROM relations)
     UNION ALL SELECT 'pg_class'::regclass, ev_class, x::text FROM pg_rewrite x WHERE ev_class IN (SELECT oid FROM relations)
     UNION ALL SELECT 'pg_class'::regclass, polrelid, x::text FROM pg_policy x WHERE polrelid IN (SELECT oid FROM relations)
-    UNION ALL SELECT 'pg_class'::regclass, tgrelid, (tgname, tgfoid, tgtype, tgenabled, tgattr, tgargs, tgqual, tginitdeferred)::text
+    UNION ALL SELECT 'pg_class'::regclass,
+        CASE WHEN tgconstrrelid = ANY ($PARTITIONS) AND tgrelid <> ALL ($PARTITIONS) THEN tgconstrrelid ELSE tgrelid END,
+        (tgname, tgfoid, tgtype, tgenabled, tgattr, tgargs, tgqual, tginitdeferred)::text
         FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
         WHERE tgrelid IN (SELECT oid FROM relations) AND pronamespace IN (SELECT oid FROM spaces UNION ALL SELECT 11)
         AND tgconstrrelid <> ALL ($RELATIONS)
-    UNION ALL SELECT tableoid, oid, (conname, contype, condeferrable, condeferred, convalidated, conkey, confrelid, confkey,
-        confupdtype, confdeltype, conbin)::text FROM pg_constraint WHERE connamespace IN (SELECT oid FROM spaces)
+    UNION ALL SELECT CASE WHEN holder IS NULL THEN tableoid ELSE 'pg_class'::regclass END, coalesce(holder, oid),
+        (conname, contype, condeferrable, condeferred, convalidated, conkey, confrelid, confkey, confupdtype, confdeltype, conbin)::text
+        FROM pg_constraint, LATERAL (SELECT CASE WHEN conparentid <> 0 AND confrelid = ANY ($PARTITIONS) THEN confrelid
+            WHEN conrelid = ANY ($PARTITIONS) THEN conrelid END) AS h (holder)
+        WHERE connamespace IN (SELECT oid FROM spaces)
         AND conrelid <> ALL ($RELATIONS) AND (conparentid = 0 OR confrelid <> ALL ($RELATIONS))
     UNION ALL SELECT tableoid, oid, x::text FROM pg_type x
         WHERE typnamespace IN (SELECT oid FROM spaces) AND typrelid = 0 AND typelem = 0
@@ -41,7 +47,8 @@ WITH spaces AS (
     UNION ALL SELECT tableoid, oid, x::text FROM pg_default_acl x
     -- A table that leaves the publication for a moment loses changes.
     UNION ALL SELECT tableoid, oid, (x, x.xmin)::text FROM pg_publication x WHERE pubname = '$PUBLICATION'
-    UNION ALL SELECT 'pg_publication'::regclass, prpubid, x::text FROM pg_publication_rel x
+    UNION ALL SELECT CASE WHEN prrelid = ANY ($PARTITIONS) THEN 'pg_class' ELSE 'pg_publication' END::regclass,
+        CASE WHEN prrelid = ANY ($PARTITIONS) THEN prrelid ELSE prpubid END, x::text FROM pg_publication_rel x
         WHERE prpubid IN (SELECT oid FROM pg_publication WHERE pubname = '$PUBLICATION') AND prrelid <> ALL ($RELATIONS)
 )
 SELECT class || '/' || object, encode(sha256(convert_to(string_agg(definition, ',' ORDER BY definition COLLATE "C"), 'UTF8')), 'hex')

@@ -118,6 +118,12 @@ pub(super) fn attach_last(statements: &[String]) -> Vec<&String> {
     first
 }
 
+/// Returns the table of a statement in [`Schema::late`] or [`Schema::last`]: its first qualified name.
+pub(super) fn subject(statement: &str) -> Option<String> {
+    let words = Vec::from_iter(code_tokens(statement).map(|(_, _, word)| word));
+    words.windows(3).find(|name| name[1] == ".").map(<[&str]>::concat)
+}
+
 fn arrange(dump: &str) -> anyhow::Result<Schema> {
     let mut schema = Schema::default();
     for statement in split(dump)? {

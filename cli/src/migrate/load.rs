@@ -50,7 +50,7 @@ pub(super) async fn copy_missing(migration: &mut Migration<'_>) -> anyhow::Resul
         let mut snapshots = 1;
         while !snapshot.open(source, table).await? {
             ensure!(snapshots < MAX_SNAPSHOTS, "{} is truncated too often to copy", table.shown());
-            definitions::compare(source, state, definitions).await?;
+            definitions::compare(source, state, definitions).await?.ensure_none_outdated()?;
             load.wait_for_all().await?;
             (snapshot, snapshots) = (Snapshot::take(&job.source).await?, snapshots + 1);
         }

@@ -1,14 +1,14 @@
 //! One attempt at a migration: its connections, its lock and its state.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 
 use super::connection::{Connection, Endpoint, Interruption};
-use super::definitions::{self, Definitions};
-use super::state::{DEFINITIONS, State};
+use super::definitions::{self, Definitions, PartitionChanges};
+use super::state::State;
 use super::tables::{self, Table};
 use crate::args::Migrate;
 
@@ -114,28 +114,31 @@ pub(super) struct Migration<'a> {
     pub tables: Vec<Table>,
     /// The source's definitions when its schema was dumped.
     pub definitions: Definitions,
-    /// The OIDs of the partitions that those definitions and `tables` lack.
-    pub new_partitions: BTreeSet<u32>,
+    /// How its partitions have changed since. `tables` has none of these.
+    pub partitions: PartitionChanges,
 }
 
 impl Migration<'_> {
     /// Reads the source's tables, unless its schema has changed.
     pub(super) async fn read_tables(&mut self) -> anyhow::Result<()> {
-        self.definitions = DEFINITIONS.read(&mut self.target).await?;
+        self.definitions = Definitions::stored(&mut self.target).await?;
         self.tables = tables::read(&mut self.source, &self.state.scope).await?;
-        self.tables.retain(|table| definitions::has_relation(&self.definitions, table.oid));
-        self.new_partitions =
+        self.partitions =
             definitions::compare(&mut self.source, &self.state, &self.definitions).await?;
+        self.tables.retain(|table| {
+            self.definitions.has_relation(table.oid)
+                && !self.partitions.outdated.contains(&table.oid)
+        });
         Ok(())
     }
 
-    /// Ends the attempt if the source has gained partitions, which the next one adds.
+    /// Ends the attempt if the source's partitions have changed. The next one follows that.
     pub(super) async fn ensure_same_schema(&mut self) -> anyhow::Result<()> {
-        let new = definitions::compare(&mut self.source, &self.state, &self.definitions).await?;
-        if !new.is_subset(&self.new_partitions) {
+        let found = definitions::compare(&mut self.source, &self.state, &self.definitions).await?;
+        if !found.new.is_subset(&self.partitions.new) {
             bail!(Interruption("the source has a new partition".to_owned()));
         }
-        Ok(())
+        found.ensure_none_outdated()
     }
 
     pub(super) fn note_progress(&self) {

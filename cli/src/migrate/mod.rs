@@ -41,7 +41,6 @@ mod trial;
 mod unlogged;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -49,9 +48,10 @@ use anyhow::{Context, anyhow, bail, ensure};
 use tokio::runtime::Runtime;
 
 use self::connection::{Endpoint, Interruption, Rejection, is_transient};
-use self::definitions::{Definitions, SchemaChange};
+use self::definitions::{Definitions, PartitionChanges, SchemaChange};
 use self::findings::Findings;
 use self::migration::{Job, Migration};
+use self::partitions::InUse;
 use self::ready::Request;
 use self::scope::Scope;
 use self::state::{Phase, State};
@@ -114,6 +114,12 @@ async fn repeat_attempts(job: &Job<'_>) -> anyhow::Result<ExitCode> {
         let outcome = tokio::select! {
             outcome = Box::pin(attempt(job)) => outcome,
             outcome = Box::pin(watch_source(job)) => outcome,
+        };
+        let outcome = match outcome {
+            Err(error) if !is_transient(&error) => {
+                Err(Box::pin(blame_partitions(job, error)).await)
+            }
+            outcome => outcome,
         };
         match outcome {
             Ok(Outcome::Exit(code)) => return Ok(code),
@@ -194,9 +200,9 @@ async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
     }
     let state = State::claim(&mut target).await?.context("the migration's state is gone")?;
     job.name.replace(Some(state.name()));
-    let (tables, definitions, new_partitions) = (Vec::new(), Definitions::new(), BTreeSet::new());
+    let (definitions, partitions) = (Definitions::default(), PartitionChanges::default());
     let mut migration =
-        Migration { job, source, target, state, tables, definitions, new_partitions };
+        Migration { job, source, target, state, tables: Vec::new(), definitions, partitions };
     if migration.state.phase == Phase::Cleanup && (options.switch_back || options.finish) {
         cutover::clean_up(&mut migration, None).await?;
     }
@@ -234,13 +240,17 @@ async fn resume(mut migration: Migration<'_>) -> anyhow::Result<Outcome> {
             migration.read_tables().await?;
         }
         if (Phase::Copy..=Phase::Follow).contains(&migration.state.phase) {
+            if !migration.partitions.outdated.is_empty() {
+                Box::pin(partitions::drop_outdated(&mut migration)).await?;
+                continue;
+            }
             Box::pin(load::copy_missing(&mut migration)).await?;
         }
         match migration.state.phase {
             Phase::Prepare => copy::prepare(&mut migration).await?,
             Phase::Schema => copy::create_schema(&mut migration).await?,
             Phase::Copy => migration.state.enter(&mut migration.target, Phase::Constraints).await?,
-            Phase::Constraints | Phase::Follow if !migration.new_partitions.is_empty() => {
+            Phase::Constraints | Phase::Follow if !migration.partitions.new.is_empty() => {
                 Box::pin(partitions::adopt(&mut migration)).await?;
             }
             Phase::Constraints => copy::add_constraints(&mut migration).await?,
@@ -309,19 +319,40 @@ async fn end_pause(job: &Job<'_>) {
     }
 }
 
+/// Compares the source's schema with the stored one, unless the phase makes that irrelevant.
+async fn compare_schema(job: &Job<'_>) -> anyhow::Result<PartitionChanges> {
+    let mut target = job.target.connect().await?;
+    match State::read(&mut target).await? {
+        Some(state) if (Phase::Schema..=Phase::Pause).contains(&state.phase) => {
+            let expected = Definitions::stored(&mut target).await?;
+            definitions::compare(&mut job.source.connect().await?, &state, &expected).await
+        }
+        _ => Ok(PartitionChanges::default()),
+    }
+}
+
+/// Makes an error transient if a partition is outdated. Reading a dropped one fails, and so does
+/// writing its later rows to the default partition.
+async fn blame_partitions(job: &Job<'_>, error: anyhow::Error) -> anyhow::Error {
+    let Migrate { abandon, switch_back, finish, .. } = job.options;
+    if job.name.borrow().is_none() || *abandon || *switch_back || *finish || error.is::<InUse>() {
+        return error;
+    }
+    // The comparison may be slow, so applications must not wait for it.
+    end_pause(job).await;
+    match tokio::time::timeout(FAREWELL_TIMEOUT, compare_schema(job)).await {
+        Ok(Ok(changes)) => changes.ensure_none_outdated().err().unwrap_or(error),
+        _ => error,
+    }
+}
+
 /// Replaces an error by the schema change that caused it, if there was one.
 async fn explain(job: &Job<'_>, error: anyhow::Error) -> anyhow::Error {
     let Some(name) = job.name.borrow().clone() else { return error };
     let look = async {
-        let mut source = job.source.connect().await?;
-        slot::unpublish_unidentified(&mut source, &name).await?;
-        let mut target = job.target.connect().await?;
-        if let Some(state) = State::read(&mut target).await?
-            && error.is::<Rejection>()
-            && (Phase::Schema..=Phase::Pause).contains(&state.phase)
-        {
-            let expected = state::DEFINITIONS.read(&mut target).await?;
-            definitions::compare(&mut source, &state, &expected).await?;
+        slot::unpublish_unidentified(&mut job.source.connect().await?, &name).await?;
+        if error.is::<Rejection>() {
+            compare_schema(job).await?;
         }
         anyhow::Ok(())
     };

@@ -78,6 +78,8 @@ pub(super) const COPIES: Items = Items("copy");
 pub(super) const IDENTITIES: Items = Items("identity");
 /// A hash of each definition in the source.
 pub(super) const DEFINITIONS: Items = Items("definition");
+/// The parent's OID and the name of each table that is or was a partition, by its OID.
+pub(super) const PARTITIONS: Items = Items("partition");
 /// The statements to run before the copy, after it, and at the cutover.
 pub(super) const EARLY: Items = Items("early");
 pub(super) const LATE: Items = Items("late");
@@ -140,8 +142,17 @@ impl Items {
         target: &mut Connection,
         values: Vec<String>,
     ) -> anyhow::Result<()> {
+        self.replace(target, (0..).map(|at: u32| format!("{at:09}")).zip(values)).await
+    }
+
+    /// Replaces all items.
+    pub(super) async fn replace(
+        self,
+        target: &mut Connection,
+        items: impl IntoIterator<Item = (String, String)>,
+    ) -> anyhow::Result<()> {
         target.run(&format!("DELETE FROM {SCHEMA}.item WHERE kind = '{}'", self.0)).await?;
-        self.write(target, (0..).map(|at: u32| format!("{at:09}")).zip(values)).await
+        self.write(target, items).await
     }
 }
 

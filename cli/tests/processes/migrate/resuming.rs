@@ -1,8 +1,9 @@
-//! A migration gets past kills, corrected rows, damage and new partitions.
+//! A migration gets past kills, corrected rows, damage and changes of partitions.
 
-use super::postgres::psql;
+use super::postgres::{psql, try_psql};
 use super::proxy::Fault;
 use super::{LEFTOVERS, Servers, assert_has};
+use crate::harness::{meridian, text, wait_until};
 
 #[test]
 fn a_copy_keeps_its_chunks_and_gets_past_corrected_rows() {
@@ -117,9 +118,75 @@ fn new_partitions_are_followed_in_each_phase() {
     servers.migrate(&["--switch-back"]).exits_with(0);
     servers.migrate(&["--abandon"]).exits_with(0);
     servers.migrate(&["--exit-when-ready"]).exits_with(0);
-    servers.in_source("CREATE TABLE log_3 PARTITION OF log FOR VALUES IN (3); DROP INDEX own");
-    assert_has(
-        &servers.migrate(&[]).exits_with(1),
-        &["follow: table public.event_3_0 was altered."],
+    servers.in_source(
+        "CREATE TABLE log_3 PARTITION OF log FOR VALUES IN (3); DROP INDEX event_account_idx",
     );
+    assert_has(&servers.migrate(&[]).exits_with(1), &["follow: table public.event was altered."]);
+}
+
+#[test]
+#[ignore = "too slow for CI"]
+fn dropped_and_detached_partitions_are_followed_in_each_phase() {
+    let servers = Servers::start();
+    servers.in_source(PARTITIONED);
+    servers.in_source(
+        "SET ROLE bob; CREATE TABLE event_rest PARTITION OF event DEFAULT; \
+         CREATE TABLE event_2 PARTITION OF event FOR VALUES IN (2); \
+         ALTER TABLE event_2 ADD FOREIGN KEY (id) REFERENCES account; \
+         CREATE TABLE event_3 PARTITION OF event FOR VALUES IN (3) PARTITION BY HASH (id); \
+         CREATE TABLE event_3_0 PARTITION OF event_3 FOR VALUES WITH (MODULUS 1, REMAINDER 0); \
+         CREATE TABLE log_3 PARTITION OF log FOR VALUES IN (3); \
+         INSERT INTO event VALUES (1, 2, 1), (1, 3, 1); INSERT INTO note VALUES (1, 1); INSERT INTO log VALUES (3)",
+    );
+    let during_copy = "ALTER TABLE event DETACH PARTITION event_2; DROP TABLE event_2; \
+        INSERT INTO event VALUES (2, 2, 1)";
+    let change = vec![(servers.source.url.clone(), during_copy)];
+    servers.proxy.plan(&["phase = 'copy'", "FROM ONLY public.account"], Fault::Interfere(change));
+    servers.migrate(&["--exit-when-ready"]).exits_with(0);
+    assert!(servers.proxy.has_struck());
+
+    // The target still has a row that references the partition.
+    servers.in_source(
+        "DELETE FROM note; ALTER TABLE event DETACH PARTITION event_1; \
+         INSERT INTO event VALUES (7, 1, 1); INSERT INTO event_1 VALUES (8, 8, 1); \
+         ALTER TABLE event DETACH PARTITION event_3",
+    );
+    servers.kill(&[], &["DROP TABLE", "; COMMIT"], Fault::HangAfter, "follow");
+    let mut follower = servers.migrate(&[]);
+    follower.wait_until_ready();
+    servers.in_source("DROP TABLE log_3; INSERT INTO log VALUES (3); DROP TABLE event_3");
+    follower.wait_for(|run| run.output().matches("Ready, and following").count() == 2);
+    drop(follower);
+
+    let before_pause = "SET ROLE bob; ALTER TABLE log DETACH PARTITION log_rest; \
+        CREATE TABLE log_3 PARTITION OF log FOR VALUES IN (3); \
+        WITH moved AS (DELETE FROM log_rest WHERE n = 3 RETURNING n) INSERT INTO log TABLE moved; \
+        ALTER TABLE log ATTACH PARTITION log_rest DEFAULT";
+    let change = vec![(servers.source.url.clone(), before_pause)];
+    servers.proxy.plan(&["phase = 'pause'"], Fault::Interfere(change));
+    servers.migrate(&["--cutover", "--max-pause", "5m"]).exits_with(0);
+    servers.assert_equal();
+    let schema = "SELECT relname, relispartition FROM pg_class \
+        WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p') ORDER BY 1; \
+        SELECT conname FROM pg_constraint WHERE conrelid = 'event_1'::regclass ORDER BY 1";
+    assert_eq!(psql(&servers.target, schema), servers.in_source(schema));
+    assert_eq!(servers.in_source(LEFTOVERS), "0|0|0");
+}
+
+#[test]
+fn the_source_may_ask_for_an_md5_hash() {
+    let servers = Servers::start();
+    let rules = servers.source.directory.path().join("data/pg_hba.conf");
+    std::fs::write(rules, "host all all 127.0.0.0/8 md5").unwrap();
+    servers.in_source("SELECT pg_reload_conf()");
+    servers.in_source(
+        "SET password_encryption = md5; CREATE ROLE old SUPERUSER LOGIN PASSWORD 'weak'",
+    );
+    let (_, address) = servers.source.url.split_once('@').unwrap();
+    let url = |password: &str| format!("postgresql://old:{password}@{address}");
+    wait_until("MD5 is accepted", || try_psql(&url("weak"), "SELECT").status.success());
+    servers.migrate_from(&url("weak"), &["--check"]).exits_with(0);
+    assert_has(&servers.migrate_from(&url("wrong"), &["--check"]).exits_with(1), &["28P01"]);
+    let shell = meridian(&["sql", "--url", &url("weak"), "-e", "SELECT"]).output().unwrap();
+    assert_has(&text(&shell.stderr), &["unsupported authentication method"]);
 }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexId, TableId};
 use sql_catalog::function::{
-    ExecutorRequest, Function, FunctionRef, RequestFn, SetRows, SizeTarget, SlotCall,
-    SlotFunction, UserFunctionCall,
+    ExecutorRequest, Function, FunctionRef, RequestFn, SetRows, SizeTarget, SlotCall, SlotFunction,
+    UserFunctionCall,
 };
 use sql_plan::Expr;
 use sql_rows::{OrSql, row};
