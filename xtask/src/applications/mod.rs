@@ -6,6 +6,7 @@ mod context;
 mod costs;
 mod gitea;
 mod pgbouncer;
+mod restore;
 mod scripted;
 mod synapse;
 
@@ -103,6 +104,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     for target in &options.targets {
         let directory = directory.join(target.name);
         let server = (target.start)(&directory)?;
+        let start_postgres = || Server::postgres_with(&directory.join("restored"), &["fsync=off"]);
+        let restored = (target.name != "postgres").then(start_postgres).transpose()?;
         for (index, application) in options.applications.iter().enumerate() {
             let began = Instant::now();
             let outcome = match &installed[index] {
@@ -110,6 +113,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 Err(error) => Err(format!("cannot install: {error}").into()),
             };
             let seconds = began.elapsed().as_secs_f64();
+            let outcome = outcome.and_then(|profile| {
+                let source = Login { database: database_of(application), ..server.root.clone() };
+                let checked = restored.as_ref().map(|it| restore::check(&source, it, &directory));
+                checked.transpose().map_err(|error| format!("cannot restore its dump: {error}"))?;
+                Ok(profile)
+            });
             print!("{:<10}{:<15}{seconds:>6.1} s  ", target.name, application.name);
             match outcome {
                 Ok(None) => println!("ok"),
