@@ -15,6 +15,8 @@ const OBJECTS: &str = "
     CREATE VIEW hashes AS SELECT @hmac(body, 'k', 'md5'), d FROM sheet, @digest(body, 'md5') d;
     CREATE VIEW headers AS SELECT * FROM @pgp_armor_headers(@armor('a'));
     CREATE VIEW slow AS SELECT query, calls FROM @pg_stat_statements;
+    CREATE VIEW counted AS SELECT calls FROM @pg_stat_statements(false);
+    CREATE FUNCTION counts() RETURNS bigint RETURN (SELECT count(*) FROM @pg_stat_statements(false));
     CREATE FUNCTION named(a text, space uuid DEFAULT @uuid_ns_dns()) RETURNS uuid RETURN @uuid_generate_v5(space, a);
     CREATE FUNCTION hashed(a text) RETURNS bytea BEGIN ATOMIC SELECT @digest(a, 'md5') FROM (SELECT 1) digest(n); END;
     CREATE FUNCTION busy() RETURNS bigint RETURN (SELECT count(*) FROM @pg_stat_statements);
@@ -82,4 +84,26 @@ fn a_dump_creates_the_extensions_that_its_objects_use() {
     // An application may call the functions only in its queries.
     psql(&meridian, "CREATE EXTENSION pgcrypto");
     assert!(dump(&meridian).contains("CREATE EXTENSION IF NOT EXISTS pgcrypto WITH SCHEMA public"));
+}
+
+#[test]
+fn a_dump_keeps_a_function_that_duplicates_a_member() {
+    let (node, postgres) = (Node::temporary(), Postgres::start());
+    let meridian = format!("postgresql://root@{}/defaultdb", node.sql);
+    let objects = "CREATE FUNCTION uuid_generate_v4() RETURNS uuid RETURN md5('own')::uuid;
+        CREATE FUNCTION gen_random_uuid() RETURNS uuid RETURN md5('other')::uuid;
+        CREATE TABLE t (a uuid DEFAULT public.uuid_generate_v4(), b uuid DEFAULT uuid_ns_dns(),
+            c uuid DEFAULT public.gen_random_uuid(), d bytea DEFAULT digest('a', 'md5'))";
+    let insert = "INSERT INTO t DEFAULT VALUES RETURNING *, public.uuid_generate_v4()";
+    let created = "CREATE EXTENSION pgcrypto; CREATE EXTENSION \"uuid-ossp\";";
+    for (at, setup) in [created, ""].into_iter().enumerate() {
+        let source = new_database(&meridian, &format!("source{at}"));
+        psql(&source, &format!("{setup} {objects}"));
+        let (dumped, expected) = (dump(&source), psql(&source, insert));
+        for server in [&postgres.url, &meridian] {
+            let copy = new_database(server, &format!("copy{at}"));
+            restore(&copy, &dumped);
+            assert_eq!(psql(&copy, insert), expected, "{setup}");
+        }
+    }
 }

@@ -16,6 +16,10 @@ use crate::system::{PUBLIC, is_temporary_schema, is_virtual_schema};
 /// The views of `pg_stat_statements`.
 pub const VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];
 
+/// The home of an extension whose own has a user's duplicate of a member. In `pg_catalog`, the member
+/// would take the calls of that function.
+pub const REFUGE: &str = "information_schema";
+
 /// Returns the extension that has a function or view of this name.
 pub fn provider(functions: &Registry, name: &str) -> Option<Extension> {
     if VIEWS.contains(&name) {
@@ -84,6 +88,23 @@ fn redefined<'d>(functions: &Registry, object: &'d Descriptor) -> Option<&'d str
         members.iter().any(|it| routine.inputs().map(|input| input.ty).eq(it.args.iter().copied()))
     });
     is_same.then(|| object.routine_name())
+}
+
+/// Returns the schema in which PostgreSQL can install an extension of this home. It could not create
+/// a user's function beside a member of the same signature, and every database has [`REFUGE`].
+pub fn installable_home<'d>(
+    functions: &Registry,
+    (extension, home): (Extension, &str),
+    objects: impl Iterator<Item = &'d Descriptor>,
+) -> String {
+    let is_member = |name: &str| match name {
+        "gen_random_uuid" => extension == Extension::Pgcrypto,
+        _ => provider(functions, name) == Some(extension),
+    };
+    let mut groups = objects.filter(|it| it.schema == home && it.is_routine_group());
+    let has_duplicate = extension != Extension::StatStatements
+        && groups.any(|group| redefined(functions, group).is_some_and(is_member));
+    if has_duplicate { REFUGE } else { home }.to_owned()
 }
 
 /// Returns the homes that a database's objects imply: the schema with which a function's body

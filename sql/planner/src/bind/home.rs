@@ -45,6 +45,15 @@ pub(super) fn home_of_function(
     Ok(callee.schema.filter(|_| !is_taken))
 }
 
+/// The name of a view, and of the function that has its rows.
+pub(super) const STATEMENTS: &str = always_installed::VIEWS[0];
+
+/// Returns the schema for a call of [`STATEMENTS`], unless a user's function there has that name.
+pub(super) fn home_of_statements(resolver: &Resolver<'_>) -> Option<String> {
+    let home = home_off_path(resolver, STATEMENTS)?;
+    (!resolver.catalog.has_routines(Some(&home), STATEMENTS)).then_some(home)
+}
+
 /// Returns the schema for a system view, unless a user's relation has its name there.
 pub(super) fn home_of_view(
     resolver: &Resolver<'_>,

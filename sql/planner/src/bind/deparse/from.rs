@@ -5,6 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::resolve::CORE;
+use sql_catalog::system::PUBLIC;
 use sql_parse::{name, syntax};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
@@ -13,6 +15,7 @@ use sqlparser::ast::{
 };
 
 use super::{CLAUSE, ITEM, JOIN, LINE, Printer, identifiers, unknown};
+use crate::bind::home::{STATEMENTS, home_of_statements};
 use crate::bind::join::common_names;
 use crate::bind::level::{Clause, Level};
 use crate::bind::lock::subquery_name;
@@ -262,7 +265,34 @@ impl Printer<'_, '_> {
         let typed = self.typed_columns(alias.map_or(&[][..], |alias| &alias.columns))?;
         let columns = typed.unwrap_or_else(|| self.columns_of(place));
         let word = if ordinality { " WITH ORDINALITY" } else { "" };
+        let (call, columns) = self.for_postgres(name, call, &columns)?;
         Ok(format!("{call}{word} {}({columns})", quoted_identifier(&shown)))
+    }
+
+    /// Qualifies a call of `pg_stat_statements`, and omits the aliases of the columns that PostgreSQL
+    /// lacks. Returns any other call as it is.
+    fn for_postgres<'c>(
+        &self,
+        name: &ast::ObjectName,
+        call: String,
+        columns: &'c str,
+    ) -> SqlResult<(String, &'c str)> {
+        // Bound SQL qualifies a user's function with its ID.
+        let is_built_in = match name::parts(name)?.as_slice() {
+            [last] => last == STATEMENTS,
+            [schema, last] => last == STATEMENTS && (schema == CORE || schema == PUBLIC),
+            _ => false,
+        };
+        let Some(start) = call.find('(').filter(|_| is_built_in) else {
+            return Ok((call, columns));
+        };
+        let common = columns.strip_suffix(", retries, sample_plan").unwrap_or(columns);
+        Ok(match home_of_statements(&self.binder.resolver) {
+            Some(home) => {
+                (format!("{}.{STATEMENTS}{}", quoted_identifier(&home), &call[start..]), common)
+            }
+            None => (call, common),
+        })
     }
 
     fn rows_from(&mut self, args: &[ast::FunctionArg]) -> SqlResult<String> {

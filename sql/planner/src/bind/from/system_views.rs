@@ -1,19 +1,20 @@
 //! Functions in FROM that read a system view.
 
 use sql_catalog::CatalogPreload;
+use sql_catalog::resolve::CORE;
 use sql_catalog::system::PostgresVersion;
 use sql_plan::{Expr, Node, node};
 use sql_values::error::SqlResult;
+use sql_values::extension::Extension;
 use sqlparser::ast::FunctionArg;
 
 use crate::bind::Binder;
+use crate::bind::home::{STATEMENTS as NAME, home_of_statements};
 use crate::bind::join::Source;
 use crate::bind::level::{Clause, Level};
 use crate::bind::scope::{Item, Scope};
 use crate::bind::table::scan;
 use crate::bind::udf::Callee;
-
-const NAME: &str = "pg_stat_statements";
 
 /// The functions without arguments, each with its view and the column that only the view has.
 const VIEWS: [(&str, &str, &str); 8] = [
@@ -40,8 +41,21 @@ impl Binder<'_> {
             (Some((_, view, omitted)), []) => (*view, *omitted),
             _ => return Ok(None),
         };
-        if callee.is_elsewhere() || self.has_leading_rival(callee) {
+        // Dumps qualify the function with the schema of its extension.
+        let is_at_home = || {
+            name == NAME && callee.schema == self.resolver.catalog.home(Extension::StatStatements)
+        };
+        if callee.is_elsewhere() && !is_at_home() || self.has_leading_rival(callee) {
             return Ok(None);
+        }
+        if name == NAME
+            && self.mode.shows_homes
+            && let Some(home) = home_of_statements(&self.resolver)
+        {
+            self.origin.record_schema(position, &home);
+        } else if name == NAME && callee.schema.is_some() {
+            // A stored definition must outlive a move of the extension, and a new function of that name.
+            self.origin.record_schema(position, CORE);
         }
         // A stored definition does not record these columns, so it always has those of version 15.
         let version = match self.origin.view.is_some() || self.origin.recorder.is_some() {
