@@ -436,14 +436,21 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn home(&self, extension: Extension) -> Option<String> {
+        let installable = |home: &str| {
+            always_installed::installable_home(
+                func::registry(),
+                (extension, home),
+                self.catalog.known(),
+            )
+        };
         if let Some(record) = self.home_record(extension) {
-            return Some(record.schema.clone());
+            return Some(installable(&record.schema));
         }
         let implied = self.implied_homes.get_or_init(|| {
             let objects: Vec<_> = self.catalog.known().collect();
             always_installed::implied_homes(func::registry(), &objects, &self.schemas())
         });
-        implied.get(&extension).cloned()
+        implied.get(&extension).map(|home| installable(home))
     }
 
     fn has_routines(&self, schema: Option<&str>, name: &str) -> bool {
