@@ -188,3 +188,35 @@ async fn a_large_update_locks_one_batch_and_loses_no_other_update() {
         assert_eq!(first(&mut one, "select sum(n) from t").await, "3100", "{level}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_load_that_cannot_publish_its_rows_copies_them_as_runs() {
+    let cluster = LocalCluster::new();
+    let (mut one, mut two) = (eager(&cluster, 1_000).await, eager(&cluster, 1_000).await);
+    ok(&mut one, "create table t (id int primary key, k int); create index on t (k)").await;
+    ok(&mut one, "begin; insert into t select g, -g from generate_series(1, 3000) g").await;
+    ok(&mut two, "insert into t values (0, 0)").await;
+    cluster.take_work();
+    ok(&mut one, "commit").await;
+    pause(5_000).await;
+    let work = cluster.take_work();
+    assert!(work.single_entries < 300 && work.lookups < 3_000, "{work:?}");
+    assert_eq!(first(&mut two, "select count(*) from t where k <= 0").await, "3001");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_update_skips_a_row_that_a_copied_load_has_replaced() {
+    let cluster = LocalCluster::new();
+    let (mut one, mut two) = (eager(&cluster, 1_000).await, eager(&cluster, 1_000).await);
+    ok(&mut one, "create table t (id int primary key, k int); insert into t values (1, 0)").await;
+    ok(&mut one, "begin; delete from t where id = 1").await;
+    ok(&mut one, "insert into t select g, 0 from generate_series(1, 50) g").await;
+    ok(&mut two, "begin isolation level read committed").await;
+    let commit = async {
+        pause(100).await;
+        ok(&mut one, "commit").await;
+    };
+    let (updated, ()) =
+        tokio::join!(rows(&mut two, "update t set k = 1 where id = 1 returning id"), commit);
+    assert_eq!(updated, [""; 0]);
+}

@@ -8,6 +8,7 @@
 //! - BULK-2. A writer succeeds only if the leaseholders acknowledged exactly the entries that its
 //!   rows produced, by count and checksum.
 
+mod copier;
 mod index_writer;
 mod inserter;
 mod key_columns;
@@ -17,6 +18,7 @@ mod sorted_writer;
 mod sorter;
 mod writer;
 
+pub use copier::copy_staged;
 pub use inserter::Inserter;
 pub use key_columns::KeyColumns;
 pub use load::{Load, Phase, Stager};

@@ -66,7 +66,10 @@ struct Part {
 }
 
 /// Enforces MOVES-6 for new rows. The marker of a key that had no row is harmless.
-async fn mark_reused_keys(rows: &[(Bytes, Option<Bytes>)], txn: &mut Txn) -> SqlResult<()> {
+pub(super) async fn mark_reused_keys(
+    rows: &[(Bytes, Option<Bytes>)],
+    txn: &mut Txn,
+) -> SqlResult<()> {
     let (Some((first, _)), Some((last, _))) = (rows.first(), rows.last()) else { return Ok(()) };
     if !txn.version().is_active(Gate::MovedRows) || !txn.may_have_deleted(first, last) {
         return Ok(());

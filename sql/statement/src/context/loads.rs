@@ -19,13 +19,11 @@
 
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_exec::bulk::{self, BulkWriter, Inserter, Load, Phase, Stager};
-use sql_exec::store;
 use sql_plan::{Effects, Node, Plan};
-use sql_rows::pages::{Pages, snapshot};
+use sql_rows::pages::snapshot;
 use sql_rows::{OrSql, Row, notes, row};
 use sql_schema::staging::Staging;
 use sql_schema::store::commit_mark::Step;
@@ -360,28 +358,12 @@ async fn copy_entries(
         spans
             .extend(table.span_ids(index.id).zip([*target, target.side()]).map(|ids| (index, ids)));
     }
-    for (index, (staged, target)) in spans {
-        let [from, to] = [staged, target].map(|id| row::index_prefix(table.place(), id));
-        let mut pages = Pages::new(row::prefix_span(&from));
-        while let Some(page) = pages.next(&mut source).await? {
-            let entries = page.to_vec();
-            let keys: Vec<Bytes> = entries
-                .iter()
-                .map(|entry| [&to[..], &entry.key[from.len()..]].concat().into())
-                .collect();
-            if staged == index.id && index.unique && !store::is_random(table, index) {
-                let (found, _) = cx.open.txn.get_many_newest_for_update(&keys).await.or_sql()?;
-                if let Some(at) = found.iter().position(Option::is_some) {
-                    let entry = (&entries[at].key, &entries[at].value);
-                    let row = bulk::row_of_entry(table, index, entry, &mut source).await?;
-                    return Err(duplicate(cx, table, index, &row).await);
-                }
-            }
-            for (key, entry) in keys.into_iter().zip(entries) {
-                cx.open.txn.put(key, entry.value).or_sql()?;
-                cx.open.txn.make_room().await.or_sql()?;
-            }
-            cx.session.interrupt.give_way().await?;
+    for (index, ids) in spans {
+        let (txn, interrupt) = (&mut cx.open.txn, cx.session.interrupt);
+        if let Some(row) =
+            bulk::copy_staged((table, index), ids, &mut source, txn, interrupt).await?
+        {
+            return Err(duplicate(cx, table, index, &row).await);
         }
     }
     staging.set_pending(&mut cx.open.txn, false)
