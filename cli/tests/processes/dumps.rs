@@ -1,4 +1,4 @@
-//! A dump that uses the extensions that are always installed restores on PostgreSQL and on Meridian.
+//! Dumps restore on PostgreSQL, also if they use the extensions that are always installed.
 
 use std::process::Command;
 
@@ -106,4 +106,45 @@ fn a_dump_keeps_a_function_that_duplicates_a_member() {
             assert_eq!(psql(&copy, insert), expected, "{setup}");
         }
     }
+}
+
+/// PostgreSQL rejects a row that the dump copies into the wrong partition.
+#[test]
+fn hash_partitions_have_the_rows_that_postgresql_expects() {
+    let (node, postgres) = (Node::temporary(), Postgres::start());
+    let meridian = format!("postgresql://root@{}/defaultdb", node.sql);
+    psql(&meridian, "CREATE DOMAIN address AS inet");
+    let keys = [
+        ("char(5)", "g::text", "7"),
+        ("inet", "'10.0.0.' || g || '/' || 8 + g % 3", "10.0.0.7/9"),
+        ("cidr", "'2001:' || g || '::/32'", "2001:7::/32"),
+        ("address", "'::' || g", "::7"),
+        ("regclass", "g::oid", "7"),
+    ];
+    let mut reads = String::new();
+    for (at, (ty, value, one)) in keys.into_iter().enumerate() {
+        let part = |n| {
+            format!(
+                "CREATE TABLE t{at}_{n} PARTITION OF t{at} FOR VALUES WITH (MODULUS 3, REMAINDER {n});"
+            )
+        };
+        let parts = [0, 1, 2].map(part).concat();
+        psql(&meridian, &format!("CREATE TABLE t{at} (k {ty}) PARTITION BY HASH (k); {parts}"));
+        psql(
+            &meridian,
+            &format!("INSERT INTO t{at} SELECT ({value})::{ty} FROM generate_series(1, 30) g"),
+        );
+        reads += &format!(
+            "SELECT tableoid::regclass, satisfies_hash_partition('t{at}'::regclass, 3, 1, k) FROM t{at} WHERE k = '{one}'::{ty};"
+        );
+        // This checks each row against the partition's bound.
+        let attach = format!("ATTACH PARTITION t{at}_0 FOR VALUES WITH (MODULUS 3, REMAINDER 0)");
+        psql(
+            &meridian,
+            &format!("ALTER TABLE t{at} DETACH PARTITION t{at}_0; ALTER TABLE t{at} {attach}"),
+        );
+    }
+    restore(&postgres.url, &dump(&meridian));
+    let found = psql(&meridian, &reads);
+    assert_eq!((found.lines().count(), &found), (5, &psql(&postgres.url, &reads)));
 }

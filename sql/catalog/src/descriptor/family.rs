@@ -164,6 +164,18 @@ impl Partitioning {
         self.key.iter().map(|part| part.ty)
     }
 
+    /// Returns the hash that chooses a key's partition.
+    fn hash(&self, key: &[Datum]) -> u64 {
+        if !self.types().any(SqlType::hashes_trimmed) {
+            return partition_hash(key);
+        }
+        let part = |(value, ty): (&Datum, SqlType)| match value {
+            Datum::Text(text) if ty.hashes_trimmed() => Datum::text(text.trim_end_matches(' ')),
+            other => other.clone(),
+        };
+        partition_hash(&key.iter().zip(self.types()).map(part).collect::<Vec<_>>())
+    }
+
     /// Compares two range bounds, ignoring components after an infinite one.
     pub fn compare_edges(&self, a: &[BoundValue], b: &[BoundValue]) -> Ordering {
         for ((a, b), ty) in a.iter().zip(b).zip(self.types()) {
@@ -202,7 +214,7 @@ impl Partitioning {
                     && self.beside_edge(key, to).is_lt()
             }
             Bound::Hash { modulus, remainder } => {
-                partition_hash(key) % u64::from((*modulus).max(1)) == u64::from(*remainder)
+                self.hash(key) % u64::from((*modulus).max(1)) == u64::from(*remainder)
             }
         }
     }

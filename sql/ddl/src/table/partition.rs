@@ -144,6 +144,11 @@ pub(super) async fn partitioning_of(
             let text =
                 format!("data type {ty} has no default operator class for access method \"hash\"");
             return Err(undefined_object(text).hint("You must specify a hash operator class or define a default hash operator class for the data type."));
+        } else if part.ty.is_newly_hashed()
+            && let Err(closed) = cx.open.txn.version().require(Gate::Definitions4)
+        {
+            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+            return Err(SqlError::new(state, closed.to_string()));
         }
         key.push(part);
     }

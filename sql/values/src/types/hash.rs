@@ -4,7 +4,7 @@
 use bytes::BytesMut;
 
 use super::datetime::interval_span;
-use super::{Datum, Form, SqlType};
+use super::{Datum, Form, Network, SqlType};
 
 const SEED: u64 = 0x7a5b_2236_7996_dcfd;
 
@@ -105,6 +105,14 @@ fn of_numeric(value: &Datum, seed: u64) -> u64 {
     of_bytes(&digits, seed) ^ weight as u64
 }
 
+/// Hashes the family, the prefix length and the address, which the binary format also has.
+fn of_network(value: &Datum, seed: u64) -> u64 {
+    let mut bytes = BytesMut::new();
+    (SqlType::Inet.def().codec.send)(value, SqlType::Inet, &mut bytes);
+    let [family, bits, _, _, address @ ..] = &bytes[..] else { return seed };
+    of_bytes(&[&[*family, *bits], address].concat(), seed)
+}
+
 /// Hashes a value. With seed 0, the low 32 bits match PostgreSQL's unseeded functions.
 pub fn value_hash(value: &Datum, seed: u64) -> u64 {
     let of_float = |value: f64| match value {
@@ -131,6 +139,7 @@ pub fn value_hash(value: &Datum, seed: u64) -> u64 {
         Datum::Uuid(bytes) => of_bytes(bytes, seed),
         Datum::Oid(oid) => of_word(*oid, seed),
         Datum::Enum(value) => of_word(value.oid(), seed),
+        Datum::Packed(..) if Network::of(value).is_some() => of_network(value, seed),
         Datum::Null | Datum::Packed(..) | Datum::Array(_) | Datum::Record(_) | Datum::Range(_) => {
             seed
         }
@@ -146,17 +155,27 @@ pub fn partition_hash(key: &[Datum]) -> u64 {
 }
 
 impl SqlType {
+    /// True for `char(n)`, whose hash ignores trailing spaces.
+    pub fn hashes_trimmed(self) -> bool {
+        matches!(self.form(), Form::Padded)
+    }
+
+    /// True if the type supports hash partitioning only from cluster version 4.
+    pub fn is_newly_hashed(self) -> bool {
+        self.hashes_trimmed() || matches!(self.base(), SqlType::Inet | SqlType::Cidr)
+    }
+
     /// True if the type supports hash partitioning.
     pub fn is_hashed(self) -> bool {
-        !matches!(
-            self.form(),
-            Form::Padded
-                | Form::Packed
-                | Form::Jsonb
-                | Form::Array
-                | Form::Record
-                | Form::Range
-                | Form::Multirange
-        )
+        self.is_newly_hashed()
+            || !matches!(
+                self.form(),
+                Form::Packed
+                    | Form::Jsonb
+                    | Form::Array
+                    | Form::Record
+                    | Form::Range
+                    | Form::Multirange
+            )
     }
 }
