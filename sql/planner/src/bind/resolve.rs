@@ -299,7 +299,13 @@ impl Binder<'_> {
         let (args, derivation) = agreed(args)?;
         let rules = collate::case_argument(&function, derivation, &args)?;
         let is_built_in = !matches!(function.body, Body::UserFunction(_));
-        let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
+        // This function must see the values that route a row, and no text form of them.
+        let is_routing = is_built_in && function.name == "satisfies_hash_partition";
+        let (mut exprs, mut ty) =
+            self.fit(&params, function.result, args, is_built_in && !is_routing, position)?;
+        for key in exprs.iter_mut().filter(|key| is_routing && key.ty().hashes_trimmed()) {
+            *key = self.explicit_cast(key.clone(), SqlType::Text, position, position)?;
+        }
         if is_built_in {
             check_searchable(&function.name, derivation)?;
             search_object::note_call(&mut self.resolver, &function, &exprs)?;
