@@ -7,7 +7,7 @@
 //!   there that may commit at or below `to` is a conflict, and any conflict invalidates the rest of
 //!   the result.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
@@ -35,6 +35,8 @@ const BYTES: usize = 4 << 20;
 const OVERHEAD: usize = 32;
 /// Passing this many old versions costs about as much as a seek.
 const MAX_SKIPPED: usize = 200;
+/// From this many intents of an open transaction, later requests check only one ([`IntentSpan`]).
+const SPAN_INTENTS: usize = 64;
 /// Small keys and values share buffers of this size.
 const BUFFER_BYTES: usize = 8 << 10;
 
@@ -76,8 +78,67 @@ pub(crate) struct Seen {
     pub(crate) after: Timestamp,
     /// All keys whose newest version is above that, with its timestamp.
     pub(crate) versions: Vec<(Bytes, Timestamp)>,
-    /// All keys with an intent.
+    /// All keys with an intent, except those that `intent_spans` covers.
     pub(crate) intents: Vec<Bytes>,
+    pub(crate) intent_spans: Vec<IntentSpan>,
+}
+
+/// Stands for a transaction's intents in a half-open span, which may hold other intents too.
+#[derive(Clone, Debug)]
+pub(crate) struct IntentSpan {
+    /// The transaction's ID.
+    owner: Bytes,
+    pub(crate) start: Bytes,
+    pub(crate) end: Bytes,
+    /// None of the intents is below it.
+    oldest: Timestamp,
+    /// An upper bound of their number.
+    count: usize,
+}
+
+impl IntentSpan {
+    fn of(key: Bytes, intent: &Intent) -> Self {
+        let (owner, end) = (intent.txn.id.clone(), keys::successor(&key));
+        IntentSpan { owner, start: key, end, oldest: intent.ts(), count: 1 }
+    }
+
+    /// Returns the part within a half-open span, if any.
+    pub(crate) fn within(&self, start: &Bytes, end: &Bytes) -> Option<IntentSpan> {
+        let (start, end) = (start.max(&self.start), end.min(&self.end));
+        // The copies keep no large buffer alive.
+        let [owner, start, end] = (start < end)
+            .then_some([&self.owner, start, end])?
+            .map(|it| Bytes::copy_from_slice(it));
+        Some(IntentSpan { owner, start, end, ..*self })
+    }
+}
+
+impl Seen {
+    /// Drops what lies beyond `reach`. Joins the spans of each transaction with many intents, and
+    /// lists the other intents by key.
+    fn condense(&mut self, reach: &Bytes) {
+        self.intents.retain(|key| key < reach);
+        let mut by_owner = BTreeMap::<Bytes, Vec<IntentSpan>>::new();
+        for span in self.intent_spans.drain(..).filter(|span| span.start < reach) {
+            by_owner.entry(span.owner.clone()).or_default().push(span);
+        }
+        let join = |all: IntentSpan, next: IntentSpan| IntentSpan {
+            owner: all.owner,
+            start: all.start.min(next.start),
+            end: all.end.max(next.end),
+            oldest: all.oldest.min(next.oldest),
+            count: all.count.saturating_add(next.count),
+        };
+        for spans in by_owner.into_values() {
+            // A joined span never has a lower count, so all of these are single keys.
+            if spans.len() < SPAN_INTENTS && spans.iter().all(|span| span.count == 1) {
+                self.intents.extend(spans.into_iter().map(|span| span.start));
+            } else {
+                let joined = spans.into_iter().reduce(join);
+                self.intent_spans.extend(joined.and_then(|it| it.within(&it.start, reach)));
+            }
+        }
+    }
 }
 
 /// A superset of the keys that have a version above some timestamp, or an intent.
@@ -92,14 +153,20 @@ pub(crate) struct Candidates {
     /// The ascending keys that may have an intent, if they are known. Beyond [`MAX_CHANGED_KEYS`],
     /// one more suffices.
     pub(crate) intents: Option<Vec<Bytes>>,
+    /// The intents that `intents` leaves out.
+    pub(crate) intent_spans: Vec<IntentSpan>,
 }
 
 impl Candidates {
     /// No key before `end` has such a version.
     pub(crate) fn nothing(end: &Bytes) -> Self {
-        Candidates { end: end.clone(), keys: Vec::new(), spans: Vec::new(), intents: None }
+        let (keys, spans, intent_spans) = (Vec::new(), Vec::new(), Vec::new());
+        Candidates { end: end.clone(), keys, spans, intents: None, intent_spans }
     }
 }
+
+/// Ascending keys that may have an intent, and ascending, disjoint spans with further ones.
+type ListedIntents = (Vec<Bytes>, Vec<(Bytes, Bytes)>);
 
 /// A key that may have changed.
 struct Touched {
@@ -151,7 +218,11 @@ impl ChangeQuery<'_> {
         candidates.spans.sort_unstable();
         let (mut touched, mut found) = (Vec::new(), Changed::default());
         let mut reach = self.find_versions(start, &candidates, &tombstones, &mut touched)?;
-        self.find_intents((start, &mut reach), candidates.intents, &mut touched, &mut found)?;
+        let unsettled = self.pass_spans((start, &reach), &candidates.intent_spans, &mut found)?;
+        if found.conflicts.is_empty() {
+            let known = candidates.intents.map(|keys| (keys, unsettled));
+            self.find_intents((start, &mut reach), known, &mut touched, &mut found)?;
+        }
         if !found.conflicts.is_empty() {
             return Ok(found);
         }
@@ -163,7 +234,7 @@ impl ChangeQuery<'_> {
             touched.newest.filter(|it| it.ts > after).map(|it| (touched.key, it.ts))
         });
         (found.seen.after, found.seen.versions) = (after, newest.collect());
-        found.seen.intents.retain(|key| *key < reach);
+        found.seen.condense(&reach);
         found.resume = Some(reach).filter(|reach| reach < end);
         Ok(found)
     }
@@ -236,38 +307,98 @@ impl ChangeQuery<'_> {
         Ok(end.clone())
     }
 
+    /// Passes the spans whose owners commit above the interval, reading at most one intent of each.
+    /// Returns the others, which must be scanned, ascending and disjoint.
+    fn pass_spans(
+        &self,
+        (start, reach): (&Bytes, &Bytes),
+        spans: &[IntentSpan],
+        found: &mut Changed,
+    ) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
+        let (to, mut unsettled) = (self.times.1, Vec::new());
+        for span in spans.iter().filter_map(|span| span.within(start, reach)) {
+            if to < span.oldest {
+                found.seen.intent_spans.push(span);
+                continue;
+            }
+            let first =
+                intent::scan(self.snapshot, &span.start, &span.end, Order::Ascending).next();
+            let Some((key, intent)) = first.transpose()? else { continue };
+            let is_open =
+                intent.txn.id == span.owner && !self.owners.finished.contains_key(&span.owner);
+            if is_open && self.owners.is_pushed_above(&intent, to) {
+                found.seen.intent_spans.push(IntentSpan { start: key, ..span });
+            } else if is_open && intent.ts() <= to {
+                found.conflicts.push((key, intent));
+            } else {
+                unsettled.push((key, span.end));
+            }
+        }
+        // A caller that handles conflicts expects them in key order.
+        found.conflicts.sort_by(|a, b| a.0.cmp(&b.0));
+        found.conflicts.truncate(MAX_CONFLICTS);
+        unsettled.sort_unstable();
+        unsettled.dedup_by(|next, kept| {
+            let overlaps = next.0 <= kept.1;
+            if overlaps && next.1 > kept.1 {
+                kept.1 = next.1.clone();
+            }
+            overlaps
+        });
+        Ok(unsettled)
+    }
+
+    /// Returns the intents at ascending keys and within ascending, disjoint spans, in key order.
+    fn listed_intents<'s>(
+        &'s self,
+        keys: &'s [Bytes],
+        spans: &'s [(Bytes, Bytes)],
+    ) -> layout::Entries<'s, Intent> {
+        // Lookups do not pass the engine's tombstones of resolved intents, as a scan does.
+        let look_up = |keys: &'s [Bytes]| {
+            let get =
+                |key: &Bytes| Ok(intent::get(self.snapshot, key)?.map(|it| (key.clone(), it)));
+            keys.iter().map(get).filter_map(Result::transpose)
+        };
+        let below = |bound: &Bytes| keys.partition_point(|key| key < bound);
+        let (last, mut done) = (spans.last().map_or(0, |(_, end)| below(end)), 0);
+        let interleaved = spans.iter().flat_map(move |(start, end)| {
+            let before = &keys[std::mem::replace(&mut done, below(end))..below(start)];
+            look_up(before).chain(intent::scan(self.snapshot, start, end, Order::Ascending))
+        });
+        Box::new(interleaved.chain(look_up(&keys[last..])))
+    }
+
     /// Finds the conflicts and the committed intents before `reach`. Lowers it if there are many.
     fn find_intents(
         &self,
         (start, reach): (&Bytes, &mut Bytes),
-        known: Option<Vec<Bytes>>,
+        mut known: Option<ListedIntents>,
         touched: &mut Vec<Touched>,
         found: &mut Changed,
     ) -> Result<(), EngineError> {
         let (snapshot, to) = (self.snapshot, self.times.1);
-        let intents: layout::Entries<'_, Intent> = match known {
+        let intents = match &mut known {
             None => intent::scan(snapshot, start, reach, Order::Ascending),
-            // Lookups do not pass the engine's tombstones of resolved intents, as a scan does.
-            Some(mut keys) => {
+            Some((keys, spans)) => {
                 keys.retain(|key| key < &*reach);
                 if let Some(beyond) = keys.split_off(keys.len().min(MAX_CHANGED_KEYS)).first() {
                     *reach = beyond.clone();
                 }
-                let look_up = |key: Bytes| Ok(intent::get(snapshot, &key)?.map(|it| (key, it)));
-                Box::new(keys.into_iter().map(look_up).filter_map(Result::transpose))
+                self.listed_intents(keys, spans)
             }
         };
         let (mut bytes, stored) = (0, touched.len());
-        for entry in intents {
+        for (count, entry) in intents.enumerate() {
             let (key, intent) = entry?;
-            if found.seen.intents.len() == MAX_CHANGED_KEYS || bytes > BYTES {
-                *reach = key;
+            if count == MAX_CHANGED_KEYS || bytes > BYTES || key >= *reach {
+                *reach = key.min(reach.clone());
                 break;
             }
-            found.seen.intents.push(key.clone());
             bytes += key.len() + intent.value.as_ref().map_or(0, Bytes::len);
             match self.owners.finished.get(&intent.txn.id) {
                 Some(finished) => {
+                    found.seen.intents.push(key.clone());
                     let version = finished.version_of(&intent).filter(|it| self.is_within(it.ts));
                     if version.is_some() {
                         match touched[..stored].binary_search_by(|it| it.key.cmp(&key)) {
@@ -279,7 +410,9 @@ impl ChangeQuery<'_> {
                         }
                     }
                 }
-                None if to < intent.ts() || self.owners.is_pushed_above(&intent, to) => {}
+                None if to < intent.ts() || self.owners.is_pushed_above(&intent, to) => {
+                    found.seen.intent_spans.push(IntentSpan::of(key, &intent));
+                }
                 None => found.conflicts.push((key, intent)),
             }
             if found.conflicts.len() == MAX_CONFLICTS {

@@ -33,7 +33,7 @@ mod tests;
 mod version;
 mod write;
 
-pub(crate) use changes::{Candidates, ChangeQuery, Changed, MAX_CHANGED_KEYS, Seen};
+pub(crate) use changes::{Candidates, ChangeQuery, Changed, IntentSpan, MAX_CHANGED_KEYS, Seen};
 pub use describe::describe;
 pub use finished::{Finished, Owners};
 pub use intent::Intent;

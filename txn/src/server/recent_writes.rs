@@ -9,7 +9,8 @@
 //!   `complete_from`. A request that starts below it does not use the section.
 //! - RECENT-WRITES-2. Each key of a section that has an intent is listed, however old the intent
 //!   is. It may still commit at any later timestamp, and it counts as a change before it is
-//!   resolved.
+//!   resolved. A request lists an open transaction's many intents as one [`IntentSpan`], so that an
+//!   idle transaction costs later requests one read.
 //! - RECENT-WRITES-3. A section is used only in the [`Epoch`] that it was read in, because only
 //!   local proposals are listed. Lease changes, snapshots and merges end it. A split passes it to
 //!   both sides.
@@ -36,7 +37,7 @@ use kv::range::descriptor::RangeDescriptor;
 
 use super::column_cache::{Epoch, OPS_PER_LOCK};
 use super::newest::{SLOTS, slot_of, ts_of};
-use crate::mvcc::{Candidates, MAX_CHANGED_KEYS, Seen};
+use crate::mvcc::{Candidates, IntentSpan, MAX_CHANGED_KEYS, Seen};
 use crate::sync::{Mutex, MutexGuard};
 
 /// Approximate bookkeeping cost of a key, a run or a section.
@@ -63,6 +64,8 @@ struct State {
     sections: BTreeMap<Bytes, Section>,
     /// The keys within sections that may have an intent.
     intents: BTreeSet<Bytes>,
+    /// The other intents within sections.
+    intent_spans: Vec<IntentSpan>,
     section_bytes: usize,
     /// Each written key once, with its highest timestamp.
     by_key: BTreeMap<Bytes, Timestamp>,
@@ -137,6 +140,17 @@ impl State {
             self.section_bytes -= cost(&key);
             self.intents.remove(&key);
         }
+        let overlaps = |span: &mut IntentSpan| span.start < end && *start < span.end;
+        for span in Vec::from_iter(self.intent_spans.extract_if(.., overlaps)) {
+            self.section_bytes -= 2 * cost(&span.start);
+            let sides = [span.within(&span.start, start), span.within(end, &span.end)];
+            sides.into_iter().flatten().for_each(|side| self.add_intent_span(side));
+        }
+    }
+
+    fn add_intent_span(&mut self, span: IntentSpan) {
+        self.section_bytes += 2 * cost(&span.start);
+        self.intent_spans.push(span);
     }
 
     fn remove_section_of(&mut self, key: &Bytes) {
@@ -363,6 +377,8 @@ impl RecentWrites {
         // The reader stops at the last one if there are too many.
         let intents = state.intents.range::<Bytes, _>(start..&found.end).take(MAX_CHANGED_KEYS + 1);
         found.intents = Some(intents.cloned().collect());
+        let spans = state.intent_spans.iter().filter_map(|span| span.within(start, &found.end));
+        found.intent_spans = spans.collect();
         Some(found)
     }
 
@@ -386,6 +402,7 @@ impl RecentWrites {
         state.insert(start.clone(), Section { end, epoch, complete_from, newest, read_at: now });
         self.is_followed(epoch.range).store(true, Ordering::SeqCst);
         seen.intents.iter().for_each(|key| state.add_intent(key));
+        seen.intent_spans.iter().for_each(|span| state.add_intent_span(span.clone()));
         seen.versions.iter().for_each(|(key, ts)| state.add_version(key, *ts));
         self.shrink(&mut state, &start);
     }

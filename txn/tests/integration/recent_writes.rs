@@ -181,3 +181,68 @@ async fn an_intent_from_before_the_list_is_delivered_before_it_is_resolved() {
     sleep(20_000).await;
     assert_eq!(feed.catch_up(now()).await.unwrap().changes, []);
 }
+
+/// Returns the `n`th of many keys that follow `key(1)`.
+fn many(n: u32) -> Bytes {
+    [&key(1)[..], &n.to_be_bytes()].concat().into()
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_writers_cost_a_feed_few_reads_and_lose_no_change() {
+    const WRITES: u32 = 9_000;
+    let comparison = Arc::new(Comparison::default());
+    let observed = LocalCluster::within(
+        (paused_time(), comparison.clone(), None),
+        &[],
+        CacheConfig::default(),
+    );
+    // The comparison scans, so the reads are counted without it.
+    for (cluster, counts_reads) in [(LocalCluster::new(), true), (observed, false)] {
+        let (db, now) = (db(&cluster), || cluster.env.clock.now());
+        let mut feed = db.subscribe(key(0)..key(20), now(), FeedOptions::default());
+        let mut changes = async || {
+            let (until, mut keys) = (now(), Vec::new());
+            while feed.resolved() < until {
+                keys.extend(
+                    feed.catch_up(until).await.unwrap().changes.into_iter().map(|it| it.key),
+                );
+            }
+            keys.sort();
+            keys
+        };
+        // Two idle transactions take turns in one span, and leave every third key to short ones.
+        let [mut kept, mut undone] = [(); 2].map(|()| db.begin(TxnOptions::default()));
+        for (first, txn) in [(0, &mut kept), (1, &mut undone)] {
+            let writes = (first..WRITES).step_by(3).map(|n| (many(n), Some("idle".into())));
+            txn.write_through(writes).await.unwrap();
+        }
+        for round in 0..6 {
+            if round == 2 {
+                db.split(many(WRITES / 2 + 2)).await.unwrap();
+                kept.write_through([(many(WRITES), Some("late".into()))]).await.unwrap();
+            }
+            let mut short = db.begin(TxnOptions::default());
+            short.write_through([(many(3 * round + 2), Some("short".into()))]).await.unwrap();
+            short.commit().await.unwrap();
+            sleep(100).await;
+            cluster.take_work();
+            assert_eq!(changes().await, [many(3 * round + 2)]);
+            let work = cluster.take_work();
+            let reads = work.lookups + work.scanned;
+            assert!(!counts_reads || round < 4 || reads < 100, "{reads} reads");
+        }
+        // The intents stay, so only their spans tell the feed where to look.
+        cluster.meet(FaultTrigger {
+            request: "resolve".into(),
+            fate: SendFault::Silent,
+            times: 999,
+        });
+        kept.commit().await.unwrap();
+        assert!(changes().await == Vec::from_iter((0..=WRITES).step_by(3).map(many)));
+        undone.rollback();
+        sleep(20_000).await;
+        assert!(changes().await.is_empty());
+    }
+    assert!(comparison.listed.load(Ordering::Relaxed) > 3);
+    assert_eq!(comparison.wrong.load(Ordering::Relaxed), 0);
+}
