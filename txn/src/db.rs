@@ -27,6 +27,7 @@ pub use crate::coordinator::{
     RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SnapshotScope, SpanPage,
     StatementSnapshot, Suspended, Txn, TxnError, WriteView,
 };
+pub use crate::coordinator::{BufferBudget, KeyScope};
 pub use crate::coordinator::{CallOutcome, LoanTerms, LockBatch, TakenKey, TentativeLocks};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
@@ -287,11 +288,6 @@ impl Db {
     /// Returns the default zone configuration ([`crate::zone_config`]).
     pub fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
         self.sender.routing().default_zone_config()
-    }
-
-    /// Returns the start timestamp of this gateway's oldest running transaction.
-    pub(crate) fn oldest_running(&self) -> Option<Timestamp> {
-        self.sender.running.oldest()
     }
 
     /// Cleans up a finalized transaction whose gateway is gone.

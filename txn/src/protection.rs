@@ -3,17 +3,21 @@
 //! - PROTECTION-1. A range's GC threshold stays below each protection that overlaps the range.
 //! - PROTECTION-2. A merge keeps the higher of two thresholds. Neighbours therefore do not merge
 //!   while a protection overlaps only one of them.
+//! - PROTECTION-3. A gateway has one record for each [`KeyScope`] with an old transaction, so that
+//!   PROTECTION-2 holds for each. It splits the ranges at the scope's bounds, because small
+//!   databases share a range and thus a threshold.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kv::clock::Timestamp;
-use kv::ids::NodeId;
 use kv::range::bootstrap::SYSTEM_PREFIX;
 use kv::range::descriptor::RangeDescriptor;
 use kv::version::Gate;
 
-use crate::db::{Db, Txn, TxnError, TxnOptions};
+use crate::db::{Db, KeyScope, Txn, TxnError, TxnOptions};
 
 /// The span of the system range that stores protections.
 const PROTECTIONS: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 1], [SYSTEM_PREFIX, 2]];
@@ -61,9 +65,9 @@ fn owner_key(owner: &[u8]) -> Bytes {
     [&PROTECTIONS[0][..], &[0xff], owner].concat().into()
 }
 
-/// Returns the key of the protection for a gateway's transactions.
-pub(crate) fn gateway_key(node: NodeId) -> Bytes {
-    [&PROTECTIONS[0][..], &node.0.to_be_bytes()].concat().into()
+/// Returns the key of a record for a gateway's transactions.
+fn gateway_key(db: &Db, suffix: &[u8]) -> Bytes {
+    [&PROTECTIONS[0][..], &db.sender().env.node_id.0.to_be_bytes(), suffix].concat().into()
 }
 
 /// Returns few and short spans, ascending and disjoint, that include all of `spans`.
@@ -120,6 +124,16 @@ impl Protection {
         Ok(valid.collect())
     }
 
+    /// Returns the protections that the gateway's transactions need, even if they are not stored.
+    pub(crate) fn of_running(db: &Db) -> Vec<Protection> {
+        let running = db.sender().running.oldest(Timestamp::MAX).into_iter();
+        running.map(|(scope, ts)| Protection::of_scope(scope, ts, Timestamp::MAX)).collect()
+    }
+
+    fn of_scope(scope: Option<KeyScope>, ts: Timestamp, until: Timestamp) -> Protection {
+        Protection { ts, until, spans: scope.map(|scope| covering(&(scope.spans)(scope.id))) }
+    }
+
     /// Returns whether it holds back a range's GC threshold (PROTECTION-1).
     pub(crate) fn overlaps(&self, range: &RangeDescriptor) -> bool {
         self.spans.as_ref().is_none_or(|spans| {
@@ -162,6 +176,80 @@ impl Protection {
         };
         Some(Protection { ts, until, spans })
     }
+}
+
+/// The records that a gateway has stored for its old transactions (PROTECTION-3).
+#[derive(Default)]
+pub(crate) struct GatewayProtections {
+    stored: Vec<(Bytes, Protection)>,
+    /// The last write has failed, so `stored` may be wrong.
+    is_in_doubt: bool,
+}
+
+impl GatewayProtections {
+    /// Creates, renews or removes records, so that the transactions which began before `before` are
+    /// protected for at least half of `lasts`.
+    pub(crate) async fn update(&mut self, db: &Db, before: Timestamp, lasts: Duration) {
+        let mut running = db.sender().running.oldest(before);
+        if !db.version().is_active(Gate::SpanProtections) {
+            running = Vec::from_iter(running.iter().map(|(_, ts)| *ts).min().map(|ts| (None, ts)));
+        }
+        let now = db.sender().env.clock.now();
+        let record = |(scope, ts): (Option<KeyScope>, Timestamp)| {
+            let suffix = Vec::from_iter(scope.into_iter().flat_map(|scope| scope.id.to_be_bytes()));
+            (gateway_key(db, &suffix), Protection::of_scope(scope, ts, now.saturating_add(lasts)))
+        };
+        let wanted: Vec<_> = running.into_iter().map(record).collect();
+        let is_current = self.stored.len() == wanted.len()
+            && self.stored.iter().zip(&wanted).all(|((old_key, old), (key, new))| {
+                old_key == key && old.ts == new.ts && now.saturating_add(lasts / 2) < old.until
+            });
+        if is_current && !self.is_in_doubt {
+            return;
+        }
+        self.is_in_doubt = replace_gateway_records(db, &wanted).await.is_err();
+        if !self.is_in_doubt {
+            split_at_bounds(db, &wanted);
+            self.stored = wanted;
+        }
+    }
+}
+
+/// Also removes the records that the node has left before a restart.
+async fn replace_gateway_records(db: &Db, new: &[(Bytes, Protection)]) -> Result<(), TxnError> {
+    let (start, end) = (gateway_key(db, &[]), gateway_key(db, &[0xff; 5]));
+    db.run(TxnOptions::default(), |txn| {
+        let (start, end, new) = (start.clone(), end.clone(), new.to_vec());
+        Box::pin(async move {
+            for row in txn.scan(start, end, PROTECTIONS_MAX).await? {
+                txn.delete(row.key)?;
+            }
+            new.into_iter().try_for_each(|(key, protection)| txn.put(key, protection.encode()))
+        })
+    })
+    .await
+}
+
+/// Runs in the background, so that an unavailable range delays no renewal. Each renewal tries again.
+fn split_at_bounds(db: &Db, records: &[(Bytes, Protection)]) {
+    let spans = records.iter().flat_map(|(_, protection)| protection.spans.iter().flatten());
+    let bounds = spans.flat_map(|span| [span.start.clone(), span.end.clone()]);
+    // The bounds of the key space are no keys, and the system's ranges have their own boundaries.
+    let is_inner =
+        |key: &Bytes| key.first().is_some_and(|it| (SYSTEM_PREFIX + 1..0xff).contains(it));
+    let bounds: BTreeSet<Bytes> = bounds.filter(is_inner).collect();
+    let Some((_, Protection { until, .. })) = records.first().filter(|_| !bounds.is_empty()) else {
+        return;
+    };
+    let (sender, until_ms) = (db.sender().clone(), until.wall_ms());
+    let split = async move {
+        for key in bounds {
+            if let Err(error) = sender.routing().split_for_a_while(key, until_ms).await {
+                return tracing::debug!(%error, "a protected span keeps sharing a range");
+            }
+        }
+    };
+    db.sender().env.tasks.spawn("protection-splits", Box::pin(split));
 }
 
 /// Returns whether no protection overlaps only one of two neighbours (PROTECTION-2).

@@ -5,6 +5,7 @@ use std::time::Duration;
 use kv::clock::Timestamp;
 
 use super::isolation::Isolation;
+use super::running::KeyScope;
 use crate::api::{MAX_ONE_PHASE_BYTES, MAX_ONE_PHASE_WRITES};
 use crate::concurrency::CacheConfig;
 
@@ -111,4 +112,6 @@ pub struct TxnOptions {
     pub as_of: Option<Timestamp>,
     /// As by [`crate::db::Txn::set_commit_wait`].
     pub commit_wait: bool,
+    /// The keys that it protects from garbage collection. `None` stands for all.
+    pub scope: Option<KeyScope>,
 }

@@ -4,12 +4,16 @@
 //!   batch fails, its writes are kept and resent.
 //! - FLUSH-2. Savepoints survive a flush: reads, resolution and commit all ignore rolled-back
 //!   sequence numbers.
+//! - FLUSH-3. Buffered and in-flight writes count against a [`BufferBudget`]. A transaction that
+//!   gets no more of it waits until its writes are intents, so the budget never fails one.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Txn;
+use super::budget::{BufferBudget, BufferGrant, WRITE_BYTES};
 use super::buffer::WriteView;
 use super::error::TxnError;
 use super::row_lock::{Replication, RowLock};
@@ -29,16 +33,32 @@ impl From<&WriteView> for Suspended {
 }
 
 impl Txn {
-    /// Flushes the buffer if it exceeds the flush threshold. Call between the writes of a
-    /// potentially large transaction. An error may come from an earlier flush.
+    /// Charges the writes that the gateway keeps to `budget` (FLUSH-3).
+    pub fn set_buffer_budget(&mut self, budget: Arc<dyn BufferBudget>) {
+        self.grant = BufferGrant::of(budget);
+    }
+
+    /// Flushes the buffer if it exceeds the flush threshold or the budget. Call between the writes of
+    /// a potentially large transaction. An error may come from an earlier flush.
     #[kv::boxed]
     pub async fn make_room(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (keys, bytes) = self.room();
-        if !self.buffer.exceeds(keys, bytes) {
+        if self.buffer.exceeds(keys, bytes) {
+            self.send_buffered().await?;
+        }
+        if self.resize_grant() {
             return Ok(());
         }
-        self.send_buffered().await
+        self.send_buffered().await?;
+        let landed = Box::pin(self.await_pipelined_writes()).await;
+        self.resize_grant();
+        self.settle(landed)
+    }
+
+    fn resize_grant(&mut self) -> bool {
+        let in_flight = self.flight.as_ref().map_or(0, |flight| flight.bytes);
+        self.grant.resize(self.buffer.bytes() + WRITE_BYTES * self.buffer.len() + in_flight)
     }
 
     /// Like [`Txn::make_room`], but flushes regardless of size.

@@ -360,7 +360,7 @@ impl Txn {
         }
         // The exporter's clock may be ahead. Reading in the future would push writers there.
         self.sender.env.clock.reach(ts).await;
-        self.gc_guard = Some(self.sender.running.enter(ts));
+        self.gc_guard = Some(self.sender.running.enter(ts, self.scope));
         self.state.share(ts);
         Ok(())
     }

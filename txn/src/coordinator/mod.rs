@@ -49,6 +49,7 @@
 
 mod amend;
 mod async_locks;
+mod budget;
 mod buffer;
 mod call;
 mod certainty;
@@ -109,6 +110,7 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::version::{Gate, NodeVersion};
 
+pub use budget::BufferBudget;
 pub use buffer::{Savepoint, WriteView};
 pub use call::CallOutcome;
 pub use certainty::EarlyMove;
@@ -122,6 +124,7 @@ pub use locks::Released;
 pub use read::{PageRead, SpanPage};
 pub use read_log::ReadLog;
 pub use row_lock::RowLock;
+pub use running::KeyScope;
 pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
 pub(crate) use session::list_locks;
@@ -137,6 +140,7 @@ use crate::coordinator::config::TxnOptions;
 use crate::mvcc::Order;
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
+use budget::BufferGrant;
 use buffer::WriteBuffer;
 use certainty::Certainty;
 use cleanup::{Outcome, Unresolved};
@@ -162,6 +166,8 @@ pub struct Txn {
     sender: Sender,
     state: TxnState,
     buffer: WriteBuffer,
+    /// Covers `buffer` and `flight`, as of the last [`Txn::make_room`].
+    grant: BufferGrant,
     locks: HeldLocks,
     waits: WaitOptions,
     isolation: Isolation,
@@ -201,6 +207,8 @@ pub struct Txn {
     /// See [`Txn::is_marked_as_writer`].
     is_marked_as_writer: bool,
     deadline: Option<Duration>,
+    /// See [`TxnOptions::scope`].
+    scope: Option<KeyScope>,
     /// Holds back garbage collection until the transaction ends.
     gc_guard: Option<RunningGuard>,
 }
@@ -218,10 +226,10 @@ impl Txn {
             isolation = Isolation::Snapshot;
         }
         observer::report(&sender.env, || TxnEvent::Began(state.meta.id.clone()));
-        let gc_guard = sender.running.enter(state.read_ts());
+        let gc_guard = sender.running.enter(state.read_ts(), options.scope);
         let mut txn = Txn::new(sender, state, isolation, Phase::Open);
         (txn.commit.waits, txn.deadline) = (options.commit_wait, options.deadline);
-        txn.gc_guard = Some(gc_guard);
+        (txn.scope, txn.gc_guard) = (options.scope, Some(gc_guard));
         txn
     }
 
@@ -237,6 +245,7 @@ impl Txn {
         Txn {
             state,
             buffer,
+            grant: BufferGrant::default(),
             locks: HeldLocks::new(),
             waits: WaitOptions::new(config.lock_timeout),
             isolation,
@@ -263,6 +272,7 @@ impl Txn {
             commit: CommitState::default(),
             is_marked_as_writer: false,
             deadline: None,
+            scope: None,
             gc_guard: None,
             sender,
         }
@@ -280,7 +290,7 @@ impl Txn {
         }
         self.state.look_back(ts);
         self.isolation = Isolation::Snapshot;
-        self.gc_guard = Some(self.sender.running.enter(ts));
+        self.gc_guard = Some(self.sender.running.enter(ts, self.scope));
         Ok(())
     }
 

@@ -34,6 +34,7 @@ use kv::regions::trips::Background;
 use tokio::sync::oneshot;
 
 use super::Txn;
+use super::budget::WRITE_BYTES;
 use super::error::TxnError;
 use super::runs::{self, Report};
 use super::sender::{FanOutDeadline, Sender, writes};
@@ -48,6 +49,8 @@ pub(super) struct InFlightWrites {
     report: Option<oneshot::Receiver<Report>>,
     /// They are the transaction's [`Inserts`].
     is_insert: bool,
+    /// The memory that they occupy.
+    pub(super) bytes: usize,
 }
 
 /// Writes that are valid only for keys without a value (SORTED-2).
@@ -123,7 +126,10 @@ impl Txn {
             let _ = report_sender.send(report);
         };
         self.sender.env.tasks.spawn("pipelined-writes", Background::Writes.task(Box::pin(fly)));
-        self.flight = Some(InFlightWrites { puts, report: Some(report), is_insert });
+        let size =
+            |put: &Put| WRITE_BYTES + put.key.len() + put.value.as_ref().map_or(0, Bytes::len);
+        let bytes = puts.iter().map(size).sum();
+        self.flight = Some(InFlightWrites { puts, report: Some(report), is_insert, bytes });
     }
 
     /// Fails if sorted inserts are neither confirmed nor rolled back (SORTED-2).

@@ -766,6 +766,7 @@ impl Txn {
     /// are scanned.
     #[kv::boxed]
     pub async fn bytes_in(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
+        let is_in_scope = self.scope.is_none_or(|scope| scope.includes(&span));
         let (mut bytes, mut next) = (0, span.start);
         while next < span.end {
             let status = self.sender.routing().status(next.clone()).await;
@@ -774,7 +775,12 @@ impl Txn {
             let end = range.end.clone().min(span.end.clone());
             bytes += match range.start == next && range.end == end {
                 true => status.bytes,
-                false => self.bytes_read(next..end.clone()).await?,
+                false if is_in_scope => self.bytes_read(next..end.clone()).await?,
+                // The versions at this transaction's timestamp may have been collected there.
+                false => {
+                    let mut present = Box::new(Txn::begin(self.sender.clone(), Default::default()));
+                    present.bytes_read(next..end.clone()).await?
+                }
             };
             next = end;
         }

@@ -1,47 +1,77 @@
 //! Tracks a gateway's running transactions, to protect their snapshots from garbage collection.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kv::clock::Timestamp;
 
 use crate::sync::{Mutex, MutexGuard};
 
-/// The number of running transactions per start timestamp.
+/// The keys that a transaction uses, such as those of one database. It protects only these from
+/// garbage collection, so a late read of any other may fail (TXN-GARBAGE-1).
+#[derive(Clone, Copy, Debug)]
+pub struct KeyScope {
+    /// Scopes with equal IDs have the same keys.
+    pub id: u32,
+    /// Returns the ascending, disjoint spans of an ID.
+    pub spans: fn(u32) -> Vec<Range<Bytes>>,
+}
+
+impl KeyScope {
+    /// Returns whether one of its spans includes `span`.
+    pub(super) fn includes(&self, span: &Range<Bytes>) -> bool {
+        (self.spans)(self.id).iter().any(|own| own.start <= span.start && span.end <= own.end)
+    }
+}
+
+type Counts = BTreeMap<(Timestamp, Option<u32>), (usize, Option<KeyScope>)>;
+
+/// The number of running transactions per start timestamp and scope.
 #[derive(Debug, Default)]
-pub(crate) struct RunningTxns(Mutex<BTreeMap<Timestamp, usize>>);
+pub(crate) struct RunningTxns(Mutex<Counts>);
 
 /// Keeps a transaction registered until dropped.
 #[derive(Debug)]
 pub(crate) struct RunningGuard {
     among: Arc<RunningTxns>,
-    since: Timestamp,
+    key: (Timestamp, Option<u32>),
 }
 
 impl RunningTxns {
-    fn times(&self) -> MutexGuard<'_, BTreeMap<Timestamp, usize>> {
+    fn counts(&self) -> MutexGuard<'_, Counts> {
         self.0.lock().expect("lock poisoned")
     }
 
-    /// Registers a transaction that reads at or above `since`.
-    pub(crate) fn enter(self: &Arc<Self>, since: Timestamp) -> RunningGuard {
-        *self.times().entry(since).or_default() += 1;
-        RunningGuard { among: self.clone(), since }
+    /// Registers a transaction that reads at or above `since`. Without a scope, it may read any key.
+    pub(crate) fn enter(
+        self: &Arc<Self>,
+        since: Timestamp,
+        scope: Option<KeyScope>,
+    ) -> RunningGuard {
+        let key = (since, scope.map(|scope| scope.id));
+        self.counts().entry(key).or_insert((0, scope)).0 += 1;
+        RunningGuard { among: self.clone(), key }
     }
 
-    /// Returns the oldest registered timestamp.
-    pub(crate) fn oldest(&self) -> Option<Timestamp> {
-        self.times().first_key_value().map(|(since, _)| *since)
+    /// Returns the oldest timestamp of each scope that has one below `before`, by scope ID.
+    pub(crate) fn oldest(&self, before: Timestamp) -> Vec<(Option<KeyScope>, Timestamp)> {
+        let mut oldest = BTreeMap::new();
+        for ((since, id), (_, scope)) in self.counts().range(..(before, None)) {
+            oldest.entry(*id).or_insert((*scope, *since));
+        }
+        oldest.into_values().collect()
     }
 }
 
 impl Drop for RunningGuard {
     fn drop(&mut self) {
-        let mut times = self.among.times();
-        if let Some(count) = times.get_mut(&self.since) {
+        let mut counts = self.among.counts();
+        if let Some((count, _)) = counts.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {
-                times.remove(&self.since);
+                counts.remove(&self.key);
             }
         }
     }

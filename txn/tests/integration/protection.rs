@@ -19,7 +19,7 @@ use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
 use kv::version::{ClusterVersion, NodeVersion, VersionRange};
-use txn::db::{Config, Db, TxnOptions};
+use txn::db::{Config, Db, KeyScope, TxnOptions};
 use txn::garbage::{self, Collector, GarbageConfig};
 use txn_testing::LocalCluster;
 
@@ -116,4 +116,39 @@ async fn a_protection_holds_back_only_the_ranges_that_it_overlaps() {
 #[tokio::test(start_paused = true)]
 async fn before_the_gate_a_protection_covers_the_cluster() {
     assert_eq!(protect(2, &["f".into().."g".into()]).await, ([true; 4], [true; 3]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_transaction_holds_back_only_its_scope_on_every_node() {
+    let spans = |id: u32| vec![Bytes::from(vec![id as u8])..Bytes::from(vec![id as u8 + 1])];
+    let cluster = LocalCluster::new();
+    let [gateway, other] = [(); 2].map(|()| db(&cluster));
+    let collect = |db: &Db, ranges: Arc<dyn Ranges>| {
+        let (env, server) = (cluster.env.clone(), cluster.server().clone());
+        let config = GarbageConfig::with_age(Duration::from_secs(4));
+        tokio::spawn(Collector { env, config, ranges, server, db: db.clone() }.run())
+    };
+    let [own, others] = [(); 2].map(|()| Arc::new(Thresholds(cluster.clone(), Mutex::default())));
+    let collectors = [collect(&gateway, own.clone()), collect(&other, others.clone())];
+    let scope = Some(KeyScope { id: b'f'.into(), spans });
+    let idle = gateway.begin(TxnOptions { scope, ..TxnOptions::default() });
+    let began = idle.read_ts();
+    for value in ["old", "new"] {
+        let mut txn = other.begin(TxnOptions::default());
+        txn.put("a".into(), value.into()).unwrap();
+        txn.commit().await.unwrap();
+    }
+    let held_back = |of: &Thresholds| {
+        let of_key =
+            |key: &[u8; 1]| of.1.lock().unwrap()[cluster.range_of(key).id().0 as usize - 1];
+        [b"a", b"f", b"g"].map(|key| of_key(key) < began)
+    };
+    sleep(30_000).await;
+    assert_eq!([held_back(&own), held_back(&others)], [[false, true, false]; 2]);
+    let sides = [b"f", b"g"].map(|key| cluster.range_of(key));
+    assert!(!cluster.server().may_merge([&sides[0], &sides[1]]).await);
+    drop(idle);
+    sleep(2_000).await;
+    assert_eq!(held_back(&others), [false; 3]);
+    collectors.iter().for_each(|collector| collector.abort());
 }

@@ -74,6 +74,44 @@ async fn settings_and_events_reach_all_nodes_and_survive_failures() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect() {
+    in_the_world(async {
+        let (cluster, [a, b, _]) = (start().await, NODES);
+        let open = async |id, name| WireClient::open_in(&cluster, id, name).await.unwrap();
+        let mut admin = WireClient::open(&cluster, a).await.unwrap();
+        rows(&mut admin, "SET CLUSTER SETTING gc.age = '8s'").await;
+        let mut writers = Vec::new();
+        for name in ["before", "idle", "after"] {
+            rows(&mut admin, &format!("CREATE DATABASE {name}")).await;
+            let mut writer = open(a, name).await;
+            rows(&mut writer, "CREATE TABLE t AS SELECT 'old' AS v").await;
+            writers.push(writer);
+        }
+        let mut idle = open(b, "idle").await;
+        rows(&mut idle, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t").await;
+        sleep(Duration::from_secs(1)).await;
+        let time = rows(&mut admin, "SELECT now()").await;
+        rows(&mut admin, "CREATE ROLE later").await;
+        for writer in &mut writers {
+            rows(writer, "UPDATE t SET v = 'new'").await;
+            rows(writer, "CREATE TABLE later ()").await;
+        }
+        sleep(Duration::from_secs(25)).await;
+        let mut states = Vec::new();
+        for writer in &mut writers {
+            let past = writer.query(&format!("SELECT v FROM t AS OF SYSTEM TIME '{time}'")).await;
+            states.push(past.unwrap().error.map(|(state, _)| state).unwrap_or_default());
+        }
+        assert_eq!(states, ["72000", "", "72000"]);
+        let query = "SELECT v, (SELECT count(*) FROM pg_tables WHERE tablename = 'later'),
+            pg_database_size('after') > 0 FROM t";
+        assert_eq!(rows(&mut idle, query).await, "old 0 t");
+        cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_busy_range_splits_unless_commits_would_span_both_halves() {
     in_the_world(async {
         let cluster = start().await;
