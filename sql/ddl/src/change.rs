@@ -6,11 +6,13 @@ use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
+use sql_parse::{AlterAction, ConstraintKind, Ddl};
 use sql_statement::context::editor::{CatalogEditor, CatalogOnly, Editor};
 use sql_statement::context::quoted;
 use sql_statement::context::transaction::OpenTxn;
 use sql_statement::dry_run::DryRun;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::shares::Tenant;
 
 /// A command tag and notices.
 pub(crate) type Done = (String, Vec<Notice>);
@@ -39,6 +41,36 @@ pub(crate) async fn enter(cx: &mut CatalogEditor<'_>) -> SqlResult<()> {
     cx.open.catalog.set_creator(cx.current_role.role, roles);
     cx.open.catalog.name_role(cx.current_role.role);
     Ok(())
+}
+
+/// Fails with 53400 if the change may add index entries or values above a `size_limit`. One that
+/// runs a query is checked like an INSERT.
+pub(crate) async fn check_size(cx: &mut CatalogEditor<'_>, change: &Ddl) -> SqlResult<()> {
+    let engine = cx.session.engine;
+    if !engine.limits.checks_sizes() {
+        return Ok(());
+    }
+    let grows = |action: &AlterAction| match action {
+        AlterAction::AddConstraint(added) => {
+            !matches!(added.kind, ConstraintKind::ForeignKey { .. } | ConstraintKind::Check { .. })
+        }
+        AlterAction::AddColumn { .. }
+        | AlterAction::SetType { .. }
+        | AlterAction::SetExpression { .. } => true,
+        _ => false,
+    };
+    let name = match change {
+        Ddl::CreateIndex(create) => &create.table,
+        Ddl::AlterTable(alter) if alter.actions.iter().any(grows) => &alter.name,
+        // It may copy a template.
+        Ddl::CreateDatabase(_) => {
+            return engine.limits.check_size(&[Tenant::Role(cx.current_role.role)], false).await;
+        }
+        _ => return Ok(()),
+    };
+    let Some(table) = cx.find_table(name).await? else { return Ok(()) };
+    let tenants = [Tenant::Database(engine.database.0), Tenant::Role(table.rights.own.owner)];
+    engine.limits.check_size(&tenants, false).await
 }
 
 /// Keeps the roles that a statement has named from being dropped until the transaction ends.

@@ -9,8 +9,10 @@
 //! - TEMPORARY-2. A transaction that creates an object there reads the schema's name and commits
 //!   before the heartbeat expires, so no object appears in a removed schema. If its snapshot
 //!   predates the schema, it reads the fence key instead, which only the removal writes.
+//! - TEMPORARY-3. Its relations count against the login role's share of the node. Drops and rollbacks
+//!   are not tracked, so the schema is counted again whenever its holding has doubled.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
@@ -18,6 +20,7 @@ use sql_catalog::descriptor::{Object, ObjectKind, TableId};
 use sql_catalog::system::TEMPORARY_PREFIX;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::shares::{Holding, Share};
 use txn::Timestamp;
 use txn::db::{Txn, TxnError, TxnOptions};
 
@@ -34,6 +37,8 @@ const MAX_TRIES: u32 = 20;
 const BATCH_ROWS: usize = 50;
 /// Maximum number of schemas per sweep.
 const MAX_SWEPT: usize = 1_000;
+/// The least number of new relations between two counts (TEMPORARY-3).
+const COUNT_INTERVAL: u64 = 32;
 
 /// A session's temporary schema. Dropping it removes the schema in the background.
 pub struct TemporarySchema {
@@ -44,6 +49,8 @@ pub struct TemporarySchema {
     claim: Arc<Claim>,
     /// A timestamp at which the schema exists.
     born: Timestamp,
+    /// Covers its relations, with the amount at which they are counted again (TEMPORARY-3).
+    held: Mutex<Option<(Holding, u64)>>,
 }
 
 impl TemporarySchema {
@@ -67,6 +74,7 @@ impl TemporarySchema {
             oid,
             claim,
             born: Timestamp::ZERO,
+            held: Mutex::default(),
         };
         let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
         schema.born = schema.claim.create(key, codec::encode_object(object)).await.or_sql()?;
@@ -100,6 +108,23 @@ impl TemporarySchema {
         }
         txn.commit_before(self.claim.deadline.clone());
         Ok(())
+    }
+
+    /// Charges a relation that `txn` is about to create, or fails with 54000 (TEMPORARY-3).
+    #[txn::boxed]
+    pub async fn count_new(&self, txn: &mut Txn, share: &Share) -> SqlResult<()> {
+        let hold = |counted: Option<u64>| {
+            let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+            let (holding, due) = held.get_or_insert_with(|| (share.holding(), COUNT_INTERVAL));
+            *due = counted.map_or(*due, |count| 2 * count + COUNT_INTERVAL);
+            let count = counted.unwrap_or(holding.amount());
+            count < *due && holding.set(count + 1).is_ok()
+        };
+        if hold(None) || hold(Some(relations(txn, self.database, &self.name).await?.len() as u64)) {
+            return Ok(());
+        }
+        let text = format!("this node's sessions have {} temporary tables", share.capacity());
+        Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).hint("Drop some of them."))
     }
 }
 

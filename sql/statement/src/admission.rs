@@ -14,20 +14,30 @@
 //! - ADMISSION-5. While many executions of one query have yielded, further ones queue at their
 //!   first yield. A query that needed several slices last time yields before it reads anything.
 //!   Such a crowd then costs no memory, and shedding it wastes no work.
+//! - ADMISSION-6. The queue serves databases in turn, and each in arrival order. It sheds no query of
+//!   a role that has fewer waiting than the average.
+//! - ADMISSION-7. A query counts against `long_query_limit` until it ends. One that waits for this
+//!   limit keeps no other out, and fails at its deadline. One that locks rows is exempt, because the
+//!   running queries might wait for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_system::settings::cluster::{self, ClusterSettings};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::{Interrupt, Scheduler};
 use sql_values::memory::Memory;
+use sql_values::shares::{Holding, Limit, Refusal, Share};
 use tokio::sync::Notify;
 use txn::Env;
+
+use crate::limits::SessionLimits;
 
 /// Yields after which a statement is long.
 const FREE_YIELDS: u32 = 2;
@@ -69,7 +79,11 @@ struct Queue {
     length_max: usize,
     timeout: Duration,
     last_ticket: u64,
-    waiting: BTreeMap<u64, Arc<Notify>>,
+    /// The highest turn that has received a slot.
+    turn: u64,
+    waiting: BTreeMap<Place, Waiter>,
+    /// What running queries hold of their tenants' limits, by ticket (ADMISSION-7).
+    holdings: BTreeMap<u64, Holding>,
     /// The expiry of each slot, by ticket.
     running: BTreeMap<u64, Duration>,
     /// Unfinished executions that have yielded, by query ID.
@@ -77,11 +91,48 @@ struct Queue {
     stats: AdmissionStats,
 }
 
+/// A waiting query's turn and ticket (ADMISSION-6).
+type Place = (u64, u64);
+
+struct Waiter {
+    database: DatabaseId,
+    role: u32,
+    /// `None` if `long_query_limit` does not apply.
+    share: Option<Share>,
+    wake: Arc<Notify>,
+}
+
 impl Queue {
+    /// Returns the first query that its tenant's limit admits.
+    fn first(&self) -> Option<(&Place, &Waiter)> {
+        self.waiting
+            .iter()
+            .find(|(_, it)| it.share.as_ref().is_none_or(|it| it.is_within_limits(1)))
+    }
+
     fn wake_first(&self) {
-        if let Some(first) = self.waiting.values().next() {
-            first.notify_one();
+        if let Some((_, first)) = self.first() {
+            first.wake.notify_one();
         }
+    }
+
+    fn enter(&mut self, waiter: Waiter) -> Place {
+        let last = self.waiting.iter().rfind(|(_, other)| other.database == waiter.database);
+        let turn = last.map_or(0, |((turn, _), _)| *turn).max(self.turn) + 1;
+        self.last_ticket += 1;
+        self.waiting.insert((turn, self.last_ticket), waiter);
+        (turn, self.last_ticket)
+    }
+
+    /// True if the queue is too long, and the query's role is among the causes (ADMISSION-6).
+    fn may_shed(&self, place: Place) -> bool {
+        if self.waiting.len() <= self.length_max {
+            return false;
+        }
+        let group = |waiter: &Waiter| (waiter.database, waiter.role);
+        let own = self.waiting.get(&place).map(group);
+        let count = self.waiting.values().filter(|other| Some(group(other)) == own).count();
+        count * BTreeSet::from_iter(self.waiting.values().map(group)).len() >= self.waiting.len()
     }
 }
 
@@ -146,42 +197,50 @@ impl Admission {
     }
 
     /// Waits for a slot for at most `max_wait`, and returns its ticket.
-    async fn admit(&self, max_wait: Duration) -> SqlResult<u64> {
-        let (clock, wake) = (&self.env.clock, Arc::new(Notify::new()));
+    async fn admit(&self, waiter: Waiter, max_wait: Duration) -> SqlResult<u64> {
+        let (clock, wake) = (&self.env.clock, waiter.wake.clone());
         let arrived = clock.monotonic();
-        let (ticket, deadline) = {
+        let (place, deadline) = {
             let mut queue = self.queue();
-            queue.last_ticket += 1;
-            let ticket = queue.last_ticket;
-            queue.waiting.insert(ticket, wake.clone());
+            let place = queue.enter(waiter);
             // The waiting queries must not take the memory of the running ones.
-            let is_full = queue.waiting.len() > queue.length_max
-                && self.memory.used() > self.memory.limit() / 4 * 3;
-            (ticket, if is_full { arrived } else { arrived + queue.timeout.min(max_wait) })
+            let is_full = self.memory.used() > self.memory.limit() / 4 * 3 && queue.may_shed(place);
+            (place, if is_full { arrived } else { arrived + queue.timeout.min(max_wait) })
         };
-        let _waiting = Waiting { admission: self, ticket, arrived };
-        while let Some(wait) = self.try_admit(ticket, deadline)? {
+        let _waiting = Waiting { admission: self, place, arrived };
+        while let Some(wait) = self.try_admit(place, deadline)? {
             clock.timeout(wait, wake.notified()).await;
         }
-        Ok(ticket)
+        Ok(place.1)
     }
 
     /// Takes a slot, or returns how long to wait before the next attempt.
-    fn try_admit(&self, ticket: u64, deadline: Duration) -> SqlResult<Option<Duration>> {
+    fn try_admit(&self, place: Place, deadline: Duration) -> SqlResult<Option<Duration>> {
         let (now, mut queue) = (self.env.clock.monotonic(), self.queue());
         queue.running.retain(|_, expiry| *expiry > now);
-        let is_first = queue.waiting.keys().next() == Some(&ticket);
-        let has_slot = queue.slots == 0 || is_first && queue.running.len() < queue.slots;
+        let is_first = queue.first().is_some_and(|(first, _)| *first == place);
+        let has_slot = is_first && (queue.slots == 0 || queue.running.len() < queue.slots);
         if !has_slot && now < deadline {
             let expiry = queue.running.values().min().filter(|_| is_first);
             return Ok(Some(expiry.map_or(deadline, |expiry| deadline.min(*expiry)) - now));
         }
-        if !has_slot && queue.waiting.len() > queue.length_max {
+        let (turn, ticket) = place;
+        let share = queue.waiting.get(&place).and_then(|waiter| waiter.share.as_ref());
+        let mut holding = share.map(Share::holding);
+        if let Some(Err(Refusal::Limited(tenant, limit))) = holding.as_mut().map(|it| it.set(1)) {
+            queue.stats.shed += 1;
+            return Err(Limit::LongQueries.reached(tenant, limit));
+        }
+        if !has_slot && queue.slots > 0 && queue.may_shed(place) {
             queue.stats.shed += 1;
             return Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "the node is overloaded")
                 .detail(format!("{} long queries are waiting to run.", queue.waiting.len()))
                 .hint("Retry the transaction after a pause, or on another node."));
         }
+        if has_slot {
+            queue.turn = queue.turn.max(turn);
+        }
+        queue.holdings.extend(holding.map(|holding| (ticket, holding)));
         queue.running.insert(ticket, now + SLOT_TIME);
         queue.stats.admitted += 1;
         Ok(None)
@@ -197,6 +256,7 @@ impl Admission {
     fn release(&self, ticket: u64) {
         let mut queue = self.queue();
         queue.running.remove(&ticket);
+        queue.holdings.remove(&ticket);
         queue.wake_first();
     }
 }
@@ -204,7 +264,7 @@ impl Admission {
 /// Leaves the queue when dropped, also on cancellation.
 struct Waiting<'a> {
     admission: &'a Admission,
-    ticket: u64,
+    place: Place,
     arrived: Duration,
 }
 
@@ -212,7 +272,7 @@ impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         let waited = self.admission.env.clock.monotonic().saturating_sub(self.arrived);
         let mut queue = self.admission.queue();
-        queue.waiting.remove(&self.ticket);
+        queue.waiting.remove(&self.place);
         queue.stats.wait_micros += waited.as_micros() as u64;
         queue.wake_first();
     }
@@ -225,6 +285,9 @@ pub struct SessionScheduler(Arc<SessionState>);
 
 struct SessionState {
     admission: Arc<Admission>,
+    database: DatabaseId,
+    /// Unset while the session has the bootstrap role by default.
+    limits: OnceLock<Arc<SessionLimits>>,
     is_running: AtomicBool,
     query: AtomicI64,
     /// The statement yields at its first step (ADMISSION-5).
@@ -240,9 +303,11 @@ struct SessionState {
 
 impl SessionScheduler {
     /// Creates the scheduler of a session or a background task.
-    pub fn new(admission: &Arc<Admission>) -> Self {
+    pub fn new(admission: &Arc<Admission>, database: DatabaseId) -> Self {
         SessionScheduler(Arc::new(SessionState {
             admission: admission.clone(),
+            database,
+            limits: OnceLock::new(),
             is_running: AtomicBool::new(false),
             query: AtomicI64::new(UNKNOWN_QUERY),
             yields_early: AtomicBool::new(false),
@@ -251,6 +316,11 @@ impl SessionScheduler {
             max_wait: AtomicU64::new(0),
             ticket: AtomicU64::new(0),
         }))
+    }
+
+    /// Subjects the session's queries to `long_query_limit`. Only the first call has an effect.
+    pub fn limit_by(&self, limits: &Arc<SessionLimits>) {
+        self.0.limits.get_or_init(|| limits.clone());
     }
 
     /// Begins a statement. It queues for at most half of its `timeout`, to leave it time to run.
@@ -262,6 +332,10 @@ impl SessionScheduler {
         timeout: Option<Duration>,
     ) {
         self.end();
+        // The bootstrap role's sessions share their flag, and must not write to it.
+        if let Some(limits) = self.0.limits.get().filter(|it| it.is_locking.load(Relaxed)) {
+            limits.is_locking.store(false, Relaxed);
+        }
         let query = query.filter(|_| may_queue).unwrap_or(UNKNOWN_QUERY);
         let is_costly =
             query != UNKNOWN_QUERY && self.0.admission.costly_entry(query).load(Relaxed) == query;
@@ -317,6 +391,17 @@ impl SessionState {
         is_in_crowd || yields > FREE_YIELDS + u32::from(self.yields_early.load(Relaxed))
     }
 
+    fn waiter(&self) -> Waiter {
+        let limits = self.limits.get();
+        let unlocked = limits.filter(|limits| !limits.is_locking.load(Relaxed));
+        Waiter {
+            database: self.database,
+            role: limits.map_or(BOOTSTRAP_ROLE, |limits| limits.role()),
+            share: unlocked.map(|limits| limits.long_queries.clone()),
+            wake: Arc::default(),
+        }
+    }
+
     async fn give_way(&self, is_long: bool) -> SqlResult<()> {
         let admission = &self.admission;
         if self.is_running.load(Relaxed) {
@@ -329,7 +414,8 @@ impl SessionState {
                 (0, max_wait) => {
                     // A query that is shed or cancelled in the queue has not proved to be short.
                     let yields_early = self.yields_early.swap(false, Relaxed);
-                    let ticket = admission.admit(Duration::from_micros(max_wait)).await?;
+                    let ticket =
+                        admission.admit(self.waiter(), Duration::from_micros(max_wait)).await?;
                     self.ticket.store(ticket, Relaxed);
                     self.yields_early.store(yields_early, Relaxed);
                 }

@@ -6,6 +6,10 @@
 //!
 //! The modules are listed in reading order.
 
+mod size_limits;
+
+pub mod limits;
+
 pub mod admission;
 pub mod boxed;
 pub mod clock_literals;

@@ -14,6 +14,7 @@ pub mod accounts;
 pub mod encoding;
 pub mod interrupt;
 pub mod loaded;
+pub mod shares;
 pub mod temp;
 pub mod trigram;
 pub mod types;

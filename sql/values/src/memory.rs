@@ -15,7 +15,7 @@
 //! - MEMORY-4. Syntax trees are charged by token count (`parse`) to the node only, not to
 //!   `work_mem`.
 //! - MEMORY-5. An operator spills to temporary files above `work_mem`, and earlier if the statement
-//!   has used half of its share or the node a third. The rest is for memory that cannot spill, and
+//!   has used half of its share or the node, its role or its database a third. The rest is for memory that cannot spill, and
 //!   for the copies that briefly double a growing table or buffer.
 //! - MEMORY-6. The column cache may use a quarter of the node's budget. It shrinks when statements
 //!   need that memory, so it never makes one spill or fail.
@@ -25,15 +25,18 @@
 //!   prepared statements, cursors, settings, channels and unsent notices. They share one
 //!   [`FREE_BYTES`], so many small ones add up, and together they may use half of the node's
 //!   budget.
+//! - MEMORY-9. The budget is a pool with a [share](crate::shares) for each role. Transactions' write
+//!   buffers have a second one, of a quarter of its size.
 //!
 //! Not counted: allocator overhead, cached plans and regular expressions (which have their own
-//! limits), connection buffers and transaction buffers.
+//! limits), and connection buffers.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::shares::{Limit, Refusal, Share};
 use crate::temp::{TempFile, TempSpace};
 use crate::types::Datum;
 pub use crate::types::{datum_bytes, heap_bytes};
@@ -62,18 +65,28 @@ const MAX_OPERATOR_BYTES: usize = 1 << 30;
 const FREE_BYTES: usize = 256 << 10;
 /// Granularity of grants from the node.
 const GRANT_BYTES: usize = 1 << 20;
+/// Write buffers may use the node's budget divided by this number (MEMORY-9).
+const BUFFER_PART: usize = 4;
+/// The least memory for write buffers. One transaction alone never needs more.
+const LEAST_BUFFER_BYTES: usize = 64 << 20;
 /// Smaller values are not accounted for individually.
 pub const SMALL_BYTES: usize = 1 << 10;
 
-/// The memory budget for all statements on a node. Clones share it.
+/// One role's access to the memory budget for all statements on a node. Clones share it.
 #[derive(Clone)]
-pub struct Memory(Arc<Node>);
+pub struct Memory(Arc<Shares>);
 
-struct Node {
-    used: AtomicUsize,
-    limit: AtomicUsize,
+type ResizeCache = Mutex<Box<dyn Fn(usize) + Send>>;
+
+struct Shares {
+    statements: Share,
+    write_buffers: Share,
     temp: TempSpace,
-    resize_cache: Mutex<Box<dyn Fn(usize) + Send>>,
+    resize_cache: Arc<ResizeCache>,
+}
+
+fn buffer_capacity(limit: usize) -> u64 {
+    (limit / BUFFER_PART).max(LEAST_BUFFER_BYTES) as u64
 }
 
 impl Memory {
@@ -84,8 +97,37 @@ impl Memory {
 
     /// Creates a budget of `limit` bytes whose statements spill to `temp`.
     pub fn with_temp(limit: usize, temp: TempSpace) -> Self {
-        let (used, limit) = (AtomicUsize::new(0), AtomicUsize::new(limit));
-        Memory(Arc::new(Node { used, limit, temp, resize_cache: Mutex::new(Box::new(|_| {})) }))
+        Memory(Arc::new(Shares {
+            statements: Share::new(limit as u64),
+            write_buffers: Share::new(buffer_capacity(limit)),
+            temp,
+            resize_cache: Arc::new(Mutex::new(Box::new(|_| {}))),
+        }))
+    }
+
+    /// Returns a handle whose use counts against a role and a database (MEMORY-9).
+    pub fn of(&self, role: u32, database: u32) -> Self {
+        Memory(Arc::new(Shares {
+            statements: self.0.statements.of(role, database),
+            write_buffers: self.0.write_buffers.of(role, database),
+            temp: self.0.temp.of(role, database),
+            resize_cache: self.0.resize_cache.clone(),
+        }))
+    }
+
+    /// Returns the share that statements and sessions use.
+    pub fn statements(&self) -> &Share {
+        &self.0.statements
+    }
+
+    /// Returns the share that transactions' write buffers use.
+    pub fn write_buffers(&self) -> &Share {
+        &self.0.write_buffers
+    }
+
+    /// Returns the node's budget, or the limit of the role or the database if that is lower.
+    fn own_limit(&self) -> usize {
+        self.0.statements.limit().min(self.0.statements.capacity()) as usize
     }
 
     /// Calls `resize` with the bytes that the cache may use, now and whenever that changes
@@ -107,12 +149,13 @@ impl Memory {
 
     /// The budget in bytes.
     pub fn limit(&self) -> usize {
-        self.0.limit.load(Ordering::Relaxed)
+        self.0.statements.capacity() as usize
     }
 
     /// Changes the budget. Statements keep what they hold.
     pub fn set_limit(&self, bytes: usize) {
-        self.0.limit.store(bytes, Ordering::Relaxed);
+        self.0.statements.set_capacity(bytes as u64);
+        self.0.write_buffers.set_capacity(buffer_capacity(bytes));
         self.adjust_cache(usize::MAX);
     }
 
@@ -123,7 +166,7 @@ impl Memory {
 
     /// Bytes that statements have taken.
     pub fn used(&self) -> usize {
-        self.0.used.load(Ordering::Relaxed)
+        self.0.statements.used() as usize
     }
 
     /// Creates a statement's pool, whose operators each spill above `work_mem` bytes.
@@ -145,12 +188,16 @@ impl Memory {
     }
 
     fn take(&self, bytes: usize) -> SqlResult<()> {
-        let used = self.0.used.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
-        if used <= self.limit() {
-            self.adjust_cache(used);
-            return Ok(());
+        match self.0.statements.take(bytes as u64) {
+            Ok(used) => {
+                self.adjust_cache(used as usize);
+                return Ok(());
+            }
+            Err(Refusal::Limited(tenant, limit)) => {
+                return Err(Limit::Memory.reached(tenant, limit));
+            }
+            Err(Refusal::Full) => {}
         }
-        self.give_back(bytes);
         let limit = self.limit();
         Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
             .detail(format!("The statements of this node hold all of their {limit} bytes."))
@@ -158,7 +205,7 @@ impl Memory {
     }
 
     fn give_back(&self, bytes: usize) {
-        self.adjust_cache(self.0.used.fetch_sub(bytes, Ordering::Relaxed));
+        self.adjust_cache(self.0.statements.give_back(bytes as u64) as usize);
     }
 }
 
@@ -231,7 +278,9 @@ impl Pool {
 
     /// Returns the size from which the statement's caches and write buffers derive their limits.
     pub fn buffer_limit(&self) -> usize {
-        self.0.work_mem.max(LEAST_STATEMENT_BYTES).min(self.0.share)
+        let own = self.0.node.as_ref().map_or(u64::MAX, |node| node.statements().limit());
+        let own = usize::try_from(own).unwrap_or(usize::MAX) / STATEMENT_PART;
+        self.0.work_mem.max(LEAST_STATEMENT_BYTES).min(self.0.share).min(own)
     }
 
     /// True if an operator that holds `bytes` should move them to a temporary file (MEMORY-5).
@@ -245,12 +294,12 @@ impl Pool {
         bytes > self.spill_allowance()
             && (bytes > MAX_OPERATOR_BYTES
                 || self.0.held.load(Ordering::Relaxed) > self.0.work_mem.max(self.0.share / 2)
-                || node.used() > node.limit() / 3)
+                || node.statements().is_beyond(3))
     }
 
     /// Returns the bytes that an operator may keep even when memory is short.
     pub fn spill_allowance(&self) -> usize {
-        let share = self.0.node.as_ref().map_or(0, |node| node.limit() / ALLOWANCE_PART);
+        let share = self.0.node.as_ref().map_or(0, |node| node.own_limit() / ALLOWANCE_PART);
         share.clamp(FREE_BYTES, LEAST_STATEMENT_BYTES)
     }
 

@@ -3,9 +3,9 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::shares::{Holding, Limit, Refusal, Share};
 
 /// The quota of temporary files that are simulated in memory.
 const IN_MEMORY_QUOTA: u64 = 1 << 30;
@@ -48,18 +48,23 @@ impl RawFile for Vec<u8> {
 #[derive(Clone)]
 pub struct TempSpace {
     storage: Arc<dyn TempStorage>,
-    used: Arc<AtomicU64>,
-    quota: Arc<AtomicU64>,
+    share: Share,
 }
 
 impl TempSpace {
     /// Allows `quota` bytes of files in `storage`.
     pub fn new(storage: impl TempStorage + 'static, quota: u64) -> Self {
-        TempSpace {
-            storage: Arc::new(storage),
-            used: Arc::default(),
-            quota: Arc::new(quota.into()),
-        }
+        TempSpace { storage: Arc::new(storage), share: Share::new(quota) }
+    }
+
+    /// Returns a handle whose files count against a role and a database.
+    pub(crate) fn of(&self, role: u32, database: u32) -> Self {
+        TempSpace { storage: self.storage.clone(), share: self.share.of(role, database) }
+    }
+
+    /// Returns the share that its files count against.
+    pub fn share(&self) -> &Share {
+        &self.share
     }
 
     /// Returns a space that keeps its files in memory.
@@ -69,44 +74,46 @@ impl TempSpace {
 
     /// Returns the quota in bytes.
     pub fn quota(&self) -> u64 {
-        self.quota.load(Ordering::Relaxed)
+        self.share.capacity()
     }
 
     /// Changes the quota. Existing files are kept.
     pub fn set_quota(&self, bytes: u64) {
-        self.quota.store(bytes, Ordering::Relaxed);
+        self.share.set_capacity(bytes);
     }
 
     /// Returns the size of all files that exist.
     pub fn used(&self) -> u64 {
-        self.used.load(Ordering::Relaxed)
+        self.share.used()
     }
 
     /// Creates an empty file.
     pub fn create(&self) -> SqlResult<TempFile> {
         let raw = self.storage.create().map_err(|error| failed("create", &error))?;
-        Ok(TempFile { raw, len: 0, space: self.clone() })
+        Ok(TempFile { raw, held: self.share.holding() })
     }
 }
 
 /// A temporary file. Dropping it deletes the file and returns its bytes to the quota.
 pub struct TempFile {
     raw: Box<dyn RawFile>,
-    len: u64,
-    space: TempSpace,
+    /// The file's length.
+    held: Holding,
 }
 
 impl TempFile {
     /// Appends bytes and returns their offset. The file is unusable after an error.
     pub fn append(&mut self, bytes: &[u8]) -> SqlResult<u64> {
-        let (offset, more, quota) = (self.len, bytes.len() as u64, self.space.quota());
-        let take = |used: u64| Some(used + more).filter(|used| *used <= quota);
-        if self.space.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_err() {
-            let text = format!("temporary files exceed this node's quota of {quota} bytes");
-            return Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, text)
-                .hint("Run fewer large statements at a time, or raise --sql-temp-storage."));
-        }
-        self.len += more;
+        let offset = self.held.amount();
+        self.held.set(offset + bytes.len() as u64).map_err(|refusal| match refusal {
+            Refusal::Limited(tenant, limit) => Limit::TempStorage.reached(tenant, limit),
+            Refusal::Full => {
+                let quota = self.held.share().capacity();
+                let text = format!("temporary files exceed this node's quota of {quota} bytes");
+                SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, text)
+                    .hint("Run fewer large statements at a time, or raise --sql-temp-storage.")
+            }
+        })?;
         self.raw.append(bytes).map_err(|error| failed("write", &error))?;
         Ok(offset)
     }
@@ -116,12 +123,6 @@ impl TempFile {
         let mut bytes = vec![0; len];
         self.raw.read_at(offset, &mut bytes).map_err(|error| failed("read", &error))?;
         Ok(bytes)
-    }
-}
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        self.space.used.fetch_sub(self.len, Ordering::Relaxed);
     }
 }
 

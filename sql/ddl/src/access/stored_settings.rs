@@ -1,6 +1,7 @@
-//! ALTER ROLE and ALTER DATABASE with SET or RESET: the defaults of new sessions.
+//! ALTER ROLE and ALTER DATABASE with SET or RESET: the defaults of new sessions, and limits.
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::{Roles, StoredSetting, predefined_name};
 use sql_parse::{
     AlterDatabaseSettings, AlterRoleSettings, Reset, RoleSpec, SetValue, SettingClause,
@@ -10,7 +11,9 @@ use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
 use sql_system::settings::is_for_superusers;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::shares::Limit;
 use txn::db::TxnOptions;
+use txn::version::Gate;
 
 use crate::change::{Done, Run};
 use crate::{lookup, rights};
@@ -28,8 +31,8 @@ impl Run for AlterRoleSettings {
     const NAME: &str = "ALTER ROLE";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        alter(cx, self.role.as_ref(), self.database.as_deref(), &self.clause).await?;
-        Ok((Self::NAME.into(), Vec::new()))
+        let warning = alter(cx, self.role.as_ref(), self.database.as_deref(), &self.clause).await?;
+        Ok((Self::NAME.into(), Vec::from_iter(warning)))
     }
 }
 
@@ -42,12 +45,13 @@ impl Run for AlterDatabaseSettings {
     }
 }
 
+/// Returns a warning if the setting has no effect.
 async fn alter(
     cx: &mut CatalogEditor<'_>,
     role: Option<&RoleSpec>,
     database: Option<&str>,
     clause: &SettingClause,
-) -> SqlResult<()> {
+) -> SqlResult<Option<SqlError>> {
     let role = match role {
         Some(spec) => Some(alterable_role(cx, spec).await?),
         None => None,
@@ -69,10 +73,16 @@ async fn alter(
         },
         SettingClause::FromCurrent(name) => (name, cx.session.settings.get(name)),
         SettingClause::Reset(Reset(Some(name))) => (name, None),
-        SettingClause::Reset(Reset(None)) => return reset_all(cx, role, database).await,
+        SettingClause::Reset(Reset(None)) => {
+            return reset_all(cx, role, database).await.map(|()| None);
+        }
     };
     cx.check_may_set(name).await?;
     let name = cx.session.settings.storable(name, value.as_deref())?;
+    let warning = match Limit::named(&name) {
+        Some(_) if value.is_some() => check_limit(cx, &name, role, database).await?,
+        _ => None,
+    };
     let is_superuser = cx.current_role.bound.is_none();
     let mut txn = cx.session.engine.db.begin(TxnOptions::default());
     let databases = if is_superuser { Vec::new() } else { databases::all(&mut txn).await? };
@@ -105,7 +115,31 @@ async fn alter(
         }
         Ok(())
     });
-    changed.await
+    changed.await.map(|()| warning)
+}
+
+/// Checks that a limit can be stored for a scope. Returns a warning if it has no effect there.
+async fn check_limit(
+    cx: &mut CatalogEditor<'_>,
+    name: &str,
+    role: Option<u32>,
+    database: Option<DatabaseId>,
+) -> SqlResult<Option<SqlError>> {
+    // An earlier release would not enforce it, and would let the role remove it.
+    cx.open.txn.version().require(Gate::Definitions4).map_err(|error| {
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, error.to_string())
+    })?;
+    let Some(role) = role else { return Ok(None) };
+    if database.is_some() {
+        let error = SqlError::unsupported(format!("{name} for a role in one database"));
+        return Err(error.hint("Set it for the role, or for the database."));
+    }
+    let table = cx.roles().await?;
+    let roles = table.as_ref().and_then(|table| table.roles());
+    let is_superuser =
+        role == BOOTSTRAP_ROLE || roles.is_some_and(|roles| roles.authority(role).is_superuser);
+    let text = format!("{name} has no effect on a superuser");
+    Ok(is_superuser.then(|| SqlError::new(SqlState::WARNING, text)))
 }
 
 /// Returns the bytes in the share that a scope belongs to: its role's, or its database owner's.

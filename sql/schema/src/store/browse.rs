@@ -16,7 +16,11 @@ use txn::db::{Isolation, Txn};
 use super::TxnCatalog;
 use crate::comments::{Comment, Place, range_of};
 use crate::descriptor_cache::DescriptorCache;
-use crate::{ALL_ROWS, MAX_TABLES, codec, databases, keys};
+use crate::{ALL_ROWS, codec, databases, keys};
+
+/// The most descriptors that a catalog query reads. It far exceeds the temporary tables that one
+/// role can create on a node (TEMPORARY-3).
+const MAX_BROWSED: usize = 1_000_000;
 
 impl TxnCatalog {
     /// Browses as much as a statement may ask for.
@@ -140,13 +144,13 @@ impl TxnCatalog {
             self.schemas = None;
             self.load_schemas(txn).await?;
             let span = keys::descriptors(self.database);
-            let rows = txn.peek_span(span, MAX_TABLES + 1).await.or_sql()?;
+            let rows = txn.peek_span(span, MAX_BROWSED + 1).await.or_sql()?;
             if txn.read_ts() == read_ts {
                 break rows.to_vec();
             }
         };
-        if rows.len() > MAX_TABLES {
-            let text = format!("the catalog has more than {MAX_TABLES} tables");
+        if rows.len() > MAX_BROWSED {
+            let text = format!("the catalog has more than {MAX_BROWSED} tables");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         self.descriptor_cache().tables(&rows, self.leases.db().version())

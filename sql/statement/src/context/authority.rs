@@ -385,6 +385,12 @@ impl StatementContext<'_> {
         let table = self.roles().await?;
         let none = Roles::default();
         let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
+        let limits = &self.session.engine.limits;
+        if let Some(table) = table.as_ref().filter(|table| limits.is_behind(table.version))
+            && !self.open.catalog.is_changed(ROLES)
+        {
+            limits.adopt(table.version, roles);
+        }
         let named = |cx: &Self, name: &str| {
             let found = cx.session.role_named(roles, name);
             found.map_err(|error| SqlError { state: SqlState::INVALID_PARAMETER_VALUE, ..error })

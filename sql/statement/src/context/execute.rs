@@ -17,6 +17,7 @@ use sql_rows::{OrSql, Row};
 use sql_schema::store::Missing;
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::shares::{Tenant, UNLIMITED};
 use sql_values::types::Datum;
 use txn::db::{StatementSnapshot, Txn};
 
@@ -133,6 +134,13 @@ impl StatementContext<'_> {
                 self.tolerate_row_locks(plan);
             }
         }
+        let limits = &self.session.engine.limits;
+        if limits.long_queries.limit() != UNLIMITED && locks_rows(plan) {
+            limits.is_locking.store(true, Ordering::Relaxed);
+        }
+        if plan.writes && is_new && limits.checks_sizes() && !matches!(mode, RunMode::Dry(_)) {
+            Box::pin(self.check_size(plan)).await?;
+        }
         self.open.note_locality(self.session.engine, &plan.tables);
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
@@ -157,6 +165,18 @@ impl StatementContext<'_> {
             return Ok(done);
         }
         self.run_operators(params, plan, authorized, (bound, raised), mode).await
+    }
+
+    /// Fails with 53400 if the plan may add data above a `size_limit`.
+    async fn check_size(&mut self, plan: &Plan) -> SqlResult<()> {
+        let (engine, owners) = (self.session.engine, reached::growing_owners(plan));
+        // A referential action may belong to a deletion, and a backfill has been checked as DDL.
+        if owners.is_empty() || self.exemption == Exemption::NamedTables {
+            return Ok(());
+        }
+        let mut tenants = vec![Tenant::Database(engine.database.0)];
+        tenants.extend(owners.into_iter().map(Tenant::Role));
+        engine.limits.check_size(&tenants, self.calls.triggers > 0).await
     }
 
     /// Runs a superuser's plan as `owner`, who needs privileges only for the code that it calls.
@@ -509,4 +529,9 @@ async fn run_as(
             })
         }
     }
+}
+
+fn locks_rows(plan: &Plan) -> bool {
+    let locks = |node: &Node| matches!(node, Node::Scan(scan) if scan.is_locking());
+    plan.writes || plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&locks))
 }

@@ -10,6 +10,7 @@ use sql_exec::large_object::{Header, LargeObject, MAX_BYTES, undefined};
 use sql_rows::OrSql;
 use sql_schema::comments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::shares::Tenant;
 use sql_values::types::Datum;
 use txn::db::{Txn, TxnOptions};
 use txn::version::Gate;
@@ -30,6 +31,13 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
     let settings = cx.open.assignments.current()?;
     let cx = &mut set_config::using(cx, settings.as_deref());
     cx.current_role = cx.current_role().await?;
+    let engine = cx.session.engine;
+    if engine.limits.checks_sizes()
+        && matches!(request, Request::Create(..) | Request::Put(..) | Request::Write(..))
+    {
+        let tenants = [Tenant::Database(engine.database.0), Tenant::Role(cx.current_role.role)];
+        engine.limits.check_size(&tenants, cx.calls.triggers > 0).await?;
+    }
     Ok(match request {
         Request::Create(oid, data) => Datum::Oid(create(cx, oid, bytes_of(&data)?).await?),
         Request::Unlink(oid) => {

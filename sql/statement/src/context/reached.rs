@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::family::KeyRestriction;
-use sql_plan::node::Choice;
+use sql_plan::node::{Choice, MergeAction, MergeClause};
 use sql_plan::{Expr, Leaves, Node, Part, PartitionRouting, Plan, node};
 use sql_schema::store::{TxnCatalog, concurrent_change};
 use sql_values::error::SqlResult;
@@ -182,6 +182,24 @@ pub(super) async fn begin_writes(
         return Err(error.clone());
     }
     if reached.keeps_defaults(catalog, txn).await? { Ok(()) } else { Err(concurrent_change()) }
+}
+
+/// Returns the owners of the tables in which the plan itself may insert or update rows.
+pub(super) fn growing_owners(plan: &Plan) -> BTreeSet<u32> {
+    let grows =
+        |it: &MergeClause| matches!(it.action, MergeAction::Insert(_) | MergeAction::Update(_));
+    let mut owners = BTreeSet::new();
+    each_write(plan, &mut |node, _, _| {
+        let table = match node {
+            Node::Insert(node::Insert { table, .. }) | Node::Update(node::Update { table, .. }) => {
+                table
+            }
+            Node::Merge(merge) if merge.clauses.iter().any(grows) => &merge.table,
+            _ => return,
+        };
+        owners.insert(table.rights.own.owner);
+    });
+    owners
 }
 
 /// Visits each writing node, with its target and leaves.

@@ -11,14 +11,17 @@
 //!   validated.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Descriptor, OnCommit, Persistence, TableId};
 use sql_exec::BufferedWrites;
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
-use sql_rows::OrSql;
+use sql_rows::{OrSql, row};
 use sql_schema::jobs::JobKey;
 use sql_schema::statistics::TxnStatistics;
 use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
@@ -26,7 +29,7 @@ use sql_system::session_objects::SessionObjects;
 use sql_system::settings::{Assignment, Assignments, Modes, Saved};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Memory;
-use txn::db::{Isolation, Savepoint, Txn, TxnError, TxnOptions};
+use txn::db::{Isolation, KeyScope, Savepoint, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use super::SessionContext;
@@ -53,6 +56,13 @@ pub(super) fn runs_code(catalog: &TxnCatalog, id: TableId) -> bool {
         Some(table) => !table.triggers.is_empty(),
         None => object.is_routine_group(),
     })
+}
+
+/// Returns the keys that a transaction in a database uses: its rows, and the system's keys, which
+/// include the roles and all catalogs.
+fn spans_of_database(id: u32) -> Vec<Range<Bytes>> {
+    let system = Bytes::new()..Bytes::from_static(&[row::DATA_PREFIX]);
+    vec![system, row::prefix_span(&row::database_prefix(DatabaseId(id)))]
 }
 
 /// Savepoints that a transaction may have at a time.
@@ -229,9 +239,11 @@ impl OpenTxn {
         let options = TxnOptions {
             priority: restarts,
             isolation: of_txn(modes.isolation),
+            scope: Some(KeyScope { id: engine.database.0, spans: spans_of_database }),
             ..TxnOptions::default()
         };
         let mut txn = engine.db.begin(options);
+        txn.set_buffer_budget(engine.limits.clone());
         if engine.regions().is_some() {
             sql_schema::nearby::declare_catalog(&mut txn, engine.database);
         }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::function::SettingChange;
 use sql_values::error::SqlResult;
+use sql_values::shares::Limit;
 
 use super::{Change, Settings};
 
@@ -18,6 +19,7 @@ pub fn is_for_superusers(name: &str) -> bool {
     [REPLICATION_ROLE, "log_min_duration_statement", "pg_stat_statements.track", "run_as_owner"]
         .iter()
         .any(|known| name.eq_ignore_ascii_case(known))
+        || Limit::named(name).is_some()
 }
 
 /// A validated change of one setting.

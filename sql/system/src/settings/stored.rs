@@ -1,15 +1,24 @@
-//! Defaults that ALTER ROLE and ALTER DATABASE have stored.
+//! The defaults and limits that ALTER ROLE and ALTER DATABASE have stored.
 
 use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::StoredSetting;
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::shares::{Limit, UNLIMITED};
 
-use super::{Settings, canonical, check};
+use super::list::Unit;
+use super::{Settings, canonical, check, value};
+
+/// With less memory, ordinary statements would fail.
+const MIN_MEMORY_LIMIT: u64 = 8 << 20;
 
 impl Settings {
     /// Checks that a value can be a default, and returns the name to store it under.
     pub fn storable(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
+        if let Some(limit) = Limit::named(name) {
+            value.map(|value| Self::parse_limit(limit, value)).transpose()?;
+            return Ok(limit.name().to_owned());
+        }
         if Self::is_of_transaction(name) {
             let error = SqlError::unsupported(format!("a default for {name}"));
             return Err(error.hint(format!("Set default_{name} instead.")));
@@ -18,12 +27,35 @@ impl Settings {
         Ok(Self::name_of(name))
     }
 
+    /// Parses the value of a limit, in which -1 stands for none and a bare size is in kB.
+    pub fn parse_limit(limit: Limit, text: &str) -> SqlResult<u64> {
+        let text = text.trim();
+        if text == "-1" {
+            return Ok(UNLIMITED);
+        }
+        let bytes = || {
+            let (number, factor) = value::split(Unit::Memory, text)?;
+            Some(number * factor? * 1_024.0).filter(|bytes| *bytes >= 0.0).map(|it| it as u64)
+        };
+        let (parsed, expected) = match limit {
+            Limit::Memory => (bytes().filter(|it| *it >= MIN_MEMORY_LIMIT), "at least '8MB'"),
+            Limit::TempStorage | Limit::Size => (bytes(), "a size such as '10GB'"),
+            Limit::LongQueries => (text.parse().ok().filter(|it| *it > 0), "a positive integer"),
+        };
+        parsed.ok_or_else(|| {
+            let text = format!("invalid value for parameter \"{}\": \"{text}\"", limit.name());
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+                .hint(format!("Use {expected}, or -1 for no limit."))
+        })
+    }
+
     /// Applies defaults, most specific first, to settings absent from the startup message. Skips
     /// invalid values so that they cannot prevent logins.
     pub fn apply_stored(&mut self, defaults: &[&StoredSetting]) {
         for default in defaults {
             let key = canonical(&default.name);
-            if self.start.contains_key(&key) {
+            // A limit belongs to all sessions together.
+            if self.start.contains_key(&key) || Limit::named(&key).is_some() {
                 continue;
             }
             match check(&key, &default.value, None) {

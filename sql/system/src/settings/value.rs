@@ -172,7 +172,7 @@ fn general(max: f64) -> String {
 pub(super) const MAX_AMOUNT: i64 = i32::MAX as i64;
 
 /// Parses a number and its unit's factor. The factor is `None` for an unknown unit.
-fn split(unit: Unit, text: &str) -> Option<(f64, Option<f64>)> {
+pub(super) fn split(unit: Unit, text: &str) -> Option<(f64, Option<f64>)> {
     let digits = text.find(|c: char| !(c.is_ascii_digit() || ".-+".contains(c)));
     let (number, name) = text.split_at(digits.unwrap_or(text.len()));
     let name = name.trim();
