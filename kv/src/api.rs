@@ -802,6 +802,14 @@ pub trait Routing<P: Protocol>: Send + Sync {
     ) -> BoxFuture<'static, Result<(P::Response, NodeId), SendError>>;
     /// Divides the range that holds `key`, so that one begins there, if none does.
     fn split(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>>;
+    /// Like [`Routing::split`], but the sides may merge again after `until_ms`.
+    fn split_for_a_while(
+        &self,
+        key: Bytes,
+        _until_ms: u64,
+    ) -> BoxFuture<'static, Result<(), SendError>> {
+        self.split(key)
+    }
     /// Splits at `key` ahead of a bulk load, and moves the right side to less loaded nodes. Unlike
     /// a manual split, it may later be merged. Requires `Gate::Ingestion`.
     fn split_and_scatter(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {

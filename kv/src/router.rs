@@ -834,6 +834,15 @@ impl<P: Protocol> Routing<P> for Router<P> {
         Box::pin(async move { router.split(key).await.map(drop) })
     }
 
+    fn split_for_a_while(
+        &self,
+        key: Bytes,
+        until_ms: u64,
+    ) -> BoxFuture<'static, Result<(), SendError>> {
+        let router = self.clone();
+        Box::pin(async move { router.split_until(key, Some(until_ms)).await.map(drop) })
+    }
+
     fn split_and_scatter(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
         let (router, zone) = (self.clone(), self.zone_config(&key));
         Box::pin(async move { scatter::split_and_scatter(&router, key, &zone).await })

@@ -3,7 +3,7 @@
 //! Old versions are kept for the GC age from the range's zone configuration
 //! ([`crate::zone_config`]) or the node's default. Periodically:
 //!
-//! 1. Each gateway with a long-running transaction publishes its oldest timestamp as a
+//! 1. Each gateway with a long-running transaction publishes its scope's oldest timestamp as a
 //!    *protection*: an expiring entry in the system range. Jobs write their own, for the spans that
 //!    they read ([`protect_spans`]).
 //! 2. Each leaseholder finds its ranges with old versions and reads the protections. It raises
@@ -34,9 +34,9 @@ use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
 
-use crate::db::{Db, TxnError, TxnOptions};
+use crate::db::Db;
 use crate::mvcc::erased_spans::erased_by;
-use crate::protection::{Protection, gateway_key};
+use crate::protection::{GatewayProtections, Protection};
 pub use crate::protection::{protect, protect_spans, release};
 use crate::server::Server;
 
@@ -96,10 +96,13 @@ impl Collector {
     }
 
     async fn protect_loop(&self) {
-        let mut protection = None;
+        let mut protections = GatewayProtections::default();
         loop {
             self.env.clock.sleep(interval(self.shortest_age())).await;
-            protection = self.protect(self.env.clock.now(), self.shortest_age(), protection).await;
+            // A transaction may read the range with the shortest GC age.
+            let age = self.shortest_age();
+            let before = self.env.clock.now().saturating_sub(age / 4);
+            protections.update(&self.db, before, age / 4 + 2 * interval(age)).await;
         }
     }
 
@@ -132,11 +135,11 @@ impl Collector {
             if held.iter().any(|range| due(range, None).is_some()) {
                 // Collecting is unsafe without the protections.
                 let Ok(protections) = Protection::load(&self.db, now).await else { continue };
-                let own = self.db.oldest_running();
+                let own = Protection::of_running(&self.db);
                 for range in &held {
                     let overlapping =
-                        protections.iter().filter(|it| it.overlaps(&range.descriptor));
-                    let protected = overlapping.map(|it| it.ts).chain(own).min();
+                        protections.iter().chain(&own).filter(|it| it.overlaps(&range.descriptor));
+                    let protected = overlapping.map(|it| it.ts).min();
                     if let Some((target, pass)) = due(range, protected) {
                         self.collect(range, target, pass).await;
                     }
@@ -194,41 +197,6 @@ impl Collector {
             self.db.clean_up(anchor, id, record).await;
         }
         has_none && resolved == Ok(true)
-    }
-
-    /// Creates, renews or removes this gateway's protection as needed, and returns it. `age` is the
-    /// shortest GC age of all ranges, since a transaction may read any of them.
-    async fn protect(
-        &self,
-        now: Timestamp,
-        age: Duration,
-        old: Option<Protection>,
-    ) -> Option<Protection> {
-        let oldest = self.db.oldest_running();
-        let oldest = oldest.filter(|ts| *ts < now.saturating_sub(age / 4));
-        let lasts = age / 4 + 2 * interval(age);
-        let is_good =
-            |old: &Protection| Some(old.ts) == oldest && now.saturating_add(lasts / 2) < old.until;
-        if old.as_ref().map_or(oldest.is_none(), is_good) {
-            return old;
-        }
-        let new = oldest.map(|ts| Protection { ts, until: now.saturating_add(lasts), spans: None });
-        let value = new.as_ref().map(Protection::encode);
-        let key = gateway_key(self.env.node_id);
-        let written: Result<(), TxnError> = self
-            .db
-            .run(TxnOptions::default(), |txn| {
-                let (key, value) = (key.clone(), value.clone());
-                Box::pin(async move {
-                    match value {
-                        Some(value) => txn.put(key, value),
-                        None => txn.delete(key),
-                    }
-                })
-            })
-            .await;
-        // After a failed write, return a placeholder that forces a rewrite.
-        if written.is_ok() { new } else { Some(Protection::default()) }
     }
 }
 

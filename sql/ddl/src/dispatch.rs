@@ -67,7 +67,7 @@ pub(crate) async fn begin(cx: &mut CatalogEditor<'_>, change: &Ddl, name: &str) 
     change::enter(cx).await?;
     let level = Box::pin(level::of(cx, change)).await?;
     cx.open.catalog.set_change_level(level);
-    Ok(())
+    Box::pin(change::check_size(cx, change)).await
 }
 
 /// Borrows the editor with only the rights that the statement declares.

@@ -104,8 +104,7 @@ use survey::Work;
 
 pub use codec::{decode_table, is_readable};
 
-/// Maximum number of relations and types, because `pg_catalog` reads the whole catalog. This allows
-/// ten thousand tables with a sequence or two each.
+/// Maximum number of relations that depend on one object.
 const MAX_TABLES: usize = 50_000;
 
 /// The limit of a catalog read whose caller needs every row. Nothing stops a database from growing

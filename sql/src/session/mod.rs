@@ -51,6 +51,7 @@ mod reply;
 mod retry;
 mod root_password;
 mod row_buffer;
+mod shares;
 mod simple;
 pub mod spans;
 mod statement;
@@ -232,7 +233,7 @@ impl Session {
         let memory = engine.memory.session();
         let settings = Settings::new(user, startup)?.charged_to(&memory);
         let started = engine.now();
-        let scheduler = SessionScheduler::new(&engine.admission);
+        let scheduler = SessionScheduler::new(&engine.admission, engine.database);
         let interrupt = Interrupt::new(scheduler.clone());
         let audit_log = audit::SessionLog::new(&engine);
         Ok(Session {
@@ -284,6 +285,7 @@ impl Session {
     /// Sets the login role.
     pub fn of_role(mut self, login: Login) -> Session {
         self.client.login.set_role(login);
+        shares::charge_login_role(&mut self);
         self.recorder.set_role(self.client.login.role());
         self.settings.know_superuser(login.is_superuser);
         self.client.activity.iter().for_each(|entry| entry.set_role(self.client.login.role()));

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_monitoring::Monitor;
 use sql_monitoring::activity::Activities;
 use sql_monitoring::events::{AuditLog, EventLog};
@@ -24,6 +25,7 @@ use txn::db::{Db, SpillFile, SpillStorage};
 use txn::zone_config::RegionConfig;
 
 use crate::admission::{Admission, SessionScheduler};
+use crate::limits::SessionLimits;
 use crate::node_blocks::NodeBlocks;
 use crate::notify::Hub;
 use crate::object_store::ObjectStores;
@@ -99,8 +101,10 @@ pub struct SqlEngine {
     pub leases: Arc<Leases>,
     /// The node's notification service.
     pub hub: Arc<Hub>,
-    /// The node's SQL memory pool.
+    /// The node's SQL memory pool, as one role uses it ([`SqlEngine::of_role`]).
     pub memory: Memory,
+    /// That role's shares of the other pools.
+    pub limits: Arc<SessionLimits>,
     /// The node's queue of long queries.
     pub admission: Arc<Admission>,
     /// The cluster's event log.
@@ -145,6 +149,7 @@ impl SqlEngine {
         let (database, presence) = (DatabaseId::FIRST, None);
         let engine = SqlEngine {
             admission: Admission::new(env.clone(), memory.clone(), db.settings()),
+            limits: SessionLimits::new(&db, &env, &memory),
             sequence_call: crate::sequence_call::register(&db),
             events: EventLog::new(db.clone(), env.clone()),
             database,
@@ -176,7 +181,7 @@ impl SqlEngine {
 
     /// Lets the node load and refresh table statistics in the background.
     pub fn start_statistics(&self) {
-        let interrupt = Interrupt::new(SessionScheduler::new(&self.admission));
+        let interrupt = Interrupt::new(SessionScheduler::new(&self.admission, self.database));
         self.leases.statistics().start(self.memory.clone(), interrupt, sampled_expression::compile);
     }
 
@@ -212,6 +217,15 @@ impl SqlEngine {
         let database = found.id;
         let presence = (database != DatabaseId::FIRST).then(|| self.presences.guest(found));
         Arc::new(SqlEngine { database, presence, ..self.clone() })
+    }
+
+    /// Returns a handle for one session, whose use of the node's pools counts against `role`.
+    pub fn of_role(self: &Arc<Self>, role: u32) -> Arc<Self> {
+        if role == self.limits.role() && role == BOOTSTRAP_ROLE {
+            return self.clone();
+        }
+        let (limits, memory) = self.limits.of(role, self.database.0);
+        Arc::new(SqlEngine { limits, memory, ..SqlEngine::clone(self) })
     }
 
     /// Returns the database's regions, if the cluster has several. The answer may lag by a second.

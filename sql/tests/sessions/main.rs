@@ -42,6 +42,7 @@ mod job_queue;
 mod jobs;
 mod large_changes;
 mod large_values;
+mod limits;
 mod loaded_types;
 mod lock_levels;
 mod lock_matrix;

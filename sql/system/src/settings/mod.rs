@@ -794,6 +794,11 @@ fn canonical(name: &str) -> String {
 }
 
 fn unrecognized(name: &str) -> SqlError {
+    if sql_values::shares::Limit::named(name).is_some() {
+        let text = format!("\"{name}\" is a limit of a role or database, not of a session");
+        return SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+            .hint("Set it with ALTER ROLE or ALTER DATABASE, and see pg_db_role_setting.");
+    }
     let text = format!("unrecognized configuration parameter \"{name}\"");
     SqlError::new(SqlState::UNDEFINED_OBJECT, text)
 }

@@ -98,8 +98,10 @@ impl StandIn {
             first_owner,
             ..Database::new(DatabaseId(database_id), &database)
         });
+        let engine = engine.of_role(role);
         let (memory, scheduler) =
-            (engine.memory.session(), SessionScheduler::new(&engine.admission));
+            (engine.memory.session(), SessionScheduler::new(&engine.admission, engine.database));
+        scheduler.limit_by(&engine.limits);
         let mut settings = Settings::import(&user, settings).charged_to(&memory);
         let temporary = temporary.map(Arc::<str>::from);
         if temporary.is_some() {
