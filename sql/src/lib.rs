@@ -66,6 +66,7 @@ pub use sql_rows::row;
 pub use sql_schema::credentials;
 pub use sql_statement::admission::AdmissionStats;
 pub use sql_system::settings::cluster as cluster_settings;
+pub use sql_system::settings::fixed as fixed_settings;
 pub use sql_values::{
     accounts, encoding, error, interrupt, loaded, memory, recode, stack, temp, types,
 };

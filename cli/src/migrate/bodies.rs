@@ -18,7 +18,7 @@ const OPERATOR_CHARACTERS: &str = "+-*/<>=~!@#%^&|`?";
 const CALLS_WITH_FROM: &str = "extract overlay substring trim";
 
 /// The errors for an unknown name or feature.
-const MISSING: [&str; 5] = ["42883", "42704", "42P01", "3F000", "0A000"];
+const MISSING: [&str; 6] = ["42883", "42704", "42P01", "3F000", "0A000", "42501"];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Use {

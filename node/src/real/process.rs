@@ -19,6 +19,7 @@ use kv::store::StoreConfig;
 use kv::tuning::LoadSplit;
 use kv_fjall::FjallOptions;
 use sql::cluster_settings::{LOG_LEVEL, MAX_CONNECTIONS};
+use sql::fixed_settings as fixed;
 use tokio::io::DuplexStream;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -284,6 +285,9 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         config.audit = audit;
         let place = (node_id, membership, listed_addresses);
         let level = options.default_isolation;
+        let listens_for_sql = sql.as_ref().map(TcpListener::local_addr).transpose()?;
+        let block_bytes = options.range_options.engine.caches.blocks;
+        let skips_fsync = options.range_options.skips_fsync;
         let prepare = async |node: &Node| {
             if let Some(Security { tls, secrets, .. }) = &options.security {
                 let list = tls.revoked().clone();
@@ -291,6 +295,15 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
                 node.env().tasks.spawn("revocations", Box::pin(follow));
             }
             earlier_defaults::keep(node);
+            let settings = node.db().settings();
+            fixed::publish(settings, "data_directory", store.name().display());
+            fixed::publish(settings, "fsync", if skips_fsync { "off" } else { "on" });
+            fixed::publish(settings, "shared_buffers", block_bytes / 8_192);
+            fixed::publish(settings, "ssl", if options.security.is_some() { "on" } else { "off" });
+            if let Some(address) = listens_for_sql {
+                fixed::publish(settings, "listen_addresses", address.ip());
+                fixed::publish(settings, "port", address.port());
+            }
             // This precedes the first session, which must not run at another level.
             if (is_founding || level.is_some())
                 && let Err(why) = isolation::initialize(node, level).await
@@ -320,6 +333,9 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             None => unix_socket::bind_near(self.store(), port).await?,
         };
         self.sql.accept(Source::Socket(listener));
+        let settings = self.node.node().db().settings();
+        fixed::publish(settings, "port", port);
+        fixed::publish(settings, "unix_socket_directories", file.directory().display());
         Ok(self.socket.insert(file).url.clone())
     }
 

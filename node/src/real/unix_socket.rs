@@ -39,6 +39,12 @@ pub(super) struct SocketFile {
     home: Option<ScratchDir>,
 }
 
+impl SocketFile {
+    pub(super) fn directory(&self) -> &Path {
+        self.path.name().parent().unwrap_or(Path::new(""))
+    }
+}
+
 impl Drop for SocketFile {
     fn drop(&mut self) {
         // The next node replaces a file that stays.

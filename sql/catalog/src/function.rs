@@ -11,6 +11,7 @@ mod reference;
 mod registry;
 mod slots;
 pub mod sql_json;
+mod statistic;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -23,6 +24,7 @@ pub use large_object::LargeObjectRequest;
 pub use reference::FunctionRef;
 pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
 pub use slots::{LogicalMessage, PendingRows, SlotCall, SlotFunction};
+pub use statistic::Statistic;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -30,12 +32,16 @@ use sql_values::memory::{Pool, SMALL_BYTES};
 use sql_values::types::{Datum, MAX_ARRAY_LEN, SqlType, TextFormat, TextStyle, Zone};
 
 use crate::CatalogView;
+use crate::descriptor::event_trigger::TriggerEvent;
 
 /// Maximum size of a value in bytes: PostgreSQL's allocation limit.
 pub const MAX_VALUE_LEN: usize = 0x3fff_ffff;
 
 /// The OID of `meridian_table_ranges`, which the binder authorizes and the executor runs.
 pub const TABLE_RANGES: u32 = 90_480;
+
+/// The OIDs of `crosstab`, which runs queries as a user-defined function does.
+pub const CROSSTAB: [u32; 3] = [15_300, 15_301, 15_302];
 
 /// How freely a call may be moved or repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +58,14 @@ pub enum Volatility {
 pub trait SessionState: Sync {
     /// A setting's value, as SHOW gives it.
     fn setting(&self, name: &str) -> Option<String>;
+    /// Fails with 42501 if the current role may not read a setting.
+    fn check_may_read_setting(&self, _name: &str) -> SqlResult<()> {
+        Ok(())
+    }
+    /// Returns the rows of one of the functions that report to an event trigger.
+    fn event_rows(&self, _: TriggerEvent) -> Option<Vec<Vec<Datum>>> {
+        None
+    }
     /// Queues a notification for delivery at commit.
     fn notify(&self, channel: &str, payload: &str) -> SqlResult<()>;
     /// The channels on which the session listens.
@@ -442,6 +456,8 @@ pub enum ExecutorRequest {
     },
     /// Returns an object's size in bytes.
     Size(SizeTarget),
+    /// Reads one value of a statistics view.
+    Statistic(Box<Statistic>),
     /// Calls a user-defined function.
     Written(Box<UserFunctionCall>),
     /// Changes a session setting.

@@ -78,6 +78,14 @@ impl Cascade for DataEditor<'_> {
             gone.iter().any(|known| address.is_within(known) && !known.is_within(address))
         };
         reported.retain(|(address, _)| !is_part(address));
+        if let Some(journal) = self.open.catalog.journal() {
+            journal.named.extend(named.iter().filter_map(ObjectAddress::in_catalog));
+            journal.dependents.extend(reported.iter().filter_map(|(it, _)| it.in_catalog()));
+            journal.schemas.extend(gone.iter().filter_map(|address| match address {
+                ObjectAddress::Schema(name, oid) => Some((name.clone(), *oid)),
+                _ => None,
+            }));
+        }
         let reported: Vec<_> =
             reported.into_iter().map(|(address, target)| (address.noun(&path), target)).collect();
         let mut notices = Vec::new();
@@ -128,7 +136,7 @@ impl Cascade for DataEditor<'_> {
             }
             _ if bound.owns(&around) => Ok(()),
             ObjectAddress::Routine(group, oid) => {
-                let what = format!("function {}", group.routine_name());
+                let what = format!("{} {}", group.routine_noun(), group.routine_name());
                 self.current_role.check_owner(&group.rights.of_routine(*oid), &what)
             }
             ObjectAddress::Object(owner)
@@ -374,12 +382,11 @@ async fn callers(
                 own.map(|it| (ObjectAddress::Part(table.clone(), Part::Trigger(it.oid)), true)),
             );
         }
-        if user.cast().is_some_and(|cast| cast.function() == Some(own)) {
+        if user.own_function() == Some(own) {
             found.push((ObjectAddress::Object(user.clone()), true));
         }
         for routine in user.routines() {
-            let made = routine.aggregate.as_ref();
-            if made.is_some_and(|made| made.step == own || made.end == Some(own)) {
+            if routine.support_functions().any(|function| function == own) {
                 found.push((ObjectAddress::Routine(user.clone(), routine.oid), true));
             }
         }
@@ -713,7 +720,9 @@ fn indexes_using(user: &Descriptor, extension: Extension) -> Vec<Dependent> {
 /// Lists the parts of `user` that need a member of an extension.
 fn parts_using_extension(user: &Descriptor, extension: Extension) -> Vec<Dependent> {
     let is_member = |ty| holds_member(ty, extension);
-    if (user.is_type() || user.view().is_some()) && types_in(user).any(is_member) {
+    if (user.is_type() || user.view().is_some()) && types_in(user).any(is_member)
+        || installed_by(user).and_then(Extension::required) == Some(extension)
+    {
         return vec![(ObjectAddress::Object(user.clone()), true)];
     }
     let columns = user.relation().into_iter().flat_map(|table| {
@@ -721,8 +730,12 @@ fn parts_using_extension(user: &Descriptor, extension: Extension) -> Vec<Depende
         columns.map(|column| ObjectAddress::Part(table.clone(), Part::Column(column.id)))
     });
     let routines = user.routines().iter().filter(|routine| routine.types().any(is_member));
-    let parts =
-        columns.chain(routines.map(|routine| ObjectAddress::Routine(user.clone(), routine.oid)));
+    let triggers = user.relation().into_iter().flat_map(|table| {
+        let own = table.triggers.iter().filter(|it| it.parent.is_none() && it.is_of(extension));
+        own.map(|trigger| ObjectAddress::Part(table.clone(), Part::Trigger(trigger.oid)))
+    });
+    let routines = routines.map(|routine| ObjectAddress::Routine(user.clone(), routine.oid));
+    let parts = columns.chain(routines).chain(triggers);
     let is_named = |text: &str| providers(text).contains(&Provider::Extension(extension));
     let typed = parts.map(|part| (part, true));
     typed.chain(parts_defined_by(user, &is_named)).collect()

@@ -66,8 +66,14 @@ pub(crate) fn column_name(table: &TableDescriptor, id: ColumnId) -> &str {
 
 /// Returns whether `ty` is a pseudo-type, which columns cannot have.
 pub(crate) fn is_pseudo(ty: SqlType) -> bool {
-    matches!(ty, SqlType::Unknown | SqlType::Record | SqlType::Void | SqlType::Trigger)
-        || ty.element().unwrap_or(ty) == SqlType::CString
+    matches!(
+        ty,
+        SqlType::Unknown
+            | SqlType::Record
+            | SqlType::Void
+            | SqlType::Trigger
+            | SqlType::EventTrigger
+    ) || ty.element().unwrap_or(ty) == SqlType::CString
 }
 
 /// Returns the column type for an expression. Fails with 42P22 if its collation is indeterminate.

@@ -18,8 +18,7 @@ macro_rules! dispatch {
             // The statements of a DO block are checked one by one.
             let mut written = Vec::new();
             if !matches!(change, Ddl::DoBlock(_)) {
-                let name = match change { $(Ddl::$statement(statement) => name_of(statement),)* };
-                Box::pin(begin(cx, change, name)).await?;
+                Box::pin(begin(cx, change, name(change))).await?;
                 written = Box::pin(unpublishing::written_tables(cx)).await?;
             }
             let done = match change {
@@ -41,6 +40,11 @@ macro_rules! dispatch {
             Box::pin(type_users::renew_copied_types(&mut Catalog::of(cx))).await?;
             cx.open.catalog.number_new_subobjects(&mut cx.open.txn).await?;
             change::keep_named_roles(cx.open).await.map(|()| done)
+        }
+
+        /// Returns the statement's name in errors.
+        pub(crate) fn name(change: &Ddl) -> &'static str {
+            match change { $(Ddl::$statement(statement) => name_of(statement),)* }
         }
 
         /// Returns the statement's name if it cannot run in a transaction block.

@@ -44,6 +44,9 @@ mod publications;
 mod rights;
 mod rows;
 
+mod command_tag;
+pub mod events;
+
 mod ingestion;
 mod recursion;
 pub mod regions;

@@ -154,13 +154,8 @@ pub(crate) async fn parameter_type(
     };
     let name = &named.name;
     let is_ours = matches!(name.schema.as_deref(), None | Some("pg_catalog"));
-    if is_ours && !named.is_array {
-        if let Some(ty) = ParamType::named(&name.name) {
-            return Ok(ty);
-        }
-        if name.name == "event_trigger" {
-            return Err(SqlError::unsupported("a function of type event_trigger"));
-        }
+    if let Some(ty) = ParamType::named(&name.name).filter(|_| is_ours && !named.is_array) {
+        return Ok(ty);
     }
     Ok(ParamType::Exact(type_named(cx, named).await?.with_typmod(-1)))
 }

@@ -6,7 +6,9 @@ use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnId, Descriptor, Header, IndexId, TableDescriptor};
-use sql_catalog::system::{check_oid, part_oids};
+use sql_catalog::system::{check_oid, default_oid, part_oids};
+use sql_functions::address;
+use sql_schema::store::event_triggers::Address;
 use sql_statement::context::authority::name_in_errors;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::UserType;
@@ -107,6 +109,34 @@ impl ObjectAddress {
         }
     }
 
+    /// Returns the object's catalog, OID and column number, if event triggers can name it.
+    pub(crate) fn in_catalog(&self) -> Option<Address> {
+        let (class, oid) = match self {
+            ObjectAddress::Schema(_, oid) => (address::NAMESPACE, *oid),
+            ObjectAddress::Object(object) => *address::objects_in(object).first()?,
+            ObjectAddress::Part(table, Part::Column(id)) => {
+                return Some((address::CLASS, table.id.0, i32::from(id.0)));
+            }
+            ObjectAddress::Part(table, Part::Default(id)) => {
+                (address::ATTRDEF, default_oid(table, *id))
+            }
+            ObjectAddress::Part(table, Part::Index(id)) => {
+                let index = table.index(*id)?;
+                (if index.constraint { address::CONSTRAINT } else { address::CLASS }, index.oid)
+            }
+            ObjectAddress::Part(table, Part::Check(name)) => {
+                let at = table.checks.iter().position(|check| check.name == *name)?;
+                (address::CONSTRAINT, check_oid(table, at))
+            }
+            ObjectAddress::Routine(..) | ObjectAddress::Part(..) => {
+                let mut all = address::objects_in(&self.descriptor()?).into_iter();
+                all.find(|(_, oid)| *oid == self.oid())?
+            }
+            ObjectAddress::DomainCheck(..) | ObjectAddress::Attribute(..) => return None,
+        };
+        Some((class, oid, 0))
+    }
+
     /// Returns the OIDs of the indexes, constraints, triggers and policies that go with the object.
     pub(crate) fn part_oids(&self) -> Vec<u32> {
         match self {
@@ -140,6 +170,9 @@ impl ObjectAddress {
             ObjectAddress::Object(table) if let Some(cast) = table.cast() => {
                 return cast.label.clone();
             }
+            ObjectAddress::Object(table) if let Some((name, _)) = table.event_trigger() => {
+                return format!("event trigger {name}");
+            }
             ObjectAddress::Object(table) => {
                 let kind = table.object_kind().keyword().to_ascii_lowercase();
                 let name = match table.user_type() {
@@ -153,7 +186,7 @@ impl ObjectAddress {
             }
             ObjectAddress::Routine(group, oid) => {
                 let Some(routine) = group.routine(*oid) else { return String::new() };
-                let kind = if routine.is_procedure { "procedure" } else { "function" };
+                let kind = if routine.is_procedure { "procedure" } else { group.routine_noun() };
                 return format!("{kind} {}", shown(&named(group, group.routine_name()), routine));
             }
             ObjectAddress::Attribute(ty, name) => {
@@ -219,7 +252,10 @@ pub(crate) fn trigger(table: &TableDescriptor, oid: u32) -> Option<&TriggerDescr
 
 /// Formats a signature such as `f(integer,text)`.
 pub(crate) fn shown(name: &str, routine: &RoutineDescriptor) -> String {
-    let types = routine.inputs().map(|input| input.ty.name()).collect::<Vec<_>>();
+    let mut types = routine.inputs().map(|input| input.ty.name()).collect::<Vec<_>>();
+    if routine.operator.is_some() && types.len() == 1 {
+        types.insert(0, "NONE".to_owned());
+    }
     format!("{name}({})", types.join(","))
 }
 

@@ -164,8 +164,8 @@ pub(crate) async fn check_constraint(
     let ids = || index.key.iter().map(|(id, _)| *id);
     let names: Vec<_> = ids().map(|id| quote(column_name(table, id))).collect();
     let is_set: Vec<_> = names.iter().map(|name| format!("{name} is not null")).collect();
-    let (names, is_set) = (names.join(", "), is_set.join(" and "));
-    let table_name = quoted(table);
+    let is_set = if index.nulls_equal { "true".to_owned() } else { is_set.join(" and ") };
+    let (names, table_name) = (names.join(", "), quoted(table));
     let text = format!("only {table_name} where {is_set} group by {names} having count(*) > 1");
     match cx.first_row(&names, &text).await? {
         Some(values) => Err(duplicated_key(table, index, &values)),

@@ -540,7 +540,7 @@ impl ChangeLog {
         }
         for index in table.maintained().filter(|index| index.is_checked_late()) {
             let columns: Vec<_> = index.key.iter().map(|(id, _)| *id).collect();
-            note_new(Side::Unique, index.oid, &columns, &is_whole)?;
+            note_new(Side::Unique, index.oid, &columns, &|key| index.nulls_equal || is_whole(key))?;
         }
         Ok(())
     }

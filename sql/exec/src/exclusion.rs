@@ -26,7 +26,7 @@ use sql_rows::row::{self, Row};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
-use sql_values::types::{Bound, Datum, Range as RangeValue, TextFormat};
+use sql_values::types::{Bound, Datum, Network, Range as RangeValue, TextFormat};
 use txn::db::{Isolation, LockStrength, RowLock, Txn, WaitPolicy};
 
 use crate::pending::Pending;
@@ -377,6 +377,9 @@ impl ExclusionCheck<'_> {
 }
 
 fn overlaps(a: &Datum, b: &Datum) -> bool {
+    if let Some((a, b)) = Network::of(a).zip(Network::of(b)) {
+        return a.includes(b) || b.includes(a);
+    }
     let is_below =
         |upper: &Bound, lower: &Bound| RangeValue::order((upper, false), (lower, true)).is_lt();
     let others = bounds(b);

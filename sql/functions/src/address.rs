@@ -3,9 +3,18 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::cast::PG_CAST;
+use sql_catalog::descriptor::event_trigger::PG_EVENT_TRIGGER;
+use sql_catalog::descriptor::operator::PG_OPERATOR;
+use sql_catalog::descriptor::policy::PG_POLICY;
+use sql_catalog::descriptor::publication::{
+    PG_PUBLICATION, PG_PUBLICATION_NAMESPACE, PG_PUBLICATION_REL, Publication,
+};
+use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
 use sql_catalog::descriptor::subobject::Class;
-use sql_catalog::descriptor::{Descriptor, ObjectKind, TableDescriptor, TableId};
-use sql_catalog::system::{check_oid, default_oid, rule_oid, table_of_row_type};
+use sql_catalog::descriptor::unscoped::NO_SCHEMA;
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::system::{check_oid, default_oid, row_type, rule_oid, table_of_row_type};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType};
@@ -16,29 +25,37 @@ use super::signature::*;
 use super::system::{qualified, qualified_in, reg_missing, reg_name, reg_oid, relation};
 use super::{EvalContext, Function, SetRows};
 
-/// The oids of catalogs.
-const TYPE: u32 = 1247;
-const PROC: u32 = 1255;
-const CLASS: u32 = 1259;
+/// The OID of `pg_type`.
+pub const TYPE: u32 = 1247;
+/// The OID of `pg_proc`.
+pub const PROC: u32 = 1255;
+/// The OID of `pg_class`.
+pub const CLASS: u32 = 1259;
 const AUTHID: u32 = 1260;
-const ATTRDEF: u32 = 2604;
-const CONSTRAINT: u32 = 2606;
-const NAMESPACE: u32 = 2615;
+/// The OID of `pg_attrdef`.
+pub const ATTRDEF: u32 = 2604;
+/// The OID of `pg_constraint`.
+pub const CONSTRAINT: u32 = 2606;
+/// The OID of `pg_namespace`.
+pub const NAMESPACE: u32 = 2615;
 const REWRITE: u32 = 2618;
-const TRIGGERS: u32 = 2620;
+/// The OID of `pg_trigger`.
+pub const TRIGGERS: u32 = 2620;
+const EXTENSION: u32 = 3079;
+const COLLATION: u32 = 3456;
 
 /// The object at an address.
-struct Object {
+pub struct Object {
     /// `table`, `table column`, `function`.
-    kind: String,
+    pub kind: String,
     /// Parts of the qualified name, starting with the schema if there is one.
-    names: Vec<String>,
+    pub names: Vec<String>,
     /// Argument types, for a function.
-    arguments: Option<Vec<String>>,
+    pub arguments: Option<Vec<String>>,
     /// True if schema and name identify the object uniquely.
-    has_name: bool,
+    pub has_name: bool,
     /// Machine-readable identity, independent of the search path.
-    identity: String,
+    pub identity: String,
     /// Human-readable description.
     described: String,
 }
@@ -82,6 +99,33 @@ impl Object {
         })
     }
 
+    /// Describes the membership of a table or a schema in a publication.
+    fn published(kind: &str, names: &[&str], called: &str, publication: &str) -> Object {
+        Object {
+            has_name: false,
+            identity: format!("{} in publication {publication}", joined(names)),
+            described: format!("publication of {called} in publication {publication}"),
+            arguments: Some(vec![publication.to_owned()]),
+            ..Object::named(&format!("publication {kind}"), names, "")
+        }
+    }
+
+    /// Returns the schema that the object or its table is in.
+    pub fn schema(&self) -> Option<&str> {
+        self.names.first().filter(|_| self.names.len() > 1).map(String::as_str)
+    }
+
+    /// Returns whether the object's own catalog has a schema for it.
+    pub fn has_own_schema(&self) -> bool {
+        let of_tables = ["rule", "trigger", "default value", "policy", "publication relation"];
+        self.schema().is_some() && !of_tables.contains(&&*self.kind)
+    }
+
+    /// Returns the names that `pg_get_object_address` takes.
+    pub fn address_names(&self) -> Vec<String> {
+        if self.kind == "type" { vec![self.identity.clone()] } else { self.names.clone() }
+    }
+
     fn column(ctx: &EvalContext<'_>, table: &TableDescriptor, name: &str) -> SqlResult<Object> {
         let (kind, whole) = (kind_of(table.object_kind()), qualified(ctx, table, &table.name)?);
         let column =
@@ -108,7 +152,10 @@ fn parts(table: &TableDescriptor) -> impl Iterator<Item = (u32, u32, &str)> {
         !column.hidden && (column.default.is_some() || column.generated.is_some())
     });
     let defaults = defaults.map(|column| (ATTRDEF, default_oid(table, column.id), &column.name));
-    let all = checks.chain(keys).chain(indexes).chain(triggers).chain(defaults);
+    let policies = table.row_security.policies.iter().map(|it| (PG_POLICY, it.oid, &it.name));
+    let entries = table.publications.iter().map(|it| (PG_PUBLICATION_REL, it.oid, &table.name));
+    let all = defaults.chain(checks).chain(keys).chain(indexes).chain(triggers);
+    let all = all.chain(policies).chain(entries);
     let rule = table.view().into_iter().map(|_| (REWRITE, rule_oid(table), "_RETURN"));
     all.map(|(class, oid, name)| (class, oid, name.as_str())).chain(rule)
 }
@@ -139,6 +186,15 @@ fn part(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Option<Object>
             CONSTRAINT => Object::on(ctx, &table, ["table constraint", "constraint"], name)?,
             REWRITE => Object::on(ctx, &table, ["rule"; 2], name)?,
             TRIGGERS => Object::on(ctx, &table, ["trigger"; 2], name)?,
+            PG_POLICY => Object::on(ctx, &table, ["policy"; 2], name)?,
+            PG_PUBLICATION_REL => {
+                let entry = table.publications.iter().find(|entry| entry.oid == oid);
+                let mut all = publications(ctx)?.into_iter();
+                let found = all.find(|it| entry.is_some_and(|entry| entry.publication == it.oid));
+                let Some(publication) = found else { return Ok(None) };
+                let called = format!("table {}", qualified(ctx, &table, name)?);
+                Object::published("relation", &[&table.schema, name], &called, &publication.name)
+            }
             _ => {
                 let column = Object::column(ctx, &table, name)?;
                 let (identity, described) = (
@@ -211,7 +267,9 @@ fn routine(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<Object>> {
             ),
             (None, Some((group, oid))) => {
                 let Some(own) = group.routine(oid) else { return Ok(None) };
-                let kind = if own.is_procedure {
+                let kind = if own.operator.is_some() {
+                    "operator"
+                } else if own.is_procedure {
                     "procedure"
                 } else if own.aggregate.is_some() {
                     "aggregate"
@@ -238,6 +296,18 @@ fn routine(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<Object>> {
         arguments.push(type_names(ctx, ty)?.map_or_else(pseudo, |[.., full]| Ok(full))?);
     }
     let named = Object::named(kind, &[&schema, &name], "");
+    if kind == "operator" {
+        let sides =
+            format!("{}{}", if arguments.len() == 1 { "NONE," } else { "" }, arguments.join(","));
+        let called = reg_name(ctx, SqlType::RegOperator, oid)?.unwrap_or_default();
+        return Ok(Some(Object {
+            has_name: false,
+            identity: format!("{}.{name}({sides})", quoted_identifier(&schema)),
+            described: format!("operator {called}"),
+            arguments: Some(arguments),
+            ..named
+        }));
+    }
     Ok(Some(Object {
         has_name: false,
         identity: format!("{}({})", named.identity, arguments.join(",")),
@@ -250,8 +320,86 @@ fn routine(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<Object>> {
     }))
 }
 
+fn publications(ctx: &EvalContext<'_>) -> SqlResult<Vec<Publication>> {
+    let all = ctx.catalog.descriptors(NO_SCHEMA)?;
+    Ok(all.iter().flat_map(Descriptor::publications).cloned().collect())
+}
+
+/// Returns the catalog of an object that has a descriptor to itself and is no relation or type.
+fn class_of(object: &Descriptor) -> Option<u32> {
+    match object.definition()? {
+        ObjectDefinition::Collation(_) => Some(COLLATION),
+        ObjectDefinition::Extension(..) => Some(EXTENSION),
+        ObjectDefinition::Cast(_) => Some(PG_CAST),
+        ObjectDefinition::EventTrigger(_) => Some(PG_EVENT_TRIGGER),
+        ObjectDefinition::TextSearch(object) => Some(object.class()),
+        ObjectDefinition::Statistics(_) => Some(PG_STATISTIC_EXT),
+        _ => None,
+    }
+}
+
+/// Describes an object for which [`class_of`] has a catalog.
+fn standalone(ctx: &EvalContext<'_>, object: &Descriptor) -> SqlResult<Object> {
+    let (kind, name) = (kind_of(object.object_kind()), object.routine_name());
+    Ok(match object.definition() {
+        Some(ObjectDefinition::Cast(cast)) => {
+            let full = |oid| Ok(type_names(ctx, oid)?.map(|[.., full]| full).unwrap_or_default());
+            let [source, target]: [SqlResult<String>; 2] = cast.types.map(full);
+            let (source, target) = (source?, target?);
+            Object {
+                has_name: false,
+                identity: format!("({source} AS {target})"),
+                described: cast.label.clone(),
+                arguments: Some(vec![target]),
+                ..Object::named(&kind, &[&source], "")
+            }
+        }
+        Some(ObjectDefinition::Extension(..) | ObjectDefinition::EventTrigger(_)) => {
+            Object::named(&kind, &[name], name)
+        }
+        _ if ctx.catalog.search_path().contains(&object.schema) => {
+            Object::named(&kind, &[&object.schema, name], &quoted_identifier(name))
+        }
+        _ => {
+            Object::named(&kind, &[&object.schema, name], &joined(&[object.schema.as_str(), name]))
+        }
+    })
+}
+
+/// Lists the catalogs and OIDs of the objects that a descriptor holds, the main one first.
+pub fn objects_in(descriptor: &Descriptor) -> Vec<(u32, u32)> {
+    let mut all = Vec::from_iter(class_of(descriptor).map(|class| (class, descriptor.id.0)));
+    if let Some(table) = descriptor.relation() {
+        all.push((CLASS, table.id.0));
+        if table.sequence().is_none() {
+            all.extend([(TYPE, row_type(table)), (TYPE, row_type(table) | 1)]);
+        }
+        all.extend(parts(table).map(|(class, oid, _)| (class, oid)));
+        let named = table.indexes.iter().filter(|index| !index.name.is_empty());
+        all.extend(named.map(|index| (CLASS, index.oid)));
+    }
+    let types = descriptor.user_type().into_iter().flat_map(|ty| [ty.oid(), ty.array_oid()]);
+    all.extend(types.map(|oid| (TYPE, oid)));
+    let class = if descriptor.is_operator_group() { PG_OPERATOR } else { PROC };
+    all.extend(descriptor.routines().iter().map(|routine| (class, routine.oid)));
+    for publication in descriptor.publications() {
+        all.extend(publication.schemas.iter().map(|it| (PG_PUBLICATION_NAMESPACE, it.oid)));
+        all.push((PG_PUBLICATION, publication.oid));
+    }
+    all
+}
+
 fn object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Object>> {
-    let (class, oid, number) = (oid(args, 0)?, oid(args, 1)?, int(args, 2)?);
+    object_at(ctx, oid(args, 0)?, oid(args, 1)?, int(args, 2)?)
+}
+
+/// Returns the object with a catalog, an OID and a column number.
+pub fn object_at(
+    ctx: &EvalContext<'_>,
+    class: u32,
+    oid: u32,
+    number: i64,
+) -> SqlResult<Option<Object>> {
     match class {
         CLASS => match relation(ctx, oid)? {
             None => Ok(None),
@@ -280,7 +428,17 @@ fn object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Object>> {
             let called = ctx.output(SqlType::RegType, &Datum::Oid(oid))?;
             Ok(Some(Object { identity, ..Object::named("type", &[&schema, &name], &called) }))
         }
-        PROC => routine(ctx, oid),
+        PROC => Ok(routine(ctx, oid)?.filter(|found| found.kind != "operator")),
+        PG_OPERATOR => Ok(routine(ctx, oid)?.filter(|found| found.kind == "operator")),
+        PG_PUBLICATION => {
+            let found = publications(ctx)?.into_iter().find(|it| it.oid == oid);
+            Ok(found.map(|it| Object::named("publication", &[&it.name], &it.name)))
+        }
+        PG_PUBLICATION_NAMESPACE => Ok(publications(ctx)?.iter().find_map(|publication| {
+            let schema = &publication.schemas.iter().find(|it| it.oid == oid)?.name;
+            let called = format!("schema {schema}");
+            Some(Object::published("namespace", &[schema], &called, &publication.name))
+        })),
         NAMESPACE => {
             let found = ctx.catalog.schemas().into_iter().find(|(_, known)| *known == oid);
             Ok(found.map(|(name, _)| Object::named("schema", &[&name], &name)))
@@ -293,8 +451,14 @@ fn object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Object>> {
             );
             Ok(found.map(|name| Object::named("role", &[&name], &name)))
         }
-        CONSTRAINT | REWRITE | TRIGGERS | ATTRDEF => part(ctx, class, oid),
-        _ => Ok(None),
+        CONSTRAINT | REWRITE | TRIGGERS | ATTRDEF | PG_POLICY | PG_PUBLICATION_REL => {
+            part(ctx, class, oid)
+        }
+        _ => {
+            let found = ctx.catalog.descriptor_by_id(TableId(oid))?;
+            let found = found.filter(|found| class_of(found) == Some(class));
+            found.map(|found| standalone(ctx, &found)).transpose()
+        }
     }
 }
 
@@ -312,8 +476,7 @@ fn identify(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     }
     let row = |object: Object| {
         let shown = |at: usize| Datum::text(quoted_identifier(&object.names[at]));
-        let is_in_schema = object.names.len() > 1
-            && !["rule", "trigger", "default value"].contains(&&*object.kind);
+        let is_in_schema = object.has_own_schema();
         let name = if object.has_name { shown(usize::from(is_in_schema)) } else { Datum::Null };
         let schema = if is_in_schema { shown(0) } else { Datum::Null };
         vec![Datum::text(object.kind), schema, name, Datum::text(object.identity)]
@@ -327,7 +490,7 @@ fn identify_as_address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRo
     }
     let texts = |texts: Vec<String>| Datum::Array(texts.into_iter().map(Datum::text).collect());
     let row = |object: Object| {
-        let names = if object.kind == "type" { vec![object.identity] } else { object.names };
+        let names = object.address_names();
         vec![Datum::text(object.kind), texts(names), texts(object.arguments.unwrap_or_default())]
     };
     one_row(object(ctx, args)?.map(row), 3)

@@ -107,8 +107,10 @@ mod partition;
 
 mod sequence;
 
-mod address;
+pub mod address;
 mod advisory;
+mod counters;
+mod event_trigger;
 mod large_object;
 mod monitoring;
 mod session;
@@ -119,11 +121,14 @@ mod privilege;
 mod cast;
 
 mod citext;
+mod cube;
 mod fuzzy_match;
 mod geometry;
 mod hstore;
 mod input_check;
+mod int_array;
 mod ltree;
+mod table_functions;
 mod trigram;
 mod unaccent;
 mod vector;

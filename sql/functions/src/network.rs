@@ -152,34 +152,27 @@ fn merge(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Network { bits, ..a }.network().datum(SqlType::Cidr))
 }
 
-/// True if `outer` contains or equals `inner`.
-fn includes(outer: Network, inner: Network) -> bool {
-    outer.is_v6 == inner.is_v6
-        && outer.bits <= inner.bits
-        && (outer.number ^ inner.number) & !outer.host_mask() == 0
-}
-
 fn within(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (a, b) = (network(args, 0)?, network(args, 1)?);
-    Ok(Datum::Bool(includes(b, a) && a.bits != b.bits))
+    Ok(Datum::Bool(b.includes(a) && a.bits != b.bits))
 }
 
 fn within_or_equal(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::Bool(includes(network(args, 1)?, network(args, 0)?)))
+    Ok(Datum::Bool(network(args, 1)?.includes(network(args, 0)?)))
 }
 
 fn around(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (a, b) = (network(args, 0)?, network(args, 1)?);
-    Ok(Datum::Bool(includes(a, b) && a.bits != b.bits))
+    Ok(Datum::Bool(a.includes(b) && a.bits != b.bits))
 }
 
 fn around_or_equal(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::Bool(includes(network(args, 0)?, network(args, 1)?)))
+    Ok(Datum::Bool(network(args, 0)?.includes(network(args, 1)?)))
 }
 
 fn overlaps(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (a, b) = (network(args, 0)?, network(args, 1)?);
-    Ok(Datum::Bool(includes(a, b) || includes(b, a)))
+    Ok(Datum::Bool(a.includes(b) || b.includes(a)))
 }
 
 fn not(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

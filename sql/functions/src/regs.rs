@@ -1,6 +1,7 @@
 //! Input and output for `regprocedure`, `regoper`, `regoperator`, `regrole` and `regcollation`.
 
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::{name_of_role, role_of_name};
 use sql_catalog::function::Operator;
 use sql_catalog::resolve;
@@ -198,6 +199,21 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
         },
         // Only the operator types print oid 0 as `0` instead of `-`.
         SqlType::RegOper | SqlType::RegOperator if oid == 0 => Some("0".to_owned()),
+        SqlType::RegOper | SqlType::RegOperator if oid >= FIRST_USER_OID => {
+            let found = written_function(ctx, oid)?.filter(|(group, _)| group.is_operator_group());
+            found.map(|(group, _)| {
+                let mut name = group.routine_name().to_owned();
+                if !ctx.catalog.search_path().contains(&group.schema) {
+                    name = format!("{}.{name}", quoted_identifier(&group.schema));
+                }
+                let sides = group.routine(oid).into_iter().flat_map(|it| it.inputs());
+                match (ty, sides.map(|side| side.ty.name()).collect::<Vec<_>>().as_slice()) {
+                    (SqlType::RegOper, _) => name,
+                    (_, [right]) => format!("{name}(NONE,{right})"),
+                    (_, sides) => format!("{name}({})", sides.join(",")),
+                }
+            })
+        }
         SqlType::RegOper | SqlType::RegOperator => {
             let found = ctx.functions.operator(oid);
             found.map(|operator| match ty {

@@ -7,6 +7,7 @@ use sql_values::types::{Datum, SqlType, snapshot_of};
 use super::signature::*;
 use super::{EvalContext, Function, Operator, ParamType, SetRows, operators};
 
+const CID: ParamType = ParamType::Exact(SqlType::Cid);
 const OLD_SNAPSHOT: ParamType = ParamType::Exact(SqlType::TxidSnapshot);
 const SNAPSHOT: ParamType = ParamType::Exact(SqlType::PgSnapshot);
 
@@ -61,6 +62,7 @@ fn age(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(68, "xideq", &[XID, XID], BOOL, equal::<true>),
+    scalar(69, "cideq", &[CID, CID], BOOL, equal::<true>),
     scalar(1181, "age", &[XID], INT4, age).stable(),
     scalar(1319, "xideqint4", &[XID, INT4], BOOL, equal::<true>),
     scalar(2945, "txid_snapshot_xmin", &[OLD_SNAPSHOT], INT8, first::<true>),
@@ -82,6 +84,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(352, "=", (XID, XID), BOOL, 68, (352, 3315)),
     operators::infix(353, "=", (XID, INT4), BOOL, 1319, (0, 3316)),
+    operators::infix(385, "=", (CID, CID), BOOL, 69, (385, 0)),
     operators::infix(3315, "<>", (XID, XID), BOOL, 3308, (3315, 352)),
     operators::infix(3316, "<>", (XID, INT4), BOOL, 3309, (0, 353)),
 ];

@@ -324,6 +324,7 @@ fn current_schemas(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn current_setting(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let name = text(args, 0)?;
     let missing_ok = args.len() > 1 && boolean(args, 1)?;
+    ctx.session.check_may_read_setting(name)?;
     match ctx.session.setting(name) {
         Some(value) => Ok(Datum::text(value)),
         None if missing_ok => Ok(Datum::Null),
@@ -380,6 +381,9 @@ fn function_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
 
 fn operator_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
+    if let Some((group, _)) = written_function(ctx, oid)?.filter(|it| it.0.is_operator_group()) {
+        return Ok(Datum::Bool(ctx.catalog.search_path().contains(&group.schema)));
+    }
     let exists = ctx.functions.all_operators().iter().any(|operator| operator.oid == oid);
     Ok(if exists { Datum::Bool(true) } else { Datum::Null })
 }

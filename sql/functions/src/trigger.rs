@@ -1,8 +1,9 @@
-//! Prints trigger definitions and declares the only built-in trigger function.
+//! Prints trigger definitions and declares built-in trigger functions.
 
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
 
@@ -19,7 +20,8 @@ fn call(ctx: &EvalContext<'_>, trigger: &TriggerDescriptor) -> SqlResult<String>
         Some(group) if function.group != 0 => routine_called(ctx, &group, function.oid)?,
         _ => {
             let known = ctx.functions.function(function.oid);
-            known.map_or("", |function| &*function.name).to_owned()
+            let name = known.map_or("", |function| &*function.name);
+            ctx.catalog.member_called(Extension::of_oid(function.oid), name)?
         }
     };
     let quoted = |text: &String| {
@@ -129,8 +131,15 @@ fn get_triggerdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn refused(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    let text = "suppress_redundant_updates_trigger: must be called as trigger";
-    Err(SqlError::new(SqlState::new("39P01"), text))
+    Err(outside_trigger("suppress_redundant_updates_trigger"))
+}
+
+fn moddatetime(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Err(outside_trigger("moddatetime"))
+}
+
+fn outside_trigger(function: &str) -> SqlError {
+    SqlError::new(SqlState::new("39P01"), format!("{function}: must be called as trigger"))
 }
 
 /// Functions to register, listed by oid.
@@ -139,4 +148,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1291, "suppress_redundant_updates_trigger", &[], TRIGGER, refused).volatile(),
     scalar(1662, "pg_get_triggerdef", &[OID], TEXT, get_triggerdef).stable(),
     scalar(2730, "pg_get_triggerdef", &[OID, BOOL], TEXT, get_triggerdef).stable(),
+    scalar(15_600, "moddatetime", &[], TRIGGER, moddatetime).volatile(),
 ];

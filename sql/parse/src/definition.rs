@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 use sql_values::memory::Pool;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::dialect::operators::is_operator;
 use crate::keywords;
 use crate::name::fold_text;
 use crate::source::{Source, Text};
@@ -36,6 +37,9 @@ pub enum Resolution {
     Field(String),
     /// The star of `(row).*` stands for these fields.
     Fields(Vec<String>),
+    /// These user-defined operators, each a symbol and its qualifier, are here or just before. The
+    /// last in the text comes first.
+    Operators(Vec<(String, String)>),
 }
 
 /// The alias of a function in FROM, with one name for each of its columns.
@@ -164,6 +168,47 @@ fn parses_with_all_keywords(text: &str) -> bool {
     attempt().unwrap_or(false)
 }
 
+/// Returns the bound form of each user-defined operator, by its first token, with its last token.
+fn bound_operators(
+    tokens: &[TokenWithSpan],
+    source_map: &SourceMap,
+    resolutions: &BTreeMap<u32, Resolution>,
+) -> SqlResult<BTreeMap<usize, (String, usize)>> {
+    let mut found = BTreeMap::new();
+    for (position, resolution) in resolutions {
+        let Resolution::Operators(operators) = resolution else { continue };
+        let mut end = tokens.partition_point(|it| source_map.of_span(it.span) <= Some(*position));
+        // The position may be that of the keyword in `OPERATOR(schema.symbol)`.
+        if end > 0 && name_of(tokens.get(end - 1)).is_some_and(|word| word == "operator") {
+            end = tokens.len().min(end + 4);
+        }
+        for (symbol, qualifier) in operators {
+            let is_it =
+                |it: &TokenWithSpan| is_operator(&it.token) && it.token.to_string() == *symbol;
+            let at = tokens[..end].iter().rposition(is_it).ok_or_else(|| {
+                SqlError::unsupported(format!(
+                    "operator {symbol} at this place in a stored definition"
+                ))
+            })?;
+            let is_keyword = |before: &usize| {
+                at.checked_sub(*before).is_some_and(|first| {
+                    name_of(tokens.get(first)).is_some_and(|word| word == "operator")
+                        && tokens[first + 1].token == Token::LParen
+                        && tokens.get(at + 1).is_some_and(|it| it.token == Token::RParen)
+                })
+            };
+            // The keyword's case selects the precedence (`dialect::operators`).
+            let (first, keyword, last) = match [2, 4].into_iter().find(is_keyword) {
+                Some(before) => (at - before, "OPERATOR", at + 1),
+                None => (at, " operator", at),
+            };
+            found.insert(first, (format!("{keyword}({qualifier}.{symbol})"), last));
+            end = first;
+        }
+    }
+    Ok(found)
+}
+
 /// Applies resolutions, which are keyed by character position, and aliases. Also removes comments
 /// and gives every string the plain form.
 pub fn with_resolutions(
@@ -199,6 +244,7 @@ pub fn with_resolutions(
         let place = alias.place(&tokens, at);
         appended.insert(place.start.saturating_sub(1), (text, place.end));
     }
+    let mut operators = bound_operators(&tokens, &read.source_map, resolutions)?;
     let (mut result, mut copied, mut at) = (String::with_capacity(text.len()), 0, 0);
     // The offset in `result` of each token.
     let mut offsets = Vec::with_capacity(tokens.len());
@@ -218,6 +264,7 @@ pub fn with_resolutions(
         let resolution =
             read.source_map.of_span(tokens[at].span).and_then(|at| resolutions.get(&at));
         let (new, last) = match (resolution, label) {
+            _ if let Some(operator) = operators.remove(&at) => operator,
             (Some(Resolution::Constant(value)), None) => (literal(value), at),
             (Some(Resolution::Expression(new)), None) => (new.clone(), at),
             (Some(Resolution::Oid(oid, ty)), None) => {

@@ -142,14 +142,14 @@ pub fn resolve_or_name(
     let is_member = || SqlType::from_any_name(&last_name(element)?)?.extension();
     let needs_catalog = match &resolved {
         // Bound SQL must show that it uses this type.
-        Ok(ty) if ty.element().unwrap_or(*ty) == SqlType::Xml => true,
+        Ok(ty) if matches!(ty.element().unwrap_or(*ty), SqlType::Xml | SqlType::Cid) => true,
         // A user's type can be older than these built-in ones, and hides them.
         Ok(ty) if ty.element().unwrap_or(*ty).is_geometric() => true,
         Ok(ty) => {
             name.0.len() == 1
                 && matches!(
                     ty.element().unwrap_or(*ty),
-                    SqlType::Tid | SqlType::Refcursor | SqlType::CString
+                    SqlType::Tid | SqlType::Refcursor | SqlType::CString | SqlType::EventTrigger
                 )
         }
         Err(error) => {

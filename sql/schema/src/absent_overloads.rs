@@ -15,7 +15,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::unscoped;
+use sql_catalog::descriptor::{operator, unscoped};
 use sql_catalog::function::Registry;
 use sql_values::types::SqlType;
 
@@ -39,9 +39,12 @@ impl AbsentOverloads {
     }
 
     /// Returns whether a descriptor name is that of the user-defined overloads of a built-in
-    /// function, or of a function-style cast. User-defined casts and markers follow the same rules.
+    /// function, or of a function-style cast. User-defined casts, operators and markers follow the same rules.
     pub(crate) fn applies_to(&self, descriptor_name: &str) -> bool {
-        if descriptor_name.ends_with(unscoped::NAME_SUFFIX) {
+        if [unscoped::NAME_SUFFIX, operator::NAME_SUFFIX]
+            .iter()
+            .any(|it| descriptor_name.ends_with(it))
+        {
             return true;
         }
         descriptor_name.strip_suffix('\0').is_some_and(|name| {

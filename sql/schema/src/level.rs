@@ -117,6 +117,7 @@ impl Level {
             || old.is_routine_group()
                 && old.routines().iter().all(|it| new.routine(it.oid).is_some())
             || old.cast().is_some()
+            || old.event_trigger().is_some()
             || matches!(old.definition(), Some(ObjectDefinition::Publications(_)))
             || self <= Level::Writes && is_object(old);
         let mut expected = match (old.relation().zip(new.relation()), new.definition()) {

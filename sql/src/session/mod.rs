@@ -33,6 +33,7 @@ pub mod copy_lines;
 mod copy_out;
 mod cursor;
 mod defaults;
+mod event_triggers;
 mod events;
 mod explain;
 mod extended;
@@ -232,6 +233,7 @@ impl Session {
         let memory = engine.memory.session();
         let settings = Settings::new(user, startup)?.charged_to(&memory);
         let started = engine.now();
+        let settings = settings.on_node(engine.db.settings());
         let scheduler = SessionScheduler::new(&engine.admission);
         let interrupt = Interrupt::new(scheduler.clone());
         let audit_log = audit::SessionLog::new(&engine);

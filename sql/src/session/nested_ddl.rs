@@ -14,7 +14,7 @@ use sql_statement::context::{StatementContext, statistics};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::{Session, audit};
+use super::{Session, audit, event_triggers};
 
 pub(super) struct NestedDdl {
     audit_log: audit::SessionLog,
@@ -49,7 +49,14 @@ impl DdlRunner for NestedDdl {
             let change = plain.as_deref().unwrap_or(change);
             self.audit_log.check_room(cx.session.identity.connected.name())?;
             super::return_reserves(cx.session.engine).await;
-            let done = sql_ddl::run_nested(&mut cx.editor_with(), change, parameters).await;
+            let mut command = sql_ddl::events::command(&mut cx.editor(), change).await?;
+            if let Some(command) = &mut command {
+                Box::pin(event_triggers::before(cx, command, change)).await?;
+            }
+            let mut done = sql_ddl::run_nested(&mut cx.editor_with(), change, parameters).await;
+            if let Some(command) = command {
+                done = Box::pin(event_triggers::after(cx, command, change, done)).await;
+            }
             self.log(cx, change, &statement.text, done.as_ref().err())?;
             let (tag, notices) = done.map_err(|error| redact::error(error, &statement.text))?;
             let count = tag.strip_prefix("SELECT ").and_then(|count| count.parse().ok());

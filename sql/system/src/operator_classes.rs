@@ -55,7 +55,7 @@ const MULTIRANGES: u32 = 4_537;
 /// The classes that do not derive from a B-tree class: OID, method, name, input type, default flag.
 /// An extension's classes have OIDs in its block.
 #[rustfmt::skip]
-const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 30] = [
+const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 34] = [
     (10_100, Gin, "array_ops", ARRAYS, true),
     (10_101, Gin, "jsonb_ops", 3_802, true),
     (10_102, Gin, "jsonb_path_ops", 3_802, false),
@@ -86,6 +86,10 @@ const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 30] = [
     (14_191, Gist, "gist_hstore_ops", 14_100, true),
     (14_290, Gin, "gin_trgm_ops", 25, false),
     (14_291, Gist, "gist_trgm_ops", 25, false),
+    (15_090, Gist, "gist_cube_ops", 15_000, true),
+    (15_290, Gin, "gin__int_ops", ARRAYS, false),
+    (15_291, Gist, "gist__int_ops", ARRAYS, false),
+    (15_292, Gist, "gist__intbig_ops", ARRAYS, false),
 ];
 
 /// An operator class.
@@ -154,6 +158,7 @@ fn input_type(ty: SqlType) -> u32 {
     match (ty.underlying().base(), ty.form()) {
         (SqlType::Varchar(_) | SqlType::Citext, _) => SqlType::Text.oid(),
         (SqlType::Cidr, _) => SqlType::Inet.oid(),
+        (SqlType::Earth, _) => SqlType::Cube.oid(),
         (SqlType::Enum(_), _) => ENUMS,
         // An index encodes the elements as keys.
         (SqlType::Array(_), _) if ty.is_ordered() => ARRAYS,

@@ -2,7 +2,9 @@
 
 use sql_catalog::descriptor::cast::PG_CAST;
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, Site, map_oid_constants, references};
+use sql_catalog::descriptor::event_trigger::PG_EVENT_TRIGGER;
 use sql_catalog::descriptor::extension::installed_by;
+use sql_catalog::descriptor::operator::PG_OPERATOR;
 use sql_catalog::descriptor::policy::PG_POLICY;
 use sql_catalog::descriptor::publication::{
     PG_PUBLICATION, PG_PUBLICATION_NAMESPACE, PG_PUBLICATION_REL,
@@ -59,15 +61,17 @@ fn depends_on_types(
     }
 }
 
+fn class_of_routines(group: &Descriptor) -> u32 {
+    if group.is_operator_group() { PG_OPERATOR } else { oids::PG_PROC }
+}
+
 /// Adds the dependencies of a function's overloads, other than those of bodies and defaults.
 fn routine_dependencies(rows: &mut Builder<'_>, group: &Descriptor, schema: ObjectAddress) {
     for routine in group.routines() {
-        let own: ObjectAddress = (oids::PG_PROC, routine.oid, 0);
+        let own: ObjectAddress = (class_of_routines(group), routine.oid, 0);
         depends(rows, own, schema, 'n');
         depends_on_types(rows, own, routine.types());
-        let made = routine.aggregate.as_ref();
-        let parts = made.into_iter().flat_map(|made| [Some(made.step), made.end]);
-        for part in parts.flatten().filter(|part| part.group != 0) {
+        for part in routine.support_functions().filter(|part| part.group != 0) {
             depends(rows, own, (oids::PG_PROC, part.oid, 0), 'n');
         }
     }
@@ -119,7 +123,7 @@ pub(super) fn dependencies(
         for object in references(text) {
             let Some(found) = ctx.catalog.descriptor_by_id(object.descriptor)? else { continue };
             let on = match (object.routine, found.definition()) {
-                (Some(oid), _) => (oids::PG_PROC, oid, 0),
+                (Some(oid), _) => (class_of_routines(&found), oid, 0),
                 (None, Some(ObjectDefinition::Type(ty))) => (oids::PG_TYPE, ty.oid(), 0),
                 (None, Some(ObjectDefinition::Collation(collation))) => {
                     (PG_COLLATION, collation.def.oid, 0)
@@ -210,6 +214,10 @@ fn structural_dependencies(rows: &mut Builder<'_>, descriptor: &Descriptor) {
         if let Some(function) = cast.function().map(|function| function.oid).filter(is_users) {
             depends(rows, own, (oids::PG_PROC, function, 0), 'n');
         }
+    }
+    if let Some((_, trigger)) = descriptor.event_trigger() {
+        let function = (oids::PG_PROC, trigger.function.oid, 0);
+        depends(rows, (PG_EVENT_TRIGGER, descriptor.id.0, 0), function, 'n');
     }
     if let Some((_, object)) = descriptor.search_object() {
         let own = (object.class(), descriptor.id.0, 0);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::extension::{descriptor_name, recorded_version};
+use sql_catalog::descriptor::operator::PG_OPERATOR;
 use sql_catalog::descriptor::text_search::{PG_TS_DICT, UNACCENT_TEMPLATE};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::PLPGSQL;
@@ -21,7 +22,6 @@ const PLPGSQL_OID: u32 = 13_537;
 const FIRST_BUILT_IN: u32 = 15_497;
 /// Makes `pg_dump` include an extension that has an implied home, and no descriptor to give it an OID.
 const IMPLIED: u32 = 1 << 30;
-const PG_OPERATOR: u32 = 2_617;
 const PG_TS_TEMPLATE: u32 = 3_764;
 
 /// Finds an extension's descriptor without loading the whole catalog.

@@ -17,6 +17,7 @@ macro_rules! add_row {
 mod activity;
 mod column_statistics;
 mod dependencies;
+mod event_triggers;
 mod extensions;
 mod information_schema;
 mod locks;
@@ -36,6 +37,7 @@ mod statistics;
 mod statistics_objects;
 mod text_search;
 mod user_casts;
+mod user_operators;
 mod version_18;
 mod view_rules;
 

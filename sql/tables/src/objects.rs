@@ -14,6 +14,7 @@ use sql_catalog::system::{ZONE_LABEL, is_view};
 use sql_functions::{io, registry};
 use sql_schema::comments::PG_DATABASE;
 use sql_system::operator_classes::class_of;
+use sql_system::settings::fixed;
 use sql_values::error::SqlResult;
 use sql_values::types::datetime::{SECOND, abbreviations};
 use sql_values::types::{
@@ -153,7 +154,11 @@ impl SystemTables<'_> {
             "pg_description" => descriptions(rows, ctx, false),
             "pg_shdescription" => descriptions(rows, ctx, true),
             "pg_seclabel" | "pg_seclabels" | "pg_shseclabel" => zone_labels(rows, ctx)?,
-            "pg_operator" => self.operators(rows, ctx)?,
+            "pg_operator" => {
+                self.operators(rows, ctx)?;
+                super::user_operators::rows(rows, ctx)?;
+            }
+            "pg_event_trigger" => super::event_triggers::rows(rows, ctx)?,
             "pg_opclass" => operator_classes::classes(rows),
             "pg_opfamily" => operator_classes::families(rows),
             "pg_cast" => {
@@ -162,7 +167,9 @@ impl SystemTables<'_> {
             }
             "pg_database" => ctx.catalog.databases().iter().for_each(|one| database(rows, one)),
             "pg_settings" => {
-                for setting in self.settings.described() {
+                let mut all = self.settings.described();
+                all.retain(|it| fixed::check_readable(it.name, self.bound.as_deref()).is_ok());
+                for setting in all {
                     let bound = |bound: Option<i64>| {
                         bound.map_or(Datum::Null, |bound| text(bound.to_string().as_str()))
                     };
@@ -171,8 +178,8 @@ impl SystemTables<'_> {
                         ("name", text(setting.name)),
                         ("setting", text(setting.setting.as_str())),
                         ("unit", setting.unit.map_or(Datum::Null, text)),
-                        // Settings have no descriptions, but monitoring tools reject NULL.
-                        ("short_desc", text("")),
+                        // Monitoring tools reject NULL.
+                        ("short_desc", text(setting.description)),
                         ("context", text(setting.context)),
                         ("vartype", text(setting.vartype)),
                         ("source", text(setting.source)),

@@ -15,7 +15,7 @@ pub(super) fn each(
     ctx: &EvalContext<'_>,
     mut show: impl FnMut(&Descriptor, &RoutineDescriptor),
 ) -> SqlResult<()> {
-    for group in user_objects(ctx)? {
+    for group in user_objects(ctx)?.into_iter().filter(|it| !it.is_operator_group()) {
         group.routines().iter().for_each(|own| show(&group, own));
     }
     Ok(())

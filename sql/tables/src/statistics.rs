@@ -1,8 +1,8 @@
 //! The `pg_stat_…` and `pg_statio_…` views. Each object has a row, in which the counters that
 //! Meridian does not keep are NULL.
 
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::Database;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_view, is_virtual_schema};
 use sql_monitoring::{Counter, Counters, Snapshot};
@@ -59,7 +59,11 @@ impl SystemTables<'_> {
                     kind @ ("tables" | "indexes" | "sequences"),
                 )),
             ) => {
-                for table in all_tables(ctx)? {
+                let tables = match rows.wanted_oid("relid") {
+                    Some(oid) => Vec::from_iter(ctx.catalog.table_by_id(TableId(oid))?),
+                    None => all_tables(ctx)?,
+                };
+                for table in tables {
                     let is_of_them =
                         whose == "all" || (whose == "sys") == is_virtual_schema(&table.schema);
                     if is_of_them && rows.may_want(&table) {

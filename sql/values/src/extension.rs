@@ -18,19 +18,29 @@ pub enum Extension {
     Pgcrypto,
     StatStatements,
     UuidOssp,
+    Cube,
+    EarthDistance,
+    IntArray,
+    ModDateTime,
+    TableFunc,
 }
 
 impl Extension {
     /// The extensions whose members need CREATE EXTENSION, by name.
-    pub const ALL: [Extension; 10] = [
+    pub const ALL: [Extension; 15] = [
         Extension::Bloom,
         Extension::BtreeGin,
         Extension::BtreeGist,
         Extension::Citext,
+        Extension::Cube,
+        Extension::EarthDistance,
         Extension::FuzzyMatch,
         Extension::Hstore,
+        Extension::IntArray,
         Extension::Ltree,
+        Extension::ModDateTime,
         Extension::Trigram,
+        Extension::TableFunc,
         Extension::Unaccent,
         Extension::Vector,
     ];
@@ -42,6 +52,17 @@ impl Extension {
     /// Returns whether it is one of [`Self::ALWAYS_INSTALLED`].
     pub fn is_always_installed(self) -> bool {
         Extension::ALWAYS_INSTALLED.contains(&self)
+    }
+
+    /// Returns whether a cluster must have version 4 to install it.
+    pub fn is_of_version_4(self) -> bool {
+        use Extension::*;
+        matches!(self, Cube | EarthDistance | IntArray | ModDateTime | TableFunc)
+    }
+
+    /// Returns the extension that must be installed first.
+    pub fn required(self) -> Option<Extension> {
+        (self == Extension::EarthDistance).then_some(Extension::Cube)
     }
 
     fn properties(self) -> [&'static str; 3] {
@@ -59,6 +80,19 @@ impl Extension {
             Extension::Pgcrypto => ["pgcrypto", "1.3", "digests, password hashes and ciphers"],
             Extension::StatStatements => ["pg_stat_statements", "1.10", "statistics of statements"],
             Extension::UuidOssp => ["uuid-ossp", "1.1", "generation of UUIDs"],
+            Extension::Cube => ["cube", "1.5", "points and boxes in many dimensions"],
+            Extension::EarthDistance => {
+                ["earthdistance", "1.1", "distances on the surface of the Earth"]
+            }
+            Extension::IntArray => {
+                ["intarray", "1.5", "functions and operators for arrays of integers"]
+            }
+            Extension::ModDateTime => {
+                ["moddatetime", "1.0", "a trigger that records when a row was changed"]
+            }
+            Extension::TableFunc => {
+                ["tablefunc", "1.0", "pivot tables and normally distributed numbers"]
+            }
         }
     }
 
@@ -96,6 +130,11 @@ impl Extension {
             144 => Extension::BtreeGin,
             145 => Extension::BtreeGist,
             146..=149 => Extension::Vector,
+            150 => Extension::Cube,
+            151 => Extension::EarthDistance,
+            152 => Extension::IntArray,
+            153 => Extension::TableFunc,
+            156 => Extension::ModDateTime,
             _ => return None,
         })
     }

@@ -55,7 +55,7 @@ pub enum ExclusionOperator {
     Equal,
     /// `<>`.
     NotEqual,
-    /// `&&` on ranges.
+    /// `&&` on ranges or networks.
     Overlaps,
     /// `-|-` on ranges.
     Adjacent,

@@ -35,6 +35,8 @@ pub enum ObjectKind {
     /// A statistics object, in a separate namespace
     /// ([`super::statistics_object::descriptor_name`]).
     Statistics,
+    /// An event trigger, which is in no schema ([`super::event_trigger`]).
+    EventTrigger,
 }
 
 impl ObjectKind {
@@ -53,6 +55,7 @@ impl ObjectKind {
             | ObjectKind::SearchConfiguration
             | ObjectKind::SearchDictionary
             | ObjectKind::Statistics
+            | ObjectKind::EventTrigger
             | ObjectKind::Extension => true,
         }
     }
@@ -74,6 +77,7 @@ impl ObjectKind {
             ObjectKind::SearchDictionary => "a text search dictionary",
             ObjectKind::Extension => "an extension",
             ObjectKind::Statistics => "a statistics object",
+            ObjectKind::EventTrigger => "an event trigger",
         }
     }
 
@@ -107,6 +111,7 @@ impl ObjectKind {
             ObjectKind::SearchDictionary => "TEXT SEARCH DICTIONARY",
             ObjectKind::Extension => "EXTENSION",
             ObjectKind::Statistics => "STATISTICS OBJECT",
+            ObjectKind::EventTrigger => "EVENT TRIGGER",
         }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
+use super::operator::OperatorDescriptor;
 use super::{Descriptor, ObjectDefinition};
 use crate::function::{
     Body, Callable, Function, FunctionRef, ParamType, UserAggregate, UserFunction, Volatility,
@@ -47,6 +48,8 @@ pub struct RoutineDescriptor {
     pub writes: bool,
     /// Set for an aggregate, which has no body.
     pub aggregate: Option<AggregateDescriptor>,
+    /// Set for an operator, which has no body.
+    pub operator: Option<OperatorDescriptor>,
 }
 
 /// A user-defined aggregate ([`UserAggregate`]).
@@ -183,6 +186,19 @@ impl RoutineDescriptor {
         })
     }
 
+    /// Returns the functions that an aggregate or an operator consists of.
+    pub fn support_functions(&self) -> impl Iterator<Item = Callable> {
+        let steps = self.aggregate.iter().flat_map(|it| [it.step].into_iter().chain(it.end));
+        steps.chain(self.operator.as_ref().map(|operator| operator.function))
+    }
+
+    /// Mutable version of `support_functions`.
+    pub fn support_functions_mut(&mut self) -> impl Iterator<Item = &mut Callable> {
+        let steps =
+            self.aggregate.iter_mut().flat_map(|it| [&mut it.step].into_iter().chain(&mut it.end));
+        steps.chain(self.operator.as_mut().map(|operator| &mut operator.function))
+    }
+
     /// Returns whether it is SECURITY DEFINER.
     pub fn is_definer(&self) -> bool {
         self.options.iter().any(|option| option == "SECURITY DEFINER")
@@ -281,9 +297,9 @@ impl Descriptor {
         }
     }
 
-    /// Returns the function name of a routine group.
+    /// Returns the function name or the operator symbol of a routine group.
     pub fn routine_name(&self) -> &str {
-        self.name.trim_end_matches('\0')
+        self.name.split('\0').next().unwrap_or_default()
     }
 
     /// Looks up an overload by OID.
@@ -322,6 +338,7 @@ mod tests {
                 text: text.to_owned(),
                 writes: false,
                 aggregate: None,
+                operator: None,
             };
             routine.function(&group).unwrap()
         };

@@ -5,6 +5,8 @@
 //! - DESCRIPTOR-TRIGGER-2. A row trigger on a partitioned table is cloned to each partition, with
 //!   its own OID and the original as its parent.
 
+use sql_values::extension::Extension;
+
 use super::{ColumnId, Deferral, TableDescriptor};
 use crate::function::Callable;
 
@@ -172,6 +174,11 @@ impl Enabled {
 }
 
 impl TriggerDescriptor {
+    /// Returns whether its function belongs to an extension.
+    pub fn is_of(&self, extension: Extension) -> bool {
+        Extension::of_oid(self.function.oid) == Some(extension)
+    }
+
     /// `tgtype`.
     pub fn type_bits(&self) -> i16 {
         let timing = match self.timing {

@@ -1,4 +1,4 @@
-//! Descriptors that belong to no schema: casts, markers and the list of publications.
+//! Descriptors that belong to no schema: casts, event triggers, markers and the list of publications.
 //!
 //! The binder looks for these in many statements, and most databases have none. Nodes therefore
 //! remember their absence, as they do that of overloads of built-in functions.
@@ -17,6 +17,10 @@ pub enum Marker {
     Casts,
     /// The database may have user-defined text search configurations or dictionaries.
     TextSearch,
+    /// The database may have event triggers.
+    EventTriggers,
+    /// The database may have user-defined operators.
+    Operators,
 }
 
 impl Marker {
@@ -25,6 +29,8 @@ impl Marker {
         match self {
             Marker::Casts => "casts\0k",
             Marker::TextSearch => "text search\0k",
+            Marker::EventTriggers => "event triggers\0k",
+            Marker::Operators => "operators\0k",
         }
     }
 }

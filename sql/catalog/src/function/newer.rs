@@ -131,11 +131,17 @@ pub fn contains(name: &str, oid: u32) -> bool {
 pub fn is_added_name(name: &str) -> bool {
     let readers = "lo_close lo_get lo_lseek lo_lseek64 lo_open lo_tell lo_tell64 loread";
     xml::is_member(name)
+        || is_of_version_4(name)
         || ADMINISTRATION.contains(&name)
         || ESTABLISHED.contains(&name)
         || geometry::has_name(name)
         || name.starts_with("lo")
             && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
+}
+
+/// True for the names of the functions that cluster version 4 added.
+pub fn is_of_version_4(name: &str) -> bool {
+    name.starts_with("pg_stat_get_") || name.starts_with("pg_event_trigger_") || name == "cideq"
 }
 
 fn is_search_type(param: &ParamType) -> bool {

@@ -305,7 +305,10 @@ async fn apply_grant(
                         "ROUTINES" => true,
                         _ => false,
                     };
-                    let all = table.routines().iter().filter(|own| is_kind(own.is_procedure));
+                    let all = table
+                        .routines()
+                        .iter()
+                        .filter(|own| own.operator.is_none() && is_kind(own.is_procedure));
                     for oid in all.map(|own| own.oid).collect::<Vec<_>>() {
                         let warning = grant_on_routine(cx, table.id, oid, specs, &change).await?;
                         notices.extend(warning);

@@ -321,7 +321,7 @@ async fn uses_of_role(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<St
             for routine in table.routines() {
                 let name = shown(&named(table, table.routine_name()), routine);
                 let rights = table.rights.of_routine(routine.oid);
-                use_of(routine.oid, &rights, format!("function {name}"));
+                use_of(routine.oid, &rights, format!("{} {name}", table.routine_noun()));
             }
             continue;
         }

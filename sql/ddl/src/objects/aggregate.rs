@@ -239,6 +239,7 @@ async fn create_aggregate(cx: &mut CatalogEditor<'_>, create: &CreateAggregate) 
         is_bound: false,
         text: String::new(),
         writes: false,
+        operator: None,
         aggregate: Some(AggregateDescriptor {
             state,
             start: create.start.clone(),

@@ -1,6 +1,8 @@
 //! COMMENT ON.
 
 use sql_catalog::descriptor::cast::PG_CAST;
+use sql_catalog::descriptor::event_trigger::PG_EVENT_TRIGGER;
+use sql_catalog::descriptor::operator::PG_OPERATOR;
 use sql_catalog::descriptor::policy::PG_POLICY;
 use sql_catalog::descriptor::publication::PG_PUBLICATION;
 use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
@@ -40,6 +42,8 @@ impl Run for Comment {
             commented => commented?,
         };
         if let Some((class, place)) = commented {
+            let column = if class == PG_CLASS { i32::from(place.1) } else { 0 };
+            cx.open.catalog.note_subject((class, place.0, column));
             let text = self.text.clone().filter(|text| !text.is_empty());
             let comment = text.map(|text| comments::Comment { class, text });
             let with =
@@ -141,6 +145,12 @@ async fn commented(
         }
         CommentTarget::Publication(name) => {
             (PG_PUBLICATION, (super::publication::lock_own(cx, name).await?.oid, 0))
+        }
+        CommentTarget::Operator(name) => {
+            (PG_OPERATOR, (super::operator::find_own(cx, name).await?.1, 0))
+        }
+        CommentTarget::EventTrigger(name) => {
+            (PG_EVENT_TRIGGER, (super::event_trigger::find_own(cx, name).await?.id.0, 0))
         }
         CommentTarget::Cast(types) => (PG_CAST, (super::cast::find_own(cx, types).await?.id.0, 0)),
         CommentTarget::SearchObject(kind, name) => {

@@ -184,24 +184,47 @@ impl Run for CreateExtension {
                 .hint("The role needs the CREATE privilege on the database.")
         })?;
         let mut notices = Vec::new();
-        let schema = match self.schema.as_deref() {
-            Some("pg_catalog") if is_upgraded(cx) => "pg_catalog".to_owned(),
-            Some("pg_catalog") => {
-                notices.push(notice(format!(
-                    "installing extension \"{name}\" in schema public until the upgrade is finalized"
-                )));
-                target_schema(cx, Some("public".to_owned())).await?
+        if let Some(first) = extension.required()
+            && let required = first.name()
+            && find(cx, required).await?.is_none()
+        {
+            if !self.cascade {
+                let text = format!("required extension \"{required}\" is not installed");
+                let hint = "Use CREATE EXTENSION ... CASCADE to install required extensions too.";
+                return Err(undefined_object(text).hint(hint));
             }
-            _ => target_schema(cx, self.schema.clone()).await?,
-        };
-        check_type_names(&mut Catalog::of(cx), extension, &schema).await?;
-        let version = self.version.as_deref().unwrap_or(extension.version()).to_owned();
-        let kind = ObjectDefinition::Extension(extension, is_upgraded(cx).then_some(version));
-        let id = TableId(Catalog::of(cx).allocate(1).await?);
-        let descriptor = Descriptor::object(id, &schema, &descriptor_name(extension), kind);
-        Catalog::of(cx).create(descriptor)?;
+            notices.push(notice(format!("installing required extension \"{required}\"")));
+            let create = CreateExtension { version: None, ..self.clone() };
+            install(cx, &create, first, &mut notices).await?;
+        }
+        install(cx, self, extension, &mut notices).await?;
         Ok((Self::NAME.into(), notices))
     }
+}
+
+async fn install(
+    cx: &mut CatalogEditor<'_>,
+    create: &CreateExtension,
+    extension: Extension,
+    notices: &mut Vec<SqlError>,
+) -> SqlResult<()> {
+    let name = extension.name();
+    let schema = match create.schema.as_deref() {
+        Some("pg_catalog") if is_upgraded(cx) => "pg_catalog".to_owned(),
+        Some("pg_catalog") => {
+            notices.push(notice(format!(
+                "installing extension \"{name}\" in schema public until the upgrade is finalized"
+            )));
+            target_schema(cx, Some("public".to_owned())).await?
+        }
+        _ => target_schema(cx, create.schema.clone()).await?,
+    };
+    check_type_names(&mut Catalog::of(cx), extension, &schema).await?;
+    let version = create.version.as_deref().unwrap_or(extension.version()).to_owned();
+    let kind = ObjectDefinition::Extension(extension, is_upgraded(cx).then_some(version));
+    let id = TableId(Catalog::of(cx).allocate(1).await?);
+    let descriptor = Descriptor::object(id, &schema, &descriptor_name(extension), kind);
+    Catalog::of(cx).create(descriptor)
 }
 
 /// Records another version of an installed extension. Returns false if it has that version.

@@ -14,6 +14,7 @@ use sql_catalog::descriptor::routine::{
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::function::{Callable, ParamType, Volatility};
 use sql_exec::sink::Notice;
+use sql_functions::address;
 use sql_parse::procedural::Block;
 use sql_parse::{
     AlterRoutine, AlterRoutineAction, CreateRoutine, DropRoutine, ParameterModeSpec, ParameterSpec,
@@ -163,23 +164,28 @@ fn result_of(
     }
 }
 
-/// Fails with 42P13 for an invalid trigger function or a parameter of type `trigger`.
+/// Fails with 42P13 for an invalid trigger function or a parameter of a trigger's type.
 fn check_trigger(language: Language, parameters: &[Parameter], result: ParamType) -> SqlResult<()> {
-    let trigger = ParamType::Exact(SqlType::Trigger);
-    if parameters.iter().any(|parameter| parameter.ty == trigger) {
+    let is_trigger =
+        |ty: &ParamType| matches!(ty, ParamType::Exact(SqlType::Trigger | SqlType::EventTrigger));
+    if let Some(ty) = parameters.iter().map(|parameter| parameter.ty).find(is_trigger) {
         let language = if language == Language::Sql { "SQL" } else { "PL/pgSQL" };
-        return Err(invalid(format!("{language} functions cannot accept type trigger")));
+        return Err(invalid(format!("{language} functions cannot accept type {}", ty.name())));
     }
-    match result == trigger {
-        true if language == Language::Sql => {
-            Err(invalid("SQL functions cannot return type trigger"))
+    match result {
+        _ if !is_trigger(&result) => Ok(()),
+        _ if language == Language::Sql => {
+            Err(invalid(format!("SQL functions cannot return type {}", result.name())))
         }
-        true if !parameters.is_empty() => {
+        _ if parameters.is_empty() => Ok(()),
+        ParamType::Exact(SqlType::EventTrigger) => {
+            Err(invalid("event trigger functions cannot have declared arguments"))
+        }
+        _ => {
             let text = "trigger functions cannot have declared arguments";
             let hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.";
             Err(invalid(text).hint(hint))
         }
-        _ => Ok(()),
     }
 }
 
@@ -242,7 +248,9 @@ async fn create_routine(cx: &mut CatalogEditor<'_>, create: &CreateRoutine) -> S
         None if form != BodyForm::Text => Language::Sql,
         None => return Err(invalid("no language specified")),
         Some(known @ ("c" | "internal")) => {
-            return Err(SqlError::unsupported(format!("LANGUAGE {known}")));
+            return Err(sql_values::unsupported::outside_database(&format!(
+                "for language {known}"
+            )));
         }
         Some(other) => {
             return Err(undefined_object(format!("language \"{other}\" does not exist")));
@@ -281,6 +289,7 @@ async fn create_routine(cx: &mut CatalogEditor<'_>, create: &CreateRoutine) -> S
         is_bound: false,
         writes: true,
         aggregate: None,
+        operator: None,
     };
     set_options(cx, &mut routine, &create.options).await?;
     // Names in the body resolve with the function's own search path.
@@ -339,7 +348,7 @@ pub(super) async fn add_routine(
         routine.oid = id + 1;
         let kind = ObjectDefinition::Routines(Vec::new());
         let mut table = Descriptor::object(TableId(id), schema, &group_name(name), kind);
-        table.rights.parts = parts_of_new(&cx.open.catalog, schema, routine.oid);
+        table.rights.parts = parts_of_new(&cx.open.catalog, schema, &routine);
         table.overloads_mut()?.push(routine);
         return Catalog::of(cx).create(table);
     };
@@ -359,7 +368,7 @@ pub(super) async fn add_routine(
     match table.routines_mut().iter_mut().find(same) {
         None => {
             routine.oid = Catalog::of(cx).allocate(1).await?;
-            table.rights.parts.extend(parts_of_new(&cx.open.catalog, schema, routine.oid));
+            table.rights.parts.extend(parts_of_new(&cx.open.catalog, schema, &routine));
             table.overloads_mut()?.push(routine);
         }
         Some(_) if !replace => {
@@ -370,6 +379,7 @@ pub(super) async fn add_routine(
             check_may_replace(name, known, &routine)?;
             let rights = old.rights.of_routine(known.oid);
             cx.current_role.check_owner(&rights, &format!("function {name}"))?;
+            cx.open.catalog.note_subject((address::PROC, known.oid, 0));
             *known = RoutineDescriptor { oid: known.oid, ..routine };
         }
     }
@@ -390,9 +400,15 @@ fn admit_callers(cx: &mut CatalogEditor<'_>, group: &Descriptor) -> Level {
 }
 
 /// Returns a new function's privileges, unless they are the defaults.
-fn parts_of_new(catalog: &TxnCatalog, schema: &str, oid: u32) -> BTreeMap<u32, Rights> {
-    let rights = rights::rights_of_new_routine(catalog, schema);
-    [(oid, rights)].into_iter().filter(|(_, own)| *own != Rights::default()).collect()
+fn parts_of_new(
+    catalog: &TxnCatalog,
+    schema: &str,
+    routine: &RoutineDescriptor,
+) -> BTreeMap<u32, Rights> {
+    let mut rights = rights::rights_of_new_routine(catalog, schema);
+    // An operator has only an owner.
+    rights.grants.take_if(|_| routine.operator.is_some());
+    [(routine.oid, rights)].into_iter().filter(|(_, own)| *own != Rights::default()).collect()
 }
 
 async fn set_options(
@@ -592,6 +608,7 @@ async fn alter_routine(cx: &mut DataEditor<'_>, alter: &AlterRoutine) -> SqlResu
         }
         return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
     };
+    cx.open.catalog.note_subject((address::PROC, oid, 0));
     let outer = admit_callers(cx, &group);
     let old = rights::begin_change_of_routine(cx, group.id, oid).await?;
     cx.open.catalog.set_change_level(outer);
@@ -697,11 +714,10 @@ async fn rename_group(
     Ok(())
 }
 
-/// Returns a descriptor whose triggers, aggregates and casts find a function in another `group`.
+/// Returns a descriptor whose triggers, aggregates, operators and casts find a function in another `group`.
 fn followed(user: &Descriptor, moved: Callable, group: u32) -> Descriptor {
     let mut user = user.clone();
-    let made = user.routines_mut().iter_mut().filter_map(|routine| routine.aggregate.as_mut());
-    let parts = made.flat_map(|made| [&mut made.step].into_iter().chain(&mut made.end));
+    let parts = user.routines_mut().iter_mut().flat_map(|it| it.support_functions_mut());
     let follow = |known: &mut Callable| {
         if *known == moved {
             known.group = group;
@@ -715,6 +731,9 @@ fn followed(user: &Descriptor, moved: Callable, group: u32) -> Descriptor {
         && let sql_catalog::descriptor::cast::Conversion::Function(function) = &mut cast.conversion
     {
         follow(function);
+    }
+    if let Some(ObjectDefinition::EventTrigger(trigger)) = user.definition_mut() {
+        follow(&mut trigger.function);
     }
     user
 }

@@ -141,10 +141,6 @@ pub(super) async fn add_constraint(
             let id = IndexId(table.next_index);
             let index = IndexDescriptor::new(id, Catalog::of(cx).allocate(1).await?, name, key);
             table.next_index += 1;
-            if constraint.nulls_equal && constraint.deferrable.is_some() {
-                let text = "a DEFERRABLE constraint with NULLS NOT DISTINCT";
-                return Err(SqlError::unsupported(text));
-            }
             let index = key_constraint(&cx.open.txn, table, constraint, index)?;
             global_key::check_new(&mut Catalog::of(cx), table, &index, constraint.only).await?;
             table.indexes.push(index);

@@ -101,7 +101,9 @@ pub(super) fn check_column(index: &IndexDescriptor, at: usize, ty: SqlType) -> S
     }
     let Some(operator) = index.exclusion.get(at) else { return Ok(()) };
     let (name, method) = (operator.name(), index.method.name());
-    if operator.takes_ranges() && ty.underlying().subtype().is_none() || !ty.is_ordered() {
+    let is_range = ty.underlying().subtype().is_some()
+        || *operator == ExclusionOperator::Overlaps && ty.is_network();
+    if operator.takes_ranges() && !is_range || !ty.is_ordered() {
         let ty = ty.name();
         return Err(SqlError::unsupported(format!(
             "an exclusion constraint with {ty} {name} {ty}"

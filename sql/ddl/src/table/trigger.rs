@@ -271,8 +271,14 @@ async fn trigger_function(
             (Callable { group: group.id.0, oid: *oid }, result)
         }
         None => {
-            let known = sql_functions::registry().functions(&name.name).iter();
-            let known = known.into_iter().find(|function| function.args.is_empty());
+            let registry = sql_functions::registry();
+            let mut known = registry.functions(&name.name).iter().find(|it| it.args.is_empty());
+            if known.is_none() {
+                let visible = lookup::overloads(cx, name).await?;
+                let mut members = registry.extension_functions(&name.name).iter();
+                known = members
+                    .find(|it| it.args.is_empty() && visible.iter().any(|own| own.oid == it.oid));
+            }
             let Some(known) = known else {
                 return Err(lookup::no_routine(cx, RoutineKind::Function, &wanted).await);
             };

@@ -17,7 +17,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_rows::row::encode_key_datum;
 use sql_values::error::SqlResult;
-use sql_values::types::{Bound, Datum, SqlType};
+use sql_values::types::{Bound, Datum, Network, SqlType};
 
 use super::key::TermSpace;
 
@@ -78,9 +78,16 @@ fn term(level: u32, side: u8, position: u64) -> Vec<u8> {
 }
 
 impl Interval {
-    /// Returns an interval that covers a value of the range or multirange type `ty`, unless it is
+    /// Returns an interval that covers a value of the range, multirange or network type `ty`, unless it is
     /// empty.
     pub(crate) fn of(ty: SqlType, value: &Datum) -> SqlResult<Option<Interval>> {
+        if let Some(network) = Network::of(value) {
+            // The two families share the positions, and IPv6 keeps only its upper half.
+            let shift = if network.is_v6 { 64 } else { 0 };
+            let [first, last] = [network.network().number, network.number | network.host_mask()]
+                .map(|number| (number >> shift) as u64);
+            return Ok(Some(Interval { first, last }));
+        }
         let all = bounds(value);
         let (Some((lower, _)), Some((_, upper))) = (all.first(), all.last()) else {
             return Ok(None);

@@ -52,7 +52,9 @@ const IGNORED: [&str; 17] = [
 ];
 
 /// Parses `name = value` options. An option without a value gets no tokens.
-fn options<'a>(cursor: &mut Cursor<'a>) -> SqlResult<Vec<(String, &'a [TokenWithSpan])>> {
+pub(super) fn options<'a>(
+    cursor: &mut Cursor<'a>,
+) -> SqlResult<Vec<(String, &'a [TokenWithSpan])>> {
     cursor.expect_token(&Token::LParen)?;
     let options = cursor.list(|cursor| {
         let name = cursor.ident()?;

@@ -30,6 +30,10 @@ pub enum CommentTarget {
     Statistics(Name),
     /// A cast.
     Cast(super::cast::CastTypes),
+    /// An operator.
+    Operator(super::operator::OperatorName),
+    /// An event trigger.
+    EventTrigger(String),
     /// A text search configuration or dictionary, with the type of a reference to it.
     SearchObject(sql_values::types::SqlType, Name),
     /// A domain.
@@ -98,6 +102,10 @@ impl Comment {
             CommentTarget::Routine(kind, name)
         } else if cursor.eat("extension") {
             CommentTarget::Extension(cursor.ident()?)
+        } else if super::operator::eat_keyword(cursor) {
+            CommentTarget::Operator(super::operator::OperatorName::parse(cursor)?)
+        } else if cursor.eat("event trigger") {
+            CommentTarget::EventTrigger(cursor.ident()?)
         } else if cursor.eat("publication") {
             CommentTarget::Publication(cursor.ident()?)
         } else {

@@ -15,6 +15,8 @@ pub struct CreateExtension {
     pub schema: Option<String>,
     /// The requested version.
     pub version: Option<String>,
+    /// CASCADE.
+    pub cascade: bool,
 }
 
 /// ALTER EXTENSION with UPDATE or SET SCHEMA.
@@ -51,14 +53,16 @@ impl CreateExtension {
         let if_not_exists = cursor.eat("if not exists");
         let name = cursor.ident()?;
         cursor.eat("with");
-        let (mut schema, mut version) = (None, None);
+        let (mut schema, mut version, mut cascade) = (None, None, false);
         loop {
             if cursor.eat("schema") {
                 schema = Some(name_or_string(cursor)?);
             } else if cursor.eat("version") {
                 version = Some(name_or_string(cursor)?);
-            } else if !cursor.eat("cascade") {
-                return Ok(Some(CreateExtension { name, if_not_exists, schema, version }));
+            } else if cursor.eat("cascade") {
+                cascade = true;
+            } else {
+                return Ok(Some(CreateExtension { name, if_not_exists, schema, version, cascade }));
             }
         }
     }

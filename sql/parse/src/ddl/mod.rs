@@ -15,8 +15,8 @@ mod database;
 mod do_block;
 mod domain;
 mod drop;
-mod drop_operator;
 mod enumeration;
+mod event_trigger;
 mod extension;
 mod grant;
 mod identity;
@@ -24,6 +24,7 @@ pub(crate) mod job;
 mod large_object;
 mod like;
 mod login;
+mod operator;
 mod partition;
 mod persistence;
 mod policy;
@@ -68,8 +69,10 @@ pub use database::{
 pub use do_block::DoBlock;
 pub use domain::{AlterDomain, AlterDomainAction, CreateDomain, DropDomain, VALUE};
 pub use drop::{Drop, DropIndex, DropTable, Truncate};
-pub use drop_operator::DropOperator;
 pub use enumeration::{AlterType, AlterTypeAction, CreateType, DropType, NewType};
+pub use event_trigger::{
+    AlterEventTrigger, AlterEventTriggerAction, CreateEventTrigger, DropEventTrigger,
+};
 pub use extension::{AlterExtension, CreateExtension, DropExtension};
 pub use grant::{
     DefaultPrivileges, Grant, GrantSpec, GrantSubject, GrantTarget, PrivilegeSpec, Revoke,
@@ -79,6 +82,7 @@ pub use job::{CancelJob, PauseJob, ResumeJob};
 pub use large_object::AlterLargeObject;
 pub use like::{Like, LikePart};
 pub use login::{LoginSpec, SetHbaRules};
+pub use operator::{AlterOperator, CreateOperator, DropOperator, OperatorName};
 pub use partition::{PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart, PartitionOf};
 pub use persistence::{CommitAction, PersistenceSpec, TEMPORARY_SCHEMA};
 pub use policy::{AlterPolicy, CreatePolicy, DropPolicy, PolicySpec};
@@ -152,7 +156,12 @@ macro_rules! changes {
             DropDomain: "drop";
             DropRoutine: "drop";
             DropTrigger: "drop";
+            CreateOperator: "create";
+            AlterOperator: "alter";
             DropOperator: "drop";
+            CreateEventTrigger: "create";
+            AlterEventTrigger: "alter";
+            DropEventTrigger: "drop";
             DropExtension: "drop";
             DropView: "drop";
             CreateCollation: "create";

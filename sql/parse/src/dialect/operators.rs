@@ -104,7 +104,7 @@ pub(crate) fn precedence(parser: &Parser<'_>, kind: Kind) -> u8 {
                     || (next(1, Keyword::NOT) && next(2, Keyword::DISTINCT));
                 return match word.keyword {
                     Keyword::IS if distinct => IS,
-                    Keyword::OPERATOR if followed => OTHER,
+                    Keyword::OPERATOR if followed => named_level(parser),
                     _ => NONE,
                 };
             }
@@ -124,7 +124,7 @@ pub(crate) fn precedence(parser: &Parser<'_>, kind: Kind) -> u8 {
                     ];
                     if words.into_iter().any(|word| next(1, word)) { LIKE } else { NONE }
                 }
-                Keyword::OPERATOR if followed => OTHER,
+                Keyword::OPERATOR if followed => named_level(parser),
                 Keyword::OVERLAPS => OTHER,
                 Keyword::AT if next(1, Keyword::TIME) && next(2, Keyword::ZONE) => AT,
                 Keyword::AT if next(1, Keyword::LOCAL) => AT,
@@ -133,6 +133,25 @@ pub(crate) fn precedence(parser: &Parser<'_>, kind: Kind) -> u8 {
                 _ => NONE,
             }
         }
+        token => symbol_level(token),
+    }
+}
+
+/// Returns the level of the `OPERATOR(…)` that comes next. Bound SQL writes the keyword in lower case
+/// for a user's operator that was written as a bare symbol, and keeps that symbol's level.
+fn named_level(parser: &Parser<'_>) -> u8 {
+    let word = |ahead: usize| match &parser.peek_nth_token_ref(ahead).token {
+        Token::Word(word) => word.value.as_str(),
+        _ => "",
+    };
+    match word(0) == "operator" && word(2).starts_with("pg_oid_") {
+        true => symbol_level(&parser.peek_nth_token_ref(4).token),
+        false => OTHER,
+    }
+}
+
+fn symbol_level(token: &Token) -> u8 {
+    match token {
         Token::Eq | Token::Neq | Token::Lt | Token::Gt | Token::LtEq | Token::GtEq => COMPARISON,
         Token::CustomBinaryOperator(_) => OTHER,
         Token::Plus | Token::Minus => ADD,
@@ -204,10 +223,11 @@ pub(crate) fn prefix(
             if parser.peek_nth_token_ref(1).token != Token::LParen {
                 return None;
             }
+            let above = if named_level(parser) == ADD { SIGN } else { OTHER };
             parser.advance_token();
             let prefix = operator_name(parser).map(|parts| parts.join("."));
             return Some(prefix.and_then(|prefix| {
-                let value = Box::new(operand(dialect, parser, OTHER, kind)?);
+                let value = Box::new(operand(dialect, parser, above, kind)?);
                 Ok(Expr::Prefixed { prefix: Ident::new(prefix), value })
             }));
         }

@@ -572,6 +572,28 @@ impl Origin {
         }
     }
 
+    /// Records the user-defined operator that a symbol resolved to.
+    pub(crate) fn record_user_operator(
+        &mut self,
+        position: Option<u32>,
+        symbol: &str,
+        operator: ObjectRef,
+    ) -> SqlResult<()> {
+        let Some(recorder) = self.recorder() else { return Ok(()) };
+        let entry = position.map(|position| recorder.resolutions.entry(position));
+        let entry = entry.map(|entry| entry.or_insert(Resolution::Operators(Vec::new())));
+        let Some(Resolution::Operators(all)) = entry else {
+            let what = format!("operator {symbol} at this place in a stored definition");
+            return Err(SqlError::unsupported(what));
+        };
+        let new = (symbol.to_owned(), operator.qualifier());
+        // The binder may bind one expression several times.
+        if !all.contains(&new) {
+            all.push(new);
+        }
+        Ok(())
+    }
+
     /// Records that the definition applies a user-defined cast.
     pub(crate) fn record_cast(&mut self, cast: TableId) {
         if let Some(recorder) = self.recorder() {

@@ -10,6 +10,7 @@ use sql_values::types::{CompositeType, Datum, DomainType, Handle, SqlType};
 
 use super::Binder;
 use super::level::{Clause, Level};
+use super::operand::SharedOperand;
 use super::scope::{Item, Scope};
 
 /// Returns the type of a value that is computed from a value of `ty`. No constraint has checked it,
@@ -19,6 +20,23 @@ pub(super) fn without_domain(ty: SqlType) -> SqlResult<SqlType> {
         SqlType::Domain(_) => ty.underlying().collated(ty.derivation()),
         _ => Ok(ty),
     }
+}
+
+/// Returns whether a check calls a function that only the executor can run.
+fn waits(rule: &DomainConstraints) -> bool {
+    match rule {
+        DomainConstraints::Domain { checks, within, .. } => {
+            checks.iter().any(|(_, check)| check.waits()) || within.as_deref().is_some_and(waits)
+        }
+        DomainConstraints::Elements(rule) | DomainConstraints::Bounds(rule) => waits(rule),
+        DomainConstraints::Fields(rules) => rules.iter().flatten().any(waits),
+    }
+}
+
+fn nested_waiting_check() -> SqlError {
+    SqlError::unsupported(
+        "within an array, a range or a row, a domain whose check calls a function that cannot be inlined",
+    )
 }
 
 impl Binder<'_> {
@@ -42,10 +60,83 @@ impl Binder<'_> {
                 Ok(Expr::Checked { input: Box::new(value), rule: None, ty })
             }
             (None, _) => Ok(value),
+            (Some(rule), _) if !self.mode.keeps_calls && waits(&rule) => {
+                self.with_waiting_checks(value, rule, ty)
+            }
             (Some(rule), _) => {
                 Ok(Expr::Checked { input: Box::new(value), rule: Some(Arc::new(rule)), ty })
             }
         }
+    }
+
+    /// Applies a domain whose checks call functions. The executor can make such a call only for an
+    /// expression of the plan, so each check becomes a branch that raises the check's error.
+    fn with_waiting_checks(
+        &mut self,
+        mut value: Expr,
+        rule: DomainConstraints,
+        ty: SqlType,
+    ) -> SqlResult<Expr> {
+        let DomainConstraints::Domain { identity, not_null, checks, within } = rule else {
+            return Err(nested_waiting_check());
+        };
+        if within.as_deref().is_some_and(waits) {
+            return Err(nested_waiting_check());
+        }
+        let shared = SharedOperand::take(&mut value);
+        let checked = |input: Expr, checks: Vec<(String, Expr)>| {
+            let (identity, within) = (identity.clone(), within.clone());
+            let rule = DomainConstraints::Domain { identity, not_null, checks, within };
+            Expr::Checked { input: Box::new(input), rule: Some(Arc::new(rule)), ty }
+        };
+        let mut branches = Vec::new();
+        for (name, condition) in checks {
+            let fails = self.violation(condition, &value)?;
+            let failing = vec![(name, Expr::Const(Datum::Bool(false), SqlType::Bool))];
+            branches.push((fails, checked(self.budget.copy(&value)?, failing)));
+        }
+        let otherwise = Some(Box::new(checked(value, Vec::new())));
+        Ok(shared.around(Expr::Case { branches, otherwise, ty }))
+    }
+
+    /// Returns the condition under which `value` fails a check.
+    fn violation(&mut self, mut check: Expr, value: &Expr) -> SqlResult<Expr> {
+        if check.any(&mut |part| matches!(part, Expr::WithOperand(_))) {
+            return Err(nested_waiting_check());
+        }
+        let mut copied = Ok(());
+        check.change(0, &mut |part, _| {
+            let is_value = matches!(part, Expr::Slot(..));
+            if is_value && copied.is_ok() {
+                copied = self.budget.copy(value).map(|copy| *part = copy);
+            }
+            !is_value
+        });
+        copied.map(|()| Expr::Not(Box::new(check)))
+    }
+
+    /// Like [`Self::with_domain_checks`], but yields `fallback` for a value that the domain refuses.
+    pub(super) fn checked_or(
+        &mut self,
+        mut value: Expr,
+        fallback: Expr,
+        ty: SqlType,
+    ) -> SqlResult<Expr> {
+        let Some(DomainConstraints::Domain { not_null, checks, .. }) =
+            self.constraints_of_type(ty)?
+        else {
+            return self.with_domain_checks(value, ty);
+        };
+        let shared = SharedOperand::take(&mut value);
+        let is_null = Expr::Not(Box::new(Expr::IsNull(Box::new(Expr::Slot(0, value.ty())))));
+        let checks =
+            not_null.then_some(is_null).into_iter().chain(checks.into_iter().map(|it| it.1));
+        let refused =
+            checks.map(|check| self.violation(check, &value)).collect::<SqlResult<_>>()?;
+        let (branches, base) = (vec![(Expr::Or(refused), fallback)], value.ty());
+        let chosen =
+            shared.around(Expr::Case { branches, otherwise: Some(Box::new(value)), ty: base });
+        self.with_domain_checks(chosen, ty)
     }
 
     /// Binds a type's domain constraints, if it has any.
@@ -127,11 +218,6 @@ impl Binder<'_> {
         if expr.has_subquery() {
             let text = "cannot use subquery in check constraint";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
-        }
-        if expr.waits() && !self.mode.keeps_calls {
-            return Err(SqlError::unsupported(
-                "a domain check that uses a sequence or a function that cannot be inlined",
-            ));
         }
         Ok(expr)
     }

@@ -1,15 +1,17 @@
 //! Expressions.
 
+use sql_catalog::system::PostgresVersion;
 use sql_parse::{name, types};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Bits, Datum, Numeric, SqlType};
+use sql_values::types::{Bits, Datum, Numeric, SqlType, TextFormat};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
 use super::domain::without_domain;
 use super::operand::SharedOperand;
 use super::resolve::operator_name;
+use super::user_operator::written_name;
 
 impl Binder<'_> {
     /// Binds an expression. Its type may still be unknown.
@@ -183,8 +185,13 @@ impl Binder<'_> {
         right: (Expr, Option<u32>),
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        let name = operator_name(op);
-        self.compare_or_call(&name, left, right, position)
+        let types = [left.0.ty(), right.0.ty()];
+        if !matches!((&left.0, &right.0), (Expr::Row(_, None), Expr::Row(_, None)))
+            && let Some(operator) = self.find_user_operator(&written_name(op), &types, position)?
+        {
+            return self.user_operation(&operator, vec![left, right], position);
+        }
+        self.compare_or_call(&operator_name(op), left, right, position)
     }
 
     /// Binds a chain of AND or OR as one list.
@@ -237,7 +244,7 @@ impl Binder<'_> {
             UnaryOperator::PGCubeRoot => "||/",
             other => return Err(SqlError::unsupported(other).at_if(position)),
         };
-        self.operator(name, vec![(expr, place)], position)
+        self.written_prefix(name, (expr, place), position)
     }
 
     fn written_cast(
@@ -263,7 +270,18 @@ impl Binder<'_> {
             let array = self.array(array, Some((element, ty.underlying())))?;
             return self.explicit_cast(array, ty, position, position);
         }
-        let (expr, place) = self.located(input)?;
+        let (mut expr, place) = self.located(input)?;
+        // PostgreSQL 18 casts JSON null to NULL. A stored definition means the same in every session.
+        if expr.ty() == SqlType::Jsonb
+            && matches!(ty.category(), 'N' | 'B')
+            && self.resolver.catalog.postgres_version() > PostgresVersion::V15
+            && self.origin.recorder.is_none()
+            && !self.is_in_stored_definition()
+        {
+            let null = Datum::parse_text(SqlType::Jsonb, "null", &TextFormat::UTC)?;
+            let sides = vec![(expr, place), (Expr::Const(null, SqlType::Jsonb), None)];
+            expr = self.conditional("nullif", sides, position)?;
+        }
         if let (Expr::Param(index, SqlType::Unknown), SqlType::Domain(_)) = (&expr, ty) {
             // Describe reports the domain. The cast still checks its constraints.
             let index = *index;

@@ -4,15 +4,17 @@
 //! types, or if the catalog shows the extension. Statements that use neither read nothing more from
 //! the catalog.
 
+use std::sync::Arc;
+
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::function::newer::{self, RESET_STATEMENTS};
-use sql_catalog::function::{Function, FunctionRef, Operator, ParamType};
+use sql_catalog::function::{Body, Function, FunctionRef, Operator, ParamType, UserFunction};
 use sql_catalog::{CatalogView, resolve};
 use sql_parse::types::NamedType;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
-use sql_values::types::SqlType;
+use sql_values::types::{SqlType, TypeId};
 
 use super::udf::Callee;
 use super::{Binder, LocatedExpr, Resolver};
@@ -70,7 +72,8 @@ pub(super) fn type_called(
 }
 
 fn has_type_of(extension: Extension, types: &[SqlType]) -> bool {
-    types.iter().any(|ty| ty.base().extension() == Some(extension))
+    let mut owners = types.iter().filter_map(|ty| ty.base().extension());
+    owners.any(|owner| owner == extension || owner.required() == Some(extension))
 }
 
 /// Returns whether all built-in functions of a name belong to text search.
@@ -167,6 +170,10 @@ pub(super) fn operators(
     candidates.retain(|operator| {
         let Some(extension) = Extension::of_oid(operator.oid) else { return bare == name };
         let may_apply = match (required_by(operator), operator.right) {
+            // Arithmetic on numbers must not look for the extension.
+            (Some(Extension::IntArray), _) => {
+                types.iter().any(|ty| ty.base() == TypeId::Int4.array())
+            }
             (Some(_), ParamType::Exact(side)) => {
                 types.iter().all(|ty| *ty == SqlType::Unknown || ty.category() == side.category())
             }
@@ -180,4 +187,22 @@ pub(super) fn operators(
         may_apply && is_installed()
     });
     failure.map_or(Ok(candidates), Err)
+}
+
+/// Returns a built-in function that runs queries in the form of a user's function, which plans and
+/// statements know to allow for. It has no descriptor.
+pub(super) fn as_user_function(function: &Function) -> SqlResult<FunctionRef> {
+    let body = UserFunction {
+        group: 0,
+        names: Vec::new(),
+        defaults: Vec::new(),
+        columns: Vec::new(),
+        outputs: Vec::new(),
+        is_set: true,
+        is_procedure: false,
+        writes: false,
+        is_definer: false,
+    };
+    let made = || Function { body: Body::UserFunction(Arc::new(body)), ..function.clone() };
+    FunctionRef::define(format!("built in {}", function.oid), made)
 }

@@ -74,7 +74,18 @@ impl Binder<'_> {
         arguments.add_value(self, &subject, path, &call.output)?;
         let function = function(&self.resolver, QUERY + u32::from(arguments.is_stable))?;
         let value = Expr::Call { function, args: arguments.list, ty: ty.underlying() };
-        self.with_domain_checks(value, ty)
+        // ON ERROR also covers a value that the domain refuses.
+        let fallback = match &call.output.on_error {
+            _ if !matches!(ty.uncollated(), SqlType::Domain(_)) => None,
+            _ if operation == Operation::Exists => None,
+            Some(Behavior::Default(written)) => Some(self.json_default(written, ty.underlying())?),
+            None | Some(Behavior::Null) => Some(Expr::Const(Datum::Null, ty.underlying())),
+            Some(_) => None,
+        };
+        match fallback {
+            Some(fallback) => self.checked_or(value, fallback, ty),
+            None => self.with_domain_checks(value, ty),
+        }
     }
 
     /// Binds JSON_TABLE. Returns its call and its columns, whose values still need domain checks.

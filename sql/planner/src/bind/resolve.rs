@@ -2,8 +2,9 @@
 
 use sql_catalog::CatalogPreload;
 use sql_catalog::function::{
-    Body, CastContext, FunctionRef, LargeObjectRequest, Operator, ParamType,
+    Body, CastContext, FunctionRef, LargeObjectRequest, Operator, ParamType, Statistic,
 };
+use sql_catalog::system::PostgresVersion;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType, TypeId, UserType};
@@ -254,6 +255,11 @@ impl Binder<'_> {
         let Candidate { function, mut params, places, repeats, .. } = candidate;
         if self.resolver.functions.function(function.oid).is_some() {
             self.resolver.look_up(CatalogPreload::of_call(&function));
+            let view = Statistic::view_behind(&function.name);
+            if let Some(view) = view.and_then(|it| PostgresVersion::V15.table("pg_catalog", it)) {
+                self.resolver.depend_on_table(&view);
+                self.resolver.look_up(CatalogPreload::of_table(&view));
+            }
             // The function may print a row's `regclass` fields.
             let has_names = |(arg, _): &LocatedExpr| match arg.ty().element().unwrap_or(arg.ty()) {
                 SqlType::Composite(row) => row.get().fields.iter().any(|it| it.ty.is_named()),
@@ -808,7 +814,7 @@ fn range_of(
 }
 
 /// Parameters of an operator.
-fn params_of(operator: &Operator) -> Vec<ParamType> {
+pub(super) fn params_of(operator: &Operator) -> Vec<ParamType> {
     operator.left.into_iter().chain([operator.right]).collect()
 }
 

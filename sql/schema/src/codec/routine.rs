@@ -1,6 +1,7 @@
 //! The stored form of user-defined functions.
 
 use prost::Message;
+use sql_catalog::descriptor::operator::OperatorDescriptor;
 use sql_catalog::descriptor::routine::{
     AggregateDescriptor, BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor,
 };
@@ -46,6 +47,9 @@ pub(super) struct Routine {
     language: u32,
     #[prost(bool, tag = "100")]
     is_bound: bool,
+    /// Since version 23.
+    #[prost(message, optional, tag = "730")]
+    operator: Option<Operator>,
 }
 
 /// Languages, by stored code.
@@ -72,6 +76,32 @@ struct FunctionRef {
     group: u32,
     #[prost(uint32, tag = "2")]
     oid: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Operator {
+    #[prost(uint32, tag = "1")]
+    group: u32,
+    #[prost(uint32, tag = "2")]
+    function: u32,
+    #[prost(string, optional, tag = "3")]
+    commutator: Option<String>,
+    #[prost(string, optional, tag = "4")]
+    negator: Option<String>,
+    #[prost(bool, tag = "5")]
+    hashes: bool,
+    #[prost(bool, tag = "6")]
+    merges: bool,
+}
+
+fn encode_operator(operator: OperatorDescriptor) -> Operator {
+    let OperatorDescriptor { function, commutator, negator, hashes, merges } = operator;
+    Operator { group: function.group, function: function.oid, commutator, negator, hashes, merges }
+}
+
+fn decode_operator(operator: Operator) -> OperatorDescriptor {
+    let Operator { group, function: oid, commutator, negator, hashes, merges } = operator;
+    OperatorDescriptor { function: Callable { group, oid }, commutator, negator, hashes, merges }
 }
 
 fn encode_aggregate(aggregate: &AggregateDescriptor) -> Aggregate {
@@ -185,6 +215,7 @@ pub(super) fn encode_routine(routine: &RoutineDescriptor) -> Routine {
         is_bound: routine.is_bound,
         writes: routine.writes,
         aggregate: routine.aggregate.as_ref().map(encode_aggregate),
+        operator: routine.operator.clone().map(encode_operator),
         language: number_of(&LANGUAGES, &routine.language),
     }
 }
@@ -214,6 +245,7 @@ pub(super) fn decode_routine(routine: Routine) -> SqlResult<RoutineDescriptor> {
         is_bound: routine.is_bound,
         writes: routine.writes,
         aggregate: routine.aggregate.map(decode_aggregate).transpose()?,
+        operator: routine.operator.map(decode_operator),
         language: numbered(&LANGUAGES, routine.language)?,
     })
 }

@@ -54,7 +54,7 @@ pub(super) struct Trigger {
 /// Trigger timings, by stored code.
 const TIMINGS: [Timing; 3] = [Timing::Before, Timing::After, Timing::InsteadOf];
 /// Firing modes, by stored code.
-const ENABLED: [Enabled; 4] =
+pub(super) const ENABLED: [Enabled; 4] =
     [Enabled::Origin, Enabled::Disabled, Enabled::Replica, Enabled::Always];
 
 pub(super) fn encode_trigger(trigger: &TriggerDescriptor) -> Trigger {

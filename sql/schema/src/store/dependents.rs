@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sql_catalog::descriptor::cast::UserCast;
 use sql_catalog::descriptor::definition::{ObjectRef, providers, references};
 use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
 use sql_catalog::descriptor::text_search::search_objects_in;
@@ -16,6 +15,7 @@ use sql_catalog::system::is_temporary_schema;
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::extension::Extension;
 use sql_values::types::{SqlType, UserType};
 use txn::db::Txn;
 
@@ -25,8 +25,8 @@ use crate::level::Level;
 
 /// Whether `user` mentions `object` as a type, a collation, a function or an extension.
 fn depends_on(user: &Descriptor, object: &Descriptor) -> bool {
-    let calls_object = |cast: &UserCast| cast.function().is_some_and(|it| it.group == object.id.0);
-    if user.cast().is_some_and(|cast| cast.converts(object) || calls_object(cast))
+    if user.cast().is_some_and(|cast| cast.converts(object))
+        || user.own_function().is_some_and(|function| function.group == object.id.0)
         || user.search_object().is_some_and(|(_, own)| own.uses(object))
     {
         return true;
@@ -42,15 +42,20 @@ fn depends_on(user: &Descriptor, object: &Descriptor) -> bool {
     let mut types = types_in(user);
     if let Some(extension) = installed_by(object) {
         let mut named = user.definitions().into_iter().flat_map(|(_, text)| providers(text));
+        let signs: &[char] = match extension {
+            Extension::IntArray => &['#', '+', '-', '|', '&'],
+            _ => &['%', '<', '>', '#'],
+        };
         return types.any(|ty| holds_member(ty, extension))
             || named.any(|provider| provider == Provider::Extension(extension))
+            || installed_by(user).is_some_and(|it| it.required() == Some(extension))
+            || user.relation().is_some_and(|it| it.triggers.iter().any(|it| it.is_of(extension)))
             // Only the binder can tell whether an operator belongs to the extension.
-            || user.definitions().iter().any(|(_, text)| text.contains(['%', '<', '>', '#']));
+            || user.definitions().iter().any(|(_, text)| text.contains(signs));
     }
     let oid = object.user_type().map(UserType::oid);
     let oid = oid.or(object.collation().map(|collation| collation.def.oid));
-    let aggregates = user.routines().iter().filter_map(|routine| routine.aggregate.as_ref());
-    let steps = aggregates.flat_map(|aggregate| aggregate.end.into_iter().chain([aggregate.step]));
+    let steps = user.routines().iter().flat_map(|routine| routine.support_functions());
     let triggers = user.relation().into_iter().flat_map(|table| &table.triggers);
     let mut called = triggers.map(|trigger| trigger.function).chain(steps);
     let mut named = user.definitions().into_iter().flat_map(|(_, text)| references(text));
@@ -73,7 +78,10 @@ fn call_alike(one: &Descriptor, other: &Descriptor) -> bool {
         }
         all
     };
-    one.routines() == other.routines() && one.cast() == other.cast() && named(one) == named(other)
+    one.routines() == other.routines()
+        && one.cast() == other.cast()
+        && one.own_function() == other.own_function()
+        && named(one) == named(other)
 }
 
 /// Returns the copies that a descriptor holds of types that have descriptors of their own.

@@ -42,6 +42,7 @@ impl TxnCatalog {
             unnumbered: self.unnumbered.clone(),
             has_nested_change: false,
             has_written_names: self.has_written_names,
+            journal: self.journal.clone(),
             changed_schemas: self.changed_schemas,
             schemas: self.schemas.clone(),
             temporary: self.temporary.clone(),

@@ -90,9 +90,8 @@ fn referenced_by(user: &Descriptor) -> Vec<ObjectRef> {
         all.extend(domain.checks.iter().flat_map(|check| references(&check.expr)));
         all.extend(domain.default.iter().flat_map(|text| references(text)));
     }
-    let aggregates = user.routines().iter().filter_map(|routine| routine.aggregate.as_ref());
-    let steps = aggregates.flat_map(|aggregate| aggregate.end.into_iter().chain([aggregate.step]));
-    for function in steps.chain(user.cast().and_then(|cast| cast.function())) {
+    let steps = user.routines().iter().flat_map(|routine| routine.support_functions());
+    for function in steps.chain(user.own_function()) {
         all.push(ObjectRef { descriptor: TableId(function.group), routine: Some(function.oid) });
     }
     all

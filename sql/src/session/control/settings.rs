@@ -5,6 +5,7 @@ use sql_parse::{Reset, Set, SetValue, Show, TransactionModes};
 use sql_plan::OutputColumn;
 use sql_statement::context::set_config::check_may_set;
 use sql_statement::context::transaction::State;
+use sql_system::settings::fixed;
 use sql_system::settings::{Settings, level_named};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -93,6 +94,10 @@ impl Run for Reset {
 
 impl Run for Show {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
+        if fixed::is_private(&self.0) {
+            let role = session.statement_context()?.current_role().await?;
+            fixed::check_readable(&self.0, role.bound.as_deref())?;
+        }
         show(session, &self.0, sink)?;
         Ok("SHOW".into())
     }
@@ -166,7 +171,9 @@ fn show(session: &mut Session, name: &str, sink: &mut dyn ResultSink) -> SqlResu
     if name == "all" {
         let columns: Vec<_> = OF_ALL.into_iter().map(text_column).collect();
         sink.columns(&columns)?;
-        for (name, value) in session.settings.all() {
+        // The role's privileges are in the catalog, which SHOW ALL must not wait for.
+        let all = session.settings.all().into_iter().filter(|(name, _)| !fixed::is_private(name));
+        for (name, value) in all {
             sink.row(&[Datum::text(name), Datum::text(value), Datum::text("")])?;
         }
         return Ok(());

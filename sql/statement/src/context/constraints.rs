@@ -80,6 +80,18 @@ impl Columns {
         self.all().map(|(_, ty)| ty).collect()
     }
 
+    /// Like [`Self::equal`] from 1, for a key that may have NULLs. Those parameters are still named,
+    /// so that the condition takes the whole key.
+    fn not_distinct(&self, key: &Key) -> String {
+        let same = |(number, ((name, _), value)): (usize, ((&str, _), &Datum))| match value {
+            Datum::Null => {
+                format!("{} is not distinct from null and ${number} is null", quote(name))
+            }
+            _ => format!("{} = ${number}", quote(name)),
+        };
+        (1..).zip(self.all().zip(key)).map(same).collect::<Vec<_>>().join(" and ")
+    }
+
     /// Formats `"a" = $1 and "b" = $2`, numbering from `first`.
     fn equal(&self, first: usize) -> String {
         let equal =
@@ -693,6 +705,7 @@ impl StatementContext<'_> {
         let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
         for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
+                && !keys.iter().any(|key| key.iter().any(Datum::is_null))
                 && let Some((types, values)) = arrays(&types, keys)
             {
                 let names: Vec<_> = columns.all().map(|(name, _)| quote(name)).collect();
@@ -705,8 +718,9 @@ impl StatementContext<'_> {
                     continue;
                 }
             }
-            let text = format!("select 1 from {table} where {} limit 2", columns.equal(1));
             for key in keys {
+                let text =
+                    format!("select 1 from {table} where {} limit 2", columns.not_distinct(key));
                 if self.ask_with(&text, &types, key, false).await?.len() > 1 {
                     self.await_removal(&columns, &types, key, "limit 2 for share").await?;
                     // The transaction may continue from a savepoint, without the duplicate.
@@ -739,7 +753,7 @@ impl StatementContext<'_> {
         if is_loading || !self.open.can_repeat_statement() {
             return Ok(());
         }
-        let (table, equal) = (own(&columns.table), columns.equal(1));
+        let (table, equal) = (own(&columns.table), columns.not_distinct(key));
         let text = format!("select 1 from {table} where {equal} {clauses}");
         Box::pin(self.look(&text, types, key)).await.map(drop)
     }

@@ -408,9 +408,15 @@ impl StatementContext<'_> {
         let Body::UserFunction(ref written) = call.function.body else {
             return Err(SqlError::internal("a function without statements"));
         };
+        if sql_catalog::function::CROSSTAB.contains(&call.function.oid) {
+            return Box::pin(super::crosstab::run(&mut self, &call)).await;
+        }
         let id = TableId(written.group);
         let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, id).await?;
-        if call.function.result == ParamType::Exact(SqlType::Trigger) {
+        if matches!(
+            call.function.result,
+            ParamType::Exact(SqlType::Trigger | SqlType::EventTrigger)
+        ) {
             let text = "trigger functions can only be called as triggers";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }

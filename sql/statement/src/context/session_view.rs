@@ -3,15 +3,18 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use sql_catalog::descriptor::event_trigger::TriggerEvent;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::function::{
     Addresses, EvalContext, Generator, MonitorRequest, PendingRows, PendingValue, SessionState,
     SlotCall,
 };
 use sql_monitoring::Snapshot;
+use sql_system::settings::fixed;
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
+use sql_values::types::Datum;
 use txn::Timestamp;
 
 use super::SessionContext;
@@ -72,10 +75,23 @@ pub(super) fn next_time(last: &AtomicI64, now: i64) -> i64 {
 
 impl SessionState for SessionView<'_> {
     fn setting(&self, name: &str) -> Option<String> {
+        if fixed::is_of_node(name) {
+            self.session.resources.require_gateway();
+        }
         let of_transaction = || self.session.settings.of_transaction(name, self.outer.modes);
         of_transaction()
             .or_else(|| self.outer.assignments.shown(name))
             .or_else(|| self.session.settings.get(name))
+    }
+
+    fn check_may_read_setting(&self, name: &str) -> SqlResult<()> {
+        fixed::check_readable(name, self.bound)
+    }
+
+    fn event_rows(&self, event: TriggerEvent) -> Option<Vec<Vec<Datum>>> {
+        self.session.resources.require_gateway();
+        let running = self.outer.call_state.lock().event.clone()?;
+        (running.event == event).then(|| running.rows.clone())
     }
 
     fn notify(&self, channel: &str, payload: &str) -> SqlResult<()> {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
+use sql_catalog::function::Statistic;
+use sql_catalog::system;
 use sql_parse::Maintained;
 use sql_plan::{Expr, Node, Plan};
 use sql_schema::statistics::{DEFAULT_TARGET, Record, Sampler, has_rows};
@@ -203,6 +205,9 @@ pub(super) async fn load(
 ) -> SqlResult<BTreeMap<TableId, Record>> {
     let mut shown = Shown::default();
     plan.ctes.iter().chain([&plan.root]).for_each(|node| shown.add(node, params));
+    // The `pg_stat_get_…` functions read this view without a scan.
+    let mut read = plan.tables.iter().filter_map(|(id, _)| system::table_by_id(*id));
+    shown.summaries |= read.any(|table| table.name == Statistic::TABLES);
     if !shown.summaries && shown.distributions.is_empty() {
         return Ok(BTreeMap::new());
     }

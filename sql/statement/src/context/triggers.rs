@@ -24,7 +24,7 @@ use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
 use sql_values::stack::{GrowStack, pin_in_place};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, Zone};
 use txn::db::{Suspended, WriteView};
 
 use super::footprint::Footprint;
@@ -35,6 +35,8 @@ use super::{StatementContext, search_trigger, unattended};
 
 /// `suppress_redundant_updates_trigger`.
 const SUPPRESS: u32 = 1_291;
+/// `moddatetime`.
+const MODDATETIME: u32 = 15_600;
 
 /// Takes the next queued call if it differs from the running one only in its rows. Such calls share
 /// their set-up.
@@ -319,6 +321,11 @@ impl StatementContext<'_> {
                 .bind_with(&[], |env| search_trigger::run(firing, env.catalog, interrupt))
                 .await;
         }
+        if function.oid == MODDATETIME {
+            let settings = self.open.assignments.current()?;
+            let zone = &settings.as_deref().unwrap_or(self.session.settings).present().time_zone;
+            return stamp(firing, self.open.started, Zone::of_setting(zone).unwrap_or(Zone::UTC));
+        }
         if function.group == 0 {
             return suppress(firing);
         }
@@ -370,4 +377,36 @@ fn suppress(firing: &TriggerCall<'_>) -> SqlResult<Datum> {
     }
     let visible = firing.table.columns.iter().zip(new).filter(|(column, _)| !column.hidden);
     Ok(Datum::record(visible.map(|(_, value)| value.clone()).collect()))
+}
+
+/// Sets the column that the trigger's argument names to the transaction's time.
+fn stamp(firing: &TriggerCall<'_>, now: i64, zone: Zone) -> SqlResult<Datum> {
+    let (Some(_), Some(new), Timing::Before, [name]) =
+        (firing.old, firing.new, firing.trigger.timing, firing.trigger.arguments.as_slice())
+    else {
+        let text = "moddatetime: must be fired before UPDATE, for each row, with one column name";
+        return Err(SqlError::new(SqlState::new("39P01"), text));
+    };
+    let (table, mut row) = (&firing.table.name, Vec::new());
+    let visible = firing.table.columns.iter().zip(new).filter(|(column, _)| !column.hidden);
+    if visible.clone().all(|(column, _)| column.name != *name) {
+        let text = format!("\"{table}\" has no attribute \"{name}\"");
+        return Err(SqlError::new(SqlState::new("09000"), text));
+    }
+    for (column, value) in visible {
+        row.push(match column.ty {
+            _ if column.name != *name => value.clone(),
+            SqlType::TimestampTz(_) => Datum::TimestampTz(now).apply_modifier(column.ty, false)?,
+            SqlType::Timestamp(_) => {
+                Datum::Timestamp(zone.to_local(now)?).apply_modifier(column.ty, false)?
+            }
+            _ => {
+                let text = format!(
+                    "attribute \"{name}\" of \"{table}\" must be type TIMESTAMP or TIMESTAMPTZ"
+                );
+                return Err(SqlError::new(SqlState::new("09000"), text));
+            }
+        });
+    }
+    Ok(Datum::record(row))
 }

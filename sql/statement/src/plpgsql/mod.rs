@@ -125,7 +125,7 @@ fn instance_of<'a>(
     let returns_nothing = match routine.result {
         _ if routine.is_set => Some("returning set"),
         _ if routine.outputs().next().is_some() => Some("with OUT parameters"),
-        ParamType::Exact(SqlType::Void) => Some("returning void"),
+        ParamType::Exact(SqlType::Void | SqlType::EventTrigger) => Some("returning void"),
         _ => None,
     };
     let is_record =

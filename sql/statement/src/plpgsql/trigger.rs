@@ -7,6 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Array, CompositeType, Datum, Dimension, Handle, SqlType, TypeId, tid};
 
 use super::{Interpreter, instance_of};
+use crate::call_state::DdlEvent;
 use crate::context::StatementContext;
 use crate::context::triggers::FollowingRows;
 use crate::plpgsql_code::compile::FOUND;
@@ -113,6 +114,26 @@ fn transition_tables<'f>(
 }
 
 impl StatementContext<'_> {
+    /// Runs the function of an event trigger.
+    pub(crate) async fn run_for_event(
+        &mut self,
+        routine: &RoutineDescriptor,
+        name: &str,
+        event: &DdlEvent,
+    ) -> SqlResult<()> {
+        let variables = || ["tg_event", "tg_tag", FOUND].map(|name| (name, false)).to_vec();
+        let instance = instance_of(self, (routine.oid, 0), name, routine, &[], variables)?;
+        let held = self.memory().reserve();
+        let mut call = Interpreter::new(self, instance, held, None, SqlType::Void);
+        for text in [event.event.name(), &event.tag] {
+            call.state.variables.push(SqlType::Text, Datum::text(text));
+        }
+        call.state.variables.push(SqlType::Bool, Datum::Bool(false));
+        let done = call.body().await;
+        call.end();
+        done.map(drop)
+    }
+
     /// Runs a trigger function, which returns a row or NULL.
     pub(crate) async fn run_for_trigger(
         &mut self,

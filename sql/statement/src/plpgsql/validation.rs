@@ -208,7 +208,8 @@ impl<'b> Validator<'b> {
             return Ok(None);
         };
         let is_of_trigger = self.returns(SqlType::Trigger)
-            && (name == "new" || name == "old" || name.starts_with("tg_"));
+            && (name == "new" || name == "old" || name.starts_with("tg_"))
+            || self.returns(SqlType::EventTrigger) && name.starts_with("tg_");
         match self.variables.iter().rfind(|(known, _)| known == name) {
             Some((_, declared)) => Ok(*declared),
             None if is_of_trigger || name.starts_with('$') => Ok(None),
@@ -276,7 +277,9 @@ impl<'b> Validator<'b> {
             }
             "RETURN QUERY" => return Ok(()),
             _ if has_outputs => "with OUT parameters",
-            "RETURN" if self.returns(SqlType::Void) => "returning void",
+            "RETURN" if self.returns(SqlType::Void) || self.returns(SqlType::EventTrigger) => {
+                "returning void"
+            }
             _ => return self.expressions([value.unwrap_or(&String::new())]),
         };
         match value {

@@ -7,6 +7,7 @@ mod assignments;
 pub mod cluster;
 mod epoch;
 mod faults;
+pub mod fixed;
 mod keepalive;
 mod list;
 mod newer;
@@ -59,6 +60,8 @@ pub type Change = (String, String);
 pub struct Described {
     /// The setting's name.
     pub name: &'static str,
+    /// What it means in Meridian, if it can only be read.
+    pub description: &'static str,
     /// In its base unit, as `boot` and `reset`.
     pub setting: String,
     /// The base unit.
@@ -84,6 +87,8 @@ pub struct Described {
 pub struct Settings {
     /// The cluster's defaults.
     cluster: Arc<BTreeMap<String, String>>,
+    /// The [`fixed`] settings that describe the session's node.
+    node: Arc<BTreeMap<&'static str, String>>,
     /// The cluster's default of [`VERSION`] no longer changes for this session.
     has_fixed_version: bool,
     /// RESET values from the client, the role or the database.
@@ -299,7 +304,9 @@ impl Settings {
     pub fn get(&self, name: &str) -> Option<String> {
         let key = canonical(name);
         let value = self.assigned(&key).or_else(|| self.reset_value(&key)).cloned();
-        value.or_else(|| self.definition(&key).map(|known| self.default_of(known).to_owned()))
+        value
+            .or_else(|| self.definition(&key).map(|known| self.default_of(known).to_owned()))
+            .or_else(|| self.fixed_value(&key))
     }
 
     /// Returns the settings that exist in the reported version.
@@ -319,16 +326,6 @@ impl Settings {
             "server_version_num" => self.present.version.number(),
             _ => known.default,
         }
-    }
-
-    /// Like [`Self::definitions`], in the order of their names.
-    fn listed(&self) -> Vec<&'static SettingDef> {
-        let mut all: Vec<_> = KNOWN.iter().collect();
-        for newer in self.definitions().skip(KNOWN.len()) {
-            let at = all.partition_point(|known| *known.name.to_ascii_lowercase() < *newer.name);
-            all.insert(at, newer);
-        }
-        all
     }
 
     fn reset_value(&self, key: &str) -> Option<&String> {
@@ -698,15 +695,19 @@ impl Settings {
 
     /// Returns all names and values, for SHOW ALL and `pg_settings`.
     pub fn all(&self) -> Vec<Change> {
-        self.listed()
-            .into_iter()
-            .map(|known| (known.name.to_owned(), self.get(known.name).unwrap_or_default()))
-            .collect()
+        let names = self.definitions().map(|known| known.name).chain(fixed::listed());
+        let mut all: Vec<Change> =
+            names.map(|name| (name.to_owned(), self.get(name).unwrap_or_default())).collect();
+        all.sort_by_cached_key(|(name, _)| name.to_ascii_lowercase());
+        all
     }
 
     /// Returns the rows of `pg_settings`.
     pub fn described(&self) -> Vec<Described> {
-        self.listed().into_iter().map(|known| self.describe(known)).collect()
+        let known = self.definitions().map(|known| self.describe(known));
+        let mut all: Vec<Described> = known.chain(self.fixed_described()).collect();
+        all.sort_by_cached_key(|setting| setting.name.to_ascii_lowercase());
+        all
     }
 
     fn describe(&self, known: &SettingDef) -> Described {
@@ -732,6 +733,7 @@ impl Settings {
         };
         Described {
             name: known.name,
+            description: "",
             setting: in_base(&self.get(known.name).unwrap_or_default()),
             unit: match known.kind {
                 Kind::Amount(unit, _) | Kind::SocketOption(Some(unit)) => Some(unit.base()),
@@ -810,7 +812,7 @@ fn check(key: &str, value: &str, present: Option<&str>) -> SqlResult<String> {
     match find(key) {
         Some(_) if key == planning::PLAN_HINTS => planning::parse(value).map(|_| value.into()),
         Some(known) => value::check(known, value, present.unwrap_or(known.default)),
-        None if !key.contains('.') => Err(unrecognized(key)),
+        None if !key.contains('.') => fixed::check_not_fixed(key).and(Err(unrecognized(key))),
         // A dotted name is a custom setting.
         None if key.split('.').all(is_word) => Ok(value.into()),
         None => {

@@ -52,6 +52,7 @@ impl SqlType {
         let ty = if let SqlType::Array(element) = self { element.scalar() } else { self };
         match ty {
             SqlType::Xml | SqlType::Tid | SqlType::Refcursor | SqlType::CString => true,
+            SqlType::Cid | SqlType::EventTrigger => true,
             SqlType::Domain(_) => false,
             _ => ty.is_geometric() || ty.extension().is_some(),
         }

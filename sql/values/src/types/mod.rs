@@ -11,6 +11,7 @@ mod citext;
 mod collation;
 mod compare;
 mod composite;
+pub mod cube;
 pub mod datetime;
 mod datum;
 mod definition;
@@ -340,6 +341,14 @@ types! {
     Lquery = ltree::LQUERY;
     /// `xml`.
     Xml = xml::XML;
+    /// `cid`: a command ID.
+    Cid = xid::CID;
+    /// `event_trigger`: the result type of the functions of event triggers.
+    EventTrigger = void::EVENT_TRIGGER;
+    /// `cube`: a box in any number of dimensions.
+    Cube = cube::CUBE;
+    /// `earth`: a point on the Earth's surface.
+    Earth = cube::EARTH;
 }
 
 /// An array's element type, with its modifier.

@@ -93,6 +93,13 @@ pub struct Network {
     pub bits: u8,
 }
 
+impl SqlType {
+    /// True for `inet`, `cidr` and domains over them.
+    pub fn is_network(self) -> bool {
+        matches!(self.underlying(), SqlType::Inet | SqlType::Cidr)
+    }
+}
+
 impl Network {
     /// A host's address as an `inet`.
     pub fn host(address: IpAddr) -> Datum {
@@ -146,6 +153,13 @@ impl Network {
     /// Replaces the address. `number` must fit the address width.
     pub fn with_number(self, number: u128) -> Network {
         Network { number, ..self }
+    }
+
+    /// Returns whether this network contains or equals another.
+    pub fn includes(self, inner: Network) -> bool {
+        self.is_v6 == inner.is_v6
+            && self.bits <= inner.bits
+            && (self.number ^ inner.number) & !self.host_mask() == 0
     }
 
     /// Clears the host bits.

@@ -1,4 +1,4 @@
-//! Pseudo-types of function signatures: `void`, `trigger` and `cstring`.
+//! Pseudo-types of function signatures: `void`, `trigger`, `event_trigger` and `cstring`.
 
 use super::definition::{Codec, Form, TypeDef};
 use super::{Datum, SqlType, string};
@@ -24,6 +24,14 @@ pub(super) static TRIGGER: TypeDef = TypeDef {
     pseudo: true,
     functions: [(2300, "trigger_in"), (2301, "trigger_out"), (0, ""), (0, "")],
     ..TypeDef::base(SqlType::Trigger, 2279, "trigger", Form::Text, NO_INPUT)
+};
+
+pub(super) static EVENT_TRIGGER: TypeDef = TypeDef {
+    len: 4,
+    category: 'P',
+    pseudo: true,
+    functions: [(3594, "event_trigger_in"), (3595, "event_trigger_out"), (0, ""), (0, "")],
+    ..TypeDef::base(SqlType::EventTrigger, 3838, "event_trigger", Form::Text, NO_INPUT)
 };
 
 pub(super) static CSTRING: TypeDef = TypeDef {

@@ -1,4 +1,4 @@
-//! `xid` and `xid8`: 32-bit and 64-bit transaction IDs.
+//! `xid` and `xid8`: 32-bit and 64-bit transaction IDs. `cid`: a command ID.
 
 use bytes::BufMut;
 
@@ -12,6 +12,14 @@ pub(super) static XID: TypeDef = TypeDef {
     functions: [(50, "xidin"), (51, "xidout"), (2440, "xidrecv"), (2441, "xidsend")],
     examples: &["0", "3", "4294967295"],
     ..TypeDef::base(SqlType::Xid, 28, "xid", Form::Packed, CODEC)
+};
+
+pub(super) static CID: TypeDef = TypeDef {
+    array_oid: 1012,
+    len: 4,
+    functions: [(52, "cidin"), (53, "cidout"), (2442, "cidrecv"), (2443, "cidsend")],
+    examples: &["0", "3", "4294967295"],
+    ..TypeDef::base(SqlType::Cid, 29, "cid", Form::Packed, CODEC)
 };
 
 pub(super) static XID8: TypeDef = TypeDef {
@@ -35,7 +43,11 @@ pub(super) static XID8: TypeDef = TypeDef {
 const CODEC: Codec = Codec {
     parse: |ty, text, _| {
         let number = parse(text);
-        Ok(if ty == SqlType::Xid { Datum::xid(number as u32) } else { Datum::xid8(number) })
+        Ok(match ty {
+            SqlType::Xid => Datum::xid(number as u32),
+            SqlType::Cid => cid((number as u32).to_be_bytes()),
+            _ => Datum::xid8(number),
+        })
     },
     write: |value, ty, format, out| match value.as_xid() {
         Some(number) => out.push_str(&number.to_string()),
@@ -43,6 +55,7 @@ const CODEC: Codec = Codec {
     },
     receive: |ty, bytes, _| match ty {
         SqlType::Xid => wire::exactly(bytes).map(u32::from_be_bytes).map(Datum::xid),
+        SqlType::Cid => wire::exactly(bytes).map(cid),
         _ => wire::exactly(bytes).map(u64::from_be_bytes).map(Datum::xid8),
     },
     send: |value, ty, out| match value {
@@ -50,6 +63,10 @@ const CODEC: Codec = Codec {
         other => other.send_as_natural_type(ty, out),
     },
 };
+
+fn cid(bytes: [u8; 4]) -> Datum {
+    Datum::Packed(TypeId::Cid, bytes.as_slice().into())
+}
 
 /// Parses the leading digits like `strtoull`. PostgreSQL 15 accepts any text here.
 fn parse(text: &str) -> u64 {
@@ -78,9 +95,11 @@ impl Datum {
         Datum::Packed(TypeId::Xid8, number.to_be_bytes().as_slice().into())
     }
 
-    /// Returns the `xid` or `xid8` number, or `None` if the value has another type.
+    /// Returns the `xid`, `xid8` or `cid` number, or `None` if the value has another type.
     pub fn as_xid(&self) -> Option<u64> {
-        let Datum::Packed(TypeId::Xid | TypeId::Xid8, bytes) = self else { return None };
+        let Datum::Packed(TypeId::Xid | TypeId::Xid8 | TypeId::Cid, bytes) = self else {
+            return None;
+        };
         Some(bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 }

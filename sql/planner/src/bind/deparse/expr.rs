@@ -199,11 +199,24 @@ impl Printer<'_, '_> {
         if let Some(pairs) = field_pairs(&sides) {
             return self.row_comparison(name, pairs);
         }
-        let (sides, ty) = self.coerced_operands(name, sides)?;
+        let own = self.binder.resolver.bound_operator(name)?;
+        let (sides, ty) = match &own {
+            Some(own) => {
+                let stands = sides.iter().map(|side| (side.stand.clone(), None)).collect();
+                let (fitted, ty) =
+                    self.binder.fit(&own.params(), own.routine.result, stands, false, None)?;
+                let sides = sides.into_iter().zip(&fitted).map(|(side, it)| self.fitted(side, it));
+                (sides.collect::<SqlResult<_>>()?, ty)
+            }
+            None => self.coerced_operands(name, sides)?,
+        };
         let types: Vec<SqlType> = sides.iter().map(|side| side.ty).collect();
-        let shown = match self.binder.resolver.find_operator(name, &types, None) {
-            Ok(operator) => self.operator_called(&operator)?,
-            Err(_) => name.to_owned(),
+        let shown = match own {
+            Some(own) => self.binder.resolver.operator_spelling(&own, &types),
+            None => match self.binder.resolver.find_operator(name, &types, None) {
+                Ok(operator) => self.operator_called(&operator)?,
+                Err(_) => name.to_owned(),
+            },
         };
         let text = match sides.as_slice() {
             [only] => format!("{shown} {}", self.within(only, Enclosing::Operator(name, false))),

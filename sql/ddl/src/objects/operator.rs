@@ -1,0 +1,236 @@
+//! CREATE, ALTER and DROP OPERATOR.
+
+use sql_catalog::descriptor::operator::{OperatorDescriptor, PG_OPERATOR, routine_name};
+use sql_catalog::descriptor::rights::Privileges;
+use sql_catalog::descriptor::routine::{
+    BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor,
+};
+use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_catalog::function::{Body, Callable, ParamType, Volatility};
+use sql_catalog::system::{is_temporary_schema, is_virtual_schema};
+use sql_parse::{AlterOperator, CreateOperator, DropOperator, Name, OperatorName};
+use sql_plan::RequiredPrivilege;
+use sql_planner::bind::{self, Environment};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use super::routine::add_routine;
+use super::unscoped;
+use crate::access::owner;
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
+use crate::errors::{notice, syntax_error};
+use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
+use crate::{lookup, names, object_locks, rights};
+
+fn invalid(text: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, text)
+}
+
+/// Resolves the types of the operands that an operator has.
+async fn operands(
+    cx: &mut CatalogEditor<'_>,
+    operator: &OperatorName,
+) -> SqlResult<Vec<ParamType>> {
+    if operator.sides[1].is_none() {
+        return Err(syntax_error("postfix operators are not supported"));
+    }
+    let mut types = Vec::with_capacity(2);
+    for side in operator.sides.iter().flatten() {
+        types.push(lookup::parameter_type(cx, side).await?);
+    }
+    Ok(types)
+}
+
+async fn find_in(
+    cx: &mut CatalogEditor<'_>,
+    schema: &str,
+    symbol: &str,
+    types: &[ParamType],
+) -> SqlResult<Option<(Descriptor, u32)>> {
+    let Some(group) = Catalog::of(cx).group(schema, &routine_name(symbol)).await? else {
+        return Ok(None);
+    };
+    let fits = |own: &&RoutineDescriptor| own.inputs().map(|input| &input.ty).eq(types);
+    Ok(group.routines().iter().find(fits).map(|own| (group.clone(), own.oid)))
+}
+
+/// Looks up an operator that the current role owns. Fails with 42883 if it is missing.
+pub(super) async fn find_own(
+    cx: &mut CatalogEditor<'_>,
+    operator: &OperatorName,
+) -> SqlResult<(Descriptor, u32)> {
+    let (symbol, types) = (&operator.name.name, operands(cx, operator).await?);
+    for schema in cx.schemas_for(&operator.name).await? {
+        if !is_virtual_schema(&schema)
+            && let Some((group, oid)) = find_in(cx, &schema, symbol, &types).await?
+        {
+            cx.current_role
+                .check_owner(&group.rights.of_routine(oid), &format!("operator {symbol}"))?;
+            return Ok((group, oid));
+        }
+    }
+    let mut words: Vec<String> = types.iter().map(|ty| ty.name()).collect();
+    let mut built_in = sql_functions::registry().operators(symbol).into_iter();
+    if built_in.any(|it| it.left.iter().chain([&it.right]).eq(&types)) {
+        let sides = format!("{}{}", if words.len() == 1 { "NONE," } else { "" }, words.join(","));
+        let text = format!(
+            "cannot drop operator {symbol}({sides}) because it is required by the database system"
+        );
+        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text));
+    }
+    words.insert(types.len() - 1, shown(&operator.name));
+    let text = format!("operator does not exist: {}", words.join(" "));
+    Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text))
+}
+
+fn shown(name: &Name) -> String {
+    name.schema.as_ref().map_or(name.name.clone(), |schema| format!("{schema}.{}", name.name))
+}
+
+/// Returns the function that takes exactly these types, and its result type.
+async fn find_function(
+    cx: &mut CatalogEditor<'_>,
+    name: &Name,
+    types: &[ParamType],
+) -> SqlResult<(Callable, ParamType)> {
+    let unsupported = || SqlError::unsupported("an operator for this kind of function");
+    let mut all = lookup::overloads(cx, name).await?.into_iter();
+    let Some(found) = all.find(|it| it.inputs.iter().copied().eq(types.iter().map(|ty| ty.oid())))
+    else {
+        let types: Vec<String> = types.iter().map(|ty| ty.name()).collect();
+        let text = format!("function {}({}) does not exist", shown(name), types.join(", "));
+        return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text));
+    };
+    let Some(group) = found.group else {
+        // An operator cannot record a dependency on an extension.
+        let mut core = sql_functions::registry().functions(&name.name).iter();
+        let known = core.find(|it| it.oid == found.oid && matches!(it.body, Body::Scalar(_)));
+        return Ok((Callable { group: 0, oid: found.oid }, known.ok_or_else(unsupported)?.result));
+    };
+    let is_plain = |it: &&RoutineDescriptor| {
+        !(it.is_procedure || it.is_set || it.aggregate.is_some() || it.outputs().count() > 1)
+            && it.inputs().all(|input| input.mode != ParameterMode::Variadic)
+    };
+    let result = group.routine(found.oid).filter(is_plain).ok_or_else(unsupported)?.result;
+    let mut need = RequiredPrivilege::new(TableId(group.id.0), Some(found.oid), None);
+    need.add(Privileges::EXECUTE, []);
+    cx.check_definition(&[need], true).await?;
+    Ok((Callable { group: group.id.0, oid: found.oid }, result))
+}
+
+impl Run for CreateOperator {
+    const NAME: &str = "CREATE OPERATOR";
+
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
+        let symbol = &self.operator.name.name;
+        let schema = names::target_schema(cx, &self.operator.name).await?;
+        if is_temporary_schema(&schema) {
+            return Err(SqlError::unsupported("a temporary operator"));
+        }
+        match &*self.operator.sides {
+            [None, None] => return Err(invalid("operator argument types must be specified")),
+            [_, None] => {
+                return Err(invalid("operator right argument type must be specified")
+                    .detail("Postfix operators are not supported."));
+            }
+            [None, _] if self.commutator.is_some() => {
+                return Err(invalid("only binary operators can have commutators"));
+            }
+            _ => {}
+        }
+        let types = operands(cx, &self.operator).await?;
+        let (function, result) = find_function(cx, &self.function, &types).await?;
+        if self.negator.is_some() && result != ParamType::Exact(SqlType::Bool) {
+            return Err(invalid("only boolean operators can have negators"));
+        }
+        if find_in(cx, &schema, symbol, &types).await?.is_some() {
+            let text = format!("operator {symbol} already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, text));
+        }
+        let check = |it: &Environment<'_>| bind::check_new_operator(it, symbol, &types);
+        cx.bind_with(&[], check).await?;
+        let operand =
+            |ty| Parameter { name: String::new(), mode: ParameterMode::In, ty, default: None };
+        let routine = RoutineDescriptor {
+            oid: 0,
+            is_procedure: false,
+            parameters: types.into_iter().map(operand).collect(),
+            result,
+            is_set: false,
+            // Calls have the properties of the function.
+            volatility: Volatility::Immutable,
+            strict: false,
+            options: Vec::new(),
+            settings: Vec::new(),
+            language: Language::Sql,
+            form: BodyForm::Text,
+            text: String::new(),
+            is_bound: false,
+            writes: false,
+            aggregate: None,
+            operator: Some(OperatorDescriptor {
+                function,
+                commutator: self.commutator.clone(),
+                negator: self.negator.clone(),
+                hashes: self.hashes,
+                merges: self.merges,
+            }),
+        };
+        unscoped::mark(cx, Marker::Operators).await?;
+        add_routine(cx, &schema, &routine_name(symbol), false, routine).await?;
+        let warning = |option: &String| {
+            let mut warning =
+                syntax_error(format!("operator attribute \"{option}\" not recognized"));
+            warning.object.get_or_insert_default().severity = Some("WARNING");
+            warning
+        };
+        Ok((Self::NAME.into(), self.unknown.iter().map(warning).collect()))
+    }
+}
+
+impl Run for AlterOperator {
+    const NAME: &str = "ALTER OPERATOR";
+
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
+        let (group, oid) = find_own(cx, &self.operator).await?;
+        cx.open.catalog.note_subject((PG_OPERATOR, oid, 0));
+        object_locks::admit_queries(cx);
+        let old = rights::begin_change_of_routine(cx, group.id, oid).await?;
+        let (role, mut new) = (owner::new_owner(cx, &old.schema, &self.owner).await?, old.clone());
+        new.rights.parts.entry(oid).or_default().give_to(role);
+        Catalog::of(cx).update(&old, new)?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Run<WithRows> for DropOperator {
+    const NAME: &str = "DROP OPERATOR";
+
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        let absent = [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME];
+        for operator in &self.operators {
+            match find_own(cx, operator).await {
+                Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_FUNCTION => {
+                    let name = shown(&operator.name);
+                    notices.push(notice(format!("operator {name} does not exist, skipping")));
+                }
+                Err(error) if self.if_exists && absent.contains(&error.state) => {
+                    notices.push(notice(format!("{}, skipping", error.message)));
+                }
+                found => {
+                    // The schema lock prevents new dependencies on the operator.
+                    let (group, oid) = found?;
+                    let group = object_locks::lock_for_drop(cx, &group).await?;
+                    dropped.push(ObjectAddress::Routine(group, oid));
+                }
+            }
+        }
+        notices.extend(cx.drop_all(dropped, self.cascade).await?);
+        Ok((Self::NAME.into(), notices))
+    }
+}
