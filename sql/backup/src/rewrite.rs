@@ -10,11 +10,13 @@ use sql_catalog::descriptor::cast::{self, Conversion, UserCast};
 use sql_catalog::descriptor::definition::{
     FIRST_USER_OID, ObjectRef, map_oid_constants, map_references,
 };
+use sql_catalog::descriptor::event_trigger::EventTrigger;
 use sql_catalog::descriptor::family::{
     Bound, BoundValue, Child, Family, KeyPart, KeySource, Partitioning,
 };
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use sql_catalog::descriptor::layout::Layout;
+use sql_catalog::descriptor::operator::OperatorDescriptor;
 use sql_catalog::descriptor::policy::{Policy, RowSecurity};
 use sql_catalog::descriptor::publication::{Publication, PublicationEntry, PublishedSchema};
 use sql_catalog::descriptor::rights::{Grant, Rights, TableRights};
@@ -280,6 +282,14 @@ impl Rewriter {
                     self.callable(function);
                 }
             }
+            ObjectDefinition::EventTrigger(EventTrigger {
+                event: _,
+                tags: _,
+                function,
+                enabled: _,
+            }) => {
+                self.callable(function);
+            }
             ObjectDefinition::TextSearch(object) => match object {
                 SearchObject::Configuration(mappings) => self.each(mappings.values_mut().flatten()),
                 SearchObject::Dictionary(SearchDictionary { template: _, options: _ }) => {}
@@ -506,7 +516,18 @@ impl Rewriter {
             is_bound,
             writes: _,
             aggregate,
+            operator,
         } = routine;
+        if let Some(OperatorDescriptor {
+            function,
+            commutator: _,
+            negator: _,
+            hashes: _,
+            merges: _,
+        }) = operator
+        {
+            self.callable(function);
+        }
         self.id(oid);
         self.sql(is_bound.then_some(text));
         let mut types = vec![result];

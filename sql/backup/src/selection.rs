@@ -162,10 +162,13 @@ pub(crate) fn with_dependencies(
             }
         }
     }
-    if found.iter().filter_map(|id| all.get(id)).any(|table| table.search_object().is_some()) {
-        let marker = all.values().find(|table| table.name == Marker::TextSearch.name());
-        found.extend(marker.map(|marker| marker.id));
-    }
+    let needs_marker = |object: &Descriptor| match object.search_object() {
+        Some(_) => Some(Marker::TextSearch.name()),
+        None => object.is_operator_group().then(|| Marker::Operators.name()),
+    };
+    let markers: BTreeSet<&str> =
+        found.iter().filter_map(|id| needs_marker(all.get(id)?)).collect();
+    found.extend(all.values().filter(|it| markers.contains(it.name.as_str())).map(|it| it.id));
     Ok(found)
 }
 

@@ -5,6 +5,7 @@ pub mod colocation;
 mod column;
 pub mod database;
 pub mod definition;
+pub mod event_trigger;
 pub mod extension;
 pub mod family;
 pub mod foreign_key;
@@ -14,6 +15,7 @@ pub mod locality;
 pub mod logins;
 pub mod method;
 mod named;
+pub mod operator;
 pub mod policy;
 pub mod publication;
 mod relation;
@@ -36,6 +38,7 @@ use std::sync::Arc;
 use sql_values::extension::Extension;
 use sql_values::types::{Held, Loaded, NamedCollation, UserType};
 
+use crate::function::Callable;
 pub use column::{CheckDescriptor, ColumnDescriptor, ColumnTuning, Identity};
 use database::{DatabaseId, QualifiedTableId};
 pub use index::{Deferral, IndexDescriptor};
@@ -139,6 +142,8 @@ pub enum ObjectDefinition {
     Extension(Extension, Option<String>),
     /// A user-defined cast.
     Cast(cast::UserCast),
+    /// An event trigger.
+    EventTrigger(event_trigger::EventTrigger),
     /// A text search configuration or dictionary.
     TextSearch(SearchObject),
     /// An [`unscoped::Marker`].
@@ -348,6 +353,15 @@ impl Descriptor {
         }
     }
 
+    /// Returns the function of a cast or an event trigger.
+    pub fn own_function(&self) -> Option<Callable> {
+        match self.definition()? {
+            ObjectDefinition::Cast(cast) => cast.function(),
+            ObjectDefinition::EventTrigger(trigger) => Some(trigger.function),
+            _ => None,
+        }
+    }
+
     /// Returns the object class for privilege checks.
     pub fn securable(&self) -> Securable {
         match self {
@@ -381,6 +395,7 @@ impl Descriptor {
             }
             ObjectDefinition::TextSearch(_) => ObjectKind::SearchDictionary,
             ObjectDefinition::Statistics(_) => ObjectKind::Statistics,
+            ObjectDefinition::EventTrigger(_) => ObjectKind::EventTrigger,
         }
     }
 }

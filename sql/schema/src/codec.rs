@@ -1,6 +1,7 @@
 //! How descriptors are stored: a version byte, then protobuf. Tags are never reused.
 
 mod cast;
+mod event_trigger;
 mod family;
 mod gates;
 mod index;
@@ -142,6 +143,9 @@ struct Table {
     /// Since version 22: it is a cast.
     #[prost(message, optional, tag = "330")]
     cast: Option<cast::StoredCast>,
+    /// Since version 23: it is an event trigger.
+    #[prost(message, optional, tag = "730")]
+    event_trigger: Option<event_trigger::StoredEventTrigger>,
     /// Since version 22: it is a text search configuration or dictionary.
     #[prost(message, optional, tag = "331")]
     search_object: Option<text_search::StoredSearchObject>,
@@ -414,6 +418,7 @@ const TYPE: u32 = 3;
 const ROUTINES: u32 = 6;
 const COLLATION: u32 = 7;
 const UNSCOPED: u32 = 330;
+const EVENT_TRIGGER: u32 = 730;
 const SEARCH_CONFIGURATION: u32 = 331;
 const SEARCH_DICTIONARY: u32 = 332;
 const EXTENSION: u32 = 8;
@@ -570,6 +575,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         roles,
         collation: descriptor.collation().map(|collation| encode_collation(collation)),
         cast: descriptor.cast().map(cast::encode),
+        event_trigger: descriptor.event_trigger().map(|(_, it)| event_trigger::encode(it)),
         search_object: descriptor.search_object().map(|(_, it)| text_search::encode(it)),
         is_marker: matches!(descriptor.definition(), Some(ObjectDefinition::Marker)),
         extension: installed_by(descriptor).map(|extension| extension.name().to_owned()),
@@ -591,6 +597,7 @@ pub(crate) fn encode_object(object: Object) -> Bytes {
         ObjectKind::Routines => ROUTINES,
         ObjectKind::Collation => COLLATION,
         ObjectKind::Unscoped => UNSCOPED,
+        ObjectKind::EventTrigger => EVENT_TRIGGER,
         ObjectKind::SearchConfiguration => SEARCH_CONFIGURATION,
         ObjectKind::SearchDictionary => SEARCH_DICTIONARY,
         ObjectKind::Extension => EXTENSION,
@@ -613,6 +620,7 @@ pub(crate) fn decode_object(bytes: &[u8]) -> SqlResult<Object> {
         ROUTINES => ObjectKind::Routines,
         COLLATION => ObjectKind::Collation,
         UNSCOPED => ObjectKind::Unscoped,
+        EVENT_TRIGGER => ObjectKind::EventTrigger,
         SEARCH_CONFIGURATION => ObjectKind::SearchConfiguration,
         SEARCH_DICTIONARY => ObjectKind::SearchDictionary,
         EXTENSION => ObjectKind::Extension,
@@ -768,6 +776,8 @@ fn take_definition(stored: &mut Table) -> SqlResult<Option<ObjectDefinition>> {
         ObjectDefinition::Collation(decode_collation(collation)?)
     } else if let Some(cast) = stored.cast.take() {
         ObjectDefinition::Cast(cast::decode(cast)?)
+    } else if let Some(trigger) = stored.event_trigger.take() {
+        ObjectDefinition::EventTrigger(event_trigger::decode(trigger)?)
     } else if let Some(object) = stored.search_object.take() {
         ObjectDefinition::TextSearch(text_search::decode(object))
     } else if let Some(all) = stored.publications.take() {

@@ -20,6 +20,7 @@ pub mod commit_mark;
 mod dependents;
 mod drafts;
 mod epoch;
+pub mod event_triggers;
 mod fork;
 mod glance;
 mod locks;
@@ -264,6 +265,8 @@ pub struct TxnCatalog {
     has_nested_change: bool,
     /// The transaction may have intents on the keys of names.
     has_written_names: bool,
+    /// The running statement's changes, if event triggers wait for them.
+    journal: Option<Box<event_triggers::Journal>>,
     /// The schemas that the transaction may have created or dropped.
     changed_schemas: SchemaNames,
     /// User-defined schemas and their OIDs, if loaded.
@@ -315,6 +318,7 @@ impl TxnCatalog {
             unnumbered: BTreeSet::new(),
             has_nested_change: false,
             has_written_names: false,
+            journal: None,
             changed_schemas: SchemaNames::default(),
             schemas: None,
             temporary: None,
@@ -586,6 +590,7 @@ impl TxnCatalog {
         codec::check_writable(old, &table, txn.version())?;
         self.check_outlives_nothing(&table)?;
         self.note_copied_types(old, &table);
+        self.note_write(old, Some(&table));
         self.has_written_names = true;
         let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
         for (name, object) in &gone {
@@ -645,6 +650,7 @@ impl TxnCatalog {
             txn.delete(keys::build(table.id, index.id)).or_sql()?;
         }
         links::write(txn, Some(table), None)?;
+        self.note_write(Some(table), None);
         schema_notes::replaced(txn, self.database, Some(table))?;
         self.statistics.drop_table(txn, table)?;
         if let Some(table) = table.relation() {

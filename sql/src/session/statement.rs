@@ -12,6 +12,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::context::session_context;
 use super::cursor::plpgsql;
+use super::event_triggers;
 use super::portal::{self, check_same, current_of, listing, returns_rows};
 use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
 use super::{Mode, Session, Step, admission, as_of, control, explain, nested_ddl, procedure};
@@ -290,7 +291,20 @@ impl Session {
                 };
                 let change = called.as_ref().map_or(change, |(change, _)| change);
                 let mut plain = None;
-                match sql_ddl::runs_alone(change).map(|what| self.forbid_transaction(what)) {
+                let mut command = None;
+                if self.running.changes_schema {
+                    let mut cx = self.statement_context()?;
+                    command = sql_ddl::events::command(&mut cx.editor(), change).await?;
+                }
+                let is_alone = sql_ddl::runs_alone(change).map(|what| {
+                    self.forbid_transaction(what)?;
+                    match command.is_some() && sql_ddl::has_first_step(change) {
+                        // A trigger could not undo the first of the two transactions.
+                        true => Err(SqlError::unsupported(format!("{what} with an event trigger"))),
+                        false => Ok(()),
+                    }
+                });
+                match is_alone {
                     Some(Ok(())) => Box::pin(self.commit_first_step(change, sink)).await?,
                     Some(Err(refusal)) => {
                         let mut cx = self.statement_context()?;
@@ -313,6 +327,9 @@ impl Session {
                 self.state.validate_reads(self.running.changes_schema);
                 let mut cx = self.statement_context()?;
                 cx.open.change = cx.open.alone.then(|| parsed.text.clone());
+                if let Some(command) = &mut command {
+                    Box::pin(event_triggers::before(&mut cx, command, change)).await?;
+                }
                 let done = match &called {
                     Some((_, arguments)) => {
                         let done = Box::pin(sql_ddl::run(
@@ -325,7 +342,12 @@ impl Session {
                     }
                     None => Box::pin(sql_ddl::run(&mut cx.editor_with(), change)).await,
                 };
-                let (tag, notices) = done?;
+                let (tag, notices) = match command {
+                    Some(command) => {
+                        Box::pin(event_triggers::after(&mut cx, command, change, done)).await?
+                    }
+                    None => done?,
+                };
                 self.state.validate_reads(false);
                 self.apply_loads(false).await?;
                 if self.temporary.is_some() {

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sql_catalog::descriptor::event_trigger::TriggerEvent;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::FunctionRef;
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Memory, Reservation};
-use sql_values::types::{CompositeType, Handle, Loaded, SqlType};
+use sql_values::types::{CompositeType, Datum, Handle, Loaded, SqlType};
 use txn::Timestamp;
 
 use crate::cursors::Cursors;
@@ -44,6 +45,8 @@ pub struct Shared {
     pub schema_changes_held: Option<Reservation>,
     /// The memory of the deferred checks and triggers of small statements.
     deferred_held: Option<Reservation>,
+    /// The event for which the innermost event trigger runs.
+    pub(crate) event: Option<Arc<DdlEvent>>,
 }
 
 impl Shared {
@@ -69,6 +72,16 @@ pub struct LoggedChange {
     pub role: String,
     /// It created a temporary object.
     pub is_temporary: bool,
+}
+
+/// What an event trigger learns about its statement.
+pub struct DdlEvent {
+    /// The point in the statement.
+    pub event: TriggerEvent,
+    /// The command tag.
+    pub tag: String,
+    /// The rows of the function that reports on this event.
+    pub rows: Vec<Vec<Datum>>,
 }
 
 /// One line of an error context.

@@ -39,4 +39,4 @@ pub mod context;
 
 pub mod plpgsql;
 
-pub use call_state::LoggedChange;
+pub use call_state::{DdlEvent, LoggedChange};

@@ -718,7 +718,13 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn with_names(&self, text: &str) -> String {
-        let text = map_references(text, |object, _| self.object_called(object));
+        let text = map_references(text, |object, label| {
+            match self.referenced(object).filter(Descriptor::is_operator_group) {
+                // The label is only the symbol's first character.
+                Some(group) => Some(format!("{}.{label}", quoted_identifier(&group.schema))),
+                None => self.object_called(object),
+            }
+        });
         let text = map_provided(&text, |provider, label| match provider {
             _ if let Some(ty) = SqlType::from_typname(label)
                 && ty.yields_to_users()

@@ -342,6 +342,17 @@ impl Binder<'_> {
             return self.explicit_cast(arg, ty, place, position);
         }
         let (function, args, ty) = self.any_function(callee, given, position)?;
+        self.resolved_call(function, args, ty, position)
+    }
+
+    /// Builds the call of a chosen function, whose arguments are coerced.
+    pub(super) fn resolved_call(
+        &mut self,
+        function: FunctionRef,
+        args: Vec<Expr>,
+        ty: SqlType,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
         match function.body {
             Body::UserFunction(ref written) => {
                 self.record_user_call(&function, written, false, position)?;
@@ -465,7 +476,7 @@ impl Binder<'_> {
     }
 
     /// Binds one of [`CONDITIONALS`].
-    fn conditional(
+    pub(super) fn conditional(
         &mut self,
         name: &str,
         args: Vec<LocatedExpr>,
@@ -693,6 +704,9 @@ impl Binder<'_> {
                     "a column definition list is required for functions returning \"record\"";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
             };
+            if sql_catalog::function::CROSSTAB.contains(&function.oid) {
+                return Ok((Some(super::extension::as_user_function(&function)?), args, columns));
+            }
             let fields = args.first().and_then(|row| row_fields(&self.levels, row));
             match fields.filter(|_| function.with_type) {
                 // The row argument already has named fields.

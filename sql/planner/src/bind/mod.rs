@@ -82,6 +82,7 @@ mod udf;
 mod update;
 mod user_aggregate;
 mod user_cast;
+mod user_operator;
 mod view;
 mod window;
 mod with;
@@ -131,6 +132,7 @@ pub use trigger::{DOCUMENT_TRIGGERS, bind_trigger_condition, columns_of_conditio
 pub use type_name::{ROW_TYPE, find_type};
 pub use udf::{Arguments, bind_cast, bind_free};
 pub(crate) use udf::{bind_as, bind_typed};
+pub use user_operator::check_new_operator;
 pub use view::{QueryDescription, view_column_sources};
 pub(crate) use view::{bind_view, described};
 pub use write_rules::as_generated;

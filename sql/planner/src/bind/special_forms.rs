@@ -7,7 +7,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, BinaryOperator, CeilFloorKind, Value};
 
-use super::resolve::{catalog_operator, operator_name};
+use super::resolve::operator_name;
+use super::user_operator::written_name;
 use super::{Binder, LocatedExpr};
 
 impl Binder<'_> {
@@ -178,8 +179,7 @@ impl Binder<'_> {
             E::Prefixed { prefix, value } => {
                 let position = self.origin.source_map.operator_before(value);
                 let value = self.located(value)?;
-                let name = catalog_operator(&prefix.value);
-                self.operator(name, vec![value], position)
+                self.written_prefix(&prefix.value, value, position)
             }
             // A row as a value.
             E::QualifiedWildcard(table, _) => {
@@ -250,6 +250,12 @@ impl Binder<'_> {
             return self.quantified_subquery(&name, input, query, all, position);
         }
         let (array, wanted) = (self.located(right)?, input.0.ty().base().array());
+        let types = [input.0.ty(), array.0.ty().element().unwrap_or(SqlType::Unknown)];
+        if self.find_user_operator(&written_name(op), &types, position)?.is_some() {
+            return Err(SqlError::unsupported("a user-defined operator with ANY or ALL")
+                .hint("Use EXISTS with unnest.")
+                .at_if(position));
+        }
         let wanted = wanted.unwrap_or(sql_values::types::TypeId::Text.array());
         let (array, place) = self.as_collated_array(right, array, wanted)?;
         let array = match (array.ty(), &array) {

@@ -16,6 +16,7 @@ use sql_values::types::{CollationDef, SqlType};
 use txn::version::{Gate, GateError, NodeVersion};
 
 mod newer_expressions;
+mod version_4;
 
 /// A version byte, its gate, and the test for descriptors that need it.
 struct GatedVersion {
@@ -27,6 +28,7 @@ struct GatedVersion {
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion { byte: 23, gate: Gate::Definitions4, is_needed: records_home },
+    GatedVersion { byte: 23, gate: Gate::Definitions4, is_needed: version_4::are_in },
     GatedVersion {
         byte: 23,
         gate: Gate::ChangeOrder,

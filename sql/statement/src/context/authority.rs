@@ -303,7 +303,8 @@ pub fn noun(table: &Descriptor) -> &'static str {
         ObjectKind::Table if table.relation().is_some_and(|table| system::is_view(table)) => "view",
         ObjectKind::MaterializedView => "materialized view",
         ObjectKind::Type => "type",
-        ObjectKind::Routines => "function",
+        ObjectKind::Routines => table.routine_noun(),
+        ObjectKind::EventTrigger => "event trigger",
         ObjectKind::Collation => "collation",
         ObjectKind::Unscoped => "cast",
         ObjectKind::SearchConfiguration => "text search configuration",
@@ -318,6 +319,7 @@ pub fn noun(table: &Descriptor) -> &'static str {
 pub fn name_in_errors(table: &Descriptor) -> &str {
     match table.definition() {
         Some(ObjectDefinition::Routines(_)) => table.routine_name(),
+        _ if let Some((name, _)) = table.event_trigger() => name,
         Some(ObjectDefinition::Collation(collation)) => &collation.def.name,
         Some(ObjectDefinition::Extension(extension, _)) => extension.name(),
         Some(ObjectDefinition::TextSearch(_)) => table.search_object().map_or("", |(name, _)| name),
