@@ -233,10 +233,10 @@ impl Session {
         let memory = engine.memory.session();
         let settings = Settings::new(user, startup)?.charged_to(&memory);
         let started = engine.now();
-        let settings = settings.on_node(engine.db.settings());
         let scheduler = SessionScheduler::new(&engine.admission);
         let interrupt = Interrupt::new(scheduler.clone());
         let audit_log = audit::SessionLog::new(&engine);
+        let settings = settings.on_node(engine.db.settings());
         Ok(Session {
             recorder: Box::new(Recorder::new(
                 engine.monitor.clone(),
