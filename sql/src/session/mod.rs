@@ -33,6 +33,7 @@ pub mod copy_lines;
 mod copy_out;
 mod cursor;
 mod defaults;
+mod event_triggers;
 mod events;
 mod explain;
 mod extended;
@@ -237,6 +238,7 @@ impl Session {
         let scheduler = SessionScheduler::new(&engine.admission, engine.database);
         let interrupt = Interrupt::new(scheduler.clone());
         let audit_log = audit::SessionLog::new(&engine);
+        let settings = settings.on_node(engine.db.settings());
         Ok(Session {
             recorder: Box::new(Recorder::new(
                 engine.monitor.clone(),

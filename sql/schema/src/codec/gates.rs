@@ -18,6 +18,7 @@ use txn::version::{Gate, GateError, NodeVersion};
 use super::index::FIRST_COLLATION_VERSION;
 
 mod newer_expressions;
+mod version_4;
 
 /// A version byte, its gate, and the test for descriptors that need it.
 struct GatedVersion {
@@ -29,6 +30,7 @@ struct GatedVersion {
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion { byte: 23, gate: Gate::Definitions4, is_needed: records_home },
+    GatedVersion { byte: 23, gate: Gate::Definitions4, is_needed: version_4::are_in },
     GatedVersion {
         byte: 23,
         gate: Gate::ChangeOrder,
