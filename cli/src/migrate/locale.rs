@@ -1,7 +1,7 @@
 //! Gives a missing target the source's locale, and finds where the two order text differently.
 //!
-//! Meridian orders every language with ICU. The C library agrees on letters, but not on all
-//! punctuation and symbols, so only the data can tell whether that matters.
+//! Meridian orders every language with ICU, which only approximates the C library. Only the data can
+//! tell whether that matters.
 
 use anyhow::Context;
 
@@ -153,8 +153,9 @@ pub(super) async fn check(
     } else if let (Some(name), "c") = (from.order(), from.provider.as_str()) {
         findings.differ(
             format!(
-                "The source sorts text by the C library's {name}, and Meridian by ICU's. They \
-                 order some punctuation and symbols differently."
+                "The source sorts text by the C library's {name}, which Meridian approximates \
+                 with ICU. They can differ for rare characters, and for values that differ only \
+                 in punctuation."
             ),
             "--check compares the order of all stored text, and names each column that differs.",
         );

@@ -29,14 +29,17 @@ pub(crate) struct Compare {
     /// cast to this file.
     #[arg(long, requires = "expressions")]
     record: Option<PathBuf>,
-    /// Connection string ("host=… dbname=…") of an empty PostgreSQL database with collation C. By
-    /// default Meridian is compared with itself: with and without indexes, planner rules and
+    /// Connection string ("host=… dbname=…") of an empty PostgreSQL database with the same
+    /// collation. By default Meridian is compared with itself: with and without indexes, planner rules and
     /// batching, and a whole query against its partitions.
     #[arg(long)]
     postgres: Option<String>,
     /// Use the Meridian at this host:port instead of starting one.
     #[arg(long)]
     address: Option<String>,
+    /// The database at --address, for example one with a locale.
+    #[arg(long, requires = "address")]
+    database: Option<String>,
     /// The Meridian binary to start. By default, the one beside this program.
     #[arg(long)]
     meridian: Option<PathBuf>,
@@ -91,12 +94,13 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
     server.ensure()?;
     let (host, port) =
         server.address().rsplit_once(':').context("the address must be host:port")?;
+    let database = compare.database.as_deref().unwrap_or("defaultdb");
     let run = Run {
         seed: compare.seed,
         first: compare.first,
         statements: compare.statements,
         connections: compare.connections,
-        ours: format!("host={host} port={port} user=root dbname=defaultdb"),
+        ours: format!("host={host} port={port} user=root dbname={database}"),
         theirs: compare.postgres.clone(),
         is_steered: compare.steer,
         settings: compare.set.clone(),

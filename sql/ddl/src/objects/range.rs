@@ -44,7 +44,7 @@ pub(super) async fn create_range(
         check_difference(cx, difference, subtype).await?;
     }
     // Ranges compare their bounds without a type, and so by bytes.
-    let (locale, mut subtype) = (cx.open.catalog.locale(), subtype);
+    let (locale, mut subtype) = (cx.open.catalog.locale(), subtype.with_typmod(-1));
     if locale.affects(subtype) {
         subtype = lookup::collated(cx, subtype, new.collation.as_ref()).await?;
     }
@@ -78,7 +78,7 @@ pub(super) async fn create_range(
     let oid = Catalog::of(cx).allocate(OIDS).await?;
     let ty = RangeType {
         identity: identity(oid, &schema, &name.name),
-        subtype: subtype.with_typmod(-1),
+        subtype,
         multirange: identity(oid + 2, &other_schema, &multirange.name),
     };
     let ty = ty.kept()?;

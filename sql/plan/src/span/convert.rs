@@ -140,7 +140,8 @@ fn position(ty: SqlType, value: Datum, zone: &dyn Fn() -> Zone) -> Position {
             Position::At(Datum::TimestampTz(finite(local.saturating_sub(offset))))
         }
         // Partition bounds are strings, which the sort key of a deterministic collation contains.
-        (Form::Text | Form::Padded, Datum::Bytea(key)) => {
+        // A `character` key would lose the bound's trailing blanks.
+        (Form::Text, Datum::Bytea(key)) => {
             let text = ty.text_order().and_then(|order| order.text_in(&key).map(Datum::text));
             Position::At(text.unwrap_or(Datum::Bytea(key)))
         }

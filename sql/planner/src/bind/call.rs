@@ -631,7 +631,7 @@ impl Binder<'_> {
             && matches!(args.as_slice(), [Expr::Row(..)]);
         let args = if counts_rows { self.normalize_values(args)? } else { args };
         let (function, args) = in_collation(&self.resolver, function, args)?;
-        let order = order.into_iter().map(|key| self.resolver.in_database_order(key));
+        let order = order.into_iter().map(|key| self.resolver.in_database_order(key, None));
         let order = order.collect::<SqlResult<_>>()?;
         let call = AggregateCall { function, args, distinct, filter, order, ty, fold };
         self.levels.note_aggregate(call, position)

@@ -5,7 +5,9 @@
 use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::{Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{C_COLLATION, CollationDef, DEFAULT_COLLATION, Derivation, SqlType};
+use sql_values::stack::grow_stack;
+use sql_values::types::pattern::of_fields;
+use sql_values::types::{C_COLLATION, CollationDef, DEFAULT_COLLATION, Datum, Derivation, SqlType};
 
 use super::Resolver;
 use super::comparable::{constant, internal_function};
@@ -65,8 +67,24 @@ impl Resolver<'_> {
         Ok(found)
     }
 
+    /// Returns the pattern that orders an expression. A row's value lacks the COLLATE clauses that
+    /// the optimizer drops.
+    fn written_pattern(&self, expr: &Expr) -> Datum {
+        match expr {
+            Expr::Row(parts, _) => {
+                grow_stack(|| of_fields(parts.iter().map(|part| self.written_pattern(part))))
+            }
+            expr => self.locale.pattern(expr.ty()),
+        }
+    }
+
     /// Makes a sort key follow the database's collation, unless it has another.
-    pub(super) fn in_database_order(&self, key: SortKey) -> SqlResult<SortKey> {
+    /// `source` is the expression that computes the key's slot, if it has one.
+    pub(super) fn in_database_order(
+        &self,
+        key: SortKey,
+        source: Option<&Expr>,
+    ) -> SqlResult<SortKey> {
         let ty = key.expr.ty();
         if key.ordered_as.is_some() || !self.locale.affects(ty) {
             return Ok(key);
@@ -82,7 +100,10 @@ impl Resolver<'_> {
             (None, SqlType::Composite(_)) => SqlType::Record,
             _ => ty.base(),
         };
-        let pattern = constant(self.locale.pattern(key.expr.ty()));
+        let pattern = constant(self.written_pattern(source.unwrap_or(&key.expr)));
+        if matches!(pattern, Expr::Const(Datum::Null, _)) {
+            return Ok(key);
+        }
         let function = internal_function(self, "comparable_form")?.into();
         Ok(SortKey { expr: Expr::Call { function, args: vec![key.expr, pattern], ty }, ..key })
     }

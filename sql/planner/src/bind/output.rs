@@ -129,7 +129,7 @@ pub(crate) fn check_ordered(ty: SqlType, what: &str) -> SqlResult<()> {
 impl Binder<'_> {
     /// Builds a sort key. By default, NULL sorts above all values.
     pub(crate) fn sort_key(&self, expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
-        self.resolver.in_database_order(written_key(expr, options)?)
+        self.resolver.in_database_order(written_key(expr, options)?, None)
     }
 }
 

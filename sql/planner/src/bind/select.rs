@@ -174,12 +174,8 @@ fn finish_select(
     let types: Vec<SqlType> = exprs.iter().map(Expr::ty).collect();
     let slot =
         |index: usize| Expr::Slot(index, types.get(index).copied().unwrap_or(SqlType::Unknown));
+    let keys = sort_keys(binder, &parts.order, &exprs, slot)?;
     let mut node = Node::Project(node::Project { input: Box::new(node), exprs });
-    let keys: Vec<SortKey> = parts
-        .order
-        .iter()
-        .map(|(index, options)| binder.sort_key(slot(*index), options))
-        .collect::<SqlResult<_>>()?;
     let mut on = None;
     match distinct {
         None | Some(Distinct::All) => {}
@@ -201,6 +197,21 @@ fn finish_select(
         node = Node::Project(node::Project { input: Box::new(node), exprs });
     }
     Ok((node, columns))
+}
+
+/// Builds the keys of ORDER BY. `slot` gives the slot of the projection `exprs` for each position.
+fn sort_keys(
+    binder: &Binder<'_>,
+    order: &[(usize, ast::OrderByOptions)],
+    exprs: &[Expr],
+    slot: impl Fn(usize) -> Expr,
+) -> SqlResult<Vec<SortKey>> {
+    let key = |(index, options): &(usize, ast::OrderByOptions)| {
+        let key = output::written_key(slot(*index), options)?;
+        let source = if let Expr::Slot(at, _) = key.expr { exprs.get(at) } else { None };
+        binder.resolver.in_database_order(key, source)
+    };
+    order.iter().map(key).collect()
 }
 
 /// Returns the positions of the ORDER BY and DISTINCT ON keys among the outputs and extras.
@@ -230,11 +241,7 @@ fn first_rows(binder: &Binder<'_>, node: Node, parts: &mut BoundSelect) -> SqlRe
         let slot = Expr::Slot(exprs.len(), targets[index].ty());
         exprs.push(std::mem::replace(targets[index], slot));
     }
-    let keys: Vec<SortKey> = parts
-        .order
-        .iter()
-        .map(|(index, options)| binder.sort_key(targets[*index].clone(), options))
-        .collect::<SqlResult<_>>()?;
+    let keys = sort_keys(binder, &parts.order, &exprs, |index| targets[index].clone())?;
     let on = parts.distinct_on.iter().map(|index| targets[*index].clone()).collect();
     let input = sorted(Node::Project(node::Project { input: Box::new(node), exprs }), &keys);
     Ok(Node::Distinct(node::Distinct { input: Box::new(input), on }))

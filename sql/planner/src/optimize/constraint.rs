@@ -12,7 +12,7 @@ use crate::bind::KEY;
 pub(super) struct KeyColumn {
     pub(super) slot: usize,
     pub(super) ty: SqlType,
-    /// Partition bounds cannot be searched for NULL.
+    /// Partition bounds can be searched neither for NULL nor by sort keys of `character`.
     pub(super) is_partition_key: bool,
 }
 
@@ -163,6 +163,7 @@ impl KeyColumn {
         let Expr::Call { function, args, .. } = expr else { return false };
         let cast = facts.functions.cast(SqlType::Char(None), SqlType::Text);
         self.ty.form() == Form::Padded
+            && !self.is_partition_key
             && matches!(args.as_slice(), [input] if self.is(input))
             && cast.is_some_and(|cast| cast.method == CastMethod::Function(function.oid))
     }

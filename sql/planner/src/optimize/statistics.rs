@@ -76,6 +76,7 @@ impl TableProfile {
 /// The assumed distribution of a slot's values.
 #[derive(Clone)]
 pub(super) struct Column {
+    /// The type that orders the values.
     pub(super) ty: SqlType,
     /// The number of values that the rows are drawn from, at least one. Conditions on other
     /// columns do not reduce it, so it may exceed the row count.
@@ -163,7 +164,7 @@ impl Column {
             source: Some((table.id, rows)),
             statistics: Some((all.clone(), id)),
             grouped: Some((all.clone(), id)),
-            ..Column::computed(ty, distinct.min(rows))
+            ..Column::computed(table.locale.ordered(ty), distinct.min(rows))
         })
     }
 
@@ -224,7 +225,8 @@ impl Column {
     }
 
     fn statistics(&self) -> Option<&ColumnStatistics> {
-        self.statistics.as_ref().and_then(|(all, id)| all.column(*id, self.ty))
+        let (all, id) = self.statistics.as_ref()?;
+        all.columns.iter().find(|column| column.id == *id)
     }
 
     pub(super) fn width(&self) -> u32 {

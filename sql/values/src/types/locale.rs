@@ -19,6 +19,9 @@ use crate::loaded::{self, Loaded};
 
 /// The longest name of a locale, in bytes.
 const MAX_NAME_BYTES: usize = 128;
+/// Makes ICU ignore spaces, punctuation and symbols other than currencies, as the GNU C library does.
+/// Bytes then break the ties, which is closer to that library than ICU's fourth level.
+const LIKE_GLIBC: &str = "-u-ka-shifted-kv-symbol";
 const STRINGS: [TypeId; 3] = [TypeId::Text, TypeId::Char, TypeId::Citext];
 
 /// A database's locale. The default value orders text by bytes, and maps case like "C.UTF-8".
@@ -84,7 +87,7 @@ impl Definition {
                     Some(CaseRules::Turkic) => CaseRules::Turkic,
                     _ => CaseRules::Database,
                 };
-                (icu_locale_of(collate)?, case)
+                (icu_locale_of(collate)?.map(|locale| locale + LIKE_GLIBC), case)
             }
             _ => return Err(SqlError::internal("a locale has two or three names")),
         };

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use super::json::{Json, Step, Writer};
-use super::{Datum, Form, IcuOrder, Names, Record, SqlType, TypeId};
+use super::{DEFAULT_COLLATION, Datum, Form, IcuOrder, Names, Record, SqlType, TypeId};
 use crate::error::SqlResult;
 use crate::stack::grow_stack;
 
@@ -38,6 +38,24 @@ pub fn pattern_of(ty: SqlType) -> Datum {
             let order = order.map_or(Datum::Null, |order| Datum::text(order.text()));
             Datum::Array(vec![Datum::Bool(is_padded), order].into())
         }
+    }
+}
+
+/// Like [`pattern_of`], for the pattern that a record carries. It has FALSE as the collation of
+/// strings that are declared to be bytewise, so that the database's collation leaves them alone.
+pub(super) fn own_pattern(ty: SqlType) -> Datum {
+    match (ty.element(), ty.underlying()) {
+        (Some(element), _) => own_pattern(element),
+        (None, SqlType::Composite(row)) => {
+            of_fields(row.get().fields.iter().map(|field| own_pattern(field.ty)))
+        }
+        _ if ty.derivation().is_some()
+            && ty.text_order().is_none()
+            && ty.collation_oid() != DEFAULT_COLLATION =>
+        {
+            Datum::Array(vec![Datum::Bool(ty.form() == Form::Padded), Datum::Bool(false)].into())
+        }
+        _ => pattern_of(ty),
     }
 }
 
@@ -90,17 +108,24 @@ fn key_text(text: &str, order: &IcuOrder) -> String {
 
 /// Returns the pattern of a record's field, which has `order` unless the record gives it another.
 fn field_pattern(record: &Record, at: usize, order: &Datum) -> Datum {
-    let own = match record.pattern() {
-        Some(Datum::Record(patterns)) => patterns.get(at),
-        _ => None,
-    };
-    let is_padded = match own {
-        Some(Datum::Array(how)) if let [is_padded, Datum::Null] = &how[..] => is_padded.clone(),
-        Some(own @ Datum::Array(_)) => return own.clone(),
-        _ if record.declared().contains(&(at, SqlType::Name.oid())) => return Datum::Null,
-        _ => Datum::Bool(false),
-    };
-    Datum::Array(vec![is_padded, order.clone()].into())
+    match record.pattern() {
+        _ if record.declared().contains(&(at, SqlType::Name.oid())) => Datum::Null,
+        Some(Datum::Record(own)) => with_default(own.get(at).unwrap_or(&Datum::Null), order),
+        _ => with_default(&Datum::Null, order),
+    }
+}
+
+/// Gives `order` to the parts of a pattern that have no collation.
+fn with_default(pattern: &Datum, order: &Datum) -> Datum {
+    let of_string = |is_padded: &Datum| Datum::Array(vec![is_padded.clone(), order.clone()].into());
+    match pattern {
+        Datum::Null => of_string(&Datum::Bool(false)),
+        Datum::Array(how) if let [is_padded, Datum::Null] = &how[..] => of_string(is_padded),
+        Datum::Record(fields) => {
+            Datum::record(fields.iter().map(|field| with_default(field, order)).collect())
+        }
+        own => own.clone(),
+    }
 }
 
 /// Replaces a document's strings by their sort keys. Keys would change the order of an object's

@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, BytesMut};
 
 use super::array::write_quoted;
 use super::definition::{Codec, Form, Named, TypeDef};
-use super::pattern::{of_fields, pattern_of};
+use super::pattern::{of_fields, own_pattern};
 use super::size::{BYTES_CAP, datum_bytes};
 use super::wire::{invalid, read_sized, too_short, write_sized};
 use super::{Datum, SqlType, TextFormat, UserType};
@@ -56,8 +56,8 @@ impl Record {
     /// Drivers choose a decoder by the OID that the binary form gives each field. The types also
     /// determine how the record's strings compare.
     pub fn with_types(mut self, types: impl Iterator<Item = SqlType> + Clone) -> Record {
-        if types.clone().any(|ty| !pattern_of(ty).is_null()) {
-            self = self.with_pattern(of_fields(types.clone().map(pattern_of)));
+        if types.clone().any(|ty| !own_pattern(ty).is_null()) {
+            self = self.with_pattern(of_fields(types.clone().map(own_pattern)));
         }
         let differing = types.zip(self.iter()).enumerate().filter_map(|(at, (ty, value))| {
             let ty = ty.base();

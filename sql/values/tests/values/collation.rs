@@ -9,9 +9,15 @@ const TEXTS: [&str; 18] = [
 
 #[test]
 fn keys_are_ordered_as_their_texts() {
-    for locale in
-        ["und", "sv", "und-u-kn-ka-shifted", "und-u-ks-level1", "fr-CA", "und-u-ks-identic"]
-    {
+    for locale in [
+        "und",
+        "sv",
+        "und-u-kn-ka-shifted",
+        "und-u-ks-level1",
+        "fr-CA",
+        "und-u-ks-identic",
+        "en-u-ka-shifted-kv-symbol",
+    ] {
         for is_deterministic in [true, false] {
             let order =
                 IcuOrder::of_text(IcuOrder::new(locale, is_deterministic).unwrap().text()).unwrap();
