@@ -1,6 +1,6 @@
 //! The compaction threads.
 //!
-//! These threads compact until every level is within its size, and delete the files that no
+//! These threads compact until every level is within its size (`levels`), and delete the files that no
 //! snapshot reads any more. fjall's worker only flushes, because a damaged block in one of its
 //! compactions would poison the database. Here it only delays compactions until it is repaired.
 //!
@@ -22,12 +22,15 @@ use std::time::{Duration, Instant};
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace};
 use kv::engine::EngineError;
-use lsm_tree::compaction::MoveDown;
+use lsm_tree::compaction::{MoveDown, PullDown};
 
+use crate::levels::{Due, L1_BYTES, Levels};
 use crate::manifest::IDLE;
+use crate::meter::Meter;
 use crate::reclaim::delete_obsolete;
+use crate::state::LatestState;
 use crate::suspects::Suspects;
-use crate::tiers::{L1_BYTES, Shape};
+use crate::tiers::Shape;
 
 /// Tables in level 0 that start a compaction.
 const L0_TABLES: u8 = 4;
@@ -39,21 +42,18 @@ const BULK_PAUSE: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(500);
 /// Runs in level 0 up to which a step on the tiers waits for other compactions to end.
 const L0_RUNS_PATIENT: usize = 18;
-/// Compactions count as hung if none has finished for this long.
+/// Level 0 waits while a deep level that is being compacted has this multiple of its capacity. That
+/// slows the writers (`pressure`).
+const BACKLOG: f64 = 8.0;
+/// Compactions count as hung if none has finished or read an entry for this long.
 const HUNG_AFTER: Duration = Duration::from_secs(600);
-
-/// The strategy that compacts level 0 at `tables`. The level sizes do not depend on that number.
-fn strategy(tables: u8) -> Arc<Leveled> {
-    let strategy = Leveled::default().with_l0_threshold(tables);
-    Arc::new(strategy.with_table_target_size(L1_BYTES / u64::from(tables)))
-}
 
 /// The strategy with the limits of [`IDLE`].
 pub(crate) fn idle_strategy() -> Arc<Leveled> {
     Arc::new(Leveled::default().with_l0_threshold(IDLE.0).with_table_target_size(IDLE.1))
 }
 
-/// The running threads. Dropping this waits for their current compactions.
+/// The running threads. Dropping this waits for their current compactions, or ends them (`meter`).
 pub(crate) struct Compactor {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -63,6 +63,8 @@ struct Shared {
     space: Keyspace,
     db: Database,
     suspects: Arc<Suspects>,
+    meter: Arc<Meter>,
+    state: LatestState,
     last_ingestion: Mutex<Option<Instant>>,
     /// The sequence number after the last ingestion of a run.
     load_end: AtomicU64,
@@ -71,8 +73,13 @@ struct Shared {
     /// Held by a leveled compaction, if lsm-tree has debug assertions.
     serial: Option<Mutex<()>>,
     running: AtomicUsize,
-    /// When a compaction last finished, or began while no other ran.
-    last_advance: Mutex<Instant>,
+    threads: usize,
+    /// The threads that work on deep levels. That can take minutes, so one is left for level 0.
+    deep: AtomicUsize,
+    /// A thread rewrites a crowded level (FJALL-LEVELS-2).
+    is_rewriting: AtomicBool,
+    /// When a compaction last advanced, or began while no other ran, and the meter's count then.
+    last_advance: Mutex<(Instant, u64)>,
     is_stopped: AtomicBool,
     failure: OnceLock<EngineError>,
 }
@@ -82,6 +89,7 @@ impl Compactor {
         db: &Database,
         space: &Keyspace,
         suspects: &Arc<Suspects>,
+        meter: Arc<Meter>,
         threads: usize,
         has_assertions: bool,
     ) -> Result<Compactor, EngineError> {
@@ -89,17 +97,22 @@ impl Compactor {
             space: space.clone(),
             db: db.clone(),
             suspects: suspects.clone(),
+            meter,
+            state: LatestState::default(),
             last_ingestion: Mutex::default(),
             load_end: AtomicU64::new(0),
             turn: RwLock::default(),
             serial: has_assertions.then(Mutex::default),
             running: AtomicUsize::new(0),
-            last_advance: Mutex::new(Instant::now()),
+            threads: threads.max(1) + 1,
+            deep: AtomicUsize::new(0),
+            is_rewriting: AtomicBool::new(false),
+            last_advance: Mutex::new((Instant::now(), 0)),
             is_stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
         });
         let mut compactor = Compactor { shared, threads: Vec::new() };
-        for _ in 0..=threads.max(1) {
+        for _ in 0..compactor.shared.threads {
             let shared = compactor.shared.clone();
             let builder = thread::Builder::new().name("compaction".into());
             compactor.threads.push(builder.spawn(move || shared.run())?);
@@ -127,16 +140,29 @@ impl Compactor {
         self.shared.leveled(run)
     }
 
+    pub(crate) fn levels(&self) -> Levels {
+        self.shared.levels()
+    }
+
+    /// The state for views. The threads release it once it is outdated.
+    pub(crate) fn state(&self) -> &LatestState {
+        &self.shared.state
+    }
+
     /// Returns true while one of the threads, or fjall's worker, compacts.
     pub(crate) fn is_busy(&self) -> bool {
         self.shared.running.load(Ordering::SeqCst) + self.shared.db.active_compactions() > 0
     }
 
-    /// Returns true while a compaction runs that can be expected to end. lsm-tree reports nothing
-    /// before then, and one that only drops entries writes no file either.
+    /// Returns true while a compaction runs that can be expected to end. One that passes only
+    /// tombstones reports nothing before then.
     pub(crate) fn is_advancing(&self) -> bool {
-        self.shared.running.load(Ordering::SeqCst) > 0
-            && self.shared.last_advance.lock().expect("lock poisoned").elapsed() < HUNG_AFTER
+        let mut last = self.shared.last_advance.lock().expect("lock poisoned");
+        let entries = self.shared.meter.entries();
+        if entries != last.1 {
+            *last = (Instant::now(), entries);
+        }
+        self.shared.running.load(Ordering::SeqCst) > 0 && last.0.elapsed() < HUNG_AFTER
     }
 
     /// Returns true if compactions are too far behind for further ingestions.
@@ -157,6 +183,7 @@ impl Compactor {
 impl Drop for Compactor {
     fn drop(&mut self) {
         self.shared.is_stopped.store(true, Ordering::SeqCst);
+        self.shared.meter.close();
         for handle in self.threads.drain(..) {
             handle.thread().unpark();
             // The panic hook has already reported a panic.
@@ -169,6 +196,7 @@ impl Shared {
     fn run(&self) {
         thread::park_timeout(POLL);
         while !self.is_stopped.load(Ordering::SeqCst) {
+            self.state.forget_outdated(&self.space);
             if self.suspects.blocks_compaction() {
                 thread::park_timeout(POLL);
                 continue;
@@ -190,7 +218,7 @@ impl Shared {
     }
 
     fn note_advance(&self) {
-        *self.last_advance.lock().expect("lock poisoned") = Instant::now();
+        *self.last_advance.lock().expect("lock poisoned") = (Instant::now(), self.meter.entries());
     }
 
     /// Runs at most one compaction. Returns true if the set of tables has changed.
@@ -201,14 +229,77 @@ impl Shared {
         let tree = &self.space.tree;
         let before = tree.current_version().id();
         // Level 0 must not wait for the end of a long compaction, or writes would stall.
-        let is_left_to_tiers = self.shape().step(tables).is_some()
+        let is_left_to_tiers = self.step(tables).is_some()
             && (self.step_tiers(tables)? || tree.l0_run_count() < L0_RUNS_PATIENT);
         // If the turn is taken, another thread works on the tiers, and compacts afterwards.
         if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
-            self.leveled(|| Ok(tree.compact(strategy(tables), self.db.visible_seqno())?))?;
+            self.leveled(|| self.compact_due(tables))?;
         }
+        self.rewrite_crowded()?;
         delete_obsolete(&self.db, &self.space)?;
         Ok(tree.current_version().id() != before)
+    }
+
+    /// Runs the most urgent compaction whose tables no other thread uses.
+    fn compact_due(&self, tables: u8) -> fjall::Result<()> {
+        let (tree, levels) = (&self.space.tree, self.levels());
+        let before = tree.current_version().id();
+        for (due, fullness) in levels.due(tables) {
+            let strategy = Arc::new(levels.strategy(due, tables));
+            let run = || Ok(tree.compact(strategy, self.db.visible_seqno())?);
+            let is_backlog = match due {
+                Due::Top => run().map(|()| false)?,
+                Due::Deep(_) => {
+                    self.in_deep_thread(run)?;
+                    fullness > BACKLOG && self.deep.load(Ordering::SeqCst) > 0
+                }
+            };
+            if is_backlog || tree.current_version().id() != before {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Calls `run`, unless all other threads work on deep levels.
+    fn in_deep_thread(&self, run: impl FnOnce() -> fjall::Result<()>) -> fjall::Result<()> {
+        let add = |deep: usize| (deep + 1 < self.threads).then_some(deep + 1);
+        if self.deep.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).is_err() {
+            return Ok(());
+        }
+        let result = run();
+        self.deep.fetch_sub(1, Ordering::SeqCst);
+        result
+    }
+
+    /// Rewrites a crowded level, unless another thread does. That can take hours, so it holds no turn.
+    fn rewrite_crowded(&self) -> fjall::Result<()> {
+        let due = || Levels::of(&self.space, L1_BYTES, |bytes| self.has_room(bytes)).rewrite();
+        if due().is_none() || self.is_rewriting.swap(true, Ordering::SeqCst) {
+            return Ok(());
+        }
+        // A compaction that began earlier could put a table between those of the level, where the
+        // rewritten ones would overlap it. Later ones leave the level alone.
+        drop(self.turn.write().expect("lock poisoned"));
+        // With assertions, another thread could otherwise move a level into this one.
+        let _alone = self.serial.as_ref().map(|serial| serial.lock().expect("lock poisoned"));
+        let result = due().map_or(Ok(()), |step| {
+            let tables = self.space.tree.level_table_count(step.0.into());
+            tracing::info!(level = step.0, tables, "merging many small table files");
+            self.space.tree.compact(Arc::new(step), self.db.visible_seqno())
+        });
+        self.is_rewriting.store(false, Ordering::SeqCst);
+        Ok(result?)
+    }
+
+    fn has_room(&self, rewritten_bytes: u64) -> bool {
+        fs2::available_space(self.space.path()).is_ok_and(|free| free / 2 > rewritten_bytes)
+    }
+
+    fn levels(&self) -> Levels {
+        // A running rewrite uses up the room that it had at its start.
+        let has_room = |bytes| self.is_rewriting.load(Ordering::SeqCst) || self.has_room(bytes);
+        Levels::of(&self.space, L1_BYTES, has_room)
     }
 
     fn leveled<T>(&self, run: impl FnOnce() -> fjall::Result<T>) -> fjall::Result<T> {
@@ -218,15 +309,17 @@ impl Shared {
         run()
     }
 
-    fn shape(&self) -> Shape {
-        Shape::of(&self.space, self.load_end.load(Ordering::SeqCst))
+    /// Returns the merge of whole levels that level 0 waits for.
+    fn step(&self, tables: u8) -> Option<PullDown> {
+        let shape = Shape::of(&self.space, self.load_end.load(Ordering::SeqCst));
+        self.levels().new_top(tables).or_else(|| shape.step(tables))
     }
 
     /// Runs the step on the tiers that is due. Returns false if another compaction is running.
     fn step_tiers(&self, tables: u8) -> fjall::Result<bool> {
         let Ok(_alone) = self.turn.try_write() else { return Ok(false) };
         // The levels may have changed before the turn was taken.
-        if let Some(step) = self.shape().step(tables) {
+        if let Some(step) = self.step(tables) {
             self.space.tree.compact(Arc::new(step), self.db.visible_seqno())?;
         }
         Ok(true)

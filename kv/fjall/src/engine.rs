@@ -38,9 +38,11 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
-use fjall::config::{BlockSizePolicy, CompressionPolicy};
+use crossbeam_utils::sync::{ShardedLock, ShardedLockWriteGuard};
+use fjall::config::{BlockSizePolicy, CompressionPolicy, PartitioningPolicy};
 use fjall::{
     AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode,
 };
@@ -59,6 +61,8 @@ use crate::hot::HotKeys;
 use crate::journal::JournalSync;
 use crate::links::LastBatch;
 use crate::load::Load;
+use crate::manifest::PARTITIONED;
+use crate::meter::Meter;
 use crate::pressure::{MEMTABLE_BYTES, Pressure};
 use crate::read_pool::ReadPool;
 use crate::reclaim;
@@ -67,6 +71,7 @@ use crate::rows::RowCache;
 use crate::snapshot::FjallSnapshot;
 use crate::spans::SpanCache;
 use crate::suspects::Suspects;
+use crate::trim::trim_journals;
 use crate::view::{KnownMemtables, View};
 use crate::{checkpoint, ingest};
 
@@ -91,6 +96,8 @@ pub struct FjallOptions {
     pub open_files: usize,
     /// Compaction threads, besides the one that always runs.
     pub compaction_threads: usize,
+    /// How long a compaction pauses for each entry, to test a node whose disk cannot keep up.
+    pub compaction_pause: Duration,
     /// The smallest bulk load that bypasses the journal. A quarter suffices for a sorted run whose
     /// compaction would rewrite little.
     pub ingest_bytes_min: usize,
@@ -105,12 +112,13 @@ pub struct FjallOptions {
 impl Default for FjallOptions {
     fn default() -> Self {
         Self {
-            caches: CacheBudget::of(8 << 30),
+            caches: CacheBudget::of_guest(8 << 30),
             read_pool: None,
             journal_bytes: 512 << 20,
             memtable_bytes: MEMTABLE_BYTES,
             open_files: 900,
             compaction_threads: 1,
+            compaction_pause: Duration::ZERO,
             ingest_bytes_min: 2 << 20,
             block_bytes: 8 << 10,
             is_compressed: true,
@@ -139,7 +147,8 @@ pub struct FjallEngine {
     repairs: Repairs,
     rows: Arc<RowCache>,
     spans: Arc<SpanCache>,
-    visible: Mutex<VisibleState>,
+    /// Each reader locks only its thread's shard.
+    visible: ShardedLock<VisibleState>,
     checkpoints: AtomicBool,
     pool: Option<Arc<dyn ReadPool>>,
     /// Dropped last (PINNED-1).
@@ -170,19 +179,22 @@ impl FjallEngine {
 
     /// Like [`FjallEngine::open_with`], for a directory that may be moved while it is open.
     pub fn open_pinned(path: PinnedPath, options: &FjallOptions) -> Result<Self, EngineError> {
-        let (sequence, db) = match open_database(&path, options) {
+        let meter = Meter::new(options.compaction_pause);
+        let (sequence, db) = match open_database(&path, options, &meter) {
             Err(EngineError::Corrupt(what)) => {
                 tracing::warn!(what, "the store does not open: verifying its table files");
                 repair_tables(&path)?;
-                open_database(&path, options)?
+                open_database(&path, options, &meter)?
             }
             opened => opened?,
         };
         let space = db.keyspace(KEYSPACE, || keyspace_options(options)).map_err(failure)?;
         let (hot, suspects) = (Arc::default(), Arc::new(Suspects::new(&space)));
         let threads = options.compaction_threads;
-        let compactor = Compactor::start(&db, &space, &suspects, threads, options.has_assertions)?;
-        let (applying, visible) = (Mutex::new(LastBatch::recovered(sequence)), Mutex::default());
+        let compactor =
+            Compactor::start(&db, &space, &suspects, meter, threads, options.has_assertions)?;
+        let (applying, visible) =
+            (Mutex::new(LastBatch::recovered(sequence)), ShardedLock::default());
         let rows = Arc::new(RowCache::new(options.caches.rows / 4 * 3));
         let pressure =
             Pressure::new(&db, options.memtable_bytes, options.journal_bytes).map_err(failure)?;
@@ -268,16 +280,24 @@ impl FjallEngine {
         Ok(last.sequence)
     }
 
-    fn visible(&self) -> MutexGuard<'_, VisibleState> {
-        self.visible.lock().expect("lock poisoned")
+    fn visible(&self) -> ShardedLockWriteGuard<'_, VisibleState> {
+        self.visible.write().expect("lock poisoned")
     }
 
     /// Returns the snapshot shared by all readers between two batches.
     fn present(&self) -> Arc<FjallSnapshot> {
+        if let Some(snapshot) = &self.visible.read().expect("lock poisoned").snapshot {
+            return snapshot.clone();
+        }
         let VisibleState { batches, snapshot, memtables } = &mut *self.visible();
         let take = || {
             Arc::new(FjallSnapshot {
-                view: View::capture(&self.space, self.db.visible_seqno(), memtables),
+                view: View::capture(
+                    &self.space,
+                    self.db.visible_seqno(),
+                    memtables,
+                    self.compactor.state(),
+                ),
                 batches: *batches,
                 hot: self.hot.clone(),
                 rows: self.rows.clone(),
@@ -519,8 +539,9 @@ impl Engine for FjallEngine {
         let free = self.space().map_or(u64::MAX, |space| space.free);
         let is_busy = || self.compactor.is_busy();
         let _turn = self.compactor.share_turn();
-        let step = || reclaim::step(&self.db, &self.space, free, is_busy);
+        let step = || reclaim::step(&self.db, &self.space, &self.compactor.levels(), free, is_busy);
         let done = self.compactor.leveled(step);
+        self.compactor.state().forget_outdated(&self.space);
         let explain = |error| match error {
             fjall::Error::Poisoned => self.explain(error),
             error => self.suspects.compaction_failed(error),
@@ -548,9 +569,13 @@ impl Engine for FjallEngine {
 fn open_database(
     path: &Path,
     options: &FjallOptions,
+    meter: &Arc<Meter>,
 ) -> Result<(Option<u64>, Database), EngineError> {
     let sequence = repair(path)?;
+    trim_journals(path)?;
+    let meter = meter.clone();
     let builder = Database::builder(path)
+        .with_compaction_filter_factories(Arc::new(move |_| Some(meter.factory())))
         .cache_size(options.caches.blocks)
         .max_journaling_size(options.journal_bytes)
         .max_cached_files(Some(options.open_files))
@@ -564,6 +589,8 @@ fn keyspace_options(options: &FjallOptions) -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_size_policy(BlockSizePolicy::all(options.block_bytes))
         .data_block_compression_policy(CompressionPolicy::all(codec))
+        .filter_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED))
+        .index_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED))
         .compaction_strategy(compactor::idle_strategy())
 }
 
@@ -583,5 +610,7 @@ fn last_of_each_key(ops: Vec<EngineOp>) -> Vec<EngineOp> {
     kept
 }
 
+#[cfg(test)]
+mod large_tests;
 #[cfg(test)]
 mod tests;

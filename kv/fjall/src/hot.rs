@@ -10,9 +10,9 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use crossbeam_utils::sync::ShardedLock;
 use kv::engine::{CacheBudget, EngineOp};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -26,7 +26,7 @@ const KEYS_MAX: usize = CacheBudget::HINTS / 2 / KEY_BYTES_MAX;
 const KEY_BYTES_MAX: usize = 1 << 10;
 
 #[derive(Default)]
-pub(crate) struct HotKeys(Mutex<Counts>);
+pub(crate) struct HotKeys(ShardedLock<Counts>);
 
 #[derive(Default)]
 struct Counts {
@@ -46,13 +46,9 @@ pub(crate) enum Part {
 }
 
 impl HotKeys {
-    fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().expect("lock poisoned")
-    }
-
     /// Counts the writes in `ops`.
     pub(crate) fn note(&self, ops: &[EngineOp]) {
-        let mut counts = self.counts();
+        let mut counts = self.0.write().expect("lock poisoned");
         let Counts { places, hot, before, bytes } = &mut *counts;
         places.resize(PLACES, (0, 0));
         for op in ops {
@@ -86,7 +82,7 @@ impl HotKeys {
         if range.start >= range.end {
             return Vec::new();
         }
-        let counts = self.counts();
+        let counts = self.0.read().expect("lock poisoned");
         let [hot, before] = [&counts.hot, &counts.before].map(|keys| keys.range(range.clone()));
         let mut keys: Vec<Bytes> = hot.chain(before).cloned().collect();
         drop(counts);

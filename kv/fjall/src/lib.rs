@@ -13,11 +13,15 @@ mod repair;
 
 mod checkpoint;
 mod journal;
+mod levels;
 mod links;
+mod meter;
 mod pressure;
 mod reclaim;
+mod state;
 mod suspects;
 mod tiers;
+mod trim;
 
 mod compactor;
 mod ingest;

@@ -18,9 +18,12 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// Level 0 tables and table size of a strategy that never merges, for fjall's worker.
 pub(crate) const IDLE: (u8, u64) = (u8::MAX, 1 << 50);
+/// Whether a flush, and whether anything else, partitions a table's filter and index. A read would
+/// otherwise load a megabyte for each table that the cache has lost.
+pub(crate) const PARTITIONED: [bool; 2] = [false, true];
 const CURRENT: &str = "current";
 /// The keyspace in which fjall stores the options of the others.
-const OPTIONS_KEYSPACE: &str = "keyspaces/0";
+pub(crate) const OPTIONS_KEYSPACE: &str = "keyspaces/0";
 
 /// The directories of the store's keyspaces. One without a manifest was never completed.
 pub(crate) fn keyspaces(dir: &Path) -> io::Result<Vec<PathBuf>> {
@@ -56,9 +59,9 @@ pub(crate) fn verify(dir: &Path) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Gives fjall's worker the strategy that never merges, in a store that was created with another.
-/// fjall has no call that changes a stored option. Earlier releases compact on their own threads
-/// too, so they work with either.
+/// Stores [`IDLE`] and [`PARTITIONED`] in a store that was created with other options. fjall has no
+/// call that changes one. Earlier releases work with either: they also compact on their own threads,
+/// and partition the tables of deep levels.
 pub(crate) fn make_worker_idle(dir: &Path) -> Result<(), fjall::Error> {
     let path = dir.join(OPTIONS_KEYSPACE);
     if !path.join(CURRENT).exists() {
@@ -67,8 +70,13 @@ pub(crate) fn make_worker_idle(dir: &Path) -> Result<(), fjall::Error> {
     let sequence = SequenceNumberCounter::default();
     let tree = Config::new(path, sequence.clone(), SequenceNumberCounter::default()).open()?;
     sequence.set(tree.get_highest_seqno().map_or(0, |highest| highest + 1));
-    let options: [(&[u8], &[u8]); 2] =
-        [(b"leveled_l0_threshold", &[IDLE.0]), (b"leveled_target_size", &IDLE.1.to_le_bytes())];
+    let partitioned = [PARTITIONED.len() as u8, PARTITIONED[0].into(), PARTITIONED[1].into()];
+    let options: [(&[u8], &[u8]); 4] = [
+        (b"leveled_l0_threshold", &[IDLE.0]),
+        (b"leveled_target_size", &IDLE.1.to_le_bytes()),
+        (b"filter_block_partitioning_policy", &partitioned),
+        (b"index_block_partitioning_policy", &partitioned),
+    ];
     for entry in tree.prefix(b"c", SeqNo::MAX, None).collect::<Vec<_>>() {
         let (key, stored) = entry.into_inner()?;
         let differs = |(name, value): &&(&[u8], &[u8])| key.ends_with(name) && *stored != **value;

@@ -18,16 +18,17 @@ use fjall::{AbstractTree, Database, Keyspace};
 use kv::engine::{EngineBatch, EngineError};
 use kv::keys;
 
+use crate::levels::Levels;
 use crate::repair::journals;
 
 /// Sorts after every other key, and is never deleted.
 pub(crate) const LAST_KEY: &[u8] = &[0xff; 32];
 /// The size of the tables into which a reclamation cuts level 0.
 const L0_OUTPUT_BYTES: u64 = 1 << 20;
-/// The size of its other tables. One step reads at most 50 times as much.
+/// The least size of its other tables. One step reads at most 50 times their size.
 const TABLE_BYTES: u64 = 32 << 20;
-/// Replaces [`TABLE_BYTES`] for a table that overlaps more than that.
-const WIDE_TABLE_BYTES: u64 = 256 << 20;
+/// Multiplies that size for a table that overlaps more.
+const WIDE_FACTOR: u64 = 8;
 /// The largest store that is compacted whole. Other compactions and flushes wait meanwhile.
 const WHOLE_BYTES_MAX: u64 = 512 << 20;
 /// The fewest tombstones that justify it.
@@ -65,18 +66,18 @@ pub(crate) fn journal_padding(
 pub(crate) fn step(
     db: &Database,
     space: &Keyspace,
+    levels: &Levels,
     free_bytes: u64,
     is_busy: impl Fn() -> bool,
 ) -> Result<bool, fjall::Error> {
-    if space.sealed_memtable_count() > 0 {
+    if space.sealed_memtable_count() > 0 || levels.rewrite().is_some() {
         return Ok(true);
     }
     let tree = &space.tree;
     let before = tree.current_version().id();
-    let levels: Vec<usize> = (1..6).filter(|at| tree.level_table_count(*at) > Some(0)).collect();
     let now = db.visible_seqno();
-    let has_room = free_bytes / 2 > space.disk_space().min(50 * WIDE_TABLE_BYTES);
-    for strategy in strategies(&levels, has_room) {
+    let has_room = |table_bytes: u64| free_bytes / 2 > space.disk_space().min(50 * table_bytes);
+    for strategy in strategies(levels, has_room) {
         tree.compact(Arc::new(strategy), now)?;
         if is_busy() || tree.current_version().id() != before {
             return Ok(true);
@@ -97,29 +98,34 @@ pub(crate) fn step(
     Ok(false)
 }
 
-/// Returns strategies that each move tables out of one level, the deepest first. `levels` lists the
-/// levels between the first and the last that have tables.
-fn strategies(levels: &[usize], has_room: bool) -> Vec<Leveled> {
+/// Returns strategies that each move tables out of one level, the deepest first. `has_room` tells
+/// whether the disk can take a step that writes tables of a size.
+fn strategies(levels: &Levels, has_room: impl Fn(u64) -> bool) -> Vec<Leveled> {
     // No level may hold anything but the last.
     let all_levels = Leveled::default().with_l0_threshold(0);
-    let Some((top, deeper)) = levels.split_first() else {
+    let Some(top) = levels.upper().next() else {
         return vec![all_levels.with_table_target_size(L0_OUTPUT_BYTES)];
     };
-    let one_level = |level: &usize| {
-        // Each ratio gives a level's capacity from that of the level above. Only one is tiny.
-        let mut ratios = vec![1e3; level - top - 1];
-        ratios.extend([1e-30, 1e36, 1.0]);
-        Leveled::default().with_l0_threshold(u8::MAX).with_level_ratio_policy(ratios)
-    };
-    let sizes = [Some(TABLE_BYTES), has_room.then_some(WIDE_TABLE_BYTES)];
-    let sized = |strategy: Leveled| {
-        sizes.into_iter().flatten().map(move |bytes| strategy.clone().with_table_target_size(bytes))
-    };
-    deeper.iter().rev().map(one_level).chain([all_levels]).flat_map(sized).collect()
+    let mut strategies = Vec::new();
+    for level in levels.upper().rev() {
+        let usual = levels.table_bytes(level + 1).max(TABLE_BYTES);
+        let wide = Some(levels.table_bytes_max().min(WIDE_FACTOR * usual));
+        for bytes in [usual].into_iter().chain(wide.filter(|bytes| has_room(*bytes))) {
+            strategies.push(match level == top {
+                true => all_levels.clone().with_table_target_size(bytes),
+                false => levels.deep_strategy(level, 0, bytes),
+            });
+        }
+    }
+    strategies
 }
 
 /// Drops the tree's earlier states, and with them the tables and memtables that no view owns.
 pub(crate) fn delete_obsolete(db: &Database, space: &Keyspace) -> Result<(), fjall::Error> {
+    // The lock is exclusive, and all requests would queue behind a wait for it.
+    if space.tree.version_free_list_len() == 0 {
+        return Ok(());
+    }
     let now = db.visible_seqno();
     Ok(space.tree.get_version_history_lock().maintenance(space.path(), now)?)
 }
@@ -127,6 +133,7 @@ pub(crate) fn delete_obsolete(db: &Database, space: &Keyspace) -> Result<(), fja
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::levels::L1_BYTES;
 
     #[test]
     fn steps_empty_all_upper_levels_without_a_whole_compaction() {
@@ -154,7 +161,7 @@ mod tests {
             }
             assert!(tree.level_table_count(level) > Some(0), "level {level} is empty");
         }
-        while step(&db, &space, 0, || false).unwrap() {}
+        while step(&db, &space, &Levels::of(&space, L1_BYTES, |_| true), 0, || false).unwrap() {}
         assert_eq!(tree.level_table_count(6), Some(tree.table_count()));
         assert_eq!(space.len().unwrap(), 5);
     }

@@ -70,8 +70,8 @@ struct JournalScan {
 }
 
 /// A valid batch.
-struct Batch {
-    sequence: u64,
+pub(crate) struct Batch {
+    pub(crate) sequence: u64,
     link: Option<u64>,
 }
 
@@ -190,7 +190,7 @@ impl Chain {
 }
 
 /// Reads one valid batch and returns the remaining bytes.
-fn batch(mut rest: &[u8]) -> Option<(Batch, &[u8])> {
+pub(crate) fn batch(mut rest: &[u8]) -> Option<(Batch, &[u8])> {
     if rest.try_get_u8().ok()? != 1 {
         return None;
     }

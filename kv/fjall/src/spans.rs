@@ -14,9 +14,11 @@ mod rows;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{ControlFlow, Range};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use kv::engine::{EngineError, EngineOp, Visit};
 use kv::keys::successor;
 use xxhash_rust::xxh3::xxh3_64;
@@ -47,7 +49,7 @@ const MISSES: usize = 4_096;
 const MISSES_PER_ADMISSION: u64 = 8;
 
 /// A cache for scans of newest versions and intents.
-pub(crate) struct SpanCache(Mutex<State>);
+pub(crate) struct SpanCache(ShardedLock<State>);
 
 #[derive(Default)]
 struct State {
@@ -60,8 +62,8 @@ struct State {
     /// Every key that the batches after `forgotten` wrote, with its batch.
     recent: VecDeque<(u64, Bytes)>,
     forgotten: u64,
-    misses: Vec<u64>,
-    miss_count: u64,
+    misses: Vec<AtomicU64>,
+    miss_count: AtomicU64,
     /// Where CLOCK eviction continues.
     hand: Bytes,
 }
@@ -70,7 +72,7 @@ struct Chunk {
     end: Bytes,
     since: u64,
     rows: Arc<Rows>,
-    is_used: bool,
+    is_used: AtomicBool,
 }
 
 /// How a scan reads its next part.
@@ -106,7 +108,7 @@ impl Chunk {
             end: next.end.clone(),
             since: self.since.max(next.since),
             rows: Arc::new(Rows::of(self.rows.iter().chain(next.rows.iter()), 0)),
-            is_used: self.is_used || next.is_used,
+            is_used: (self.is_used.load(Relaxed) || next.is_used.load(Relaxed)).into(),
         })
     }
 }
@@ -114,19 +116,30 @@ impl Chunk {
 impl SpanCache {
     /// Creates a cache with a capacity of `bytes`.
     pub(crate) fn new(bytes: u64) -> Self {
-        let (capacity, misses) = (bytes as usize, vec![0; MISSES]);
-        SpanCache(Mutex::new(State { capacity, misses, ..State::default() }))
+        let (capacity, misses) = (bytes as usize, (0..MISSES).map(|_| 0.into()).collect());
+        SpanCache(ShardedLock::new(State { capacity, misses, ..State::default() }))
     }
 
     /// Locks the state for a caller that knows `applied` to be complete.
-    fn state(&self, applied: u64) -> MutexGuard<'_, State> {
-        let mut state = self.0.lock().expect("lock poisoned");
+    fn state(&self, applied: u64) -> ShardedLockWriteGuard<'_, State> {
+        let mut state = self.0.write().expect("lock poisoned");
         if state.batch < applied {
             // The cache has missed a batch (FJALL-SPANS-3).
             state.chunks.clear();
             (state.bytes, state.batch, state.forgotten) = (0, applied, applied);
         }
         state
+    }
+
+    /// Like [`SpanCache::state`], but shares the state with other scans.
+    fn shared(&self, applied: u64) -> ShardedLockReadGuard<'_, State> {
+        let state = self.0.read().expect("lock poisoned");
+        if state.batch >= applied {
+            return state;
+        }
+        drop(state);
+        drop(self.state(applied));
+        self.0.read().expect("lock poisoned")
     }
 
     /// Updates the cache before any snapshot can see `batch`.
@@ -154,7 +167,7 @@ impl SpanCache {
         }
         let mut gaps = 0;
         while rest.start < rest.end {
-            let (source, part) = self.state(batch).find(batch, &rest, reverse);
+            let (source, part) = self.shared(batch).find(batch, &rest, reverse);
             let flow = match source {
                 Source::Cache { rows, has_before, has_after } => {
                     let start = has_before.then_some(&part.start[..]);
@@ -185,7 +198,7 @@ impl SpanCache {
     /// `read` visits the rows from `start` on, and may stop anywhere.
     pub(crate) fn read_ahead(&self, batch: u64, start: &Bytes, read: impl FnOnce(&mut Visit<'_>)) {
         let next = {
-            let state = self.state(batch);
+            let state = self.shared(batch);
             let last = state.chunks.range::<Bytes, _>(..=start).next_back();
             if state.bytes >= state.capacity / 2 || last.is_none_or(|(_, it)| it.end != *start) {
                 return;
@@ -269,23 +282,29 @@ fn cut(rows: &Rows, span: Range<Bytes>, since: u64) -> Vec<(Bytes, Chunk)> {
         let next = rows.iter().nth(first + CHUNK_ROWS);
         let end = next.map_or_else(|| span.end.clone(), |(key, _)| Bytes::copy_from_slice(key));
         let rows = Arc::new(Rows::of(rows.iter().skip(first).take(CHUNK_ROWS), 0));
-        (std::mem::replace(&mut start, end.clone()), Chunk { end, since, rows, is_used: false })
+        (
+            std::mem::replace(&mut start, end.clone()),
+            Chunk { end, since, rows, is_used: false.into() },
+        )
     };
     (0..rows.len().max(1)).step_by(CHUNK_ROWS).map(chunk).collect()
 }
 
 impl State {
     /// Returns the part of a non-empty span that a scan reads first, and its source.
-    fn find(&mut self, batch: u64, span: &Range<Bytes>, reverse: bool) -> (Source, Range<Bytes>) {
+    fn find(&self, batch: u64, span: &Range<Bytes>, reverse: bool) -> (Source, Range<Bytes>) {
         let Range { start, end } = span;
         let nearest = match reverse {
-            true => self.chunks.range_mut::<Bytes, _>(..end).next_back(),
-            false => self.chunks.range_mut::<Bytes, _>(..=start).next_back(),
+            true => self.chunks.range::<Bytes, _>(..end).next_back(),
+            false => self.chunks.range::<Bytes, _>(..=start).next_back(),
         };
         let reaches = |until: &Bytes| if reverse { end <= until } else { start < until };
         let gap = match nearest {
             Some((from, chunk)) if reaches(&chunk.end) => {
-                chunk.is_used = true;
+                // A write would take the cache line from the other cores.
+                if !chunk.is_used.load(Relaxed) {
+                    chunk.is_used.store(true, Relaxed);
+                }
                 let (has_before, has_after) = (from < start, *end < chunk.end);
                 let source = match chunk.since <= batch {
                     true => Source::Cache { rows: chunk.rows.clone(), has_before, has_after },
@@ -304,14 +323,12 @@ impl State {
     }
 
     /// Notes a miss at a key.
-    fn admit(&mut self, key: &[u8]) -> Admission {
+    fn admit(&self, key: &[u8]) -> Admission {
         let hash = xxh3_64(key);
-        self.miss_count += 1;
-        if std::mem::replace(&mut self.misses[hash as usize % MISSES], hash) == hash {
+        let count = self.miss_count.fetch_add(1, Relaxed) + 1;
+        if self.misses[hash as usize % MISSES].swap(hash, Relaxed) == hash {
             Admission::Always
-        } else if self.bytes < self.capacity / 8 * 7
-            || self.miss_count.is_multiple_of(MISSES_PER_ADMISSION)
-        {
+        } else if self.bytes < self.capacity / 8 * 7 || count.is_multiple_of(MISSES_PER_ADMISSION) {
             Admission::IfShort
         } else {
             Admission::Never
@@ -373,7 +390,7 @@ impl State {
             let hand = std::mem::take(&mut self.hand);
             let Some((start, chunk)) = self.chunks.range_mut(hand..).next() else { continue };
             self.hand = chunk.end.clone();
-            if !std::mem::take(&mut chunk.is_used) {
+            if !std::mem::take(chunk.is_used.get_mut()) {
                 let start = start.clone();
                 self.remove(&start);
             }

@@ -16,13 +16,14 @@
 //! - `PullDown` is hidden API. It checks neither the levels in between nor running compactions,
 //!   apart from declining tables that one of them reads. This module's tests pin its behaviour.
 //! - fjall's worker does not take the turn. It only moves level 0 into the highest used level,
-//!   which keeps FJALL-TIERS-1.
+//!   which keeps FJALL-TIERS-1. Nor does the rewrite of a crowded level, which moves no entry to
+//!   another level.
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
 use lsm_tree::compaction::PullDown;
 
-/// The size of level 1. Each further level is ten times as large.
-pub(crate) const L1_BYTES: u64 = 64 << 20;
+use crate::levels::L1_BYTES;
+
 /// The most bytes of all tiers. Level 0 cannot be compacted while they are folded.
 const TIERS_BYTES: u64 = 4 * L1_BYTES;
 /// After a fold, level 1 must shrink to this size before it gets a tier. Otherwise a few tables
@@ -61,8 +62,8 @@ impl Shape {
 
     /// Returns the number of tiers and their total size.
     fn tiers(&self) -> (usize, u64) {
-        // The leveled strategy adds a level whenever the last one has grown tenfold. It takes the
-        // highest one for level 1, so that number of levels tells which are in excess.
+        // The tree gains a level whenever the last one has grown tenfold, and the highest one serves
+        // as level 1. That number of levels therefore tells which are in excess.
         let last = self.levels.last().map_or(0, |(_, bytes)| *bytes);
         let sizes = std::iter::successors(Some(L1_BYTES), |bytes| bytes.checked_mul(10));
         let below = sizes.take_while(|bytes| *bytes < last).count();

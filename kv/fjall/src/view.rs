@@ -12,16 +12,13 @@ use std::ops::{Bound, Range};
 use std::sync::{Arc, Weak};
 
 use fjall::{AbstractTree, Keyspace};
-use lsm_tree::{InternalValue, Memtable, MemtableId, SeqNo, Slice, Tree};
+use lsm_tree::{Memtable, MemtableId, SeqNo, Slice};
 
 use crate::scan::Sources;
+use crate::state::{Entries, LatestState, State};
 
 /// More memtables than fjall lets wait for a flush, and the active one.
 const MEMTABLES_KNOWN: usize = 8;
-
-type Bounds = (Bound<Slice>, Bound<Slice>);
-pub(crate) type Entries =
-    Box<dyn DoubleEndedIterator<Item = lsm_tree::Result<InternalValue>> + Send>;
 
 /// The latest memtables that were active at a capture. lsm-tree gives no access to a sealed one.
 #[derive(Default)]
@@ -57,19 +54,20 @@ impl KnownMemtables {
 pub(crate) struct View {
     /// `None` while a memtable that no capture has seen awaits its flush, as after a restart.
     pub(crate) sources: Option<Sources>,
-    /// A closure, because lsm-tree does not export the type of its state.
-    entries: Box<dyn Fn(Bounds) -> Entries + Send + Sync>,
+    state: State,
+    seqno: SeqNo,
 }
 
 impl View {
     /// Captures the entries below `seqno`, which is the visible sequence number (FJALL-VIEW-1).
-    pub(crate) fn capture(space: &Keyspace, seqno: SeqNo, known: &mut KnownMemtables) -> View {
+    pub(crate) fn capture(
+        space: &Keyspace,
+        seqno: SeqNo,
+        known: &mut KnownMemtables,
+        latest: &LatestState,
+    ) -> View {
         let sources = known.unflushed(space).and_then(|it| Sources::capture(space, it, seqno));
-        let state = space.tree.get_version_history_lock().latest_version();
-        let entries = move |bounds: Bounds| -> Entries {
-            Box::new(Tree::create_internal_range::<Slice, _>(state.clone(), &bounds, seqno, None))
-        };
-        View { sources, entries: Box::new(entries) }
+        View { sources, state: latest.get(space), seqno }
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> lsm_tree::Result<Option<Slice>> {
@@ -77,13 +75,14 @@ impl View {
             Some(sources) => sources.newest(key)?.filter(|entry| !entry.key.is_tombstone()),
             None => {
                 let only = Bound::Included(Slice::from(key));
-                (self.entries)((only.clone(), only)).next().transpose()?
+                (self.state)((only.clone(), only), self.seqno).next().transpose()?
             }
         };
         Ok(found.map(|entry| entry.value))
     }
 
     pub(crate) fn range(&self, span: Range<&[u8]>) -> Entries {
-        (self.entries)((Bound::Included(span.start.into()), Bound::Excluded(span.end.into())))
+        let bounds = (Bound::Included(span.start.into()), Bound::Excluded(span.end.into()));
+        (self.state)(bounds, self.seqno)
     }
 }

@@ -15,9 +15,15 @@ impl CacheBudget {
     /// The share of each list of keys that scans skip: hot keys and dead spans.
     pub const HINTS: usize = 512 << 10;
 
-    /// The defaults for a machine. The page cache holds the compressed files in the rest.
+    /// The defaults for a node that has `memory` to itself. The page cache holds the compressed files
+    /// in the rest.
     pub fn of(memory: u64) -> Self {
-        let rows = (memory / 128).clamp(16 << 20, 1 << 30);
-        CacheBudget { blocks: (memory / 32).max(64 << 20), rows, columns: 256 << 20 }
+        let blocks = (memory / 16).max(16 << 20);
+        CacheBudget { blocks, rows: (memory / 64).max(4 << 20), columns: 256 << 20 }
+    }
+
+    /// The defaults for a node inside another program, which may need the memory itself.
+    pub fn of_guest(memory: u64) -> Self {
+        CacheBudget::of((memory / 2).min(16 << 30))
     }
 }

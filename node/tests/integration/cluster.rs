@@ -12,6 +12,7 @@ use kv::ids::NodeId;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
 use kv::store::StoreConfig;
 use launch::SparePort;
+use node::node::NodeConfig;
 use node::real::RealTime;
 use node::real::files::FileBudget;
 use node::real::node::{RealNode, RealOptions, StartError};
@@ -30,8 +31,8 @@ pub(crate) struct Cluster {
     pub(crate) members: BTreeMap<NodeId, SocketAddr>,
     /// The nodes that run.
     pub(crate) nodes: BTreeMap<NodeId, RealNode>,
-    /// Settings of all stores.
-    store: StoreConfig,
+    /// Settings of all nodes.
+    config: NodeConfig,
     _ports: [SparePort; 3],
 }
 
@@ -42,7 +43,7 @@ async fn start(
     node_id: NodeId,
     listener: TcpListener,
     time: Arc<dyn TimeSource>,
-    store: StoreConfig,
+    config: NodeConfig,
 ) -> Result<RealNode, StartError> {
     let options = RealOptions {
         link_delay: None,
@@ -53,7 +54,7 @@ async fn start(
         found: true,
         membership: None,
         max_offset: Duration::from_millis(500),
-        config: store.into(),
+        config,
         files: FileBudget::default(),
         tls: None,
     };
@@ -68,6 +69,11 @@ impl Cluster {
 
     /// Starts a cluster with the given store settings.
     pub(crate) async fn start_with(store: StoreConfig) -> Cluster {
+        Cluster::start_nodes(store.into()).await
+    }
+
+    /// Starts a cluster with the given node settings.
+    pub(crate) async fn start_nodes(config: NodeConfig) -> Cluster {
         let directory = tempfile::tempdir().unwrap();
         let mut members = BTreeMap::new();
         let mut listeners = Vec::new();
@@ -81,10 +87,10 @@ impl Cluster {
         for (node_id, listener) in listeners {
             let time = Arc::new(RealTime::new());
             let path = directory.path();
-            let node = start(path, &members, node_id, listener, time, store.clone()).await;
+            let node = start(path, &members, node_id, listener, time, config.clone()).await;
             nodes.insert(node_id, node.expect("an empty directory and a free port"));
         }
-        Cluster { directory, members, nodes, store, _ports: ports }
+        Cluster { directory, members, nodes, config, _ports: ports }
     }
 
     /// Restarts a stopped node with its existing store and address.
@@ -106,8 +112,8 @@ impl Cluster {
                 }
             };
             let (path, members) = (self.directory.path(), &self.members);
-            let (time, store) = (time.clone(), self.store.clone());
-            match start(path, members, node_id, listener, time, store).await {
+            let (time, config) = (time.clone(), self.config.clone());
+            match start(path, members, node_id, listener, time, config).await {
                 Ok(node) => break node,
                 Err(error) => assert!(error.to_string().contains("is in use"), "{error}"),
             }

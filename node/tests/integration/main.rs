@@ -10,5 +10,6 @@
 mod cluster;
 mod pg;
 mod setup;
+mod slow_compactions;
 mod three_nodes;
 mod transport;

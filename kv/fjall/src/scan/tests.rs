@@ -7,6 +7,7 @@ use kv_sim::rng::Seeded;
 
 use super::*;
 use crate::compactor::idle_strategy;
+use crate::state::LatestState;
 use crate::view::{KnownMemtables, View};
 
 const KEYS: u64 = 900;
@@ -62,7 +63,7 @@ fn check_scans(seed: u64, options: KeyspaceCreateOptions) {
     let space = db.keyspace("test", || options.compaction_strategy(idle_strategy())).unwrap();
     let (tree, mut count) = (&space.tree, 0);
     let mut snapshots: Vec<(Snapshot, View)> = Vec::new();
-    let mut known = KnownMemtables::default();
+    let (mut known, latest) = (KnownMemtables::default(), LatestState::default());
     for round in 0..24 {
         for _ in 0..200 {
             // A few keys get versions that fill several blocks.
@@ -92,7 +93,7 @@ fn check_scans(seed: u64, options: KeyspaceCreateOptions) {
             _ => {}
         }
         let view = db.snapshot();
-        let own = View::capture(&space, view.seqno(), &mut known);
+        let own = View::capture(&space, view.seqno(), &mut known, &latest);
         assert!(own.sources.is_some());
         snapshots.push((view, own));
         if snapshots.len() > 4 {
@@ -102,7 +103,7 @@ fn check_scans(seed: u64, options: KeyspaceCreateOptions) {
     }
     assert!(count > 5_000, "{count}");
     let view = db.snapshot();
-    let own = View::capture(&space, view.seqno(), &mut KnownMemtables::default());
+    let own = View::capture(&space, view.seqno(), &mut KnownMemtables::default(), &latest);
     assert!(own.sources.is_none(), "the sealed memtable is unknown");
     compare(&space, &(view, own), rng);
 }
