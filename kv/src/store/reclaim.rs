@@ -7,8 +7,8 @@
 //!   and at least [`REMOVED_MIN`].
 //! - RECLAIM-2. Reclamation uses at most half a thread: it pauses after each step for that step's
 //!   duration.
-//! - RECLAIM-3. Dropped data is reclaimed whatever its share of the store, once its removal has
-//!   ended. Such runs take at most a tenth of the time.
+//! - RECLAIM-3. Much less suffices for dropped data, once its removal has ended ([`cleared_min`]).
+//!   Such runs take at most a tenth of the time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,12 +22,19 @@ use crate::store::shared::SharedRef;
 const REMOVED_MIN: u64 = 32 << 20;
 /// Like [`REMOVED_MIN`], for bytes that were removed by span (RECLAIM-3).
 const CLEARED_MIN: u64 = 1 << 20;
+/// A run can rewrite the whole store. Up to this size, that is cheap enough for any drop.
+const SMALL_STORE: u64 = 1 << 30;
 /// Interval between checks.
 const LOOK: Duration = Duration::from_secs(10);
 /// Minimum pause between steps, which may be waiting for a flush.
 const REST_MIN: Duration = Duration::from_millis(20);
 /// A generous step limit, so that concurrent writes cannot prolong a run forever.
 const STEPS_MAX: usize = 100_000;
+
+/// The dropped bytes that justify a run in a store of `held` bytes.
+fn cleared_min(held: u64) -> u64 {
+    CLEARED_MIN.max(held.saturating_sub(SMALL_STORE) / 32)
+}
 
 /// Reclaims space until the store stops.
 pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
@@ -38,7 +45,7 @@ pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: Shar
         let held = shared.table().bytes();
         let cleared = shared.cleared.load(Ordering::Relaxed);
         let is_drop_due = std::mem::replace(&mut last_cleared, cleared) == cleared
-            && cleared >= CLEARED_MIN
+            && cleared >= cleared_min(held)
             && env.clock.monotonic() >= rest_until;
         let is_much = removed >= REMOVED_MIN.max(held / 8);
         if !is_much && !is_drop_due {
@@ -64,5 +71,16 @@ pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: Shar
             rest_until = began + Duration::from_secs(10 * seconds);
         }
         tracing::info!(removed, steps, seconds, "the engine has given back what was removed");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_drop_does_not_compact_a_large_store() {
+        assert_eq!([0, 1 << 30].map(cleared_min), [1 << 20; 2]);
+        assert_eq!(cleared_min(1 << 40) >> 30, 31);
     }
 }
