@@ -27,6 +27,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use futures::future::BoxFuture;
 use prost::Message;
 
@@ -91,7 +92,11 @@ struct Inner<P: Protocol> {
     own: OnceLock<Weak<dyn RangeService<P>>>,
     /// The meta range as it was when the node started.
     first_meta: RangeDescriptor,
-    state: Mutex<State>,
+    /// Requests only read this while nothing changes.
+    state: ShardedLock<State>,
+    commits: Mutex<CommitSampler>,
+    /// The ranges that are not checked again for a nearer replica before this monotonic time.
+    rechecked: Mutex<(Duration, BTreeSet<RangeId>)>,
     horizon: HorizonPoller,
 }
 
@@ -101,9 +106,6 @@ struct State {
     lease_holders: BTreeMap<RangeId, NodeId>,
     /// The monotonic times of the first and the latest consecutive failure to send to each node.
     out_of_reach: BTreeMap<NodeId, (Duration, Duration)>,
-    commits: CommitSampler,
-    /// The ranges that are not checked again for a nearer replica before this monotonic time.
-    rechecked: (Duration, BTreeSet<RangeId>),
 }
 
 /// Takes a node out of the cache of lease holders unless it has answered: see ROUTER-4.
@@ -194,13 +196,15 @@ impl<P: Protocol> Attempt<P> {
 impl<P: Protocol> Router<P> {
     /// Creates a router with an initial meta descriptor. Local batches require [`Router::serve`].
     pub fn new(env: Env, store: &StoreHandle, first_meta: RangeDescriptor) -> Self {
-        let (shared, own, state) = (store.shared(), OnceLock::new(), Mutex::default());
+        let (shared, own, state) = (store.shared(), OnceLock::new(), ShardedLock::default());
         Router(Arc::new(Inner {
             env,
             shared,
             own,
             first_meta,
             state,
+            commits: Mutex::default(),
+            rechecked: Mutex::default(),
             horizon: HorizonPoller::default(),
         }))
     }
@@ -229,8 +233,12 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.0.state.lock().expect("lock poisoned")
+    fn state(&self) -> ShardedLockReadGuard<'_, State> {
+        self.0.state.read().expect("lock poisoned")
+    }
+
+    fn state_mut(&self) -> ShardedLockWriteGuard<'_, State> {
+        self.0.state.write().expect("lock poisoned")
     }
 
     /// Finds the commit horizon for one of this node's children.
@@ -240,7 +248,7 @@ impl<P: Protocol> Router<P> {
 
     /// Returns the samples of this gateway's commits since the last call.
     pub(crate) fn take_commits(&self) -> Vec<CommitSample> {
-        self.state().commits.take()
+        self.0.commits.lock().expect("lock poisoned").take()
     }
 
     pub(crate) fn env(&self) -> &Env {
@@ -423,7 +431,7 @@ impl<P: Protocol> Router<P> {
     }
 
     fn learn(&self, descriptors: Vec<RangeDescriptor>) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         if state.directory.len() >= CACHE_ENTRIES_MAX {
             // The cache holds only hints (ROUTER-1), so clearing it costs only lookups.
             *state = State::default();
@@ -439,12 +447,18 @@ impl<P: Protocol> Router<P> {
 
     /// Records that this node has just served a range as its leaseholder.
     pub(crate) fn note_own_lease(&self, range: RangeId) {
-        self.state().lease_holders.insert(range, self.0.env.node_id);
+        self.note_lease(range, self.0.env.node_id);
+    }
+
+    fn note_lease(&self, range: RangeId, node: NodeId) {
+        if self.state().lease_holders.get(&range) != Some(&node) {
+            self.state_mut().lease_holders.insert(range, node);
+        }
     }
 
     /// Evicts `node` as the range's cached leaseholder.
     fn forget(&self, range: RangeId, node: NodeId) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         if state.lease_holders.get(&range) == Some(&node) {
             state.lease_holders.remove(&range);
         }
@@ -644,7 +658,7 @@ impl<P: Protocol> Router<P> {
                     // A follower may have served this request, so its answer does not identify the
                     // leaseholder.
                     if !is_for_any {
-                        self.state().lease_holders.insert(range.id(), node);
+                        self.note_lease(range.id(), node);
                     }
                     return Ok((answer, node));
                 }
@@ -719,7 +733,7 @@ impl<P: Protocol> Router<P> {
             RangeErrorReason::WrongRange => {
                 self.learn(refusal.descriptors);
                 let is_meta = *range == self.meta();
-                let mut state = self.state();
+                let mut state = self.state_mut();
                 state.lease_holders.remove(&range.id());
                 // If the cached descriptor is unchanged, this replica has not applied the range's
                 // split, but others may have. The entry may also be gone, if the refusal described
@@ -841,9 +855,7 @@ impl<P: Protocol> Routing<P> for Router<P> {
 
     fn note_commit(&self, keys: &[Bytes]) {
         if self.0.env.version.is_active(Gate::LoadPlacement) {
-            let mut state = self.state();
-            let State { directory, commits, .. } = &mut *state;
-            commits.note(directory, keys);
+            self.0.commits.lock().expect("lock poisoned").note(&self.state().directory, keys);
         }
     }
 

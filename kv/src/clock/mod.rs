@@ -14,6 +14,11 @@
 //!   leases expired.
 //! - CLOCK-3. A node stops if its steady time agrees with no majority ([`Clock::complaint`]).
 //!
+//! Every request reads the clock, so only the first reading of a millisecond takes its locks:
+//!
+//! - CLOCK-4. Later ones reuse its verdict, if it found no jump and no disagreement, both physical
+//!   clocks still show that millisecond, and nothing has locked the state since.
+//!
 //! A timestamp has 42 bits of milliseconds since hlc-gen's epoch and a 22-bit counter. hlc-gen
 //! generates timestamps. This module checks drift, because hlc-gen's check cannot be skipped when
 //! restoring a persisted bound.
@@ -28,7 +33,7 @@ mod watermark;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
@@ -67,6 +72,8 @@ struct Inner {
     source: Arc<dyn TimeSource>,
     max_offset: Duration,
     steady: Mutex<Steady>,
+    /// The [`moment`] of the last reading, while its verdict holds (CLOCK-4). Otherwise zero.
+    calm: AtomicU64,
     /// A deliberate bug: see [`Clock::disable_offset_check`].
     is_credulous: AtomicBool,
     /// See [`Clock::restart_bound`].
@@ -76,8 +83,11 @@ struct Inner {
     /// See [`Clock::note_write`].
     latest_write: AtomicU64,
     watermark: OnceLock<Watermark>,
-    /// The generator's three steps (set physical time, update, read) must not interleave.
-    hlc: Mutex<HlcGenerator<ManualClock>>,
+    /// Each of its steps is atomic.
+    hlc: HlcGenerator<ManualClock>,
+    /// Held from setting the generator's physical time until a step has used it. Another thread could
+    /// otherwise set an earlier one in between.
+    advancing: Mutex<()>,
 }
 
 /// Steady time and the state of jump detection.
@@ -119,17 +129,18 @@ impl Clock {
             confirmed: false,
             peers: Peers::new(anchor_ms),
         };
-        let (hlc, steady) = (Mutex::new(hlc), Mutex::new(steady));
         Clock(Arc::new(Inner {
             source,
             max_offset,
-            steady,
+            steady: Mutex::new(steady),
+            calm: AtomicU64::new(0),
             is_credulous: AtomicBool::new(false),
             restart_bound: AtomicU64::new(0),
             forwarded: AtomicU64::new(0),
             latest_write: AtomicU64::new(0),
             watermark: OnceLock::new(),
             hlc,
+            advancing: Mutex::default(),
         }))
     }
 
@@ -151,19 +162,23 @@ impl Clock {
 
     /// The highest timestamp that this clock has issued or observed. It reads no physical clock.
     pub fn latest(&self) -> Timestamp {
-        Timestamp::from_raw(self.0.hlc.lock().expect("lock poisoned").timestamp().as_u64())
+        // A thread that takes a timestamp which this misses must see what the caller has written.
+        fence(Ordering::SeqCst);
+        self.generated()
+    }
+
+    fn generated(&self) -> Timestamp {
+        Timestamp::from_raw(self.0.hlc.timestamp().as_u64())
     }
 
     fn next_at(&self, steady_ms: u64) -> Timestamp {
-        let hlc = self.generator_at(steady_ms);
+        let (hlc, _advancing) = (&self.0.hlc, self.advance_to(steady_ms));
         // A physical clock that went back is ignored: the generator keeps the larger reading.
-        match hlc.next_timestamp() {
-            Some(ts) => Timestamp::from_raw(ts.as_u64()),
-            // 2^22 readings within one millisecond: borrow from the next.
-            None => {
-                let next = Timestamp::from_raw(hlc.timestamp().as_u64()).next_millisecond();
-                forward(&hlc, next);
-                Timestamp::from_raw(hlc.timestamp().as_u64())
+        loop {
+            match hlc.next_timestamp() {
+                Some(ts) => return Timestamp::from_raw(ts.as_u64()),
+                // 2^22 readings within one millisecond: borrow from the next.
+                None => forward(hlc, self.generated().next_millisecond()),
             }
         }
     }
@@ -258,23 +273,29 @@ impl Clock {
         if physical / 1_000 == ms { physical } else { ms.saturating_mul(1_000) }
     }
 
-    /// Locks the generator and sets its physical time to `steady_ms`.
-    fn generator_at(&self, steady_ms: u64) -> MutexGuard<'_, HlcGenerator<ManualClock>> {
-        let hlc = self.0.hlc.lock().expect("lock poisoned");
+    /// Makes the generator's next step reach `steady_ms`. The caller keeps the guard until that step.
+    fn advance_to(&self, steady_ms: u64) -> Option<MutexGuard<'_, ()>> {
+        if self.generated().wall_ms() >= steady_ms {
+            return None;
+        }
+        let advancing = self.0.advancing.lock().expect("lock poisoned");
         let wall = steady_ms.max(Timestamp::ZERO.wall_ms());
-        hlc.set_current_timestamp(
+        self.0.hlc.set_current_timestamp(
             i64::try_from(wall).expect("a wall clock before the year 292 million"),
         );
-        hlc
+        Some(advancing)
     }
 
     fn steady(&self) -> MutexGuard<'_, Steady> {
-        self.0.steady.lock().expect("lock poisoned")
+        let steady = self.0.steady.lock().expect("lock poisoned");
+        // The caller may change the verdict (CLOCK-4).
+        self.0.calm.store(0, Ordering::SeqCst);
+        steady
     }
 
     /// The steady time, in milliseconds of the Unix epoch.
     fn steady_ms(&self) -> u64 {
-        self.follow(&mut self.steady())
+        self.steady_ms_and_trust().0
     }
 
     /// The steady time; follows the wall clock while that does not jump.
@@ -354,9 +375,16 @@ impl Clock {
     }
 
     fn steady_ms_and_trust(&self) -> (u64, bool) {
+        let (wall, at) = self.0.source.both();
+        if self.0.calm.load(Ordering::SeqCst) == moment(wall, at) {
+            return (wall, true);
+        }
         let mut steady = self.steady();
         let steady_ms = self.follow(&mut steady);
         let (peers, now) = (&steady.peers, steady.read_at);
+        if steady.jump.is_none() && !peers.has_disagreement() {
+            self.0.calm.store(moment(steady_ms, now), Ordering::SeqCst);
+        }
         // Every request checks this, so it must not walk the peers while they all agree.
         let is_disputed = peers.has_disagreement()
             && (peers.awaits_survey(now) || peers.complaint(now, self.0.max_offset).is_some());
@@ -392,7 +420,7 @@ impl Clock {
     /// when no other node's clock matters.
     pub fn forward(&self, ts: Timestamp) {
         self.0.forwarded.fetch_max(ts.raw(), Ordering::SeqCst);
-        forward(&self.0.hlc.lock().expect("lock poisoned"), ts);
+        forward(&self.0.hlc, ts);
     }
 
     /// Returns how far [`Clock::forward`] has left the timestamps ahead of steady time.
@@ -420,7 +448,8 @@ impl Clock {
     pub fn update(&self, remote: Timestamp) -> Result<(), ClockError> {
         let steady_ms = self.steady_ms();
         self.check_at(steady_ms, remote)?;
-        forward(&self.generator_at(steady_ms), remote);
+        let _advancing = self.advance_to(steady_ms);
+        forward(&self.0.hlc, remote);
         Ok(())
     }
 
@@ -472,6 +501,11 @@ impl Clock {
     }
 }
 
+/// Identifies the millisecond that both physical clocks show, within half an hour. Never zero.
+fn moment(wall_ms: u64, monotonic: Duration) -> u64 {
+    wall_ms << 22 | (monotonic.as_millis() as u64 % (1 << 21)) << 1 | 1
+}
+
 /// Makes the generator's state at least `to`; a full counter moves on to the next millisecond.
 fn forward(hlc: &HlcGenerator<ManualClock>, to: Timestamp) {
     let state = |ts: Timestamp| {
@@ -507,6 +541,26 @@ mod tests {
     }
 
     const T0: u64 = 1_800_000_000_000;
+
+    #[test]
+    fn threads_get_distinct_timestamps_that_follow_the_wall_clock() {
+        let (source, clock) = clock();
+        let read = || -> Vec<Timestamp> {
+            let reading = |number: u64| {
+                let step = u64::from(number.is_multiple_of(16));
+                let wall = source.0.fetch_add(step, Ordering::Relaxed) + step;
+                let now = clock.now();
+                assert!(now.wall_ms() >= wall && clock.latest() >= now);
+                now
+            };
+            (0..1_000).map(reading).collect()
+        };
+        let read = std::thread::scope(|threads| {
+            [(); 4].map(|()| threads.spawn(read)).map(|thread| thread.join().unwrap())
+        });
+        assert!(read.iter().all(|own| own.is_sorted()));
+        assert_eq!(std::collections::BTreeSet::from_iter(read.concat()).len(), 4_000);
+    }
 
     fn clock() -> (Arc<ManualSource>, Clock) {
         let source = Arc::new(ManualSource(AtomicU64::new(T0), AtomicU64::new(T0 - 1_000_000)));

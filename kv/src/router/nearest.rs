@@ -36,7 +36,7 @@ impl<P: Protocol> Router<P> {
     pub(super) fn look_for_nearer(&self, range: &RangeDescriptor) {
         let now = self.0.env.clock.monotonic();
         {
-            let (until, ranges) = &mut self.state().rechecked;
+            let (until, ranges) = &mut *self.0.rechecked.lock().expect("lock poisoned");
             if now >= *until {
                 *until = now + RECHECK_INTERVAL;
                 ranges.clear();

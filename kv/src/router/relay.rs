@@ -54,12 +54,15 @@ impl<P: Protocol> Router<P> {
             return direct;
         }
         if !matches!(direct, Attempt::NotSent) {
-            self.state().out_of_reach.remove(&node);
+            if self.state().out_of_reach.contains_key(&node) {
+                self.state_mut().out_of_reach.remove(&node);
+            }
             return direct;
         }
         let now = self.0.env.clock.monotonic();
         let renew = |(_, latest): &mut (Duration, Duration)| *latest = now;
-        let since = self.state().out_of_reach.entry(node).and_modify(renew).or_insert((now, now)).0;
+        let since =
+            self.state_mut().out_of_reach.entry(node).and_modify(renew).or_insert((now, now)).0;
         if now < since + DETOUR_AFTER || self.0.env.mutation(Mutant::NoDetours) {
             return direct;
         }

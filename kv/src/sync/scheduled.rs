@@ -6,6 +6,7 @@ use std::ops::Deref;
 use std::sync::{LockResult, MutexGuard, TryLockError, atomic};
 use std::time::Duration;
 
+use crossbeam_utils::sync::{ShardedLockReadGuard, ShardedLockWriteGuard};
 use shuttle::rand::{RngCore, thread_rng};
 use shuttle::scheduler::RandomScheduler;
 
@@ -61,6 +62,27 @@ impl<T> Mutex<T> {
             shuttle::thread::yield_now();
         }
         self.0.lock()
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ShardedLock<T>(crossbeam_utils::sync::ShardedLock<T>);
+
+impl<T> ShardedLock<T> {
+    pub(crate) fn read(&self) -> LockResult<ShardedLockReadGuard<'_, T>> {
+        switch();
+        while is_scheduled() && matches!(self.0.try_read(), Err(TryLockError::WouldBlock)) {
+            shuttle::thread::yield_now();
+        }
+        self.0.read()
+    }
+
+    pub(crate) fn write(&self) -> LockResult<ShardedLockWriteGuard<'_, T>> {
+        switch();
+        while is_scheduled() && matches!(self.0.try_write(), Err(TryLockError::WouldBlock)) {
+            shuttle::thread::yield_now();
+        }
+        self.0.write()
     }
 }
 
