@@ -28,7 +28,7 @@ use kv::apply_signal::{ApplyDemand, ApplySignal};
 use tokio::sync::oneshot;
 
 use super::proposed::{Passes, ProposedCommit};
-use super::shards::{SHARDS, ShardSet, Shards};
+use super::shards::{SHARDS_MAX, ShardSet, Shards};
 use crate::sync::{Mutex, MutexGuard};
 
 /// A span that a request reads or writes.
@@ -121,8 +121,8 @@ impl Predecessor {
 
 impl Latches {
     /// Creates latches that proposals may hold until the store behind the signal applies them.
-    pub(crate) fn new(apply_signal: Arc<ApplySignal>) -> Self {
-        Latches(Arc::new(Table { shards: Shards::default(), apply_signal }))
+    pub(crate) fn new(apply_signal: Arc<ApplySignal>, shards: usize) -> Self {
+        Latches(Arc::new(Table { shards: Shards::new(shards), apply_signal }))
     }
 
     /// Waits until all conflicting requests that came before are gone.
@@ -149,7 +149,7 @@ impl Latches {
     /// `[start, end)`. It may extend beyond these bounds.
     pub(crate) fn written_within(&self, start: &[u8], end: &[u8]) -> Option<(Bytes, Bytes)> {
         let mut cover: Option<(Bytes, Bytes)> = None;
-        for requests in self.0.shards.each(ShardSet::of_span(start, end)) {
+        for requests in self.0.shards.each(self.0.shards.of_span(start, end)) {
             for writes in requests.iter().map(|request| &request.spans.writes) {
                 let writes = &writes[writes.partition_point(|(_, to)| *to <= start)..];
                 let writes = &writes[..writes.partition_point(|(from, _)| *from < end)];
@@ -172,7 +172,7 @@ impl Latches {
         spans: &[LatchSpan],
         passes: Passes,
     ) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
-        let shards = spans.iter().map(|span| ShardSet::of_span(&span.start, &span.end));
+        let shards = spans.iter().map(|span| self.0.shards.of_span(&span.start, &span.end));
         let request = Arc::new(Request {
             spans: Footprint::of(spans),
             shards: shards.fold(ShardSet::default(), ShardSet::union),
@@ -184,7 +184,7 @@ impl Latches {
         });
         // Hold all shard locks until the request has entered every shard. Otherwise two requests
         // could each be first in one shard, and wait for each other (LATCHES-2).
-        let mut held = [const { None }; SHARDS];
+        let mut held = [const { None }; SHARDS_MAX];
         let (mut blockers, mut has_met) = (0, false);
         for shard in request.shards.numbers() {
             let requests = held[shard].insert(self.0.shards.numbered(shard));
@@ -223,7 +223,7 @@ impl LatchGuard {
     /// # Panics
     /// When called twice.
     pub(crate) fn publish(&self, commit: ProposedCommit) -> &ProposedCommit {
-        let mut held = [const { None }; SHARDS];
+        let mut held = [const { None }; SHARDS_MAX];
         for shard in self.request.shards.numbers() {
             held[shard] = Some(self.latches.0.shards.numbered(shard));
         }

@@ -232,7 +232,14 @@ pub struct Blocked {
 impl LockTable {
     /// Creates a table for about this many keys.
     pub fn new(keys: usize) -> Self {
-        LockTable(Arc::new(Table { shard_keys: keys.div_ceil(SHARDS), ..Table::default() }))
+        LockTable::sharded(keys, SHARDS)
+    }
+
+    /// Like [`LockTable::new`], with about this many shards.
+    pub(crate) fn sharded(keys: usize, shards: usize) -> Self {
+        let shards = Shards::new(shards);
+        let shard_keys = keys.div_ceil(shards.count());
+        LockTable(Arc::new(Table { shards, shard_keys, ..Table::default() }))
     }
 
     /// Returns a shard's capacity without its reserve.
@@ -255,7 +262,7 @@ impl LockTable {
 
     /// Locks the span's shards one at a time. A stable view requires the span's latch.
     fn shards(&self, start: &[u8], end: &[u8]) -> impl Iterator<Item = MutexGuard<'_, State>> {
-        self.0.shards.each(ShardSet::of_span(start, end))
+        self.0.shards.each(self.0.shards.of_span(start, end))
     }
 
     /// Returns whether `txn_id` may lock the key now. `place` is the request's queue position,

@@ -45,6 +45,8 @@ pub struct CacheConfig {
     pub read_spans: usize,
     /// Keys in the lock table. Further locks are kept only in their ranges.
     pub lock_keys: usize,
+    /// Shards of the latches, the lock table and the timestamp cache, from 8 to 32.
+    pub shards: usize,
     /// Minimum run of deleted keys that is recorded as a dead span.
     pub dead_keys: usize,
     /// Number of reads after which a range is checked for intents again. If it has none, later reads
@@ -73,6 +75,7 @@ impl Default for CacheConfig {
         CacheConfig {
             read_spans: 3 * MAX_ONE_PHASE_WRITES / 2,
             lock_keys: lock_table::DEFAULT_KEYS,
+            shards: shards::SHARDS,
             dead_keys: 32,
             reads_unlooked: 1_000,
             column_bytes: 256 << 20,

@@ -7,20 +7,16 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::sync::{Mutex, MutexGuard};
 
-/// More shards would slow span operations as much as they speed up point operations.
+/// The default. With few cores, more would slow span operations as much as they speed up others.
 pub(super) const SHARDS: usize = 8;
+pub(super) const SHARDS_MAX: usize = u32::BITS as usize;
 
 /// Some of the shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ShardSet(u32);
 
 impl ShardSet {
-    pub(super) const ALL: ShardSet = ShardSet((1 << SHARDS) - 1);
-
-    /// Returns the shards that may hold keys of a half-open span.
-    pub(super) fn of_span(start: &[u8], end: &[u8]) -> ShardSet {
-        if is_key(start, end) { ShardSet(1 << number_of(start)) } else { ShardSet::ALL }
-    }
+    pub(super) const ALL: ShardSet = ShardSet(u32::MAX);
 
     pub(super) fn union(self, other: ShardSet) -> ShardSet {
         ShardSet(self.0 | other.0)
@@ -33,7 +29,8 @@ impl ShardSet {
 
     /// Returns the shard numbers in ascending order.
     pub(super) fn numbers(self) -> impl Iterator<Item = usize> {
-        (0..SHARDS).filter(move |number| self.0 & (1 << number) != 0)
+        let sets = std::iter::successors(Some(self.0), |set| Some(set & set.wrapping_sub(1)));
+        sets.take_while(|set| *set != 0).map(|set| set.trailing_zeros() as usize)
     }
 }
 
@@ -42,31 +39,81 @@ pub(super) fn is_key(start: &[u8], end: &[u8]) -> bool {
     end.split_last() == Some((&0, start))
 }
 
-fn number_of(key: &[u8]) -> usize {
-    xxh3_64(key) as usize % SHARDS
-}
-
 /// A `T` for each shard.
-#[derive(Debug, Default)]
-pub(super) struct Shards<T>(Box<[Shard<T>; SHARDS]>);
+#[derive(Debug)]
+pub(super) struct Shards<T>(Box<[Shard<T>]>);
 
 /// Aligned so that shards do not share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Shard<T>(Mutex<T>);
 
+impl<T: Default> Default for Shards<T> {
+    fn default() -> Self {
+        Shards::new(SHARDS)
+    }
+}
+
+impl<T: Default> Shards<T> {
+    /// Creates about `count` shards: a power of two from [`SHARDS`] to [`SHARDS_MAX`].
+    pub(super) fn new(count: usize) -> Self {
+        let count = count.clamp(SHARDS, SHARDS_MAX).next_power_of_two();
+        Shards((0..count).map(|_| Shard::default()).collect())
+    }
+}
+
 impl<T> Shards<T> {
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    fn number_of(&self, key: &[u8]) -> usize {
+        xxh3_64(key) as usize & (self.count() - 1)
+    }
+
+    fn all(&self) -> u32 {
+        u32::MAX >> (SHARDS_MAX - self.count())
+    }
+
+    /// Returns the shards that may hold keys of a half-open span.
+    pub(super) fn of_span(&self, start: &[u8], end: &[u8]) -> ShardSet {
+        ShardSet(if is_key(start, end) { 1 << self.number_of(start) } else { self.all() })
+    }
+
     /// Locks the shard of a key.
     pub(super) fn of(&self, key: &[u8]) -> MutexGuard<'_, T> {
-        self.numbered(number_of(key))
+        self.numbered(self.number_of(key))
     }
 
     /// Locks shards, one for each step.
     pub(super) fn each(&self, set: ShardSet) -> impl Iterator<Item = MutexGuard<'_, T>> {
-        set.numbers().map(|number| self.numbered(number))
+        ShardSet(set.0 & self.all()).numbers().map(|number| self.numbered(number))
     }
 
     pub(super) fn numbered(&self, number: usize) -> MutexGuard<'_, T> {
         self.0[number].0.lock().expect("lock poisoned")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_covers_the_shards_of_all_keys_whatever_their_number() {
+        for (wanted, count) in [(0, 8), (12, 16), (200, 32)] {
+            let shards = Shards::<usize>::new(wanted);
+            for key in 0..1_000_u32 {
+                let key = key.to_be_bytes();
+                let own = shards.of_span(&key, &[&key[..], &[0]].concat());
+                assert!(own.numbers().eq([shards.number_of(&key)]));
+                *shards.of(&key) += 1;
+            }
+            for set in [ShardSet::ALL, shards.of_span(b"a", b"z")] {
+                let keys: Vec<usize> = shards.each(set).map(|keys| *keys).collect();
+                assert_eq!((keys.len(), keys.iter().sum()), (count, 1_000));
+                assert!(!keys.contains(&0));
+            }
+        }
     }
 }

@@ -21,7 +21,7 @@ use kv::clock::Timestamp;
 use kv::keys;
 
 use super::key::Key;
-use super::shards::{SHARDS, ShardSet, Shards, is_key};
+use super::shards::{ShardSet, Shards, is_key};
 
 /// A read timestamp, with the reader's ID if there was only one reader.
 pub type Mark = (Timestamp, Option<Bytes>);
@@ -132,6 +132,11 @@ impl TimestampCache {
         }
     }
 
+    /// Divides an empty cache into about this many shards.
+    pub(crate) fn sharded(self, shards: usize) -> Self {
+        TimestampCache { points: Shards::new(shards), ..self }
+    }
+
     /// Disables low-water mark updates, for mutation testing.
     #[must_use]
     pub fn silent(self, is_silent: bool) -> Self {
@@ -173,7 +178,7 @@ impl TimestampCache {
             return known.read.merge(&read);
         }
         points.keys.insert_unique(hash, Point { key, read }, |point| point.key.hash());
-        if points.keys.len() > self.capacity / SHARDS {
+        if points.keys.len() > self.capacity / self.points.count() {
             let older = median(points.keys.iter().map(|point| point.read.ts));
             points.keys.retain(|point| point.read.ts > older);
             self.cover(&mut points.low_water, older);
@@ -289,7 +294,7 @@ impl TimestampCache {
             if points.latest < since {
                 continue;
             }
-            if points.keys.len() > budget / SHARDS {
+            if points.keys.len() > budget / self.points.count() {
                 // Too many points to visit. Overestimating is safe, because it only pushes the
                 // write higher.
                 max.merge(&Read::new(points.latest, None));
@@ -408,7 +413,8 @@ mod tests {
                 let found = |since| cache.max_of_span(&key(low), &key(high), since);
                 assert_eq!(found(Timestamp::ZERO), whole.mark(), "seed {seed}");
                 assert_eq!(found(whole.ts), whole.mark(), "seed {seed}");
-                let bound = cache.bound_of_span(&key(low), &key(high), whole.ts, SHARDS);
+                let bound =
+                    cache.bound_of_span(&key(low), &key(high), whole.ts, cache.points.count());
                 let covers = bound.0 >= whole.ts && bound.1.is_none();
                 assert!(covers || bound == whole.mark(), "seed {seed}");
             }
