@@ -18,9 +18,10 @@
 //!   quarter of the GC age and read just before a threshold is raised. TXN-GARBAGE-1 holds even if
 //!   that write fails.
 //!
-//! Cost: a segment with at least an eighth of old versions is scanned at most eight times per GC age.
-//! With fewer, it is scanned once every four GC ages. The span of a range tombstone is collected in
-//! the first pass after its GC age.
+//! Cost: a pass reads a range's old versions, which lead to its deleted keys. That happens at most
+//! eight times per GC age if they amount to an eighth of the range or of a segment, and otherwise once
+//! every four GC ages. Only the first case and a rare pass ([`SCAN_BYTES`]) read all live keys. The span
+//! of a range tombstone is collected in the first pass after its GC age.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,14 +32,18 @@ use kv::api::{HeldRange, Ranges};
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::RangeId;
-use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::RangeError;
 
 use crate::db::{Db, TxnError, TxnOptions};
 use crate::mvcc::erased_spans::erased_by;
 use crate::protection::{Protection, gateway_key};
 pub use crate::protection::{protect, protect_spans, release};
 use crate::server::Server;
+
+/// A range's live keys are all read once in four GC ages for each this many bytes of them. That finds
+/// the deletions that have no older version, or whose pass was interrupted.
+const SCAN_BYTES: u64 = 1 << 20;
+/// The most such periods between two scans.
+const SCAN_PERIODS_MAX: u64 = 64;
 
 /// Garbage collection settings.
 #[derive(Clone, Debug)]
@@ -155,7 +160,7 @@ impl Collector {
         if let Ok(erased) = freed {
             let rest = match pass {
                 Pass::Erased => Ok(0),
-                Pass::Segments => self.collect_segments(&range.descriptor).await,
+                Pass::History => self.server.collect_history(&range.descriptor).await,
                 Pass::Whole => self.server.collect(&range.descriptor).await,
             };
             freed = rest.map(|bytes| erased + bytes);
@@ -166,18 +171,6 @@ impl Collector {
             // The next pass starts over.
             Err(refusal) => tracing::debug!(range = %id, why = refusal.message, "not collected"),
         }
-    }
-
-    async fn collect_segments(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
-        let (mut start, mut bytes) = (range.start.clone(), 0);
-        while start < range.end {
-            let Ok(segment) = self.db.segment(start.clone()).await else { break };
-            let part =
-                RangeDescriptor { start, end: segment.end.min(range.end.clone()), ..range.clone() };
-            bytes += self.server.collect_segment(&part, segment.bytes / 256).await?;
-            start = part.end;
-        }
-        Ok(bytes)
     }
 
     /// Cleans up abandoned transactions. Returns true if the range has no intents or records at
@@ -243,8 +236,8 @@ fn has_erased(range: &HeldRange, target: Timestamp) -> bool {
 enum Pass {
     /// The spans of its range tombstones.
     Erased,
-    /// Also its history, and the segments that had much of it.
-    Segments,
+    /// Also its history.
+    History,
     Whole,
 }
 
@@ -260,9 +253,11 @@ fn due_pass(range: &HeldRange, target: Timestamp, age: Duration, segment: u64) -
     if !has_garbage || behind_ms <= pause_ms {
         return has_erased(range, target).then_some(Pass::Erased);
     }
-    // The first pass in each long period finds the deleted keys that the others have left.
-    let is_first = from_ms / long_ms != target.wall_ms() / long_ms;
-    Some(if is_much || is_first { Pass::Whole } else { Pass::Segments })
+    let periods = (range.size.data.unsigned_abs() / SCAN_BYTES).clamp(1, SCAN_PERIODS_MAX);
+    // The ranges take turns.
+    let scan = |ms: u64| (ms / long_ms + range.descriptor.range_id % periods) / periods;
+    let is_scan_due = scan(from_ms) != scan(target.wall_ms());
+    Some(if is_much || is_scan_due { Pass::Whole } else { Pass::History })
 }
 
 #[cfg(test)]
@@ -284,8 +279,24 @@ mod tests {
             };
             due_pass(&range, at(to), Duration::from_secs(3_600), 1_000)
         };
-        assert_eq!([pass(200, 10, 17), pass(200, 10, 18)], [None, Some(Pass::Segments)]);
+        assert_eq!([pass(200, 10, 17), pass(200, 10, 18)], [None, Some(Pass::History)]);
         assert_eq!([pass(100, 10, 250), pass(100, 10, 251)], [None, Some(Pass::Whole)]);
         assert_eq!([pass(200, 235, 243), pass(8_000, 10, 18)], [Some(Pass::Whole); 2]);
+    }
+
+    #[test]
+    fn few_changes_seldom_cause_a_scan_of_a_large_range() {
+        let at = |hours: u64| Timestamp::ZERO.saturating_add(Duration::from_secs(3_600 * hours));
+        let passes = (0..1_024).map(|pass| {
+            let range = HeldRange {
+                descriptor: Arc::default(),
+                gc_threshold: at(5 * pass),
+                size: Size { data: 4 << 30, history: 100, intents: 0 },
+                spans: Arc::default(),
+                applied_index: 0,
+            };
+            due_pass(&range, at(5 * pass + 5), Duration::from_secs(3_600), 64 << 20).unwrap()
+        });
+        assert_eq!(passes.filter(|pass| *pass == Pass::Whole).count(), 20);
     }
 }

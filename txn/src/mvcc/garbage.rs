@@ -18,7 +18,6 @@ use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
 
-use super::layout;
 use super::range_tombstone::RangeTombstones;
 use super::version::{Times, VersionRef};
 
@@ -27,7 +26,7 @@ const VISITS: usize = 4_096;
 /// Approximate size limit for a batch of removals.
 const BYTES: usize = 128 << 10;
 /// Maximum newest versions removed per batch. Other requests wait for these keys meanwhile.
-const KEYS: usize = 256;
+pub(crate) const KEYS: usize = 256;
 
 /// Returns whether a range tombstone at or below the GC threshold hides a version at `ts`.
 pub(super) fn is_erased(tombstones: &[Times], ts: Timestamp, gc_threshold: Timestamp) -> bool {
@@ -41,6 +40,8 @@ pub(crate) struct HistoryWalk {
     next: (Bytes, Bytes),
     end: Bytes,
     here: Option<CurrentKey>,
+    /// See [`HistoryWalk::take_dead`].
+    dead: Vec<Bytes>,
 }
 
 /// State for the current key.
@@ -48,6 +49,8 @@ struct CurrentKey {
     key: Bytes,
     /// A newer version is at or below the GC threshold, so the remaining ones are garbage.
     is_covered: bool,
+    /// The newest version is garbage too.
+    is_dead: bool,
     /// The suffix and value length of a tombstone to remove after the older versions.
     deletion: Option<(Bytes, usize)>,
 }
@@ -59,6 +62,7 @@ impl HistoryWalk {
             next: (start.clone(), Bytes::new()),
             end: end.clone(),
             here: None,
+            dead: Vec::new(),
         }
     }
 
@@ -66,6 +70,12 @@ impl HistoryWalk {
     pub(crate) fn rest(&self) -> (Bytes, Bytes) {
         let key = self.here.as_ref().map_or(&self.next.0, |here| &here.key);
         (key.clone(), self.end.clone())
+    }
+
+    /// Returns the ascending keys whose history the batches so far have emptied, and whose newest
+    /// version is garbage. That spares a scan of all live keys.
+    pub(crate) fn take_dead(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.dead)
     }
 
     /// Adds the next removals to `batch`. Returns false when done. The next call needs a snapshot
@@ -88,9 +98,12 @@ impl HistoryWalk {
             let tombstones = range_tombstones.of(&key);
             if self.here.as_ref().is_none_or(|here| here.key != key) {
                 self.leave(batch);
-                let newest = layout::newest(snapshot, &key)?;
+                let newest = snapshot.get(Space::Data, &key, &[])?;
+                let newest = newest.as_deref().map(VersionRef::of).transpose()?;
                 let is_covered = newest.is_some_and(|newest| newest.ts <= self.gc_threshold);
-                self.here = Some(CurrentKey { key: key.clone(), is_covered, deletion: None });
+                let is_dead = newest.is_some_and(|it| is_dead(it, tombstones, self.gc_threshold));
+                self.here =
+                    Some(CurrentKey { key: key.clone(), is_covered, is_dead, deletion: None });
             }
             let here = self.here.as_mut().expect("entered above");
             if here.is_covered || is_erased(tombstones, version.ts, self.gc_threshold) {
@@ -108,7 +121,9 @@ impl HistoryWalk {
 
     /// Removes the current key's pending tombstone, now that its older versions are removed.
     fn leave(&mut self, batch: &mut WriteBatch) {
-        if let Some(CurrentKey { key, deletion: Some((suffix, len)), .. }) = self.here.take() {
+        let Some(CurrentKey { key, is_dead, deletion, .. }) = self.here.take() else { return };
+        self.dead.extend(is_dead.then(|| key.clone()));
+        if let Some((suffix, len)) = deletion {
             batch.remove(Space::History, key, suffix, len);
         }
     }

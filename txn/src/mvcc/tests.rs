@@ -224,6 +224,7 @@ impl World {
         let whole = (Bytes::from_static(b"a"), Bytes::from_static(b"z"));
         let span = (&whole.0, &whole.1);
         let mut walk = HistoryWalk::new(span, self.floor);
+        let old = self.snapshot();
         loop {
             let mut batch = WriteBatch::default();
             let goes_on = walk.chunk(&self.snapshot(), &mut batch).unwrap();
@@ -234,6 +235,8 @@ impl World {
         }
         let (dead, rest) = dead_keys(&self.snapshot(), span, self.floor).unwrap();
         assert_eq!(rest, None);
+        let had_history = |key: &&Bytes| old.suffixes(Space::History, key, &[]).next().is_some();
+        assert!(walk.take_dead().iter().eq(dead.iter().filter(had_history)));
         let mut batch = WriteBatch::default();
         for key in &dead {
             assert!(remove_dead(&self.snapshot(), &mut batch, key, self.floor).unwrap());

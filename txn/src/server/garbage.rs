@@ -30,7 +30,7 @@ use super::{Server, ServerState, backpressure, refused};
 use crate::api::{Span, TxnMeta, TxnRecord};
 use crate::concurrency::{LatchGuard, LatchSpan};
 use crate::mvcc::erased_spans::{clear_prefix, erased_by};
-use crate::mvcc::garbage::{HistoryWalk, dead_keys, remove_dead, remove_range_tombstones};
+use crate::mvcc::garbage::{HistoryWalk, KEYS, dead_keys, remove_dead, remove_range_tombstones};
 use crate::mvcc::{Finished, Order, intent, record};
 
 /// Pause between batches, to let other requests run.
@@ -49,18 +49,11 @@ impl Server {
         self.0.collect(range).await
     }
 
-    /// Collects the history of a segment. Scans its newest versions only if that frees `worth` bytes.
-    pub(crate) async fn collect_segment(
-        &self,
-        part: &RangeDescriptor,
-        worth: u64,
-    ) -> Result<u64, RangeError> {
-        let gc_threshold = self.0.begin_removal(part.id(), (&part.start, &part.end))?.gc_threshold;
-        let mut bytes = self.0.collect_history(part, gc_threshold).await?;
-        if bytes.unsigned_abs() >= worth {
-            bytes += self.0.collect_dead(part, gc_threshold).await?.0;
-        }
-        Ok(bytes.unsigned_abs())
+    /// Like [`Server::collect`], but only for the keys that have older versions.
+    pub(crate) async fn collect_history(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
+        let whole = (&range.start, &range.end);
+        let gc_threshold = self.0.begin_removal(range.id(), whole)?.gc_threshold;
+        Ok(self.0.collect_history(range, gc_threshold).await?.unsigned_abs())
     }
 
     /// Like [`Server::collect`], but only under the range tombstones that the threshold has passed.
@@ -241,27 +234,8 @@ impl ServerState {
             let (keys, next) =
                 self.report_damage(dead_keys(&snapshot, (&start, &range.end), gc_threshold))?;
             drop(snapshot);
-            if let (Some(first), Some(last)) = (keys.first(), keys.last()) {
-                let end = keys::successor(last);
-                let spans = keys.iter().map(|key| LatchSpan {
-                    start: key.clone(),
-                    end: keys::successor(key),
-                    write: true,
-                });
-                let guard = self.latch_in_time(&self.latches, &spans.collect::<Vec<_>>()).await?;
-                let eval = self.begin_removal(id, (first, &end))?;
-                let mut batch = WriteBatch::default();
-                for key in &keys {
-                    is_clean &= self.report_damage(remove_dead(
-                        &eval.snapshot,
-                        &mut batch,
-                        key,
-                        gc_threshold,
-                    ))?;
-                }
-                bytes -= batch.growth().data;
-                self.remove(eval, batch, vec![guard]).await?;
-            }
+            let (freed, are_gone) = self.remove_keys(id, &keys, gc_threshold).await?;
+            (bytes, is_clean) = (bytes + freed, is_clean && are_gone);
             from = next;
             self.env.clock.sleep(PAUSE).await;
             self.env.throttle().await;
@@ -269,7 +243,42 @@ impl ServerState {
         Ok((bytes, is_clean))
     }
 
-    /// Removes garbage from the history and waits until that is applied. Returns the bytes freed.
+    /// Removes the newest versions of ascending keys, if they are garbage. Returns the bytes freed,
+    /// and false if older versions keep one of them.
+    async fn remove_keys(
+        self: &Arc<Self>,
+        range: RangeId,
+        keys: &[Bytes],
+        gc_threshold: Timestamp,
+    ) -> Result<(i64, bool), RangeError> {
+        let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok((0, true)) };
+        let end = keys::successor(last);
+        let spans = keys.iter().map(|key| LatchSpan {
+            start: key.clone(),
+            end: keys::successor(key),
+            write: true,
+        });
+        let guard = self.latch_in_time(&self.latches, &spans.collect::<Vec<_>>()).await?;
+        let eval = self.begin_removal(range, (first, &end))?;
+        let (mut batch, mut are_gone) = (WriteBatch::default(), true);
+        for key in keys {
+            are_gone &=
+                self.report_damage(remove_dead(&eval.snapshot, &mut batch, key, gc_threshold))?;
+        }
+        let bytes = -batch.growth().data;
+        self.remove(eval, batch, vec![guard]).await?;
+        Ok((bytes, are_gone))
+    }
+
+    /// Waits until the removals from a range's history are applied. One can be acknowledged before
+    /// that, but holds its latch until then.
+    async fn await_removals(&self, range: &RangeDescriptor) -> Result<(), RangeError> {
+        let span = LatchSpan { start: range.start.clone(), end: range.end.clone(), write: true };
+        self.latch_in_time(&self.collections, &[span]).await.map(drop)
+    }
+
+    /// Removes garbage from the history, and the deleted keys that it leads to. Waits until the former
+    /// is applied. Returns the bytes freed.
     async fn collect_history(
         self: &Arc<Self>,
         range: &RangeDescriptor,
@@ -287,14 +296,16 @@ impl ServerState {
             is_over = !self.report_damage(walk.chunk(&eval.snapshot, &mut batch))?;
             bytes -= batch.growth().history;
             self.remove(eval, batch, vec![guard]).await?;
+            for keys in walk.take_dead().chunks(KEYS) {
+                // A key's newest version goes last (MVCC-GARBAGE-2).
+                self.await_removals(range).await?;
+                bytes += self.remove_keys(range.id(), keys, gc_threshold).await?.0;
+                self.env.clock.sleep(PAUSE).await;
+            }
             self.env.clock.sleep(PAUSE).await;
             self.env.throttle().await;
         }
-        // A removal can be acknowledged before it applies, but holds its latch until then. Taking
-        // the latch therefore waits for all of them.
-        let (start, end) = (range.start.clone(), range.end.clone());
-        let span = LatchSpan { start, end, write: true };
-        drop(self.latch_in_time(&self.collections, &[span]).await?);
+        self.await_removals(range).await?;
         Ok(bytes)
     }
 
