@@ -62,6 +62,22 @@ async fn a_block_of_single_rows_may_be_larger_than_its_buffer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_foreign_key_is_validated_without_a_lookup_per_row() {
+    let mut world = World::new();
+    world
+        .ok("create table p (id int primary key); create table f (id int primary key, p int)")
+        .await;
+    world.ok("insert into p select generate_series(1, 3000)").await;
+    world.ok("insert into f select id, id from p").await;
+    world.ok("analyze").await;
+    let before = world.cluster.sent().len();
+    world.ok("begin; alter table f add foreign key (p) references p; commit").await;
+    let sent = world.cluster.sent();
+    let requests: usize = sent[before..].iter().map(|batch| batch.requests.len()).sum();
+    assert!(requests < 500, "{requests}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_statement_sends_a_request_per_row() {
     let mut world = World::new();
     world.ok("create table t (id int primary key, n int unique, c int)").await;

@@ -21,6 +21,7 @@ use txn::db::Isolation;
 
 use super::key::MAX_KEY;
 use super::online::{self, of_check};
+use super::violation;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::columns::{column, column_name};
@@ -362,7 +363,7 @@ pub(crate) async fn check_foreign_key(
         there.first().map_or("", String::as_str),
         is_set.join(if key.match_full { " or " } else { " and " })
     );
-    let Some(row) = cx.first_row(&here.join(", "), &text).await? else { return Ok(()) };
+    let Some(row) = violation::find(cx, &here.join(", "), &text).await? else { return Ok(()) };
     let name = &key.name;
     let text = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{name}\"",

@@ -38,3 +38,4 @@ pub(crate) mod trigger;
 mod truncate;
 pub(crate) mod ttl;
 pub(crate) mod view_options;
+mod violation;

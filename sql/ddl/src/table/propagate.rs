@@ -17,7 +17,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::counterpart::{is_like, there};
 use super::key::global_key;
 use super::like::{self, key_of};
-use super::{alter_constraint, foreign_key, inherit, trigger};
+use super::{alter_constraint, foreign_key, inherit, trigger, violation};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column_name;
@@ -319,7 +319,7 @@ pub(crate) async fn check_not_referred(cx: &mut DataEditor<'_>, part: &Table) ->
         let shown = reference.columns.iter().map(|id| quote(column_name(part, *id)));
         let shown = shown.map(|name| format!("p.{name}")).collect::<Vec<_>>().join(", ");
         let text = format!("{} f join {} p on {equal}", quoted(&from), quoted(part));
-        if let Some(row) = cx.first_row(&shown, &text).await? {
+        if let Some(row) = violation::find(cx, &shown, &text).await? {
             let (name, fkey) = (&part.name, &key.name);
             let text =
                 format!("removing partition \"{name}\" violates foreign key constraint \"{fkey}\"");

@@ -17,6 +17,7 @@ use crate::change::Table;
 use crate::columns::column_name;
 use crate::errors::not_supported;
 use crate::rows::duplicated_key;
+use crate::table::violation;
 
 const SEVERAL_LEVELS: &str = "span several levels of partitions";
 
@@ -127,7 +128,7 @@ pub(crate) async fn check_part(
         let Some(other) = other.filter(|other| other.part_of(whole).is_some()) else { continue };
         let other = quoted(&other);
         let text = format!("only {own} a join only {other} b using ({names})");
-        if let Some(values) = cx.first_row(&names, &text).await? {
+        if let Some(values) = violation::find(cx, &names, &text).await? {
             return Err(duplicated_key(parent, whole, &values));
         }
     }
