@@ -115,7 +115,10 @@ async fn serve(
     launch: LaunchArgs,
     is_in_memory: bool,
 ) -> anyhow::Result<ExitCode> {
-    options.range_options.engine.caches.columns = limits.sql_memory / CACHE_PART;
+    if let Some(bytes) = limits.sql_memory {
+        options.range_options.engine.caches.columns = bytes / CACHE_PART;
+    }
+    let sql_memory = limits.sql_memory.unwrap_or_else(node::real::machine::sql_memory);
     let store = options.store.clone();
     if launch.no_socket_polling {
         node::real::disable_socket_polling();
@@ -139,7 +142,7 @@ async fn serve(
     };
     let sessions = |node: &Node, locked: &PinnedPath| {
         let temp = temp_files::open(locked, limits.sql_temp_storage as u64);
-        Sessions::new(node, Memory::with_temp(limits.sql_memory, temp))
+        Sessions::new(node, Memory::with_temp(sql_memory, temp))
             .with_object_stores(object_stores())
             .with_fault_injection(launch.allow_fault_injection)
     };

@@ -21,7 +21,7 @@ use super::setup::SetupError;
 use super::staging::IDENTITY_FILE;
 use super::{machine, object_stores, temp_files};
 use crate::node::Node;
-use crate::sessions::{CACHE_PART, DEFAULT_NODE_BYTES, Memory, Sessions};
+use crate::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
 
 /// Bytes buffered in each direction of a connection.
 const STREAM_BYTES: usize = 256 << 10;
@@ -223,8 +223,7 @@ fn check_directory(store: &Path) -> Result<(), EmbeddedError> {
 }
 
 fn options(store: &Path, is_in_memory: bool) -> io::Result<ProcessOptions> {
-    let mut engine = machine::engine_options();
-    engine.caches.columns = DEFAULT_NODE_BYTES / CACHE_PART;
+    let mut engine = machine::guest_engine_options();
     engine.has_assertions = cfg!(debug_assertions);
     Ok(ProcessOptions {
         store: store.to_owned(),

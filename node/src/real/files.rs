@@ -10,6 +10,8 @@ use crate::pg::Limits;
 const WANTED: usize = 65_536;
 /// Shares are never computed from less, so that a node can serve under any limit.
 const SMALLEST: usize = 256;
+/// Table files take half of the reserve above this size.
+const RESERVE_KEPT: usize = 2_048;
 /// The memory of a session between statements, with its buffers and TLS state.
 const SESSION_BYTES: u64 = 64 << 10;
 /// Sessions above the default number may take one part in this many of the memory.
@@ -78,6 +80,8 @@ impl FileBudget {
         let side_connections = (limit / 64).max(8);
         let rest = limit - reserve - tables - sql_handshakes - 3 * side_connections;
         let sessions = rest.min(Limits::recommended().sessions);
+        // Further tables come from the reserve, so that they cost no sessions.
+        let tables = tables + reserve.saturating_sub(RESERVE_KEPT) / 2;
         FileBudget { tables, sessions, sessions_max: rest, sql_handshakes, side_connections }
     }
 }
@@ -90,6 +94,12 @@ mod tests {
     fn sessions_get_the_remaining_file_budget() {
         let sessions = [0, 256, 1_024, 2_048, usize::MAX].map(|n| FileBudget::within(n).sessions);
         assert_eq!(sessions, [64, 64, 560, 1_000, 1_000]);
+    }
+
+    #[test]
+    fn open_tables_follow_the_limit() {
+        let tables = [1_024, 8_192, 16_384, WANTED].map(|n| FileBudget::within(n).tables);
+        assert_eq!(tables, [128, 900, 1_924, 8_068]);
     }
 
     #[test]

@@ -5,18 +5,50 @@ use std::path::Path;
 
 use kv::engine::CacheBudget;
 use kv_fjall::FjallOptions;
+use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES};
 
 /// Assumed where the memory size is unknown.
 pub(super) const FALLBACK_MEMORY: u64 = 8 << 30;
 
 /// Returns the engine options for a node that has this machine or container to itself.
 pub fn engine_options() -> FjallOptions {
-    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
     FjallOptions {
-        caches: CacheBudget::of(memory().unwrap_or(FALLBACK_MEMORY)),
-        compaction_threads: (cores / 4).clamp(1, 4),
+        caches: caches_within(memory().unwrap_or(FALLBACK_MEMORY)),
+        compaction_threads: (cores() / 4).clamp(1, 16),
         ..FjallOptions::default()
     }
+}
+
+/// Returns the engine options for a node inside another program.
+pub(super) fn guest_engine_options() -> FjallOptions {
+    let memory = memory().unwrap_or(FALLBACK_MEMORY);
+    let columns = caches_within(memory).columns.min(DEFAULT_NODE_BYTES / CACHE_PART);
+    FjallOptions {
+        caches: CacheBudget { columns, ..CacheBudget::of_guest(memory) },
+        compaction_threads: (cores() / 4).clamp(1, 4),
+        ..FjallOptions::default()
+    }
+}
+
+/// Returns the default memory limit for all statements of a node.
+pub fn sql_memory() -> usize {
+    sql_memory_within(memory().unwrap_or(FALLBACK_MEMORY))
+}
+
+fn sql_memory_within(memory: u64) -> usize {
+    // Several limits of a statement follow from this one, so less would refuse some that fit.
+    usize::try_from(memory / 4).unwrap_or(usize::MAX).max(DEFAULT_NODE_BYTES)
+}
+
+fn caches_within(memory: u64) -> CacheBudget {
+    let most = usize::try_from(memory / 8).unwrap_or(usize::MAX);
+    let columns = most.min(sql_memory_within(memory) / CACHE_PART);
+    CacheBudget { columns, ..CacheBudget::of(memory) }
+}
+
+/// Returns the cores that the process may use, within the quota of its control group.
+pub(super) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// Returns the physical memory, or the lowest limit of the process's control groups.
@@ -65,6 +97,19 @@ fn memory_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn caches_and_sql_memory_follow_the_memory() {
+        let mib = |memory: u64| {
+            let CacheBudget { blocks, rows, columns } = caches_within(memory << 20);
+            [blocks, rows, columns as u64, sql_memory_within(memory << 20) as u64]
+                .map(|it| it >> 20)
+        };
+        assert_eq!(mib(512), [32, 8, 64, 1_024]);
+        assert_eq!(mib(4_096), [256, 64, 256, 1_024]);
+        assert_eq!(mib(256 << 10), [16 << 10, 4 << 10, 16 << 10, 64 << 10]);
+        assert_eq!(CacheBudget::of_guest(1 << 40).blocks, 1 << 30);
+    }
 
     #[test]
     fn the_limit_of_a_parent_control_group_applies() {
