@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "a benchmark uses real files and time")]
 
 mod faults;
+mod large_data;
 mod measurements;
 mod reflection;
 mod replication;
@@ -10,6 +11,7 @@ mod report;
 mod resources;
 mod scaling;
 mod start;
+mod threads;
 mod web;
 mod wire;
 
@@ -21,6 +23,7 @@ use std::time::Duration;
 
 pub(crate) use measurements::Measurements;
 pub(crate) use start::PGLITE;
+use threads::ThreadTimes;
 
 use crate::external::process::Result;
 use crate::external::servers::{Server, default_binary, isolated, postgres_bin};
@@ -94,6 +97,10 @@ const PROCEDURES: &[Procedure] = &[
     ("replication-large", replication::large),
     ("replication-memory", replication::memory),
 ];
+
+/// These take most of an hour each, so they run only by name.
+const LONG_PROCEDURES: &[Procedure] =
+    &[("five-million", large_data::five_million), ("beyond-memory", large_data::beyond_memory)];
 
 /// The name that selects all cases that begin with it.
 const GROUP: &str = "replication";
@@ -169,10 +176,11 @@ impl Options {
                     options.cases.extend(find_case(name)?);
                     let is_named =
                         |own: &str| own == name || name == GROUP && own.starts_with(GROUP);
-                    options.procedures.extend(PROCEDURES.iter().filter(|case| is_named(case.0)));
+                    let procedures = PROCEDURES.iter().chain(LONG_PROCEDURES);
+                    options.procedures.extend(procedures.clone().filter(|case| is_named(case.0)));
                     if options.cases.len() + options.procedures.len() == before {
                         let mut names: Vec<_> = CASES.iter().map(|case| case.0).collect();
-                        names.extend(PROCEDURES.iter().map(|case| case.0).chain([GROUP]));
+                        names.extend(procedures.map(|case| case.0).chain([GROUP]));
                         return Err(format!("{USAGE}\ncases: {}", names.join(" ")).into());
                     }
                 }
@@ -316,10 +324,10 @@ fn run_group(
             let all: Vec<_> = all.split_terminator('|').map(String::from).collect();
             wait_until_idle(&target, peer)?;
             println!("\n== {case}: scale {scale}, {clients} clients, {isolation}");
-            let before = target.cpu_seconds()?;
+            let (before, threads) = (target.cpu_seconds()?, ThreadTimes::of(&target)?);
             let report = workload("run", Some(peer), &all)?;
             let cpu = target.cpu_seconds()? - before;
-            let measured = report::parse(&report)?;
+            let mut measured = report::parse(&report)?;
             if let Ok(recall) = measured.get("recall/target")
                 && recall < MIN_RECALL
             {
@@ -329,6 +337,7 @@ fn run_group(
             if name == "oltp" && !report.contains("background") {
                 let operations = measured.get("target")? * f64::from(*seconds);
                 println!("CPU of target: {:.0} µs per operation", cpu * 1e6 / operations);
+                measured.nest("threads", threads.report(&target, operations)?);
             }
             results.nest(&format!("{case}:{clients}"), measured);
         }
@@ -385,6 +394,7 @@ mod tests {
         assert_eq!(counts(&["split-tpcb".into()]), Some((0, 1)));
         assert_eq!(counts(&["replication".into()]), Some((0, 6)));
         assert_eq!(counts(&[]), Some((CASES.len(), PROCEDURES.len())));
+        assert_eq!(counts(&["beyond-memory".into()]), Some((0, 1)));
         assert_eq!(counts(&["split".into()]), None);
     }
 

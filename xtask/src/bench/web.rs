@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Measurements, Options, capture, report, wait_until_idle};
+use super::{Measurements, Options, ThreadTimes, capture, report, wait_until_idle};
 use crate::external::process::Result;
 use crate::external::servers::Server;
 
@@ -52,7 +52,9 @@ fn run(
             "run web --request={request} --clients={CLIENTS} --isolation={isolation} --seconds={seconds}"
         );
         let urls = [gateways(&target, uses_all)?, gateways(&peer, uses_all)?];
-        let rates = report::parse(&workload(line, urls)?)?;
+        let threads = ThreadTimes::of(&target)?;
+        let mut rates = report::parse(&workload(line, urls)?)?;
+        rates.nest("threads", threads.report(&target, rates.get("target")? * f64::from(*seconds))?);
         for (server, mean) in &mut means {
             *mean *= rates.get(server)?.powf(1.0 / REQUESTS.len() as f64);
         }

@@ -116,10 +116,15 @@ impl Server {
 
     /// As [`Server::meridian_single`], with a chosen binary.
     pub(crate) fn single_of(binary: &Path, directory: &Path) -> Result<Server> {
+        Server::single_with(binary, directory, &[])
+    }
+
+    /// As [`Server::single_of`], with more flags.
+    pub(crate) fn single_with(binary: &Path, directory: &Path, flags: &[&str]) -> Result<Server> {
         let mut server = Server::new(directory, "defaultdb")?;
         let node = Node::new(server.meridian(binary), Role::Single, Path::new("store"));
         let node = node.at(address(server.root.port), address(free_port()?)).flags(["--insecure"]);
-        server.add(node, directory.join("server.log"))?;
+        server.add(node.flags(flags), directory.join("server.log"))?;
         server.ready()
     }
 
@@ -249,6 +254,10 @@ impl Server {
     /// Returns the CPU time of the processes, and of their children that have exited.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         self.processes.iter().map(|process| Ok(process.usage().cpu_seconds()?)).sum()
+    }
+
+    pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
+        self.processes.iter().map(Service::id)
     }
 
     /// Returns the ID of the first process.
