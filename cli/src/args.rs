@@ -356,8 +356,9 @@ impl From<RangeArgs> for node::real::process::RangeOptions {
 #[derive(Debug, ClapArgs)]
 pub(crate) struct SqlLimits {
     /// The memory limit for all statements on this node together, such as 512MiB or 2GB.
-    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
-    pub sql_memory: usize,
+    /// [default: 1/4 of the memory, at least 1GiB]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub sql_memory: Option<usize>,
     /// The limit for the temporary files in the store, which large sorts, joins and aggregates use.
     #[arg(long, value_name = "SIZE", default_value = "32GiB", value_parser = parse_size)]
     pub sql_temp_storage: usize,
@@ -366,13 +367,13 @@ pub(crate) struct SqlLimits {
 /// The resources of the storage engine.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct EngineArgs {
-    /// The cache of decompressed storage blocks. [default: 1/32 of the memory, at least 64MiB]
+    /// The cache of decompressed storage blocks. [default: 1/16 of the memory, at least 16MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_cache_size)]
     block_cache: Option<u64>,
-    /// The cache of recently used rows. [default: 1/128 of the memory, from 16MiB to 1GiB]
+    /// The cache of recently used rows. [default: 1/64 of the memory, at least 4MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_cache_size)]
     row_cache: Option<u64>,
-    /// The number of compaction threads. [default: a quarter of the cores, from 1 to 4]
+    /// The number of compaction threads. [default: a quarter of the cores, from 1 to 16]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
     compaction_threads: Option<u8>,
 }

@@ -141,6 +141,10 @@ const LONG_TESTS: &[Task] = &[
         INSTALL_CONSOLE_TOOLS,
         "cd node/console && npm run test:browser",
     ]),
+    task("large-store", "A store of 65,000 table files, and three nodes with slowed compactions", &[
+        "cargo test --locked -p kv-fjall --lib 65000_tables -- --ignored --nocapture",
+        "cargo test --locked -p node --test integration slow_compactions -- --ignored --nocapture",
+    ]),
     task("soak", "15 minutes of inserts with bounds on resources", &["cargo bench --locked -p meridian --bench soak"]),
     task("drop-space", "Disk space comes back within two minutes of the GC age", &["cargo bench --locked -p meridian --bench space"]),
     task("growth", "Add, lose and remove nodes under load", &[BUILD, "jepsen-style-tests/growth.sh"]),

@@ -36,6 +36,13 @@ const VERSION: u8 = 1;
 const LOOK: Duration = Duration::from_secs(10);
 /// Shortest time between two steps, however many there are.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The most bytes that a round reads per second, on average.
+const RATE_MAX: u64 = 32 << 20;
+
+/// The time over which a round that reads `bytes` is spread. A large store exceeds the period.
+fn round(period: Duration, bytes: u64) -> Duration {
+    (period / 2).max(Duration::from_secs(bytes / RATE_MAX))
+}
 
 /// The stored progress. Times are Unix milliseconds.
 #[derive(Clone, PartialEq, Message)]
@@ -137,12 +144,13 @@ impl Scrubber {
         }
         let leases = self.store.shared.table().leases_of(self.store.holder);
         let segment_bytes = self.store.shared.default_zone_config().segment_bytes();
-        let segments = self.store.shared.table().bytes() / segment_bytes.max(1);
-        let steps = self.engine.stats().tables + leases + segments + 1;
+        let held = self.store.shared.table().bytes();
+        let files = self.engine.stats();
+        let steps = files.tables + leases + held / segment_bytes.max(1) + 1;
         let steps = u32::try_from(steps).unwrap_or(u32::MAX);
         let (since_ms, pause) = match self.position.is_over() {
             true => (self.position.began_ms, period),
-            false => (self.position.stepped_ms, period / 2 / steps),
+            false => (self.position.stepped_ms, round(period, files.table_bytes + held) / steps),
         };
         // A time in the future means that the clock has gone back.
         let elapsed = self.now_ms().checked_sub(since_ms).map_or(pause, Duration::from_millis);
@@ -255,4 +263,15 @@ pub fn uncovered<'r>(results: impl Iterator<Item = &'r CheckResult>) -> Vec<KeyS
     let mut left = SpanSet::from_iter([all]);
     results.flat_map(|result| &result.compared).for_each(|span| left.remove(&span.into()));
     left.spans().iter().map(KeySpan::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_store_lengthens_the_round() {
+        let hours = |bytes| round(Duration::from_secs(24 * 3_600), bytes).as_secs() / 3_600;
+        assert_eq!([0, 1 << 40, 4 << 40].map(hours), [12, 12, 36]);
+    }
 }

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering}
 use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 
 use bytes::Bytes;
+use crossbeam_utils::sync::{ShardedLockReadGuard, ShardedLockWriteGuard};
 use tokio::sync::Notify;
 
 use self::counters::{KeySample, LogCounters};
@@ -42,7 +43,7 @@ use crate::range::directory::Directory;
 use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::state::RangeState;
 use crate::store::backpressure::Credits;
-use crate::sync::Mutex;
+use crate::sync::{Mutex, ShardedLock};
 use crate::tuning::Overrides;
 
 pub(crate) use closed_ts::{Changes, ClosedTsReceiver, IdleRanges, LogPosition};
@@ -57,7 +58,7 @@ pub(crate) use table::{Published, Table};
 /// State shared between the loops and the handles.
 #[derive(Default)]
 pub struct Shared {
-    table: Mutex<Table>,
+    table: ShardedLock<Table>,
     /// Directory of the meta range's replica, if it is here.
     directory: Mutex<Arc<Directory>>,
     /// The node registry, from the local meta replica or from peers.
@@ -90,7 +91,7 @@ pub struct Shared {
     /// The dominant remote requester of each range.
     demand: Mutex<Demand>,
     /// The default zone configuration, and the per-span ones once loaded.
-    rules: Mutex<(Arc<ResolvedZoneConfig>, Option<Arc<ZoneConfigMap>>)>,
+    rules: ShardedLock<(Arc<ResolvedZoneConfig>, Option<Arc<ZoneConfigMap>>)>,
     pub(super) overrides: Mutex<Overrides>,
     /// Ranges to report to the directory.
     reportable: Mutex<BTreeSet<RangeId>>,
@@ -170,8 +171,12 @@ impl Shared {
         std::mem::take(&mut *self.notices.lock().expect("lock poisoned"))
     }
 
-    pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().expect("lock poisoned")
+    pub(crate) fn table(&self) -> ShardedLockReadGuard<'_, Table> {
+        self.table.read().expect("lock poisoned")
+    }
+
+    fn table_mut(&self) -> ShardedLockWriteGuard<'_, Table> {
+        self.table.write().expect("lock poisoned")
     }
 
     /// Returns a local replica's published state.
@@ -203,7 +208,7 @@ impl Shared {
             self.show_nodes(state.nodes());
         }
         {
-            let mut table = self.table();
+            let mut table = self.table_mut();
             let published = table.publish(state);
             note(&mut self.notices.lock().expect("lock poisoned"), &published);
         }
@@ -240,7 +245,7 @@ impl Shared {
 
     /// Unpublishes a range. Call this before deleting its data.
     pub(crate) fn hide(&self, range: RangeId) {
-        self.table().remove(range);
+        self.table_mut().remove(range);
         if range == META_RANGE {
             *self.directory.lock().expect("lock poisoned") = Arc::default();
         }
@@ -260,7 +265,7 @@ impl Shared {
 
     /// Returns the zone configurations, or `None` before they are loaded.
     pub(crate) fn zone_configs(&self) -> Option<Arc<ZoneConfigMap>> {
-        self.rules.lock().expect("lock poisoned").1.clone()
+        self.rules.read().expect("lock poisoned").1.clone()
     }
 
     /// Returns the cluster settings that replace the store's configuration.
@@ -270,21 +275,21 @@ impl Shared {
 
     /// Sets the default zone configuration.
     pub(crate) fn set_default_zone_config(&self, terms: ResolvedZoneConfig) {
-        self.rules.lock().expect("lock poisoned").0 = Arc::new(terms);
+        self.rules.write().expect("lock poisoned").0 = Arc::new(terms);
     }
 
     /// Returns the default zone configuration.
     pub(crate) fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
-        self.rules.lock().expect("lock poisoned").0.clone()
+        self.rules.read().expect("lock poisoned").0.clone()
     }
 
     /// Replaces all zone configurations.
     pub(crate) fn reload_zone_configs(&self, rules: Vec<(Range<Bytes>, ZoneConfig)>) {
-        let mut shown = self.rules.lock().expect("lock poisoned");
+        let mut shown = self.rules.write().expect("lock poisoned");
         shown.1 = Some(Arc::new(ZoneConfigMap::new(shown.0.clone(), rules)));
         drop(shown);
         // Any range's configuration may have changed.
-        self.table().note_all_changed();
+        self.table_mut().note_all_changed();
     }
 
     /// Ranks a node by the range's lease preferences. Zero is best.
@@ -347,7 +352,7 @@ impl Shared {
         &self,
         leaders: impl Iterator<Item = (RangeId, Option<ReplicaId>)>,
     ) {
-        let mut table = self.table();
+        let mut table = self.table_mut();
         leaders.for_each(|(range, leader)| table.publish_leader(range, leader));
     }
 

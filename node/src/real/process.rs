@@ -144,8 +144,8 @@ impl RangeOptions {
         let mut txn = txn::db::Config::default();
         txn.memory.column_bytes = self.engine.caches.columns;
         txn.memory.cleanup_answer_period = Duration::from_millis(30);
-        txn.memory.scan_tasks =
-            std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
+        let cores = super::machine::cores();
+        (txn.memory.scan_tasks, txn.memory.shards) = (cores.clamp(2, 8), cores);
         NodeConfig {
             txn,
             garbage,

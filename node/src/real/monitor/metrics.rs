@@ -49,6 +49,10 @@ fn add_node(out: &mut Exposition, monitor: &Monitor) {
         out.add("process_cpu_seconds_total", "User and system CPU time.").value(&[], cpu);
         out.add("process_resident_memory_bytes", "Resident memory.").value(&[], memory as f64);
     }
+    let mut threads = out.add("meridian_thread_cpu_seconds_total", "CPU time of the threads that a node has only once.");
+    for (thread, seconds) in usage::serial_thread_seconds() {
+        threads.value(&[("thread", thread)], seconds);
+    }
     out.add("meridian_clock_offset_seconds", "A lower bound on the offset from the farthest peer's clock.")
         .value(&[], env.clock.largest_offset().as_secs_f64());
     out.add("meridian_clock_max_offset_seconds", "The maximum offset. A node stops at 80% of it.")
