@@ -95,7 +95,8 @@ async fn cancel(node: &Node, client: &Client) {
 #[test]
 fn unbounded_statements_do_not_harm_other_sessions() {
     let directory = tempfile::tempdir().unwrap();
-    let ([sql, rpc], quota) = (free(), ["--sql-temp-storage", "16MiB"]);
+    // By default, the memory limit grows with the machine's memory.
+    let ([sql, rpc], quota) = (free(), ["--sql-temp-storage", "16MiB", "--sql-memory", "1GiB"]);
     let node = Node::start_or_join(&directory.path().join("store"), &sql, &rpc, None, &quota);
     node.sql("CREATE TABLE t (a int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)");
     let runtime = tokio::runtime::Runtime::new().unwrap();

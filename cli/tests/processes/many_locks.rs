@@ -76,7 +76,7 @@ async fn millions_of_locks_take_bounded_memory_and_linear_time() {
     let rows: i32 = std::env::var("LOCKED_ROWS").map_or(3_000_000, |it| it.parse().unwrap());
     let (directory, [sql, rpc]) = (tempfile::tempdir().unwrap(), free());
     // By default, these grow with the machine's memory.
-    let caches = ["--block-cache", "64MiB", "--row-cache", "16MiB"];
+    let caches = ["--block-cache", "64MiB", "--row-cache", "16MiB", "--sql-memory", "1GiB"];
     let node = Node::start_or_join(&directory.path().join("store"), &sql, &rpc, None, &caches);
     node.sql(
         "CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE c (p int REFERENCES p); \

@@ -104,7 +104,9 @@ impl Server {
         let mut command = Command::new(&own.binary);
         command.envs(own.preload.iter().map(|library| ("LD_PRELOAD", library)));
         let node = match own.nodes {
-            1 => Node::new(command, Role::Single, &own.store).flags(["--insecure"]),
+            // The limit of a demo's nodes. By default, it grows with the machine's memory.
+            1 => Node::new(command, Role::Single, &own.store)
+                .flags(["--insecure", "--sql-memory=1GiB"]),
             nodes => Node::new(command, Role::Demo(nodes), &own.store),
         };
         let process = node.flags(["--sql-addr", &self.address]).take()?;
