@@ -55,12 +55,15 @@ fn write_small_tables(path: &Path, last: u64) {
     space.tree.major_compact(1, 0).unwrap();
     ingest((0..last).step_by(10).collect(), 1);
     space.tree.compact(split(), 0).unwrap();
-    println!("tables: {:?}", (0..7).map(|at| space.tree.level_table_count(at)).collect::<Vec<_>>());
+    eprintln!(
+        "tables: {:?}",
+        (0..7).map(|at| space.tree.level_table_count(at)).collect::<Vec<_>>()
+    );
 }
 
 fn takes_writes_compacts_and_restarts(tables: u64) {
     let (dir, last, began) = (tempfile::tempdir().unwrap(), tables / 11 * 10 + 10, Instant::now());
-    let note = |what: &str| println!("{:>6.1} s: {what}", began.elapsed().as_secs_f64());
+    let note = |what: &str| eprintln!("{:>6.1} s: {what}", began.elapsed().as_secs_f64());
     write_small_tables(dir.path(), last);
     note("created");
     let options = FjallOptions { memtable_bytes: 16 << 10, ..FjallOptions::default() };
