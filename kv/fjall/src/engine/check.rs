@@ -198,10 +198,13 @@ impl FjallEngine {
     /// to make fjall replace them.
     fn check_structures(&self) -> Result<FileCheck, EngineError> {
         let _turn = lock(&self.repairs.turn);
+        let restored = self.fixed_files.repair()?;
         // A journal's first batch looks damaged while it is half written, so look twice.
         let what = match self.verify_structures().or_else(|_| self.verify_structures()) {
             Err(EngineError::Corrupt(what)) => what,
-            result => return result.map(|()| FileCheck::default()),
+            result => {
+                return result.map(|()| FileCheck { damage: restored, ..FileCheck::default() });
+            }
         };
         self.flush()?;
         if self.verify_structures().is_err() {
