@@ -247,7 +247,11 @@ pub(crate) enum NodeCommand {
     },
     /// Verify the files of all nodes and compare all replicas, now. Repairs what it can, and exits
     /// with status 1 if it finds damage or cannot finish.
-    Check,
+    Check {
+        /// Give up lost data that has no other replica, once its tables have been dropped.
+        #[arg(long)]
+        accept_loss: bool,
+    },
     /// Show the cluster version, and the nodes that prevent finalizing an upgrade.
     UpgradeStatus,
     /// Activate the newest cluster version once every node runs the new binary. The previous binary

@@ -21,7 +21,7 @@ pub(crate) struct Recover {
     #[arg(long)]
     pub abort_open_transactions: bool,
     /// Keep all surviving data instead of a consistent state. The last transactions may be
-    /// incomplete.
+    /// incomplete, and so may data around a destroyed block.
     #[arg(long)]
     pub best_effort: bool,
     /// The number of values that each sequence skips, because lost commits may have used them.

@@ -24,12 +24,19 @@ struct Checked {
 }
 
 /// Prints what each node has found. Fails on damage, and if anything remains unchecked.
-pub(super) async fn run(address: Address, tls: Option<&Connector>) -> anyhow::Result<()> {
+pub(super) async fn run(
+    address: Address,
+    accepts_loss: bool,
+    tls: Option<&Connector>,
+) -> anyhow::Result<()> {
     let infos = node_infos(address, tls).await?;
     let members = infos.iter().filter(|info| info.condition != Condition::Gone);
     let mut nodes: Vec<Checked> =
         members.map(|info| Checked { id: info.id, result: Ok(CheckResult::default()) }).collect();
     check_all(address, &mut nodes, CheckScope::default(), tls).await;
+    if accepts_loss {
+        accept_loss(address, &mut nodes, tls).await?;
+    }
     let left = |nodes: &[Checked]| uncovered(nodes.iter().flat_map(|node| &node.result));
     let begun = Instant::now();
     // A range cannot be compared without one of its nodes, so retries would not help.
@@ -39,18 +46,47 @@ pub(super) async fn run(address: Address, tls: Option<&Connector>) -> anyhow::Re
             break;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
-        check_all(address, &mut nodes, CheckScope { only }, tls).await;
+        check_all(address, &mut nodes, CheckScope { only, ..CheckScope::default() }, tls).await;
     }
     std::io::stdout().write_all(report(&nodes).as_bytes())?;
     let is_damaged =
         |result: &CheckResult| !result.findings.is_empty() || !result.damaged.is_empty();
     if nodes.iter().flat_map(|node| &node.result).any(is_damaged) {
+        if nodes.iter().flat_map(|node| &node.result).any(|result| !result.lost.is_empty()) {
+            bail!(
+                "the check found damage that no other replica can repair. Run it with \
+                 --accept-loss, which names the tables to drop first"
+            );
+        }
         bail!("the check found damage. Run it again to confirm the repair");
     }
     if nodes.iter().any(|node| node.result.is_err()) || !left(&nodes).is_empty() {
         bail!("the check is incomplete: not all replicas could be compared");
     }
     eprintln!("no damage found");
+    Ok(())
+}
+
+/// Makes each node give up the lost keys that it has reported.
+async fn accept_loss(
+    address: Address,
+    nodes: &mut [Checked],
+    tls: Option<&Connector>,
+) -> anyhow::Result<()> {
+    for Checked { id, result } in nodes {
+        let Some(found) = result.as_mut().ok().filter(|found| !found.lost.is_empty()) else {
+            continue;
+        };
+        let scope = CheckScope { only: found.lost.clone(), accepted: found.lost.clone() };
+        if let Err(status) = check_store(address, *id, Some(scope), tls).await {
+            bail!("n{id}: {}", status.message().replace(char::is_control, " "));
+        }
+        let after = await_result(address, *id, tls).await.map_err(anyhow::Error::msg)?;
+        if after.lost.is_empty() {
+            eprintln!("n{id} has given up its lost data");
+        }
+        (found.damaged, found.lost) = (after.damaged, after.lost);
+    }
     Ok(())
 }
 
@@ -75,7 +111,7 @@ async fn check_all(
                 total.ranges += result.ranges;
                 total.compared.extend(result.compared);
                 total.findings.extend(result.findings);
-                total.damaged = result.damaged;
+                (total.damaged, total.lost) = (result.damaged, result.lost);
             }
             Err(why) => node.result = Err(why),
         }

@@ -37,7 +37,9 @@ pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
                 crate::terminal::stdout().write_all(table.as_bytes())?;
             }
             NodeCommand::Credential(command) => revocation::run(command, address, tls).await?,
-            NodeCommand::Check => super::check::run(address, tls).await?,
+            NodeCommand::Check { accept_loss } => {
+                super::check::run(address, accept_loss, tls).await?
+            }
             NodeCommand::UpgradeStatus => upgrade::show(address, tls).await?,
             NodeCommand::FinalizeUpgrade => upgrade::finalize(address, tls).await?,
             NodeCommand::Decommission { number, wait } => {

@@ -1,6 +1,7 @@
 //! Tests of full disks and corrupted files.
 
 mod damage;
+mod remedies;
 
 use std::process::Command;
 

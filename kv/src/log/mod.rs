@@ -88,6 +88,21 @@ pub struct GroupWrite {
     pub durable_applied: Option<u64>,
     /// Drops entries through this index, keeping the last one's index and term.
     pub truncate_to: Option<u64>,
+    /// That term. Without it, the log reads the entry, which may be damaged.
+    pub truncated_term: Option<u64>,
+}
+
+/// The result of [`RaftLog::check`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogCheck {
+    /// Files verified.
+    pub files: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// The first damage found.
+    pub damage: Option<String>,
+    /// The groups with damaged entries, and the last such index of each.
+    pub unreadable: Vec<(RangeId, u64)>,
 }
 
 /// Changes of several groups, written and synced together.
@@ -137,6 +152,15 @@ pub trait RaftLog: Send + Sync {
     /// Deletes old files if that is due, after copying their live entries. Blocks its caller, but
     /// not appends, flushes or reads. One task calls it periodically.
     fn purge(&self) -> Result<(), LogError> {
+        Ok(())
+    }
+    /// Verifies all files. Blocks like [`RaftLog::purge`].
+    fn check(&self) -> Result<LogCheck, LogError> {
+        Ok(LogCheck::default())
+    }
+    /// Replaces all files by a copy of the live records, unless one of those is unreadable or the
+    /// disk lacks room. Blocks like [`RaftLog::purge`].
+    fn rewrite(&self) -> Result<(), LogError> {
         Ok(())
     }
     /// Takes a batch to be written by the next flush. See LOG-2.

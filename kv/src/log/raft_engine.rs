@@ -38,6 +38,8 @@
 //!   the surviving values.
 //! - A purge may delete a file between an entry's lookup and its read. A retry finds the entry.
 
+mod check;
+
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -56,7 +58,7 @@ use super::raft_engine_files::Files;
 use super::raft_engine_repair::repair;
 use super::raft_engine_shrink::ShrinkPolicy;
 use super::raft_engine_synced::{Queue, Synced};
-use super::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, codec};
+use super::{GroupState, GroupWrite, LogBatch, LogCheck, LogError, RaftLog, codec};
 use crate::ids::RangeId;
 use crate::pinned::PinnedPath;
 
@@ -236,7 +238,10 @@ impl RaftEngineLog {
         let (dir, written) = (Path::new(self.engine.path()), self.writer().written);
         let mut policy = self.shrink_policy.lock().expect("no purge follows a panic");
         if policy.is_due(dir, written) {
-            self.shrink()?;
+            // The scrub deals with a damaged entry, on which the copying would panic.
+            if self.unreadable()?.is_empty() {
+                self.shrink()?;
+            }
             policy.note_shrunk(dir);
         }
         if self.since_purge.load(Ordering::Relaxed) < self.purge_every {
@@ -341,8 +346,9 @@ impl RaftEngineLog {
             state.replica_floor = floor;
         }
         if let Some(to) = write.truncate_to.filter(|to| *to > state.truncated.0) {
-            let term = match write.entries.iter().find(|entry| entry.index == to) {
-                Some(entry) => entry.term,
+            let written = write.entries.iter().find(|entry| entry.index == to);
+            let term = match write.truncated_term.or(written.map(|entry| entry.term)) {
+                Some(term) => term,
                 None => self.term(range, to)?,
             };
             records.add_command(range.0, Command::Compact { index: to + 1 });
@@ -511,6 +517,14 @@ impl RaftLog for RaftEngineLog {
     fn purge(&self) -> Result<(), LogError> {
         self.files.check()?;
         self.purge_now()
+    }
+
+    fn check(&self) -> Result<LogCheck, LogError> {
+        self.check_files()
+    }
+
+    fn rewrite(&self) -> Result<(), LogError> {
+        self.rewrite_files()
     }
 
     fn append(&self, batch: LogBatch) -> Result<(), LogError> {

@@ -99,7 +99,7 @@ fn newest(dir: &Path, queue: Queue) -> Result<Option<(u64, PathBuf)>, LogError> 
 
 /// The length of a file's valid prefix, and whether the tail has a recognisable batch. `None` if
 /// the file header is invalid.
-fn examine(bytes: &[u8], signature: u32) -> Option<(usize, bool)> {
+pub(super) fn examine(bytes: &[u8], signature: u32) -> Option<(usize, bool)> {
     let mut rest = bytes.strip_prefix(MAGIC)?;
     let signature = match rest.try_get_u64().ok()? {
         1 => 0,

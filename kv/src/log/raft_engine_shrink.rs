@@ -37,15 +37,18 @@ impl ShrinkPolicy {
             return false;
         }
         let bytes = file_bytes(dir);
-        // raft-engine panics if a forced rewrite runs out of space.
-        bytes > BYTES_MIN.max(WINDOWS_KEPT * recent)
-            && fs2::available_space(dir).is_ok_and(|free| free > 2 * bytes)
+        bytes > BYTES_MIN.max(WINDOWS_KEPT * recent) && has_room_for_copy(dir)
     }
 
     /// Delays the next attempt in proportion to the live entries.
     pub(super) fn note_shrunk(&mut self, dir: &Path) {
         self.pause = file_bytes(dir) / COPIED_BYTES_PER_WINDOW;
     }
+}
+
+/// raft-engine panics if a forced rewrite runs out of space.
+pub(super) fn has_room_for_copy(dir: &Path) -> bool {
+    fs2::available_space(dir).is_ok_and(|free| free > 2 * file_bytes(dir))
 }
 
 #[expect(clippy::disallowed_methods, reason = "this measures the real log's files")]

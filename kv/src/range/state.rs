@@ -83,7 +83,7 @@ pub struct RangeState {
     /// The meta range's node registry, also copy-on-write.
     nodes: Arc<Nodes>,
     /// Range tombstones, also copy-on-write.
-    pub(super) spans: Arc<SpanEntries>,
+    pub(crate) spans: Arc<SpanEntries>,
     /// Empty unless the range has been large.
     pub segments: Segments,
 }

@@ -21,6 +21,10 @@ pub struct CheckScope {
     /// If empty, all its files and leased ranges. Otherwise only the leased ranges in these spans.
     #[prost(message, repeated, tag = "1")]
     pub only: Vec<KeySpan>,
+    /// Lost keys that no table uses any more. The node first forgets their loss, in ranges without
+    /// another replica. An earlier release ignores this, and goes on reporting the damage.
+    #[prost(message, repeated, tag = "2")]
+    pub accepted: Vec<KeySpan>,
 }
 
 /// The answer to a [`CheckRequest`].
@@ -55,6 +59,9 @@ pub struct CheckResult {
     /// The ranges whose replicas on the node were damaged when the check ended.
     #[prost(uint64, repeated, tag = "6")]
     pub damaged: Vec<u64>,
+    /// The lost keys of those ranges that have no other replica.
+    #[prost(message, repeated, tag = "7")]
+    pub lost: Vec<KeySpan>,
 }
 
 /// A half-open span of keys.

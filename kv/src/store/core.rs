@@ -163,6 +163,8 @@ struct Replica {
     truncate_to: u64,
     durable: u64,
     durable_to_log: bool,
+    /// The index and term of a truncation for [`super::log_repair`].
+    forced_cut: Option<(u64, u64)>,
     /// This replica's ID must be persisted as the lowest allowed on the store.
     floor_to_log: bool,
     /// The commit index must be persisted (UNINITIALISED-6, KV-RAFT-8).
@@ -215,6 +217,7 @@ impl Replica {
             truncate_to: 0,
             durable: 0,
             durable_to_log: false,
+            forced_cut: None,
             floor_to_log: false,
             commit_to_log: false,
             is_installing: false,
@@ -732,6 +735,7 @@ impl Core {
                 self.active.insert(range);
             }
         }
+        notices.cuts.into_iter().for_each(|(range, cut)| self.force_cut(range, cut));
         for staged in notices.staged {
             self.staged(staged);
         }
@@ -866,15 +870,8 @@ impl Core {
                 replica.durable_to_log = false;
                 let write = write.get_or_insert_default();
                 write.durable_applied = Some(replica.durable);
-                // Never truncate beyond the engine's durable index (LOG-4).
-                let cut = match self.env.mutation(Mutant::LogCutBeforeSync) {
-                    true => replica.truncate_to,
-                    false => replica.truncate_to.min(replica.durable),
-                };
-                if cut > replica.group.truncated_index()
-                    && let Some(term) = replica.group.term_of(cut)
-                {
-                    write.truncate_to = Some(cut);
+                if let Some((cut, term)) = replica.take_cut(&self.env) {
+                    (write.truncate_to, write.truncated_term) = (Some(cut), Some(term));
                     replica.group.note_truncated(cut, term);
                 }
             }

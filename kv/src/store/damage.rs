@@ -10,7 +10,8 @@
 //! - DAMAGE-1. No read returns anything from a lost span ([`super::readable`]), so nothing from it
 //!   is served, compared or sent. Everything else here only restores availability.
 //! - DAMAGE-2. The record is durable before the block is discarded (KV-ENGINE-4), and is erased
-//!   only after a snapshot has replaced the span. It names keys, so it outlasts splits and merges.
+//!   only after a snapshot has replaced the span, or by an operator ([`super::accepted_loss`]). It
+//!   names keys, so it outlasts splits and merges.
 //! - DAMAGE-3. A damaged replica remains a full member of its Raft group. It votes, acknowledges
 //!   and applies entries. If one copies a lost value, the copy is lost too (COPIES-1). One intact
 //!   replica therefore suffices.
@@ -167,6 +168,22 @@ pub(super) fn replaced(
     shared.damage.repaired.fetch_add(1, Ordering::Relaxed);
     tracing::info!(range = %range.id(), "a damaged replica was refilled");
     Ok(true)
+}
+
+/// Erases the record for a span of user keys.
+pub(super) fn forget(
+    engine: &dyn Engine,
+    shared: &Shared,
+    span: &Range<Bytes>,
+) -> Result<(), EngineError> {
+    let _changing = shared.damage.changing();
+    let (mut lost, mut batch) = (shared.damage.lost().entries.clone(), EngineBatch::default());
+    keyed_spans(&span.start, &span.end).for_each(|span| lost.remove(&span));
+    save(&lost, &mut batch);
+    engine.apply(batch)?;
+    shared.damage.shrink_to(lost);
+    shared.wake.notify_one();
+    Ok(())
 }
 
 /// The ranges whose local replicas are damaged.

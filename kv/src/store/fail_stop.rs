@@ -17,7 +17,7 @@ use crate::engine::{
     FileChoice, RepeatableRead,
 };
 use crate::ids::RangeId;
-use crate::log::{GroupState, LogBatch, LogError, RaftLog};
+use crate::log::{GroupState, LogBatch, LogCheck, LogError, RaftLog};
 use crate::mutant::Mutant;
 use crate::store::damage;
 use crate::store::mirror::Mirror;
@@ -303,6 +303,14 @@ impl RaftLog for FailStopLog {
 
     fn purge(&self) -> Result<(), LogError> {
         watch_log(&self.shared, self.log.purge())
+    }
+
+    fn check(&self) -> Result<LogCheck, LogError> {
+        watch_log(&self.shared, self.log.check())
+    }
+
+    fn rewrite(&self) -> Result<(), LogError> {
+        watch_log(&self.shared, self.log.rewrite())
     }
 
     fn append(&self, batch: LogBatch) -> Result<(), LogError> {

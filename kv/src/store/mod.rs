@@ -22,7 +22,7 @@
 //!   ([`follow_workload`]).
 //! - Closed timestamps let any replica serve historical reads ([`closed_ts`]).
 //! - A [`scrub`] verifies files and compares replicas ([`consistency`]). A bad block costs only its
-//!   span ([`damage`]), and the [`repair`] loops deal with it.
+//!   span ([`damage`]), until a [`repair`] and refill, or an [`accepted_loss`].
 //! - Store liveness sustains leases and lets idle ranges quiesce ([`store_liveness`]).
 //! - A durable [`clock_bound`] protects against clocks that are behind after a restart.
 //! - In a [`large_cluster`], a node watches only some of its peers.
@@ -30,7 +30,8 @@
 //! - A replica that needs truncated entries receives a [`snapshot`].
 //! - [`merges`] combines adjacent ranges, leaving merge tombstones ([`merge_tombstone`]).
 //! - [`removal`] destroys removed replicas, and [`reclaim`] frees disk space.
-//! - Old log files are deleted by [`purge`]; a damaged log is restarted by [`log_reset`].
+//! - Old log files are deleted by [`purge`]; a damaged log is replaced by [`log_repair`], or
+//!   restarted by [`log_reset`].
 //! - After a lost majority, [`salvage`] reads the surviving stores and their [`closed_record`].
 //! - Peers refuse an outdated copy of a store by its [`stamps`].
 //! - The store records the cluster [`versions`] that a binary must support to open it.
@@ -48,6 +49,7 @@
 //!   disk stall ([`stall`]) stops the store's loops and all serving. [`StoreHandle::failure`]
 //!   reports the cause.
 
+mod accepted_loss;
 mod append_batching;
 pub(crate) mod apply;
 mod apply_queue;
@@ -68,6 +70,7 @@ pub(crate) mod horizon;
 mod install_note;
 pub(crate) mod large_cluster;
 mod lease_transfer;
+mod log_repair;
 mod log_reset;
 mod merge_tombstone;
 mod merges;

@@ -211,7 +211,8 @@ impl Store {
         let senders = (sender, parts);
         let handle =
             StoreHandle::new(env.clone(), engine.clone(), shared, senders, holder, durations);
-        let scrubber = Scrubber::open(handle.clone(), engine.clone(), config.check_interval)?;
+        let scrubber =
+            Scrubber::open(handle.clone(), engine.clone(), log.clone(), config.check_interval)?;
         Ok(Store {
             env,
             config,

@@ -1,10 +1,10 @@
 //! The scrub: verifies each file, and compares the replicas of each range that is leased here.
 //!
-//! A round visits the files from the newest to the oldest, and then the ranges by ID, one segment
-//! at a time. Files that
-//! appear meanwhile were written from verified blocks or from memory. The steps are spread over
-//! half of the period, and the position is stored after each, so restarts do not starve the end of
-//! a round. A range whose lease moves may wait for the next round.
+//! A round visits the tables from the newest to the oldest, the other files that a start needs, and
+//! then the ranges by ID, one segment at a time. Files that appear meanwhile were written from
+//! verified blocks or from memory. The steps are spread over half of the period, and the position
+//! is stored after each, so restarts do not starve the end of a round. A range whose lease moves
+//! may wait for the next round.
 //!
 //! `meridian node check` runs a separate round on each node, without pauses. It repeats the
 //! comparison for the keys that no node has covered ([`uncovered`]).
@@ -20,6 +20,7 @@ use prost::Message;
 use crate::engine::{Engine, EngineBatch, EngineError, FileChoice};
 use crate::ids::RangeId;
 use crate::keys;
+use crate::log::{LogCheck, RaftLog};
 use crate::range::bootstrap::{KEYSPACE_END, META_PREFIX};
 use crate::range::descriptor::RangeDescriptor;
 use crate::rpc::{CheckResult, CheckScope, CheckStatus, KeySpan};
@@ -27,6 +28,7 @@ use crate::store::consistency::Comparison;
 use crate::store::damage::damaged_ranges;
 use crate::store::fail_stop::FailStopEngine;
 use crate::store::handle::StoreHandle;
+use crate::store::log_repair;
 use crate::store::shared::{SpanSet, StopOnPanic};
 use crate::version::Gate;
 
@@ -81,6 +83,7 @@ impl Position {
 pub(super) struct Scrubber {
     store: StoreHandle,
     engine: Arc<FailStopEngine>,
+    log: Arc<dyn RaftLog>,
     /// The period, unless a setting overrides it.
     period: Duration,
     position: Position,
@@ -91,6 +94,7 @@ impl Scrubber {
     pub(super) fn open(
         store: StoreHandle,
         engine: Arc<FailStopEngine>,
+        log: Arc<dyn RaftLog>,
         period: Duration,
     ) -> Result<Scrubber, EngineError> {
         let stored = engine.snapshot().get(&keys::store_key(KEY))?;
@@ -98,7 +102,7 @@ impl Scrubber {
         let now_ms = store.clock().now_us() / 1_000;
         let position = stored.and_then(decode).unwrap_or_else(|| Position::begin(now_ms, now_ms));
         store.shared.scrub.completed_ms.store(position.completed_ms, Ordering::Relaxed);
-        Ok(Scrubber { store, engine, period, position })
+        Ok(Scrubber { store, engine, log, period, position })
     }
 
     /// Runs until the store stops.
@@ -155,7 +159,10 @@ impl Scrubber {
             self.position = Position::begin(self.now_ms(), self.position.completed_ms);
         }
         let file = self.engine.check(FileChoice::Below(self.position.file))?;
-        self.position.file = file.as_ref().map_or(0, |file| file.number);
+        let next = file.as_ref().map_or(0, |file| file.number);
+        if std::mem::replace(&mut self.position.file, next) != 0 && next == 0 {
+            self.check_other_files().await;
+        }
         if file.is_none() {
             let held = self.store.held_ranges();
             let next = held.iter().map(RangeDescriptor::id).find(|id| id.0 > self.position.range);
@@ -172,6 +179,17 @@ impl Scrubber {
         }
         self.position.stepped_ms = self.now_ms();
         self.save()
+    }
+
+    /// Checks and repairs the Raft log and the node's own files.
+    async fn check_other_files(&self) -> LogCheck {
+        let shared = &self.store.shared;
+        if let Some((what, is_repaired)) = shared.scrub.node_files.get().and_then(|check| check()) {
+            shared.damage.note(what);
+            shared.damage.repaired.fetch_add(is_repaired.into(), Ordering::Relaxed);
+        }
+        // An error has stopped the store, and with it the scrub.
+        log_repair::check(&self.store, &*self.log).await.unwrap_or_default()
     }
 
     fn complete(&mut self) {
@@ -210,6 +228,13 @@ impl Scrubber {
             below = file.number;
             self.store.env.tasks.give_way().await;
         }
+        if scope.only.is_empty() {
+            let log = self.check_other_files().await;
+            (result.files, result.bytes) = (result.files + log.files, result.bytes + log.bytes);
+        }
+        if !scope.accepted.is_empty() {
+            self.store.accept_loss(&scope.accepted).await?;
+        }
         let only: SpanSet = scope.only.iter().map(Range::from).collect();
         let mut compared = SpanSet::default();
         for range in self.store.held_ranges() {
@@ -222,6 +247,7 @@ impl Scrubber {
         }
         result.compared = compared.spans().iter().map(KeySpan::from).collect();
         result.damaged = damaged_ranges(&shared).iter().map(|range| range.0).collect();
+        result.lost = self.store.irreparable();
         result.findings = shared.damage.take_findings();
         shared.scrub.requested().result = Some(result);
         if scope.only.is_empty() {
@@ -232,6 +258,12 @@ impl Scrubber {
 }
 
 impl StoreHandle {
+    /// Adds the node's own files to the scrub. `check` repairs them, and returns the damage that it
+    /// found and whether the repair succeeded.
+    pub fn scrub_with(&self, check: impl Fn() -> Option<(String, bool)> + Send + Sync + 'static) {
+        self.shared.scrub.node_files.get_or_init(|| Box::new(check));
+    }
+
     /// Starts a check, after any that is running, or else reports on the last one.
     pub(crate) fn request_check(&self, start: Option<CheckScope>) -> CheckStatus {
         let mut requested = self.shared.scrub.requested();

@@ -12,7 +12,7 @@
 //! nodes, one has not moved or has had its new address recorded.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kv::ids::NodeId;
@@ -34,11 +34,15 @@ const POLL_PAUSE: Duration = Duration::from_secs(1);
 pub(super) async fn track_addresses(
     node: Node,
     transport: Arc<RealTransport>,
-    mut file: StoreFile,
+    file: StoreFile,
     mut membership: Membership,
     mut listed_addresses: BTreeSet<Address>,
     connector: Option<Connector>,
 ) {
+    // The scrub must not keep the store's directory open after this task.
+    let file = Arc::new(Mutex::new(file));
+    let scrubbed = Arc::downgrade(&file);
+    node.store().scrub_with(move || scrubbed.upgrade()?.lock().expect("lock poisoned").repair());
     let tls = connector.as_ref();
     let own = node.env().node_id;
     let (mut revision, mut turn) = (0, 0);
@@ -96,7 +100,7 @@ pub(super) async fn track_addresses(
             continue;
         }
         transport.set_membership(membership.clone());
-        if let Err(error) = file.remember(membership.clone()) {
+        if let Err(error) = file.lock().expect("lock poisoned").remember(membership.clone()) {
             tracing::warn!(%error, "cannot save peer addresses");
         }
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
 use kv::ids::RangeId;
-use kv::log::{GroupState, LogBatch, LogError, RaftLog};
+use kv::log::{GroupState, LogBatch, LogCheck, LogError, RaftLog};
 use raft::eraftpb::Entry;
 
 use super::transport::RealTransport;
@@ -52,6 +52,14 @@ impl RaftLog for UnsyncedLog {
 
     fn purge(&self) -> Result<(), LogError> {
         self.log.purge()
+    }
+
+    fn check(&self) -> Result<LogCheck, LogError> {
+        self.log.check()
+    }
+
+    fn rewrite(&self) -> Result<(), LogError> {
+        self.log.rewrite()
     }
 
     fn append(&self, batch: LogBatch) -> Result<(), LogError> {

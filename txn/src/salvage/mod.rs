@@ -131,7 +131,7 @@ impl<'a> Cut<'a> {
                 continue;
             }
             let outcomes = Outcomes::new(self.survey, piece, self.mutation);
-            versions::for_each_key(&piece.data, (start, end), outcomes, |key, versions| {
+            versions::for_each_key(piece, (start, end), outcomes, |key, versions| {
                 let (mut value, mut later) = (None, Vec::new());
                 for version in versions {
                     let version = version?;
@@ -172,7 +172,7 @@ impl<'a> Cut<'a> {
                 }
             }
             let outcomes = Outcomes::new(self.survey, piece, self.mutation);
-            versions::for_each_key(&piece.data, (start, end), outcomes, |key, versions| {
+            versions::for_each_key(piece, (start, end), outcomes, |key, versions| {
                 let mut newest: Option<Version> = None;
                 for version in versions {
                     let mut version = version?;

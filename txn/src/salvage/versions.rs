@@ -1,11 +1,12 @@
 //! Merges a span's committed intents, newest versions and history in one pass.
 
+use std::cmp::Reverse;
 use std::iter::Peekable;
 
 use bytes::Bytes;
-use kv::api::RangeSnapshot;
 use kv::engine::EngineError;
 use kv::keys::Space;
+use kv::store::salvage::Piece;
 
 use super::outcome::{Outcome, Outcomes};
 use crate::mvcc::{Order, Version, intent};
@@ -17,7 +18,7 @@ pub(super) type Versions<'a> = &'a mut dyn Iterator<Item = Result<Version, Engin
 
 /// Calls `visit` for each key with a committed write, in key order.
 pub(super) fn for_each_key(
-    data: &RangeSnapshot,
+    Piece { data, is_damaged, .. }: &Piece,
     (start, end): (&Bytes, &Bytes),
     mut outcomes: Outcomes<'_>,
     mut visit: impl FnMut(&Bytes, Versions<'_>) -> Result<(), EngineError>,
@@ -43,6 +44,14 @@ pub(super) fn for_each_key(
             let entry = sources.iter_mut().find_map(|source| source.next_if(belongs))?;
             Some(entry.map(|(_, version)| version))
         });
+        if *is_damaged {
+            // A lost block reveals replaced entries, which break that order.
+            let mut all = versions.collect::<Result<Vec<_>, _>>()?;
+            all.sort_by_key(|version| Reverse(version.ts));
+            all.dedup_by_key(|version| version.ts);
+            visit(&key, &mut all.into_iter().map(Ok))?;
+            continue;
+        }
         visit(&key, &mut versions)?;
         versions.try_for_each(|unread| unread.map(drop))?;
     }

@@ -13,14 +13,14 @@ use tokio_postgres::SimpleQueryMessage;
 use crate::harness::{Cluster, Node, connect, eventually, free, meridian, run, text, wait_until};
 use crate::http::metric;
 
-const ROWS: u64 = 6_000;
+pub(super) const ROWS: u64 = 6_000;
 /// A row's text, which does not compress.
 const PAD: &str = "md5(id::text) || md5((-id)::text) || md5((id * 7)::text) || md5((id * 9)::text)";
 /// Two bits, which are beyond correction.
 const TWO_BITS: u8 = 0x21;
 
 /// Creates `accounts` in eight ranges and `other`.
-fn load(node: &Node) {
+pub(super) fn load(node: &Node) {
     node.sql(
         "CREATE TABLE accounts (id int PRIMARY KEY, n int, pad text);
          CREATE TABLE other (id int PRIMARY KEY, pad text)",
@@ -33,7 +33,7 @@ fn load(node: &Node) {
 }
 
 /// Damages the manifests. The check replaces them by a flush, which puts all rows in a table file.
-fn flush(stores: &[PathBuf], rpc: &str) {
+pub(super) fn flush(stores: &[PathBuf], rpc: &str) {
     wait_until("a clean check", || check(rpc).status.success());
     for store in stores {
         flip(&store.join("data/keyspaces/1/current"), 10, 1).unwrap();
@@ -44,7 +44,7 @@ fn flush(stores: &[PathBuf], rpc: &str) {
 }
 
 /// The table files of a store and their sizes, the largest first.
-fn tables(store: &Path) -> Vec<(u64, PathBuf)> {
+pub(super) fn tables(store: &Path) -> Vec<(u64, PathBuf)> {
     let entries = fs::read_dir(store.join("data/keyspaces/1/tables")).unwrap().flatten();
     let sized = entries.filter_map(|entry| Some((entry.metadata().ok()?.len(), entry.path())));
     let mut tables: Vec<_> = sized.collect();
@@ -60,16 +60,16 @@ fn flip(path: &Path, at: u64, mask: u8) -> Option<()> {
 }
 
 /// Destroys a block of the accounts, this many tenths into their file.
-fn lose_block(store: &Path, tenths: u64) {
+pub(super) fn lose_block(store: &Path, tenths: u64) {
     let (len, path) = tables(store).remove(0);
     flip(&path, len * tenths / 10, TWO_BITS).unwrap();
 }
 
-fn check(rpc: &str) -> Output {
+pub(super) fn check(rpc: &str) -> Output {
     run(&["node", "check", "--insecure", "--rpc-addr", rpc])
 }
 
-fn intact_rows(table: &str) -> String {
+pub(super) fn intact_rows(table: &str) -> String {
     format!("SELECT count(*) FROM {table} WHERE pad = {PAD}")
 }
 

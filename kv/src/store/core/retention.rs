@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::{Core, Replica, TRUNCATION_TICKS, still_waiting};
 use crate::clock::Timestamp;
+use crate::env::Env;
 use crate::ids::RangeId;
 use crate::mutant::Mutant;
 use crate::placement::{Policy, SEGMENT_BYTES};
@@ -36,6 +37,21 @@ impl Replica {
         let entries = self.group.last_index().saturating_sub(self.group.truncated_index());
         let by_entries = entries.saturating_sub(config.log_entries_max) * ENTRY_BYTES_MIN;
         by_entries.max(self.group.log_bytes().saturating_sub(config.log_bytes_max))
+    }
+
+    /// Returns the index and term to which the local log can be truncated now (LOG-4).
+    pub(super) fn take_cut(&mut self, env: &Env) -> Option<(u64, u64)> {
+        let truncated = self.group.truncated_index();
+        // An ordinary truncation might read a damaged entry for its term.
+        if self.forced_cut.is_some() {
+            let durable = self.forced_cut.take_if(|(index, _)| *index <= self.durable);
+            return durable.filter(|(index, _)| *index > truncated);
+        }
+        let cut = match env.mutation(Mutant::LogCutBeforeSync) {
+            true => self.truncate_to,
+            false => self.truncate_to.min(self.durable),
+        };
+        (cut > truncated).then(|| Some((cut, self.group.term_of(cut)?)))?
     }
 
     /// Returns the index to truncate to, if worth a command. `is_due` treats the log as old.
@@ -91,6 +107,17 @@ impl Replica {
 }
 
 impl Core {
+    /// Truncates a log through an applied entry, as soon as the engine has made that durable.
+    pub(super) fn force_cut(&mut self, range: RangeId, cut: (u64, u64)) {
+        let Some(replica) = self.replicas.get_mut(&range) else { return };
+        if replica.state.as_ref().is_some_and(|state| state.applied_index >= cut.0) {
+            // On a busy range, a later cut would never be durable either.
+            let (index, _) = *replica.forced_cut.get_or_insert(cut);
+            replica.durable_to_log |= index <= replica.durable;
+            self.active.insert(range);
+        }
+    }
+
     /// Compares the logs with their budget (TRUNCATION-7).
     pub(super) fn measure_logs(&mut self) {
         let (mut used, mut long) = (0, Vec::new());

@@ -11,7 +11,8 @@
 //!   survivors could elect a leader that commits it.
 //! - STORE-SALVAGE-4. A piece is *complete* if the survivors include a quorum of its range. It then
 //!   holds every command that was ever committed.
-//! - STORE-SALVAGE-5. A piece comes from a replica that has lost none of its keys.
+//! - STORE-SALVAGE-5. A piece comes from a replica that has lost none of its keys. Only if there
+//!   is none, and the operator asks for it, a *damaged* piece has whatever is still readable.
 
 mod new_store;
 mod replay;
@@ -47,6 +48,8 @@ pub struct Piece {
     pub closed: Timestamp,
     /// The state before this time may have been collected.
     pub gc_threshold: Timestamp,
+    /// It may lack entries, and have ones that were deleted or replaced (STORE-SALVAGE-5).
+    pub is_damaged: bool,
     /// How long the split at the span's start is kept.
     kept_until_ms: u64,
     /// The replica's entries.
@@ -115,9 +118,14 @@ impl Survey {
             let is_readable =
                 |one: &&Candidate<'_>| one.store.lost.keys.overlapping(start, end).is_empty();
             let readable: Vec<_> = covering.iter().filter(is_readable).collect();
-            match choose(start.clone()..end.clone(), &readable, mutation) {
+            let span = || start.clone()..end.clone();
+            let damaged = || {
+                let all: Vec<_> = covering.iter().filter(|one| one.store.offers_damaged).collect();
+                choose(span(), &all, mutation).map(|piece| Piece { is_damaged: true, ..piece })
+            };
+            match choose(span(), &readable, mutation).or_else(damaged) {
                 Some(piece) => survey.pieces.push(piece),
-                None => survey.missing.push(start.clone()..end.clone()),
+                None => survey.missing.push(span()),
             }
         }
         Ok(survey)
@@ -151,6 +159,7 @@ fn choose(
         node: newest.store.node(),
         closed: if is_complete(newest) { Timestamp::MAX } else { closed },
         gc_threshold: Timestamp::from_raw(applied.gc_threshold),
+        is_damaged: false,
         kept_until_ms: if descriptor.start == span.start { descriptor.kept_until_ms } else { 0 },
         data: data.with_spans(newest.state.spans().clone()),
         span,

@@ -8,10 +8,11 @@ use crate::engine::{Engine, EngineBatch, EngineError, EngineSnapshot, FileChoice
 use crate::ids::{NodeId, RangeId};
 use crate::lineage::Lineage;
 use crate::log::{LogError, RaftLog};
-use crate::range::bootstrap::{StoreIdent, read_ident};
+use crate::range::bootstrap::{META_RANGE, StoreIdent, initial_ranges, read_ident};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::size::SizeScan;
 use crate::range::snapshot::keyed_spans;
+use crate::range::spans::SpanEntries;
 use crate::range::state::RangeState;
 use crate::store::closed_record::ClosedRecord;
 use crate::store::log_reset::LogReset;
@@ -36,6 +37,8 @@ pub struct Survivor {
     pub(super) complete: BTreeSet<RangeId>,
     /// The spans that it cannot supply.
     pub(super) lost: LostSpans,
+    /// It supplies the remains of those spans, if no other store has them.
+    pub(super) offers_damaged: bool,
     recorded: ClosedRecord,
     lineage: Lineage,
 }
@@ -47,7 +50,59 @@ impl Survivor {
         engine: Arc<dyn Engine>,
         log: Result<Arc<dyn RaftLog>, LogError>,
     ) -> Result<Survivor, OpenError> {
-        let mut lost = find_lost(&*engine)?;
+        let lost = find_lost(&*engine)?.ok_or_else(damage::metadata_lost)?;
+        Survivor::load(engine, log, lost)
+    }
+
+    /// Like [`Survivor::open`], but also offers what is readable in damaged spans. `ident` stands in
+    /// for an identity that the store has lost.
+    pub fn open_for_remains(
+        engine: Arc<dyn Engine>,
+        log: Result<Arc<dyn RaftLog>, LogError>,
+        ident: StoreIdent,
+    ) -> Result<Survivor, OpenError> {
+        match find_lost(&*engine)? {
+            Some(lost) => {
+                Ok(Survivor { offers_damaged: true, ..Survivor::load(engine, log, lost)? })
+            }
+            None => Survivor::without_records(engine, ident),
+        }
+    }
+
+    /// Treats a store that has lost its ranges' records as a damaged replica of all keys.
+    fn without_records(engine: Arc<dyn Engine>, ident: StoreIdent) -> Result<Survivor, OpenError> {
+        let ident = read_ident(&*engine)?.unwrap_or(ident);
+        let (view, mut replicas) = (engine.snapshot(), BTreeMap::new());
+        let mut lost = SpanSet::default();
+        for range in initial_ranges(&[NodeId(ident.node_id)]) {
+            if range.id() != META_RANGE {
+                keyed_spans(&range.start, &range.end).for_each(|span| lost.insert(span));
+                let spans = Arc::new(SpanEntries::load(&*view, (&range.start, &range.end))?);
+                let mut state = RangeState::initial(range, None, Timestamp::ZERO);
+                state.spans = spans;
+                replicas.insert(state.descriptor.id(), state);
+            }
+        }
+        Ok(Survivor {
+            ident,
+            log: Err(LogError::Corrupt("the store has lost its position in the log".into())),
+            is_outdated: false,
+            clock_bound: clock_bound::read(&*view)?,
+            replicas,
+            complete: BTreeSet::new(),
+            lost: LostSpans::new(lost),
+            offers_damaged: true,
+            recorded: ClosedRecord::default(),
+            lineage: Lineage::default(),
+            engine,
+        })
+    }
+
+    fn load(
+        engine: Arc<dyn Engine>,
+        log: Result<Arc<dyn RaftLog>, LogError>,
+        mut lost: SpanSet,
+    ) -> Result<Survivor, OpenError> {
         let ident = read_ident(&*engine)?.ok_or(OpenError::Empty)?;
         let check = LogReset::load(&*engine)?;
         let log = match log.and_then(|log| check.verify(&*log).map(|()| log)) {
@@ -84,6 +139,7 @@ impl Survivor {
             replicas,
             complete: BTreeSet::new(),
             lost: LostSpans::new(lost),
+            offers_damaged: false,
             recorded: ClosedRecord::load(&*view)?,
             lineage: Lineage::load(&*view)?,
             engine,
@@ -110,8 +166,9 @@ impl Survivor {
     }
 }
 
-/// Repairs all files, and returns the spans that the store has lost now or earlier.
-fn find_lost(engine: &dyn Engine) -> Result<SpanSet, EngineError> {
+/// Repairs all files, and returns the spans that the store has lost now or earlier, or `None` if
+/// they include its own records.
+fn find_lost(engine: &dyn Engine) -> Result<Option<SpanSet>, EngineError> {
     let (mut lost, mut below) = (SpanSet::default(), u64::MAX);
     while let Some(file) = engine.check_file(FileChoice::Below(below), &mut |blocks| {
         blocks.iter().for_each(|block| damage::add_block(&mut lost, block));
@@ -121,10 +178,14 @@ fn find_lost(engine: &dyn Engine) -> Result<SpanSet, EngineError> {
         below = file.number;
     }
     if damage::has_metadata(&lost) {
-        return Err(damage::metadata_lost());
+        return Ok(None);
     }
-    damage::load(&*engine.snapshot())?.spans().iter().for_each(|span| lost.insert(span.clone()));
-    Ok(lost)
+    let earlier = match damage::load(&*engine.snapshot()) {
+        Err(EngineError::Corrupt(_)) => return Ok(None),
+        earlier => earlier?,
+    };
+    earlier.spans().iter().for_each(|span| lost.insert(span.clone()));
+    Ok(Some(lost))
 }
 
 /// Detects a partly deleted replica without the log, which has the record of its removal.

@@ -34,6 +34,8 @@ pub struct Notices {
     pub(crate) skipped: Applying,
     /// Durably subsumed ranges whose logs can be deleted, with their replica ID floors.
     pub(crate) ended: Vec<(RangeId, ReplicaId)>,
+    /// The index and term through which damaged logs are to be truncated.
+    pub(crate) cuts: BTreeMap<RangeId, (u64, u64)>,
     /// The outcomes of outgoing snapshots.
     pub sent: Vec<(RangeId, ReplicaId, bool)>,
 }

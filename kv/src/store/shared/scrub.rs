@@ -1,11 +1,15 @@
 //! The state that the scrub (`store::scrub`) shares with requests and metrics.
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
 use tokio::sync::Notify;
 
 use crate::rpc::{CheckResult, CheckScope};
+
+/// Verifies a file that the store does not own, and repairs it. Returns the damage, and whether
+/// it is repaired.
+pub(crate) type FileChecker = Box<dyn Fn() -> Option<(String, bool)> + Send + Sync>;
 
 /// The scrub's shared state.
 #[derive(Default)]
@@ -15,6 +19,7 @@ pub(crate) struct Scrub {
     pub(crate) due: Notify,
     /// When the last round ended, or else when the first began, in Unix milliseconds.
     pub(crate) completed_ms: AtomicU64,
+    pub(crate) node_files: OnceLock<FileChecker>,
 }
 
 /// A check that an operator has requested.

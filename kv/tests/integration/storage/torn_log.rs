@@ -364,3 +364,57 @@ fn a_file_error_in_a_rewrite_stops_the_log_without_a_panic_or_a_loss() {
         assert_eq!(stored.iter().filter(|entry| entry.data == data).count(), 20, "{file}");
     }
 }
+
+#[test]
+fn a_destroyed_page_of_an_open_log_is_found_and_replaced() {
+    let rng = Seeded::new(2);
+    let options = RaftEngineOptions { file_bytes: 16 << 10, purge_above_bytes: 1 << 30 };
+    let entries: Vec<_> = (11..=50).map(|index| entry(index, noise(&rng, 1_000))).collect();
+    let mut truncations = 0;
+    for page in 0.. {
+        let dir = tempfile::tempdir().unwrap();
+        let log = RaftEngineLog::open_with(dir.path(), &options).unwrap();
+        append(&log, 2, entries[..9].to_vec(), true);
+        // Moves them to the rewrite queue.
+        log.rewrite().unwrap();
+        entries.iter().for_each(|entry| append(&log, 1, vec![entry.clone()], true));
+        assert_eq!(log.check().unwrap().damage, None);
+
+        let mut files: Vec<_> =
+            fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().path()).collect();
+        files.retain(|path| path.extension().is_some());
+        files.sort();
+        let mut pages = files.iter().flat_map(|path| {
+            (0..data_end(&fs::read(path).unwrap())).step_by(PAGE).map(move |at| (path, at))
+        });
+        let Some((path, at)) = pages.nth(page) else { break };
+        let mut bytes = fs::read(path).unwrap();
+        bytes[at..].iter_mut().take(PAGE).for_each(|byte| *byte = 0);
+        fs::write(path, bytes).unwrap();
+
+        let found = log.check().unwrap();
+        assert!(found.damage.is_some(), "{path:?} at {at}");
+        log.rewrite().unwrap();
+        assert_eq!(log.check().unwrap().damage.is_none(), found.unreadable.is_empty());
+        for &(range, index) in &found.unreadable {
+            let write = GroupWrite {
+                durable_applied: Some(index),
+                truncate_to: Some(index),
+                truncated_term: Some(6),
+                ..GroupWrite::default()
+            };
+            log.append(LogBatch { groups: vec![(range, write)] }).unwrap();
+            truncations += 1;
+        }
+        log.rewrite().unwrap();
+        assert_eq!(log.check().unwrap().damage, None);
+        drop(log);
+        let log = RaftEngineLog::open_with(dir.path(), &options).unwrap();
+        for (range, last) in [(RangeId(1), 50), (RangeId(2), 19)] {
+            let cut = found.unreadable.iter().find(|it| it.0 == range).map_or(10, |it| it.1);
+            let kept = log.entries(range, cut + 1, last + 1, u64::MAX).unwrap();
+            assert_eq!(kept, entries[cut as usize - 10..last as usize - 10]);
+        }
+    }
+    assert!(truncations > 10, "{truncations}");
+}

@@ -69,7 +69,8 @@ pub async fn recover(
     let RecoverOptions { stores, destination, .. } = options;
     let paths = source::find_all(stores)?;
     let staging = Staging::create(destination, &paths, "recovery").map_err(within(destination))?;
-    let mut sources = Sources::open(&paths, &staging)?;
+    let keeps_remains = options.mode == Mode::BestEffort;
+    let mut sources = Sources::open(&paths, &staging, keeps_remains)?;
     let no_mutation = |_: Mutant| false;
     let survey = Survey::take(&mut sources.survivors, &no_mutation)?;
     let cut = Cut::choose(&survey, options.mode, is_needed, &no_mutation)?;

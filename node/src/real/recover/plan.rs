@@ -29,10 +29,12 @@ impl Plan<'_> {
     pub(super) fn check(&self) -> Result<()> {
         if self.missing().any(|span| span.start.first() < Some(&DATA_PREFIX)) {
             return refuse(
-                "the catalog has no surviving replica: give more stores, or restore a backup",
+                "the catalog has no surviving replica: give more stores, or restore a backup. If it \
+                 is only damaged, --best-effort keeps what is readable",
             );
         }
-        if self.missing().next().is_some() && !self.options.allow_missing_data {
+        if self.missing().chain(self.damaged()).next().is_some() && !self.options.allow_missing_data
+        {
             return refuse(
                 "some data has no surviving replica: give more stores, restore a backup, or pass \
                  --allow-missing-data to recover the rest",
@@ -56,6 +58,11 @@ impl Plan<'_> {
 
     fn missing(&self) -> impl Iterator<Item = &Range<Bytes>> {
         self.survey.missing.iter().filter(|span| is_needed(span))
+    }
+
+    fn damaged(&self) -> impl Iterator<Item = &Range<Bytes>> {
+        let damaged = self.survey.pieces.iter().filter(|piece| piece.is_damaged);
+        damaged.map(|piece| &piece.span).filter(|span| is_needed(span))
     }
 
     fn describe(&self, span: &Range<Bytes>) -> String {
@@ -88,9 +95,10 @@ impl Plan<'_> {
         let (partial, missing) = (pieces.len() - complete, self.missing().count());
         writeln!(f, "Spans: {complete} with a quorum, {partial} without, {missing} missing")?;
         writeln!(f, "Log entries replayed: {replayed_entries}")?;
-        for span in self.missing() {
+        let missing = self.missing().map(|span| ("MISSING", span));
+        for (state, span) in missing.chain(self.damaged().map(|span| ("DAMAGED", span))) {
             let (start, end) = (span.start.escape_ascii(), span.end.escape_ascii());
-            writeln!(f, "MISSING: keys [{start}, {end}) of {}", self.describe(span))?;
+            writeln!(f, "{state}: keys [{start}, {end}) of {}", self.describe(span))?;
         }
         Ok(())
     }
@@ -99,7 +107,11 @@ impl Plan<'_> {
         let (cut, mode) = (self.cut, self.options.mode);
         let open = cut.open_transaction.as_ref();
         let Some(safe) = open.map(|(ts, _)| *ts).or(cut.oldest.map(|piece| piece.closed)) else {
-            let outside = self.missing().next().map_or("", |_| " outside the missing spans");
+            let outside = match (self.missing().next(), self.damaged().next()) {
+                (None, None) => "",
+                (Some(_), None) => " outside the missing spans",
+                (_, Some(_)) => " outside the missing and damaged spans",
+            };
             return writeln!(f, "No acknowledged commit is lost{outside}.");
         };
         if let Some(piece) = cut.oldest {

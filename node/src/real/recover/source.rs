@@ -9,6 +9,7 @@ use std::sync::Arc;
 use kv::clock::Timestamp;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::log::{LogError, RaftLog};
+use kv::range::bootstrap::StoreIdent;
 use kv::store::salvage::Survivor;
 use kv::version::ClusterVersion;
 use kv_fjall::FjallEngine;
@@ -47,28 +48,38 @@ pub(super) fn find_all(given: &[PathBuf]) -> Result<Vec<PathBuf>> {
 }
 
 impl Sources {
-    pub(super) fn open(paths: &[PathBuf], staging: &Staging) -> Result<Sources> {
+    /// With `keeps_remains`, the stores also offer what is readable in their damaged spans.
+    pub(super) fn open(
+        paths: &[PathBuf],
+        staging: &Staging,
+        keeps_remains: bool,
+    ) -> Result<Sources> {
         // Refuse a running node before spending time on copies.
         let locks = paths.iter().map(|path| lock_store(path).map_err(within(path)));
         let locks = locks.collect::<Result<Vec<File>>>()?;
         let mut sources = Sources::default();
         for (index, (path, lock)) in paths.iter().zip(locks).enumerate() {
             let copy = staging.scratch(&format!("old{index}"));
-            sources.add(path, &copy, lock).map_err(within(path))?;
+            sources.add(path, &copy, lock, keeps_remains).map_err(within(path))?;
         }
         Ok(sources)
     }
 
-    fn add(&mut self, path: &Path, copy: &Path, lock: File) -> Result<()> {
+    fn add(&mut self, path: &Path, copy: &Path, lock: File, keeps_remains: bool) -> Result<()> {
         for part in ["data", IDENTITY_FILE] {
             copy_tree(&path.join(part), &copy.join(part))?;
         }
         let file = StoreFile::open(copy, &*os_rng()?)?;
         let member = match file.state() {
-            StoreState::Member(node, known) | StoreState::Founded(node, known) => known.get(*node),
+            StoreState::Member(node, known) | StoreState::Founded(node, known) => {
+                let ident = StoreIdent::first(known.cluster_id, *node).at_version(known.version);
+                known.get(*node).map(|member| (member, ident))
+            }
             StoreState::Waiting => None,
         };
-        let Some(member) = member else { return refuse("the store belongs to no cluster") };
+        let Some((member, ident)) = member else {
+            return refuse("the store belongs to no cluster");
+        };
         let log = match copy_tree(&path.join("log"), &copy.join("log")) {
             Ok(()) => RaftEngineLog::open(copy.join("log")),
             Err(why)
@@ -79,7 +90,11 @@ impl Sources {
             Err(error) => return Err(error.into()),
         };
         let log = log.map(|log| Arc::new(log) as Arc<dyn RaftLog>);
-        let survivor = Survivor::open(Arc::new(FjallEngine::open(copy.join("data"))?), log)?;
+        let engine = Arc::new(FjallEngine::open(copy.join("data"))?);
+        let survivor = match keeps_remains {
+            true => Survivor::open_for_remains(engine, log, ident)?,
+            false => Survivor::open(engine, log)?,
+        };
         for (other, directory) in self.survivors.iter().zip(&self.directories) {
             let other_path = directory.path.display();
             if other.ident.cluster_id != survivor.ident.cluster_id {

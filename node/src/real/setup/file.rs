@@ -137,6 +137,15 @@ impl StoreFile {
         }
     }
 
+    /// Writes the file again if it is damaged. Returns the damage, and whether that succeeded.
+    pub(in crate::real) fn repair(&mut self) -> Option<(String, bool)> {
+        let bytes = fs::read(self.directory.join(NAME)).map_err(|error| error.to_string());
+        let why = bytes.and_then(|bytes| decode(&bytes)).err()?;
+        let written = self.write(self.state.clone());
+        let outcome = written.as_ref().map_or_else(ToString::to_string, |()| "rewritten".into());
+        Some((format!("{NAME}: {why}; {outcome}"), written.is_ok()))
+    }
+
     /// Replaces the file, durably.
     fn write(&mut self, state: StoreState) -> io::Result<()> {
         self.replace(state).map_err(|error| failed("write to", self.directory.name(), &error))

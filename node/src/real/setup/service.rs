@@ -17,7 +17,7 @@ use super::proto::{
     DrainClientsRequest, EnrollReply, EnrollRequest, InitReply, InitRequest, IsolationReply,
     IsolationRequest, ProbeReply, ProbeRequest, TokenReply, TokenRequest,
 };
-use super::{credentials, drain};
+use super::{check, credentials, drain};
 use crate::drain::{Progress, Step};
 use crate::real::isolation;
 use crate::real::pki::NodeTls;
@@ -71,7 +71,15 @@ impl<H: SetupHandler> Setup for SetupService<H> {
 
     async fn nodes(&self, request: Request<NodesRequest>) -> Reply<NodesAnswer> {
         let action = action_of(request.get_ref());
-        self.access.guard(action, request, |request| self.handler.nodes(request)).await
+        let serve = |request: Request<NodesRequest>| async move {
+            let accepted = check::accepted_by(request.get_ref());
+            if !accepted.is_empty() {
+                let node = self.access.node().ok_or_else(waiting)?;
+                Box::pin(check::refuse_if_used(node, accepted)).await?;
+            }
+            self.handler.nodes(request).await
+        };
+        self.access.guard(action, request, serve).await
     }
 
     async fn enroll(&self, request: Request<EnrollRequest>) -> Reply<EnrollReply> {
@@ -192,7 +200,10 @@ fn action_of(request: &NodesRequest) -> Action {
             }
         }
         NodeOperation::Drain(node) => administer("drain", *node),
-        NodeOperation::CheckStore(check) => administer("check", check.node_id),
+        NodeOperation::CheckStore(store) => match check::accepted_by(request) {
+            [] => administer("check", store.node_id),
+            _ => administer("accept-loss", store.node_id),
+        },
         NodeOperation::CheckStop(_) => Action::new(Right::Inspect, "drain"),
         NodeOperation::CheckRemoval(_) => Action::new(Right::Inspect, "decommission"),
         NodeOperation::UpgradeStatus(()) => Action::new(Right::Inspect, "upgrade-status"),
