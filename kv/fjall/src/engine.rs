@@ -55,6 +55,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::check::Repairs;
 use crate::compactor::{self, Compactor};
 use crate::error::failure;
+use crate::fixed_files::FixedFiles;
 use crate::hot::HotKeys;
 use crate::journal::JournalSync;
 use crate::links::LastBatch;
@@ -137,6 +138,7 @@ pub struct FjallEngine {
     excuses: AtomicU64,
     suspects: Arc<Suspects>,
     repairs: Repairs,
+    fixed_files: FixedFiles,
     rows: Arc<RowCache>,
     spans: Arc<SpanCache>,
     visible: Mutex<VisibleState>,
@@ -188,6 +190,7 @@ impl FjallEngine {
             Pressure::new(&db, options.memtable_bytes, options.journal_bytes).map_err(failure)?;
         let journal = JournalSync::default();
         let engine = Self {
+            fixed_files: FixedFiles::read(&path)?,
             path,
             load: Mutex::default(),
             compactor,

@@ -12,6 +12,7 @@ mod table;
 mod repair;
 
 mod checkpoint;
+mod fixed_files;
 mod journal;
 mod links;
 mod pressure;

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_128;
 pub(crate) const IDLE: (u8, u64) = (u8::MAX, 1 << 50);
 const CURRENT: &str = "current";
 /// The keyspace in which fjall stores the options of the others.
-const OPTIONS_KEYSPACE: &str = "keyspaces/0";
+pub(crate) const OPTIONS_KEYSPACE: &str = "keyspaces/0";
 
 /// The directories of the store's keyspaces. One without a manifest was never completed.
 pub(crate) fn keyspaces(dir: &Path) -> io::Result<Vec<PathBuf>> {
