@@ -20,6 +20,7 @@ fn damaged_records_decode_without_panic() {
         hard_state: Some(hard_state.clone()),
         durable_applied: Some(300),
         truncate_to: Some(200),
+        truncated_term: None,
     };
     let records = [
         encode_batch(&LogBatch { groups: vec![(RangeId(7), write)] }),
