@@ -89,7 +89,17 @@ async fn a_users_function_in_the_schema_does_not_take_a_printed_call() {
     ok(&mut root, objects).await;
     assert_eq!(first(&mut root, DEFAULT).await, "public.gen_salt('md5'::text)");
     ok(&mut root, "create function public.gen_salt(text) returns text return 'own'").await;
-    assert_eq!(first(&mut root, DEFAULT).await, "gen_salt('md5'::text)");
+    assert_eq!(first(&mut root, DEFAULT).await, "information_schema.gen_salt('md5'::text)");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_definition_calls_the_users_duplicate_that_it_names() {
+    let mut root = new_session();
+    ok(&mut root, "create function gen_salt(text) returns text return 'own'").await;
+    ok(&mut root, "create table t (salt text default public.gen_salt('md5'))").await;
+    ok(&mut root, "create view v as select public.gen_salt('md5')").await;
+    assert_eq!(first(&mut root, "insert into t default values returning salt").await, "own");
+    assert_eq!(first(&mut root, "table v").await, "own");
 }
 
 #[tokio::test(start_paused = true)]

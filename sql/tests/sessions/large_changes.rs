@@ -217,6 +217,6 @@ async fn a_waiting_update_skips_a_row_that_a_copied_load_has_replaced() {
         ok(&mut one, "commit").await;
     };
     let (updated, ()) =
-        tokio::join!(rows(&mut two, "update t set k = 1 where id = 1 returning id"), commit);
+        tokio::join!(rows(&mut two, "update t set k = 1 where k = 0 returning id"), commit);
     assert_eq!(updated, [""; 0]);
 }

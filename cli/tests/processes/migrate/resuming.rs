@@ -130,7 +130,7 @@ fn dropped_and_detached_partitions_are_followed_in_each_phase() {
     let servers = Servers::start();
     servers.in_source(PARTITIONED);
     servers.in_source(
-        "SET ROLE bob; CREATE TABLE event_rest PARTITION OF event DEFAULT; \
+        "SET ROLE bob; CREATE TABLE a (); CREATE TABLE event_rest PARTITION OF event DEFAULT; \
          CREATE TABLE event_2 PARTITION OF event FOR VALUES IN (2); \
          ALTER TABLE event_2 ADD FOREIGN KEY (id) REFERENCES account; \
          CREATE TABLE event_3 PARTITION OF event FOR VALUES IN (3) PARTITION BY HASH (id); \
@@ -141,7 +141,7 @@ fn dropped_and_detached_partitions_are_followed_in_each_phase() {
     let during_copy = "ALTER TABLE event DETACH PARTITION event_2; DROP TABLE event_2; \
         INSERT INTO event VALUES (2, 2, 1)";
     let change = vec![(servers.source.url.clone(), during_copy)];
-    servers.proxy.plan(&["phase = 'copy'", "FROM ONLY public.account"], Fault::Interfere(change));
+    servers.proxy.plan(&["phase = 'copy'", "FROM ONLY public.a"], Fault::Interfere(change));
     servers.migrate(&["--exit-when-ready"]).exits_with(0);
     assert!(servers.proxy.has_struck());
 
