@@ -5,6 +5,7 @@
 //! the catalog.
 
 use sql_catalog::descriptor::Descriptor;
+use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::function::newer::{self, RESET_STATEMENTS};
 use sql_catalog::function::{Function, FunctionRef, Operator, ParamType};
@@ -125,6 +126,8 @@ pub(super) fn provided_functions(
         Some("public") => {
             name == RESET_STATEMENTS || !(newer::is_added_name(name) || are_text_search(core))
         }
+        // Bound SQL names a user's function by its ID.
+        Some(schema) if ObjectRef::parse(schema).is_some() => false,
         // Applications qualify these with the schema in which they created the extension.
         Some(_) => core.first().is_some_and(|function| is_always_installed(function)),
     };
