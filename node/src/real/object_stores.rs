@@ -11,7 +11,7 @@ use object_store::path::Path;
 use object_store::{ClientConfigKey, Error, ObjectStoreExt, RetryConfig, RetryError};
 use sql::object_store::{
     Credentials, Download, Location, ObjectStore, ObjectStores, Request, S3Location, StoreError,
-    busy, upload_target,
+    upload_target,
 };
 
 /// Allows a file of 16 MiB to cross a link of about 1 Mbit/s.
@@ -46,10 +46,6 @@ struct Store {
     secrets: Vec<String>,
 }
 
-fn permanent(message: impl ToString) -> StoreError {
-    StoreError { message: message.to_string(), is_transient: false }
-}
-
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -59,7 +55,7 @@ impl ObjectStores for RealObjectStores {
         Ok(Arc::new(match location {
             Location::Directory(path) => Store {
                 inner: Box::new(LocalFileSystem::new().with_fsync(true)),
-                root: Path::from_absolute_path(path).map_err(permanent)?,
+                root: Path::from_absolute_path(path).map_err(StoreError::permanent)?,
                 directory: Some(path.clone()),
                 secrets: Vec::new(),
             },
@@ -81,14 +77,16 @@ fn authenticate(credentials: &Credentials) -> Result<(AmazonS3Builder, Vec<Strin
         }
     };
     let (Some(id), Some(secret)) = (id, secret) else {
-        return Err(permanent(
+        return Err(StoreError::permanent(
             "no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the URL or the \
              environment, or add AUTH=instance to use the cloud's metadata service",
         ));
     };
     // These become HTTP headers.
     if !token.iter().chain([&id]).all(|part| part.bytes().all(|byte| byte.is_ascii_graphic())) {
-        return Err(permanent("the S3 access key ID or session token has an invalid character"));
+        return Err(StoreError::permanent(
+            "the S3 access key ID or session token has an invalid character",
+        ));
     }
     let builder = AmazonS3Builder::new().with_access_key_id(id).with_secret_access_key(&secret);
     let builder = token.iter().fold(builder, AmazonS3Builder::with_token);
@@ -115,7 +113,7 @@ fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
     let (mut builder, secrets) = authenticate(&location.credentials)?;
     if let Some(region) = location.region.clone().or_else(|| variable("AWS_REGION")) {
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
-            return Err(permanent("AWS_REGION is not a valid region"));
+            return Err(StoreError::permanent("AWS_REGION is not a valid region"));
         }
         builder = builder.with_region(region);
     }
@@ -128,9 +126,9 @@ fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
     if let Some(endpoint) = location.endpoint.clone().or_else(default) {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b":/.-_[]".contains(&byte);
         let url = reqwest::Url::parse(&endpoint).ok().filter(|_| endpoint.bytes().all(is_plain));
-        let url = url
-            .filter(|url| matches!(url.scheme(), "http" | "https"))
-            .ok_or_else(|| permanent("AWS_ENDPOINT must have the form http[s]://HOST[:PORT]"))?;
+        let url = url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(|| {
+            StoreError::permanent("AWS_ENDPOINT must have the form http[s]://HOST[:PORT]")
+        })?;
         let is_http = url.scheme() == "http";
         if is_http && !has_tls_peer(&builder) {
             builder = builder.with_config(client(ClientConfigKey::NoSystemCertificates), "true");
@@ -146,9 +144,9 @@ fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
         .with_checksum_algorithm(Checksum::SHA256)
         // The caller retries.
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
-    let root = Path::parse(&location.prefix).map_err(permanent)?;
+    let root = Path::parse(&location.prefix).map_err(StoreError::permanent)?;
     Ok(Store {
-        inner: Box::new(builder.build().map_err(permanent)?),
+        inner: Box::new(builder.build().map_err(StoreError::permanent)?),
         root,
         directory: None,
         secrets,
@@ -166,7 +164,7 @@ impl Store {
         if self.directory.is_some()
             || !matches!(error, Error::Generic { .. } | Error::AlreadyExists { .. })
         {
-            return permanent(message);
+            return StoreError::permanent(message);
         }
         let answer = causes(error).find_map(|cause| cause.downcast_ref::<RetryError>());
         let body = answer.and_then(RetryError::body).unwrap_or_default();
@@ -174,12 +172,12 @@ impl Store {
         match answer.and_then(RetryError::status).map(|status| status.as_u16()) {
             // A server may answer thus whenever it is asked to delete a protected file.
             Some(409 | 500) if is_deletion && !has_code("OperationAborted") => {
-                StoreError { message, is_transient: true }
+                StoreError::transient(message)
             }
-            Some(408 | 409 | 429 | 500 | 502..=504) => busy(&message),
-            Some(400) if !PASSING_CODES.into_iter().any(has_code) => permanent(message),
-            Some(405 | 411 | 413 | 501) => permanent(message),
-            _ => StoreError { message, is_transient: true },
+            Some(408 | 409 | 429 | 500 | 502..=504) => StoreError::busy(&message),
+            Some(400) if !PASSING_CODES.into_iter().any(has_code) => StoreError::permanent(message),
+            Some(405 | 411 | 413 | 501) => StoreError::permanent(message),
+            _ => StoreError::transient(message),
         }
     }
 
@@ -243,7 +241,10 @@ fn delete_upload(path: &std::path::Path) -> std::io::Result<()> {
 async fn blocking<T: Send + 'static>(
     operation: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T, StoreError> {
-    tokio::task::spawn_blocking(operation).await.map_err(permanent)?.map_err(permanent)
+    tokio::task::spawn_blocking(operation)
+        .await
+        .map_err(StoreError::permanent)?
+        .map_err(StoreError::permanent)
 }
 
 impl ObjectStore for Store {

@@ -46,7 +46,7 @@ impl MemoryStore {
 impl MemoryState {
     fn check_writable(&self, path: &str) -> Result<(), StoreError> {
         match self.is_write_once && self.files.contains_key(path) {
-            true => Err(StoreError { message: "the file is locked".into(), is_transient: false }),
+            true => Err(StoreError::permanent("the file is locked")),
             false => Ok(()),
         }
     }
@@ -76,7 +76,7 @@ impl Client {
             let fails = self.env.rng.below(100) < state.failure_percent;
             let applies = !fails || self.env.rng.below(2) == 0;
             let result = applies.then(|| apply(&mut state, format!("{}/{path}", self.root)));
-            let error = || StoreError { message: "simulated failure".into(), is_transient: true };
+            let error = || StoreError::transient("simulated failure");
             result.filter(|_| !fails).ok_or_else(error)?
         })
     }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_statement::engine::SqlEngine;
-use sql_statement::object_store::{Download, Location, ObjectStore, Request, StoreError, Tuning};
+use sql_statement::object_store::{
+    Download, FailureKind, Location, ObjectStore, Request, StoreError, Tuning,
+};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Env;
 
@@ -74,9 +76,9 @@ impl Repository {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
-            let cap = if retries::is_busy(&error) { Duration::MAX } else { unless_busy };
+            let cap = if error.kind == FailureKind::Busy { Duration::MAX } else { unless_busy };
             let waited = clock.monotonic().saturating_sub(begun);
-            if !error.is_transient || waited >= self.limit.get().min(cap) {
+            if error.is_permanent() || waited >= self.limit.get().min(cap) {
                 return Err(error);
             }
             clock.sleep(pause).await;
@@ -100,7 +102,7 @@ impl Repository {
             Ok(Download::Missing) => Err(error),
             Ok(_) => Ok(()),
             // The write may be such a repetition, so its refusal is not final yet.
-            Err(other) if other.is_transient && !error.is_transient => Err(other),
+            Err(other) if !other.is_permanent() && error.is_permanent() => Err(other),
             Err(_) => Err(error),
         }
     }
@@ -119,7 +121,7 @@ impl Repository {
         let send = || self.store.delete(path);
         let mut result = self.repeat(retries::SHORT, send).await;
         // The read waits for the end of an outage.
-        if result.as_ref().is_err_and(|error| error.is_transient && !retries::is_busy(error))
+        if result.as_ref().is_err_and(|error| error.kind == FailureKind::Transient)
             && self.exists(path).await.is_ok()
         {
             result = self.repeat(retries::SHORT, send).await;

@@ -7,22 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use sql_statement::object_store::StoreError;
+use sql_statement::object_store::{FailureKind, StoreError};
 
 pub(crate) const SHORT: Duration = Duration::from_secs(3);
 const LONG: Duration = Duration::from_secs(300);
-
-/// Begins the message of a [`busy`] error.
-const BUSY: &str = "the store is temporarily unavailable: ";
-
-/// Returns the error for an answer in which the store asks for a later attempt.
-pub fn busy(cause: &str) -> StoreError {
-    StoreError { message: format!("{BUSY}{cause}"), is_transient: true }
-}
-
-pub(crate) fn is_busy(error: &StoreError) -> bool {
-    error.is_transient && error.message.starts_with(BUSY)
-}
 
 /// How long transient errors are retried.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,7 +36,7 @@ impl RetryLimit {
     }
 
     pub(crate) fn observe<T>(&self, result: &Result<T, StoreError>) {
-        if result.as_ref().err().is_none_or(is_busy) {
+        if result.as_ref().err().is_none_or(|error| error.kind == FailureKind::Busy) {
             self.is_reached.store(true, Ordering::Relaxed);
         }
     }

@@ -54,8 +54,42 @@ pub enum Credentials {
 pub struct StoreError {
     /// The cause, without credentials.
     pub message: String,
-    /// The same request may succeed later. It may also have taken effect.
-    pub is_transient: bool,
+    /// What a later attempt may achieve.
+    pub kind: FailureKind,
+}
+
+/// Whether a failed request is worth repeating. If so, it may also have taken effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The same request would fail again.
+    Permanent,
+    /// It may succeed later, but nothing shows that the store exists.
+    Transient,
+    /// The store has asked for a later attempt.
+    Busy,
+}
+
+impl StoreError {
+    /// Returns an error of the kind [`FailureKind::Permanent`].
+    pub fn permanent(message: impl ToString) -> Self {
+        StoreError { message: message.to_string(), kind: FailureKind::Permanent }
+    }
+
+    /// Returns an error of the kind [`FailureKind::Transient`].
+    pub fn transient(message: impl ToString) -> Self {
+        StoreError { message: message.to_string(), kind: FailureKind::Transient }
+    }
+
+    /// Returns an error of the kind [`FailureKind::Busy`].
+    pub fn busy(cause: &str) -> Self {
+        let message = format!("the store is temporarily unavailable: {cause}");
+        StoreError { message, kind: FailureKind::Busy }
+    }
+
+    /// Returns whether the same request would fail again.
+    pub fn is_permanent(&self) -> bool {
+        self.kind == FailureKind::Permanent
+    }
 }
 
 /// The outcome of reading a file.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sql::error::SqlResult;
-use sql::object_store::{MemoryStore, StoreError, busy};
+use sql::object_store::{MemoryStore, StoreError};
 use sql::session::{Session, resume_jobs};
 use tokio::time::Instant;
 
@@ -11,7 +11,7 @@ use super::backups::{TABLE, kinds, new_cluster};
 use super::{first, ok, pause, run};
 
 fn no_answer() -> StoreError {
-    StoreError { message: "connection refused".into(), is_transient: true }
+    StoreError::transient("connection refused")
 }
 
 /// Runs a statement while requests for some paths fail. Returns its result and its duration.
@@ -45,13 +45,13 @@ async fn every_statement_waits_for_a_store_that_is_busy_or_has_answered() {
         ("verify backup in '/b'", ".data"),
         ("restore database defaultdb from latest in '/b' with new_db_name = r", ".data"),
     ] {
-        for outage in [("", busy("503")), (later_path, no_answer())] {
+        for outage in [("", StoreError::busy("503")), (later_path, no_answer())] {
             ok(&mut root, "drop database if exists r").await;
             let (result, seconds) = during_outage((&store, &mut root), outage, 20, text).await;
             assert!(result.is_ok() && seconds >= 20, "{text}: {result:?} after {seconds} s");
         }
     }
-    for outage in [(".data", busy("503")), (".data", no_answer())] {
+    for outage in [(".data", StoreError::busy("503")), (".data", no_answer())] {
         ok(&mut root, "backup into '/b'").await;
         let expire = "expire backups in '/b' with keep = 1";
         let (result, seconds) = during_outage((&store, &mut root), outage, 20, expire).await;
@@ -64,13 +64,13 @@ async fn every_statement_waits_for_a_store_that_is_busy_or_has_answered() {
 async fn a_wrong_address_or_key_fails_soon_and_a_busy_store_at_last() {
     let store = MemoryStore::default();
     let (_engine, mut root) = new_cluster(&store);
-    let denied = StoreError { message: "access denied".into(), is_transient: false };
+    let denied = StoreError::permanent("access denied");
     for (text, failure, expected) in [
         ("backup into '/b'", denied.clone(), 0..1),
         ("restore from '/b'", denied, 0..1),
         ("backup into '/b'", no_answer(), 3..5),
         ("restore from '/b'", no_answer(), 3..5),
-        ("backup into '/b'", busy("503"), 300..311),
+        ("backup into '/b'", StoreError::busy("503"), 300..311),
     ] {
         let (outage, length) = (("", failure.clone()), expected.end);
         let (result, seconds) = during_outage((&store, &mut root), outage, length, text).await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql::object_store::{MemoryStore, busy};
+use sql::object_store::{MemoryStore, StoreError};
 use sql::session::{Session, SqlEngine, login, resume_jobs};
 use txn_testing::LocalCluster;
 
@@ -58,7 +58,7 @@ async fn slow_schedules_of_superusers_delay_neither_a_backup_nor_its_takeover() 
     let mut root = session(&survivor);
     ok(&mut root, &schedules("slow", 16, "'*/5 * * * * *' as select pg_sleep(3600)")).await;
     pause(14_000).await;
-    store.state().outage = Some(("", busy("503")));
+    store.state().outage = Some(("", StoreError::busy("503")));
     ok(&mut root, "create schedule b recurring '*/5 * * * * *' as /* all */ Backup into '/b'")
         .await;
     pause(14_000).await;
