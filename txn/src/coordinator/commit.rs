@@ -23,7 +23,8 @@
 //! HAZARD: a one-phase commit leaves no record and is not resent after a lost response. The
 //! anchor's leaseholder can settle the outcome in two cases: it still remembers the commit, or it
 //! has held the lease since the transaction began and now prevents the commit
-//! (`command::query_txn`). Otherwise only a `receipt` shows the outcome.
+//! (`command::query_txn`). Otherwise a `receipt` shows the outcome, or else the versions of the
+//! written keys may (`evidence`).
 //!
 //! # Example: a parallel commit and a coordinator crash
 //!
@@ -55,6 +56,8 @@
 //!    timestamp cache, so a delayed `Put z` lands above 10 and cannot complete the staged commit.
 //! 5. The reader sees or ignores the intent on `a` according to the record, and the leaseholder
 //!    resolves it in the background.
+
+mod evidence;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -110,6 +113,10 @@ pub(super) struct CommitState {
     pub(super) asks_to_defer: bool,
     /// Every leaseholder has agreed so far (`server::deferred`).
     pub(super) may_defer: bool,
+    /// The outcome is unknown, but can no longer change (EVIDENCE-1).
+    pub(super) is_final: bool,
+    /// See [`Txn::put_witness`].
+    witness: Option<Bytes>,
 }
 
 impl CommitState {
@@ -166,7 +173,8 @@ impl Txn {
         let mut may_renew = !self.flushed;
         loop {
             self.complete_renewal().await?;
-            let result = self.commit_once().await;
+            self.commit.is_final = false;
+            let mut result = self.commit_once().await;
             // A second delivery of that request may have found a timestamp after all.
             if self.commit.has_sent_checks
                 && result.as_ref().is_err_and(|error| *error != TxnError::Ambiguous)
@@ -181,11 +189,14 @@ impl Txn {
                     );
                 match Box::pin(self.settle_one_phase(None)).await {
                     Ok(Attempt::Committed(ts)) => return Ok(ts),
-                    Err(TxnError::Ambiguous) if is_unproven => return Err(TxnError::Ambiguous),
+                    Err(TxnError::Ambiguous) if is_unproven => result = Err(TxnError::Ambiguous),
                     _ => {}
                 }
             }
             match result {
+                Err(TxnError::Ambiguous) if self.commit.is_final => {
+                    return Box::pin(self.outcome_from_versions()).await;
+                }
                 Err(error) if may_renew && self.renew_after(&error) => may_renew = false,
                 result => return result,
             }
@@ -366,7 +377,12 @@ impl Txn {
                     Some(error) => refused(error),
                 }
             }
-            Err(SendError::Unknown) => Box::pin(self.settle_one_phase(receipt.as_ref())).await,
+            Err(SendError::Unknown) => {
+                let settled = Box::pin(self.settle_one_phase(receipt.as_ref())).await;
+                // The anchor's answer does not cover the commands of the other ranges.
+                self.commit.is_final &= !is_joint;
+                settled
+            }
             Err(SendError::Moved) => Ok(Attempt::Moved),
             Err(error) => Err(TxnError::from_send(error)),
         };
@@ -418,6 +434,8 @@ impl Txn {
         if found == Some(TxnStatus::Aborted) && asked.response.error.is_none() {
             self.commit.has_sent_checks = false;
         }
+        self.commit.is_final =
+            found == Some(TxnStatus::Unrecorded) && asked.response.error.is_none();
         if let Some(receipt) = receipt.filter(|_| found == Some(TxnStatus::Unrecorded)) {
             match self.sender.read_receipt(receipt, &self.state.meta.id, deadline).await? {
                 Some((ts, _)) => return Ok(Attempt::Committed(ts)),
@@ -669,7 +687,10 @@ impl Txn {
                         return Err(aborted_error());
                     }
                     // No record exists or can be created, which does not prove failure (COMMIT-3).
-                    _ if refused => return Err(TxnError::Ambiguous),
+                    found if refused => {
+                        self.commit.is_final = found == Some(TxnStatus::Unrecorded);
+                        return Err(TxnError::Ambiguous);
+                    }
                     _ => {}
                 }
             }

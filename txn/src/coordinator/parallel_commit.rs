@@ -165,7 +165,10 @@ impl Txn {
         match status(&answer.response).filter(|_| answer.response.error.is_none()) {
             Some(TxnStatus::Committed) => Ok(self.recorded_ts(&answer)),
             Some(TxnStatus::Aborted) if is_certain => Err(error),
-            _ => Err(TxnError::Ambiguous),
+            found => {
+                self.commit.is_final = found == Some(TxnStatus::Aborted);
+                Err(TxnError::Ambiguous)
+            }
         }
     }
 }

@@ -16,6 +16,7 @@ mod crashes;
 mod deferred;
 mod delete_span;
 mod end_to_end;
+mod evidence;
 mod fake;
 mod fast_read;
 mod fast_scan;
