@@ -18,6 +18,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::GrowStack;
 use sql_values::types::Datum;
+use txn::Timestamp;
 use txn::db::Txn;
 
 use crate::batch::Batch;
@@ -175,6 +176,16 @@ pub trait Routines: Send + Sync {
         _: LogicalMessage,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async { Err(SqlError::unsupported("a logical message in this context")) })
+    }
+
+    /// Returns the ID of the transaction that began then. The first call assigns it.
+    fn transaction_id(&self, _began: Timestamp) -> BoxFuture<'_, SqlResult<u64>> {
+        Box::pin(async { Err(SqlError::unsupported("a transaction ID in this context")) })
+    }
+
+    /// Returns the result of `pg_xact_status`.
+    fn status_of(&self, _id: u64) -> BoxFuture<'_, SqlResult<Datum>> {
+        Box::pin(async { Err(SqlError::unsupported("a transaction's status in this context")) })
     }
 
     /// Tells later calls that the client has received rows, so that its statement cannot restart.

@@ -45,14 +45,23 @@ fn assigned_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorReque
     Ok(ExecutorRequest::Transaction { as_xid8: true, if_assigned: true })
 }
 
+fn status(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::TransactionStatus(match args.first().and_then(Datum::as_xid) {
+        Some(id) => id,
+        None => int(args, 0)?.cast_unsigned(),
+    }))
+}
+
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     request_function(2626, "pg_sleep", &[FLOAT8], VOID, sleep),
     request_function(2943, "txid_current", &[], INT8, transaction),
     request_function(3348, "txid_current_if_assigned", &[], INT8, assigned),
+    request_function(3360, "txid_status", &[INT8], TEXT, status),
     request_function(3935, "pg_sleep_for", &[INTERVAL], VOID, sleep_for),
     request_function(3936, "pg_sleep_until", &[TIMESTAMPTZ], VOID, sleep_until),
     request_function(5059, "pg_current_xact_id", &[], XID8, transaction_as_xid8),
     request_function(5060, "pg_current_xact_id_if_assigned", &[], XID8, assigned_as_xid8),
+    request_function(5066, "pg_xact_status", &[XID8], TEXT, status),
 ];

@@ -36,6 +36,7 @@
 //! | `E` + slot | an entry of the event log; without a slot, the next slot (`events`) |
 //! | `S` + 0 + database id | the database records the order of its changes (`recording`) |
 //! | `S` + 1, 2 or 3 + name | definition, progress or heartbeat of a replication slot (`slots`) |
+//! | `X` + period + slot | the node and database of a set of transaction IDs (`transaction_ids`) |
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
 //! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c`, `w` of other databases |
@@ -131,6 +132,16 @@ pub(crate) fn other_catalogs() -> (Bytes, Bytes) {
 /// Returns the key of a private record of backups and restores.
 pub fn backup_state(kind: u8, owner: &[u8]) -> Bytes {
     key(b'B', &[&[kind], owner])
+}
+
+/// Returns the key of a slot for transaction IDs.
+pub(crate) fn transaction_slot(period: u32, slot: u16) -> Bytes {
+    key(b'X', &[&period.to_be_bytes(), &slot.to_be_bytes()])
+}
+
+/// Decodes the period from that key.
+pub(crate) fn period_of_transaction_slot(key: &[u8]) -> Option<u32> {
+    Some(u32::from_be_bytes(*key.get(2..)?.first_chunk()?))
 }
 
 /// Returns the database suffix of a cluster-wide key, empty for the first database.

@@ -80,6 +80,7 @@ use crate::schema_lock_state::{HeldLock, held_schema_locks};
 use crate::schema_notices::{SchemaNotices, SchemaWatch};
 use crate::statistics::Statistics;
 use crate::survey::Survey;
+use crate::transaction_ids::TransactionIds;
 use crate::warm_leases::WarmLeases;
 
 /// A lease in use is renewed when less is left.
@@ -163,6 +164,7 @@ pub struct Leases {
     pub(crate) renewals: Renewals,
     orders: Arc<LeaseholderCall>,
     survey: Survey,
+    transaction_ids: TransactionIds,
     warm: WarmLeases,
     state: Mutex<State>,
     /// See [`Held::withdrawals`].
@@ -191,6 +193,7 @@ impl Leases {
         let leases = Arc::new(Leases {
             orders: LeaseholderCall::new(&claims.db, "sql.take-leases", lease_writer::serve),
             survey: Survey::new(claims.clone()),
+            transaction_ids: TransactionIds::new(claims.clone()),
             warm: WarmLeases::default(),
             schema_notices: SchemaNotices::new(claims.db.reports().clone(), claims.env.clone()),
             claims,
@@ -228,6 +231,11 @@ impl Leases {
     /// Returns the node's survey of background work.
     pub fn survey(&self) -> &Survey {
         &self.survey
+    }
+
+    /// Returns the node's transaction IDs.
+    pub fn transaction_ids(&self) -> &TransactionIds {
+        &self.transaction_ids
     }
 
     /// Returns the node's ID allocator.

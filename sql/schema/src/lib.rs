@@ -58,6 +58,7 @@ pub mod nearby;
 
 pub mod claim;
 pub mod survey;
+pub mod transaction_ids;
 
 mod lock_notices;
 mod renewals;
@@ -98,6 +99,7 @@ pub mod temporary;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use txn::db::{TxnError, TxnOptions};
 
 use lease::Leases;
 use survey::Work;
@@ -123,7 +125,24 @@ pub fn sweep(leases: &Arc<Leases>) -> BoxFuture<'_, ()> {
         if leases.survey().may_have(Work::Temporary) {
             let _ = temporary::sweep(leases).await;
         }
+        if leases.transaction_ids().is_sweep_due() {
+            let _ = drop_expired_outcomes(leases).await;
+        }
     })
+}
+
+/// Hands the outcomes of expired transaction IDs to `pending_drops`.
+async fn drop_expired_outcomes(leases: &Arc<Leases>) -> Result<(), TxnError> {
+    loop {
+        let mut txn = leases.db().begin(TxnOptions::default());
+        let prefixes = transaction_ids::expire(&mut txn).await?;
+        if prefixes.is_empty() {
+            return Ok(());
+        }
+        prefixes.iter().try_for_each(|prefix| pending_drops::record(leases, &mut txn, prefix))?;
+        txn.commit().await?;
+        prefixes.into_iter().for_each(|prefix| pending_drops::clear(leases, prefix));
+    }
 }
 
 #[cfg(test)]

@@ -85,6 +85,9 @@ impl Session {
                 }
                 self.running.row_release = open.txn.take_release();
                 self.resources.advisory.roll_back(savepoint);
+                if savepoint.is_none() {
+                    self.resources.transaction_id.release();
+                }
                 self.state = State::Failed((!dead).then_some(open));
             }
             State::Failed(open) => self.state = State::Failed(open),
@@ -136,6 +139,7 @@ impl Session {
         self.state = State::Idle;
         self.schema_locks.clear();
         self.resources.advisory.roll_back(None);
+        self.resources.transaction_id.release();
         self.resources.listening.end(committed);
         self.portals.end_transaction(committed);
         if std::mem::take(&mut self.has_changed_schemas) {
@@ -175,6 +179,10 @@ impl Session {
             (Ok(()), Some(fence)) => Box::pin(fence.mark(self)).await,
             (prepared, _) => prepared,
         };
+        let prepared = match prepared {
+            Ok(()) if self.resources.transaction_id.is_assigned() => self.add_outcome().await,
+            prepared => prepared,
+        };
         if let Err(error) = prepared {
             let error = self.with_conflict(error);
             self.roll_back(sink)?;
@@ -197,7 +205,11 @@ impl Session {
         let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
         self.audit.may_have_committed = true;
         let span = spans::commit();
+        let reader_id = self.resources.transaction_id.get().filter(|_| !open.txn.has_writes());
         let result = open.commit().await;
+        if let Some(id) = reader_id.filter(|_| result.is_ok()) {
+            self.engine.leases.transaction_ids().note_reader_committed(&id).await;
+        }
         drop(span);
         self.audit.may_have_committed = result
             .as_ref()
@@ -226,6 +238,16 @@ impl Session {
             Box::pin(job.committed()).await?;
         }
         fault.map_or(Ok(()), |fault| Err(self.inject(fault)))
+    }
+
+    /// Makes a transaction that has asked for its ID commit its outcome with its other writes.
+    async fn add_outcome(&mut self) -> SqlResult<()> {
+        match (&mut self.state, self.resources.transaction_id.get()) {
+            (State::Open(open), Some(id)) if open.txn.has_writes() => {
+                id.join_commit(&self.engine.db, &mut open.txn, self.engine.env.clock.now()).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks deferred constraints. At READ COMMITTED this acts as a statement, with a new snapshot

@@ -31,6 +31,7 @@ mod names;
 mod narrowed;
 pub mod nested;
 mod parents;
+pub mod past_rows;
 pub mod paused;
 mod plan_cache;
 mod plan_writes;
@@ -60,6 +61,7 @@ pub mod system_tables;
 mod table_locks;
 pub mod tolerance;
 pub mod transaction;
+pub mod transaction_id;
 pub(crate) mod triggers;
 mod unattended;
 pub mod usage;
@@ -98,6 +100,7 @@ use routines::Depth;
 use sequences::SessionSequences;
 use system_tables::SystemRows;
 use transaction::OpenTxn;
+use transaction_id::SessionTransactionId;
 
 /// How to run a plan.
 enum RunMode<'j> {
@@ -133,6 +136,8 @@ pub struct SessionResources {
     pub generator: Generator,
     /// Advisory locks and pending notices.
     pub advisory: SessionAdvisory,
+    /// The ID of the open transaction.
+    pub transaction_id: SessionTransactionId,
     /// Channel subscriptions.
     pub listening: Listening,
     /// The times that `'now'` stands for in the statements of functions.
@@ -159,6 +164,7 @@ impl SessionResources {
             sequences: SessionSequences::default(),
             generator: Generator::default(),
             advisory: SessionAdvisory::new(database, memory),
+            transaction_id: SessionTransactionId::default(),
             listening: Listening::new(database, memory),
             first_runs: FirstRuns::default(),
             checks: epoch::PassedChecks::default(),

@@ -1,0 +1,145 @@
+//! `pg_xact_status`, and what a gateway finds out itself, when it fails around a commit.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::scale::{Bench, Layout, Operation};
+use jepsen_style_tests::sim::wire_client::WireClient;
+use kv::ids::NodeId;
+use tokio::time::{sleep, timeout};
+
+use super::in_the_world;
+
+/// Long enough for the gateway to lose its leases and be taken for dead, and within its timeouts.
+const OUTAGE: Duration = Duration::from_secs(7);
+const RECOVERY: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fault {
+    Crash,
+    Partition,
+}
+
+/// Returns the first value of a statement, which is repeated while the cluster recovers.
+async fn value(cluster: &Cluster, at: NodeId, text: &str) -> String {
+    for _ in 0..20 {
+        if let Some(mut client) = WireClient::open(cluster, at).await
+            && let Ok(mut answer) = client.query(text).await
+            && answer.error.is_none()
+        {
+            return answer.rows.remove(0).remove(0).unwrap_or_else(|| "NULL".to_owned());
+        }
+        sleep(Duration::from_millis(500)).await;
+    }
+    panic!("{text} keeps failing on {at}");
+}
+
+async fn run(client: &mut WireClient, text: &str) -> Vec<Vec<Option<String>>> {
+    let answer = client.query(text).await.unwrap();
+    assert_eq!(answer.error, None, "{text}");
+    answer.rows
+}
+
+fn isolate(cluster: &Cluster, node: NodeId) {
+    for other in cluster.ids().into_iter().filter(|other| *other != node) {
+        cluster.network.cut(node, other);
+        cluster.network.cut(other, node);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_node_tells_the_outcome_and_its_answer_holds() {
+    in_the_world(async {
+        let bench = Bench::start(Layout::even(3), &[Operation::Update]).await.unwrap();
+        let (cluster, mut seen) = (&bench.cluster, BTreeSet::new());
+        for round in 0..24_u64 {
+            let (gateway, other) = (NodeId(1 + round % 3), NodeId(1 + (round + 1) % 3));
+            let fault = if round % 4 == 3 { Fault::Crash } else { Fault::Partition };
+            // The first row shares its range with the outcomes, and the other does not.
+            let row = if round % 8 < 4 { 1 } else { 100 };
+            let balance = format!("SELECT balance FROM accounts WHERE id = {row}");
+            let before: u64 = value(cluster, other, &balance).await.parse().unwrap();
+            let mut client = WireClient::open(cluster, gateway).await.unwrap();
+            run(&mut client, "BEGIN").await;
+            let id =
+                run(&mut client, "SELECT pg_current_xact_id()").await.remove(0).remove(0).unwrap();
+            run(
+                &mut client,
+                &format!("UPDATE accounts SET balance = balance + 1 WHERE id = {row}"),
+            )
+            .await;
+            let status = format!("SELECT pg_xact_status('{id}')");
+            assert_eq!(value(cluster, other, &status).await, "in progress");
+
+            let commit = async {
+                let answer = timeout(OUTAGE + RECOVERY, client.query("COMMIT")).await;
+                match answer.ok().and_then(Result::ok).filter(|answer| answer.is_ready) {
+                    Some(answer) => answer.error.map_or("success".to_owned(), |(state, _)| state),
+                    None => "lost".to_owned(),
+                }
+            };
+            let fail_and_ask = async {
+                sleep(Duration::from_millis(round / 3)).await;
+                match fault {
+                    Fault::Crash => cluster.crash(gateway).await,
+                    Fault::Partition => isolate(cluster, gateway),
+                }
+                let heal = async {
+                    sleep(OUTAGE).await;
+                    cluster.network.heal_all();
+                    if fault == Fault::Crash {
+                        cluster.restart(gateway);
+                    }
+                };
+                tokio::join!(value(cluster, other, &status), heal).0
+            };
+            let (told, answer) = tokio::join!(commit, fail_and_ask);
+            sleep(RECOVERY).await;
+            let added = value(cluster, other, &balance).await.parse::<u64>().unwrap() - before;
+            for node in cluster.ids() {
+                assert_eq!(value(cluster, node, &status).await, answer, "round {round} on {node}");
+            }
+            let is_right = match (answer.as_str(), told.as_str(), added) {
+                ("committed", "success", 1) | ("aborted", "40001" | "58000", 0) => true,
+                ("committed", "lost", 1) | ("aborted", "lost", 0) => fault == Fault::Crash,
+                _ => false,
+            };
+            assert!(is_right, "round {round}, {fault:?}: {answer}, {told}, added {added}");
+            seen.insert(format!("{fault:?} {answer}"));
+        }
+        assert_eq!(seen.len(), 4, "{seen:?}");
+        cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaseholder_that_was_cut_off_knows_that_its_own_commit_has_failed() {
+    in_the_world(async {
+        let bench = Bench::start(Layout::even(3), &[Operation::Update]).await.unwrap();
+        let (cluster, gateway) = (&bench.cluster, NodeId(1));
+        // The gateway has the lease of one of these rows.
+        let mut clients = Vec::new();
+        for row in [1, 50, 100] {
+            let mut client = WireClient::open(cluster, gateway).await.unwrap();
+            run(&mut client, "BEGIN").await;
+            run(&mut client, &format!("UPDATE accounts SET balance = 77 WHERE id = {row}")).await;
+            clients.push(client);
+        }
+        isolate(cluster, gateway);
+        let commits = futures::future::join_all(clients.iter_mut().map(|it| it.query("COMMIT")));
+        let heal = async {
+            sleep(OUTAGE).await;
+            cluster.network.heal_all();
+        };
+        let answers = tokio::join!(commits, heal).0.into_iter();
+        let errors: Vec<_> = answers.filter_map(|it| Some(it.unwrap().error?.0)).collect();
+        assert!(!errors.is_empty() && !errors.contains(&"40003".to_owned()), "{errors:?}");
+        let count =
+            value(cluster, gateway, "SELECT count(*) FROM accounts WHERE balance = 77").await;
+        assert_eq!(count, (3 - errors.len()).to_string());
+        cluster.stop().await;
+    })
+    .await;
+}

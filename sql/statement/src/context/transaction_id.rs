@@ -1,0 +1,73 @@
+//! The ID of a session's transaction, which it gets only when it asks.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use sql_schema::transaction_ids::{Status, TransactionId};
+use sql_values::error::SqlResult;
+use sql_values::types::Datum;
+use txn::Timestamp;
+
+use crate::engine::SqlEngine;
+
+/// Holds the ID until the transaction ends.
+#[derive(Default)]
+pub struct SessionTransactionId {
+    /// With the start time of the attempt that has asked for it.
+    id: Mutex<Option<(Arc<TransactionId>, Timestamp)>>,
+    /// Spares the transactions without an ID the lock.
+    is_assigned: AtomicBool,
+}
+
+impl SessionTransactionId {
+    fn id(&self) -> MutexGuard<'_, Option<(Arc<TransactionId>, Timestamp)>> {
+        // Nothing panics while it is held.
+        self.id.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the transaction has asked for its ID.
+    pub fn is_assigned(&self) -> bool {
+        self.is_assigned.load(Ordering::Relaxed)
+    }
+
+    /// Returns the ID, if the transaction has asked for it.
+    pub fn get(&self) -> Option<Arc<TransactionId>> {
+        self.is_assigned().then(|| Some(self.id().as_ref()?.0.clone())).flatten()
+    }
+
+    /// Ends the transaction's time in progress.
+    pub fn release(&self) {
+        if self.is_assigned() {
+            self.is_assigned.store(false, Ordering::Relaxed);
+            *self.id() = None;
+        }
+    }
+
+    /// Returns the ID, which the first call assigns.
+    pub(super) async fn assign(
+        &self,
+        engine: &SqlEngine,
+        began: Timestamp,
+        is_read_only: bool,
+    ) -> u64 {
+        // A restarted transaction gets a new ID. The query of `past_rows` has its own start time too,
+        // and must not replace the ID of the transaction that it serves.
+        if let Some((id, _)) = self.id().as_ref().filter(|(_, own)| *own == began || is_read_only) {
+            return id.get();
+        }
+        let new =
+            engine.leases.transaction_ids().issue(engine.database, began, !is_read_only).await;
+        self.is_assigned.store(true, Ordering::Relaxed);
+        self.id().insert((Arc::new(new), began)).0.get()
+    }
+}
+
+/// Returns the result of `pg_xact_status`.
+pub(super) async fn status(engine: &SqlEngine, id: u64) -> SqlResult<Datum> {
+    Ok(match engine.leases.transaction_ids().status(engine.database, id).await? {
+        Some(Status::InProgress) => Datum::text("in progress"),
+        Some(Status::Committed) => Datum::text("committed"),
+        Some(Status::Aborted) => Datum::text("aborted"),
+        None => Datum::Null,
+    })
+}

@@ -1,0 +1,235 @@
+//! Transaction IDs and `pg_xact_status`.
+
+use std::collections::BTreeSet;
+
+use sql::session::{FaultSequences, Host, Session};
+use txn::Env;
+use txn::db::{Config, Db, TxnOptions};
+use txn::version::ClusterVersion;
+use txn_testing::{LocalCluster, ProposalFault};
+
+use super::{
+    db, engine, engine_over, first, new_session, ok, pause, run, session, session_in,
+    sessions_on_two_nodes, state, two_sessions, unfinalized_session,
+};
+
+const ID: &str = "select pg_current_xact_id()";
+const HOUR: u64 = 3_600_000;
+
+async fn status(session: &mut Session, id: &str) -> String {
+    first(session, &format!("select coalesce(pg_xact_status('{id}'), 'unknown')")).await
+}
+
+/// Begins a block that has its ID and has inserted it.
+async fn begin_insert(session: &mut Session, level: &str) -> String {
+    ok(session, &format!("begin isolation level {level}")).await;
+    first(session, "insert into t values (txid_current()) returning id").await
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_follows_the_transaction() {
+    let (mut client, mut other) = two_sessions();
+    let (client, other) = (&mut client, &mut other);
+    ok(client, "create table t (id bigint primary key)").await;
+    for (end, expected) in [
+        ("commit", "committed"),
+        ("rollback", "aborted"),
+        ("savepoint s; delete from t; rollback to s; commit", "committed"),
+    ] {
+        let id = begin_insert(client, "serializable").await;
+        assert_eq!([status(client, &id).await, status(other, &id).await], ["in progress"; 2]);
+        ok(client, end).await;
+        assert_eq!(status(other, &id).await, expected, "{end}");
+        assert_eq!(first(other, &format!("select txid_status({id})")).await, expected);
+    }
+    let id = begin_insert(client, "serializable").await;
+    state(client, "select 1 / 0").await;
+    assert_eq!(status(other, &id).await, "aborted");
+    ok(client, "rollback").await;
+    let id = first(client, ID).await;
+    assert_eq!(status(other, &id).await, "committed");
+    assert_eq!(status(other, "3").await, "unknown");
+    assert_eq!(
+        state(other, "select txid_status(txid_current() + (1::bigint << 40))").await,
+        "22023"
+    );
+
+    // An inquiry must not abort a transaction that has yet to get the ID.
+    pause(10).await;
+    let next = first(other, "select txid_current() + (1 << 15)").await;
+    assert_eq!(status(other, &next).await, "unknown");
+    assert_eq!(begin_insert(client, "serializable").await, next);
+    ok(client, "commit").await;
+
+    let engine = engine(&LocalCluster::new());
+    let here = &mut session(&engine);
+    ok(here, "create database elsewhere").await;
+    let id = first(here, ID).await;
+    let there = &mut session_in(&engine, "elsewhere").await;
+    assert_eq!(state(there, &format!("select pg_xact_status('{id}')")).await, "22023");
+}
+
+#[tokio::test(start_paused = true)]
+async fn ids_ascend_on_a_node_and_differ_between_nodes() {
+    let (here, there) = sessions_on_two_nodes();
+    let mut all = BTreeSet::new();
+    let mut sessions = [(here, 0), (there, 0)];
+    for round in 0..100 {
+        for (session, last) in &mut sessions {
+            let is_read_only = round % 10 == 9;
+            ok(session, if is_read_only { "begin read only" } else { "begin" }).await;
+            let id: i64 = first(session, "select txid_current()").await.parse().expect("a bigint");
+            assert_eq!(first(session, ID).await, id.to_string());
+            ok(session, "rollback").await;
+            assert!(id > std::mem::replace(last, id));
+            assert!(is_read_only || all.insert(id));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_is_its_transactions_start_time_however_late_it_is_asked_for() {
+    // The epoch of timestamps is 2024.
+    const IS_START: &str =
+        "select (txid_current() >> 22) + 1704067200000 = floor(extract(epoch from now()) * 1000)";
+    for delay in [10, 120_000, HOUR] {
+        let (mut early, mut late) = two_sessions();
+        ok(&mut late, "begin").await;
+        let first_id = first(&mut early, ID).await;
+        pause(delay).await;
+        ok(&mut early, ID).await;
+        assert_eq!(first(&mut late, IS_START).await, "t");
+        let id = first(&mut late, ID).await;
+        assert_eq!(status(&mut early, &id).await, "in progress");
+        ok(&mut late, "rollback").await;
+        assert_eq!(
+            [status(&mut early, &first_id).await, status(&mut early, &id).await],
+            ["committed", "aborted"]
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_only_blocks_and_earlier_versions_get_an_id_without_a_status() {
+    let client = &mut new_session();
+    pause(1_000).await;
+    for block in ["begin read only", "begin as of system time '-1ms'"] {
+        ok(client, block).await;
+        let id = first(client, ID).await;
+        ok(client, "commit").await;
+        assert_eq!(status(client, &id).await, "unknown", "{block}");
+    }
+    let (mut client, version) = unfinalized_session(ClusterVersion(3));
+    let id = first(&mut client, ID).await;
+    version.activate(ClusterVersion::NEWEST);
+    assert_eq!(status(&mut client, &id).await, "unknown");
+}
+
+/// The nodes of this cluster cannot reach each other's sessions, like nodes that are cut off.
+#[tokio::test(start_paused = true)]
+async fn an_aborted_answer_fences_a_late_commit() {
+    for (level, delay) in [
+        ("serializable", 0),
+        ("repeatable read", 0),
+        ("read committed", 0),
+        ("read committed", 26 * HOUR),
+    ] {
+        let (mut client, mut other) = sessions_on_two_nodes();
+        ok(&mut client, "create table t (id bigint primary key)").await;
+        ok(&mut client, &format!("begin isolation level {level}")).await;
+        let id = first(&mut client, ID).await;
+        assert_eq!(status(&mut other, &id).await, "aborted");
+        pause(delay).await;
+        ok(&mut client, "insert into t values (1)").await;
+        assert_eq!(state(&mut client, "commit").await, "40001", "{level}");
+        assert_eq!(first(&mut other, "select count(*) from t").await, "0");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_resolves_injected_faults() {
+    let engine = engine(&LocalCluster::new());
+    let mut client =
+        session(&engine).with_faults(Some(FaultSequences::default())).expect("allowed");
+    let (other, mut seen) = (&mut session(&engine), BTreeSet::new());
+    ok(other, "create table t (id bigint primary key)").await;
+    ok(&mut client, "set inject_faults = 'retry=0.2, unknown=0.6, seed=3'").await;
+    for _ in 0..30 {
+        let id = begin_insert(&mut client, "read committed").await;
+        let error = run(&mut client, "commit").await.err().map(|it| it.state.as_str().to_owned());
+        let stored = first(other, &format!("select count(*) from t where id = {id}")).await;
+        seen.insert(format!("{} {stored} {}", error.unwrap_or_default(), status(other, &id).await));
+    }
+    let expected = [" 1 committed", "40001 0 aborted", "40003 0 aborted", "40003 1 committed"];
+    assert_eq!(Vec::from_iter(seen), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_finds_the_outcome_of_a_commit_that_has_an_id() {
+    let cluster = LocalCluster::new();
+    let client = &mut session(&engine(&cluster));
+    ok(client, "create table t (id bigint primary key)").await;
+    for (fate, expected) in
+        [(ProposalFault::UnknownApplied, "committed"), (ProposalFault::UnknownLost, "aborted")]
+    {
+        let id = begin_insert(client, "serializable").await;
+        cluster.next_proposal(fate);
+        let error = run(client, "commit").await.err().map(|it| it.state.as_str().to_owned());
+        assert_eq!(error.as_deref(), (expected == "aborted").then_some("40001"));
+        assert_eq!(status(client, &id).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_that_may_run_at_its_leaseholder_stores_its_outcome() {
+    let cluster = LocalCluster::new();
+    let [gateway, holder] = [db(&cluster), db(&cluster).beside(cluster.server().local_server())]
+        .map(|db| {
+            db.detect_single_node(|| false);
+            engine_over(db, &cluster.env)
+        });
+    let (_host, client) = (Host::start(&holder), &mut session(&gateway));
+    ok(client, "create table t (k int primary key, id bigint); insert into t values (1, 0)").await;
+    ok(client, "set remote_execution = always; prepare p as update t set id = $1 where k = 1")
+        .await;
+    for statement in ["update t set id = txid_current() where k = 1", "execute p(txid_current())"] {
+        for _ in 0..3 {
+            ok(client, statement).await;
+            assert_eq!(
+                first(client, "select txid_status(id) from t").await,
+                "committed",
+                "{statement}"
+            );
+        }
+    }
+    assert!(cluster.sent().iter().any(|batch| batch.call.is_some()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_transactions_with_an_id_store_an_outcome_and_it_expires() {
+    let cluster = LocalCluster::new();
+    let client = &mut session(&engine(&cluster));
+    let env: &Env = &cluster.env;
+    let stored = async || {
+        let mut txn =
+            Db::new(env.clone(), cluster.clone(), Config::default()).begin(TxnOptions::default());
+        let slots = txn.scan("\x02X".into(), "\x02Y".into(), 10).await.expect("reads");
+        let data = txn.scan("\x03".into(), "\x04".into(), 10).await.expect("reads");
+        (slots.len(), data.len())
+    };
+    ok(client, "create table t (id bigint primary key)").await;
+    ok(client, "insert into t values (1)").await;
+    assert_eq!(stored().await, (0, 1));
+    let id = first(client, "insert into t values (txid_current()) returning id").await;
+    assert_eq!(stored().await, (1, 3));
+    pause(23 * HOUR).await;
+    assert_eq!(status(client, &id).await, "committed");
+    pause(2 * HOUR).await;
+    assert_eq!(status(client, &id).await, "unknown");
+    // A node sweeps while it uses tables.
+    for _ in 0..10 {
+        ok(client, "table t").await;
+        pause(1_000).await;
+    }
+    assert_eq!(stored().await, (0, 2));
+}
