@@ -14,7 +14,7 @@ use super::clause::AsOf;
 use super::source_map::SourceMap;
 
 /// Words that end the expression.
-const ENDS: [&str; 18] = [
+const ENDS: [&str; 19] = [
     "where",
     "group",
     "having",
@@ -27,6 +27,7 @@ const ENDS: [&str; 18] = [
     "offset",
     "fetch",
     "for",
+    "on",
     "returning",
     "isolation",
     "read",

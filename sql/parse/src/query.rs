@@ -1,7 +1,10 @@
 //! Parses queries with sqlparser.
 
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::Tree;
+use sql_values::stack::{Tree, grow_stack};
 use sqlparser::ast::{self, SetExpr};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -9,6 +12,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::cursor::Cursor;
 use super::source::Source;
 use super::statement::{Expression, Parsed, Query, QueryKind, SharedTree, Statement};
+use super::walk;
 
 /// Parses EXECUTE, after its keyword.
 pub(crate) fn execute(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
@@ -117,4 +121,80 @@ pub(crate) fn inner(cursor: &mut Cursor<'_>) -> SqlResult<Box<Parsed>> {
         tolerated: None,
         _held: None,
     }))
+}
+
+/// The parts of an INSERT whose query runs separately, because it reads the past.
+impl Query {
+    /// Returns whether this is an INSERT of a query's rows, without a WITH clause before it.
+    pub fn inserts_query(&self) -> bool {
+        self.inserted().is_some()
+    }
+
+    fn inserted(&self) -> Option<&ast::Query> {
+        let ast::Statement::Insert(insert) = &*self.ast else { return None };
+        insert.source.as_deref().filter(|source| !matches!(*source.body, SetExpr::Values(_)))
+    }
+
+    fn with_tree(&self, kind: QueryKind, tree: ast::Statement) -> Query {
+        let (ast, source_map) = (SharedTree(Arc::new(Tree::new(tree))), self.source_map.clone());
+        Query { kind, ast, source_map, literals: None }
+    }
+
+    /// Returns the query of such an INSERT.
+    pub fn inserted_query(&self) -> SqlResult<Query> {
+        let source = self.inserted().ok_or_else(|| SqlError::internal("expected an INSERT"))?;
+        let tree = ast::Statement::Query(Box::new(grow_stack(|| source.clone())));
+        Ok(self.with_tree(kind_of(&source.body), tree))
+    }
+
+    /// Returns this INSERT with the list `VALUES (...)` in place of its source, or else with
+    /// DEFAULT VALUES. The list must hold the statement's only parameters.
+    pub fn with_source(&self, values: Option<&Query>) -> SqlResult<Query> {
+        let ast::Statement::Insert(insert) = &*self.ast else {
+            return Err(SqlError::internal("expected an INSERT"));
+        };
+        if insert.returning.is_some() {
+            return Err(SqlError::unsupported("RETURNING with AS OF SYSTEM TIME"));
+        }
+        let mut insert = grow_stack(|| insert.clone());
+        // A deep tree must be dropped on a stack that can grow.
+        drop(Tree::new(insert.source.take()));
+        let mut tree = ast::Statement::Insert(insert);
+        let parameter = grow_stack(|| {
+            walk::expressions(&tree, |expr| match expr {
+                ast::Expr::Value(it) if matches!(it.value, ast::Value::Placeholder(_)) => {
+                    ControlFlow::Break(())
+                }
+                _ => ControlFlow::Continue(()),
+            })
+        });
+        if let (ast::Statement::Insert(insert), Some(ast::Statement::Query(values))) =
+            (&mut tree, values.map(|values| &*values.ast))
+        {
+            insert.source = Some(values.clone());
+        }
+        let query = self.with_tree(QueryKind::Insert, tree);
+        if parameter.is_break() {
+            return Err(SqlError::unsupported("a parameter in ON CONFLICT with AS OF SYSTEM TIME"));
+        }
+        Ok(query)
+    }
+
+    /// Returns the positions of the untyped literals among the `width` columns of a SELECT. They
+    /// would take the types of an INSERT's columns.
+    pub fn untyped_columns(&self, width: usize) -> Vec<usize> {
+        let ast::Statement::Query(query) = &*self.ast else { return Vec::new() };
+        let SetExpr::Select(select) = &*query.body else { return Vec::new() };
+        let is_untyped = |item: &ast::SelectItem| match item {
+            ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
+                Some(matches!(expr, ast::Expr::Value(_)))
+            }
+            _ => None,
+        };
+        // The width of `*` is unknown here, so the positions count from both ends of the list.
+        let items = &select.projection;
+        let first = items.iter().map_while(is_untyped).zip(0..width);
+        let last = items.iter().rev().map_while(is_untyped).zip((0..width).rev());
+        first.chain(last).filter_map(|(is_untyped, at)| is_untyped.then_some(at)).collect()
+    }
 }

@@ -4,10 +4,13 @@
 //!   different one than its block fails. Outside a block, it is its own transaction, even in a
 //!   multi-statement query or pipeline.
 //! - AS-OF-2. The transaction is read-only.
+//! - AS-OF-3. INSERT and CREATE TABLE AS stay in the present, and only their query is such a
+//!   transaction (`sql_statement::context::past_rows`).
 
 use std::sync::Arc;
 
-use sql_parse::{AsOf, Control, Ddl, Parsed, Statement};
+use sql_parse::{AsOf, Control, CreateTableAs, Ddl, Parsed, Query, Statement};
+use sql_statement::context::past_rows::{self, PastQuery};
 use sql_statement::context::transaction::{HistoricalRead, OpenTxn, State};
 use sql_statement::engine::EPOCH_MS;
 use sql_statement::sinks::Collected;
@@ -15,7 +18,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Interval, SqlType, TextFormat};
 use txn::Timestamp;
 
-use super::Session;
+use super::{Mode, Session};
 
 /// Bounded-staleness functions, which give the oldest acceptable timestamp.
 const BOUNDED: [&str; 2] = ["with_max_staleness", "with_min_timestamp"];
@@ -28,6 +31,7 @@ pub(super) async fn find_time(session: &mut Session, parsed: &Parsed) -> SqlResu
         Statement::Execute { name, .. } => {
             session.statements.get(name).and_then(|known| known.parsed.as_ref()?.as_of.clone())
         }
+        _ if copies_past_rows(session, parsed) => None,
         _ => parsed.as_of.clone(),
     };
     let is_new = |open: &OpenTxn| !open.explicit && open.statements == 0;
@@ -62,6 +66,51 @@ pub(super) async fn find_time(session: &mut Session, parsed: &Parsed) -> SqlResu
             Box::pin(look_back(session, &as_of)).await
         }
     }
+}
+
+/// Returns whether the statement writes rows of the past into the present (AS-OF-3).
+pub(super) fn copies_past_rows(session: &Session, parsed: &Parsed) -> bool {
+    parsed.as_of.is_some()
+        && match &parsed.statement {
+            Statement::Query(query) => query.inserts_query(),
+            Statement::Ddl(Ddl::CreateTableAs(create)) => create.query.as_of.is_some(),
+            _ => false,
+        }
+        && !matches!(&session.state, State::Open(open) if open.explicit && open.past().is_some())
+}
+
+/// Plans the query of an INSERT for which [`copies_past_rows`] holds.
+pub(super) async fn plan_inserted(
+    session: &mut Session,
+    (parsed, insert): (&Parsed, &Query),
+    types: &[SqlType],
+) -> SqlResult<PastQuery> {
+    let as_of = parsed.as_of.clone().ok_or_else(|| SqlError::internal("expected a time"))?;
+    let time = HistoricalRead { ts: Box::pin(time_of(session, &as_of)).await?, as_of };
+    let query = (&insert.inserted_query()?, parsed.text.as_str());
+    past_rows::plan_in_past(&mut session.statement_context()?, query, types, time).await
+}
+
+/// Runs such an INSERT, and returns its command tag.
+pub(super) async fn insert(
+    session: &mut Session,
+    statement: (&Parsed, &Query),
+    mode: Mode<'_>,
+) -> SqlResult<String> {
+    let mut rows = plan_inserted(session, statement, mode.types).await?;
+    session.read_ahead().await?;
+    session.set_alone(false);
+    let cx = &mut session.statement_context()?;
+    let count = past_rows::insert(cx, statement.1, &mut rows, mode.params).await?;
+    session.apply_loads(false).await?;
+    Ok(sql_exec::counted_tag("INSERT 0 ", count))
+}
+
+/// Returns CREATE TABLE AS with its time evaluated, if it has one.
+pub(super) async fn with_time(session: &mut Session, change: &Ddl) -> SqlResult<Option<Ddl>> {
+    let Ddl::CreateTableAs(create) = change else { return Ok(None) };
+    let Some(ts) = evaluate(session, create.query.as_of.as_deref()).await? else { return Ok(None) };
+    Ok(Some(Ddl::CreateTableAs(CreateTableAs { read_at: Some(ts.raw()), ..create.clone() })))
 }
 
 /// Sets the historical timestamp of a transaction that has run no statement yet.

@@ -225,7 +225,14 @@ impl Session {
             return Ok(Step::Done);
         };
         let statement = &parsed.statement;
-        if !matches!(statement, Statement::Query(_)) || procedure::may_commit(self, statement) {
+        let copies_past_rows = as_of::copies_past_rows(self, parsed);
+        if copies_past_rows {
+            self.open_for(unopened);
+        }
+        if !matches!(statement, Statement::Query(_))
+            || copies_past_rows
+            || procedure::may_commit(self, statement)
+        {
             let portal = self.portals.get(name).ok_or_else(|| unknown_cursor(name))?;
             let in_batches = max_rows > 0 && prepared.columns.is_some();
             if in_batches || portal.tag.is_some() {

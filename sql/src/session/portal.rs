@@ -539,6 +539,13 @@ impl Session {
         let text = parsed.as_ref().map_or("", |parsed| parsed.text.as_str());
         let mut read_under = Mutex::default();
         let (types, columns) = match statement {
+            Statement::Query(insert)
+                if let Some(parsed) = &parsed
+                    && as_of::copies_past_rows(self, parsed) =>
+            {
+                let rows = Box::pin(as_of::plan_inserted(self, (parsed, insert), &types)).await?;
+                (rows.parameters().to_vec(), None)
+            }
             Statement::Query(query) => {
                 let plan = self.plan_ahead(query, text, &types).await?;
                 if query.source_map.literal_format.is_some() {

@@ -253,6 +253,9 @@ impl Session {
             statement if procedure::may_commit(self, statement) => {
                 Box::pin(procedure::run(self, parsed, mode, sink)).await?
             }
+            Statement::Query(query) if as_of::copies_past_rows(self, parsed) => {
+                Box::pin(as_of::insert(self, (parsed, query), mode)).await?
+            }
             Statement::Query(query) => self.run_query(query, &parsed.text, mode, sink).await?,
             Statement::Execute { name, arguments } => {
                 Box::pin(self.run_execute(name, arguments, mode.last, sink)).await?
@@ -289,6 +292,8 @@ impl Session {
                     _ => None,
                 };
                 let change = called.as_ref().map_or(change, |(change, _)| change);
+                let timed = Box::pin(as_of::with_time(self, change)).await?;
+                let change = timed.as_ref().unwrap_or(change);
                 let mut plain = None;
                 match sql_ddl::runs_alone(change).map(|what| self.forbid_transaction(what)) {
                     Some(Ok(())) => Box::pin(self.commit_first_step(change, sink)).await?,
@@ -385,7 +390,10 @@ impl Session {
     /// Records whether the running statement is the whole transaction.
     pub(super) fn set_alone(&mut self, last: bool) {
         if let State::Open(open) = &mut self.state {
-            open.set_alone(last && self.retry.was_alone);
+            // An argument of EXECUTE may have asked for the ID. A leaseholder that committed the
+            // statement would not store its outcome.
+            let has_id = self.resources.transaction_id.is_assigned();
+            open.set_alone(last && self.retry.was_alone && !has_id);
         }
     }
 

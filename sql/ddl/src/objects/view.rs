@@ -15,9 +15,12 @@ use sql_planner::bind::Arguments;
 use sql_planner::bind::{Environment, QueryDescription};
 use sql_statement::context::editor::{CatalogEditor, DataEditor, QueryEditor, WithQuery, WithRows};
 use sql_statement::context::exemption::Exemption;
+use sql_statement::context::past_rows::PastQuery;
+use sql_statement::context::transaction::HistoricalRead;
 use sql_statement::context::{quoted, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
+use txn::Timestamp;
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
@@ -46,7 +49,7 @@ impl Run<WithQuery> for CreateTableAs {
     const KEEPS_POSITION: bool = true;
 
     async fn run(&self, cx: &mut QueryEditor<'_>) -> SqlResult<Done> {
-        create_table_as(cx, self, None, (&[], &[])).await
+        Box::pin(create_table_as(cx, self, None, (&[], &[]))).await
     }
 }
 
@@ -61,7 +64,9 @@ pub(crate) async fn create_table_as(
     if let Some(skipped) = skipped {
         return Ok((CreateTableAs::NAME.into(), vec![skipped]));
     }
+    let mut past = plan_in_past(cx, create).await?;
     let output = match &create.query.statement {
+        _ if let Some(past) = &past => cx.present_columns(past).await?,
         Statement::Query(query) if !parameters.0.is_empty() => {
             let mut cx = cx.as_role(None);
             cx.arguments.clone_from(&variables);
@@ -80,8 +85,26 @@ pub(crate) async fn create_table_as(
     }
     let cx = &mut cx.as_role(None);
     cx.arguments = variables;
-    let count = fill(cx, &table, &create.query.text, parameters).await?;
+    let count = match &mut past {
+        Some(past) => Box::pin(cx.fill_from_past(&table, past)).await?,
+        None => fill(cx, &table, &create.query.text, parameters).await?,
+    };
     Ok((format!("SELECT {count}"), Vec::new()))
+}
+
+/// Plans the query if it has AS OF SYSTEM TIME.
+async fn plan_in_past(
+    cx: &mut QueryEditor<'_>,
+    create: &CreateTableAs,
+) -> SqlResult<Option<PastQuery>> {
+    let Parsed { statement, text, as_of, .. } = &*create.query;
+    match (statement, as_of.clone(), create.read_at.map(Timestamp::from_raw)) {
+        (_, None, _) => Ok(None),
+        (Statement::Query(query), Some(as_of), Some(ts)) => {
+            cx.plan_in_past((query, text), &[], HistoricalRead { as_of, ts }).await.map(Some)
+        }
+        _ => Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement")),
+    }
 }
 
 impl Run<WithRows> for DropView {

@@ -115,6 +115,8 @@ pub struct CreateTableAs {
     pub query: Box<Parsed>,
     /// Storage parameters.
     pub parameters: Vec<(String, String)>,
+    /// The raw timestamp of the query's AS OF SYSTEM TIME, once the session has evaluated it.
+    pub read_at: Option<u64>,
 }
 
 impl CreateTableAs {
@@ -152,6 +154,7 @@ impl CreateTableAs {
             columns,
             query,
             parameters,
+            read_at: None,
         }))
     }
 
@@ -207,6 +210,7 @@ impl CreateTableAs {
             columns,
             query,
             parameters,
+            read_at: None,
         }))
     }
 }

@@ -16,7 +16,7 @@ use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, Object, TableDescriptor, TableId};
 use sql_exec::large_object::LargeObject;
 use sql_parse::{Expression, Maintained, Name, Query};
-use sql_plan::{Expr, Plan, RequiredPrivilege};
+use sql_plan::{Expr, OutputColumn, Plan, RequiredPrivilege};
 use sql_planner::bind::{Arguments, Environment};
 use sql_rows::Row;
 use sql_schema::store::SchemaLocks;
@@ -30,9 +30,10 @@ use sql_values::types::{Datum, SqlType};
 use super::authority::{CurrentRole, Definer, SessionIdentity};
 use super::backfill::{self, TableScan};
 use super::exemption::{Exemption, exempt};
+use super::past_rows::{self, PastQuery};
 use super::restricted::{self, Restriction};
 use super::routines::{self, Depth};
-use super::transaction::OpenTxn;
+use super::transaction::{HistoricalRead, OpenTxn};
 use super::{
     SessionContext, SessionResources, StatementContext, fill, large_objects, loads, monitoring,
     schema_change, set_config, statistics, tolerance, usage,
@@ -175,6 +176,9 @@ impl DataEditor<'_> {
 impl QueryEditor<'_> {
     operations! {
         fill::fill(table: TableId, text: &str, parameters: (&[SqlType], &[Datum])) -> u64;
+        past_rows::plan_in_past(query: (&Query, &str), types: &[SqlType], time: HistoricalRead) -> PastQuery;
+        past_rows::present_columns(rows: &PastQuery) -> Vec<OutputColumn>;
+        past_rows::fill_from_past(table: &TableDescriptor, rows: &mut PastQuery) -> u64;
         StatementContext::run_block(text: &str) -> ();
         StatementContext::fire_statement(table: &TableDescriptor, event: Event, when: Timing) -> ();
     }
