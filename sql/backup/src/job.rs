@@ -46,7 +46,7 @@ pub async fn transfer(engine: &SqlEngine, job: Job) -> SqlResult<()> {
         return Box::pin(backup::transfer(&mut state)).await.map_err(final_if_too_old);
     };
     let result = Box::pin(restore_rows::transfer(&mut state, &plan, None)).await;
-    if plan.copy.is_some() { result.map_err(final_if_too_old) } else { result }
+    if plan.reads_cluster() { result.map_err(final_if_too_old) } else { result }
 }
 
 /// Completes or reverts a job in the context's transaction, and sets its final status. A backup
@@ -73,7 +73,7 @@ pub async fn finish(cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<(
         }
         (Some(plan), false) => {
             let result = Box::pin(restore::complete(&state, plan, cx)).await;
-            if plan.copy.is_some() { result.map_err(final_if_too_old)? } else { result? }
+            if plan.reads_cluster() { result.map_err(final_if_too_old)? } else { result? }
         }
     }
     if reverts {

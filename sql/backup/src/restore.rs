@@ -1,5 +1,7 @@
 //! The steps of a job that restores a backup or copies a database.
 
+use std::collections::BTreeMap;
+
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::Roles;
@@ -14,10 +16,12 @@ use txn::db::TxnOptions;
 use txn::version::Gate;
 
 use crate::errors::{listed, notice, refused};
-use crate::placement::{Placement, read_image};
+use crate::later_rights::Restrictions;
+use crate::placement::Placement;
 use crate::recomputation::{self, Recomputations};
-use crate::restore_rows::source;
+use crate::restore_rows::{restricted_image, source};
 use crate::retries::Retries;
+use crate::selection::Descriptors;
 use crate::source::Source;
 use crate::state::{JobState, RestorePlan};
 use crate::{large_objects, plain_oids, sequences};
@@ -28,6 +32,11 @@ pub(crate) struct Preview {
     pub(crate) tables: usize,
     pub(crate) notices: Vec<SqlError>,
     pub(crate) later: Recomputations,
+    /// The restored objects, with their old IDs and their new names and privileges.
+    pub(crate) restored: Descriptors,
+    /// The IDs of the existing objects that they use, each with the old ID that it replaces.
+    pub(crate) used: BTreeMap<u32, u32>,
+    pub(crate) restrictions: Restrictions,
 }
 
 /// Checks that the plan can be published, and allocates its IDs.
@@ -36,7 +45,8 @@ pub(crate) async fn prepare(
     source: &Source<'_>,
     plan: &mut RestorePlan,
 ) -> SqlResult<Preview> {
-    let (image, db) = (read_image(source, plan).await?, &cx.session.engine.db);
+    let ((image, restrictions), db) =
+        (restricted_image(source, plan).await?, &cx.session.engine.db);
     let roles = roles_now(db).await?.unwrap_or_default();
     let (mut txn, existing_roles) = (db.begin(TxnOptions::default()), roles.roles.len());
     plan.has_version_4 = txn.version().is_active(Gate::Definitions4);
@@ -56,8 +66,17 @@ pub(crate) async fn prepare(
         }
     }
     let notices = Box::pin(placement.check_regions(db, &mut txn, plan)).await?;
-    let mut preview =
-        Preview { tables: placement.tables().len(), notices, later: Recomputations::default() };
+    // Only the existing objects have their IDs yet.
+    let replaced =
+        placement.rewriter.ids.iter().filter(|it| placement.rewriter.seen.contains(it.0));
+    let mut preview = Preview {
+        tables: placement.tables().len(),
+        notices,
+        later: Recomputations::default(),
+        restored: placement.originals().map(|object| (object.id, object.clone())).collect(),
+        used: replaced.map(|(old, new)| (*new, *old)).collect(),
+        restrictions,
+    };
     for role in placement.roles.roles.iter().skip(existing_roles).filter(|_| !plan.is_cluster) {
         preview
             .notices
@@ -89,7 +108,7 @@ pub(crate) async fn complete(
     cx: &mut StatementContext<'_>,
 ) -> SqlResult<()> {
     let source = source(state, plan, Retries::Long).await?;
-    let mut image = read_image(&source, plan).await?;
+    let (mut image, _) = restricted_image(&source, plan).await?;
     Box::pin(sequences::advance(&source, &mut image, plan)).await?;
     cx.open.txn.catch_up().await.or_sql()?;
     let before: Roles = cx.roles().await?.and_then(|all| all.roles().cloned()).unwrap_or_default();

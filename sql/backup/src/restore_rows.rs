@@ -9,6 +9,7 @@ use sql_catalog::system::LARGE_OBJECT_HEADERS;
 use sql_exec::large_object;
 use sql_rows::{OrSql, row};
 use sql_schema::division::{self, Cut, Helper, Part, Team, Totals, Work, Worker};
+use sql_schema::image::Image;
 use sql_schema::store::roles_now;
 use sql_schema::{codec, jobs};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -18,6 +19,7 @@ use txn::ingest::{Existing, IngestError, IngestOptions};
 use txn::rows::Rows;
 
 use crate::large_objects;
+use crate::later_rights::{self, Restrictions};
 use crate::placement::{Placement, read_image};
 use crate::rekey::Rekeyer;
 use crate::repository::tuning;
@@ -38,6 +40,16 @@ pub(crate) async fn source<'e>(
     let Some(header) = &state.plan.header else { return Ok(Source::cluster(engine, at).await) };
     let repository = state.repository(retries)?;
     Source::backup(engine, repository, state.access.cipher(), &header.id, at).await
+}
+
+/// Reads the source's catalog as the restore publishes it.
+pub(crate) async fn restricted_image(
+    source: &Source<'_>,
+    plan: &RestorePlan,
+) -> SqlResult<(Image, Restrictions)> {
+    let mut image = read_image(source, plan).await?;
+    let restrictions = Box::pin(later_rights::apply(source, &mut image, plan)).await?;
+    Ok((image, restrictions))
 }
 
 fn ingest_error(error: IngestError) -> SqlError {
@@ -198,7 +210,7 @@ pub(crate) async fn transfer(
     // The runner must not wait long for a node that has lost access to the store.
     let retries = if helper.is_some() { Retries::Short } else { Retries::Long };
     let (engine, source) = (state.engine, source(state, plan, retries).await?);
-    let image = read_image(&source, plan).await?;
+    let (image, _) = restricted_image(&source, plan).await?;
     let roles = roles_now(&engine.db).await?.unwrap_or_default();
     // Late writes of a helper or a replaced runner must not undo changes made after the publication.
     // The job is unpublished at this transaction's timestamp, which it protects until the function

@@ -1,13 +1,14 @@
 //! Merges a source's roles, and the privileges stored with them, into the cluster's.
 //!
-//! Roles are matched by name, and an existing role keeps its attributes. As in `rewrite`, structs are
-//! taken apart without `..`, so that a new field must be handled here.
+//! A backup's roles are matched by name, and the cluster's own by ID. An existing role keeps its
+//! attributes. As in `rewrite`, structs are taken apart without `..`, so that a new field must be handled here.
 
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{
     DatabaseRights, DefaultRights, Membership, Role, RoleOptions, Roles, StoredSetting,
 };
+use sql_statement::context::authority::denied;
 use sql_values::error::SqlResult;
 
 use crate::errors::refused;
@@ -40,9 +41,9 @@ impl<'p> RoleMerge<'p> {
         rewriter: &mut Rewriter,
     ) -> Self {
         for role in &source.roles {
-            let existing = match plan.copy {
-                Some(_) => target.role(role.oid),
-                None => target.named(&role.name),
+            let existing = match plan.reads_cluster() {
+                true => target.role(role.oid),
+                false => target.named(&role.name),
             };
             rewriter.ids.extend(existing.map(|existing| (role.oid, existing.oid)));
         }
@@ -60,6 +61,10 @@ impl<'p> RoleMerge<'p> {
         let (source, before) = (self.source.seen_from(from), self.target.seen_from(to));
         let mut after = before.clone();
         for (name, mut rights) in source.schemas.into_iter().filter(|(name, _)| has_schema(name)) {
+            // Its privileges may have been revoked before it was dropped.
+            if self.plan.history_end().is_some() {
+                rights.grants = None;
+            }
             rewriter.rights(&mut rights);
             after.set_schema(&name, rights);
         }
@@ -118,6 +123,12 @@ impl<'p> RoleMerge<'p> {
             if plan.copy.is_some() && is_needed && target.role(oid).is_none() {
                 return Err(refused(format!("the template needs the dropped role \"{name}\"")));
             }
+            if plan.history_end().is_some() && is_needed {
+                if target.role(oid).is_some() {
+                    continue;
+                }
+                check_may_create(plan, &target, &name)?;
+            }
             if plan.copy.is_some() || !is_needed || target.named(&name).is_some() {
                 continue;
             }
@@ -146,6 +157,16 @@ impl<'p> RoleMerge<'p> {
             target.logins.mock_key = mock_key;
         }
         Ok(target)
+    }
+}
+
+/// Fails unless a restore from the cluster's history may create a role that has been dropped.
+fn check_may_create(plan: &RestorePlan, roles: &Roles, name: &str) -> SqlResult<()> {
+    let text = format!("the restored objects need the dropped role \"{name}\"");
+    match roles.named(name) {
+        _ if plan.is_by_owner => Err(denied(text).hint("A superuser can restore them.")),
+        Some(_) => Err(refused(text).hint("Rename the role that has its name now.")),
+        None => Ok(()),
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct Plan {
     /// The node that ran the statement.
     #[prost(uint64, tag = "1")]
     pub(crate) node: u64,
-    /// The backup that is written or read. A copy has none.
+    /// The backup that is written or read, unless the job reads the cluster itself.
     #[prost(message, optional, tag = "2")]
     pub(crate) header: Option<Header>,
     /// Set unless the job is a backup.
@@ -105,9 +105,26 @@ pub(crate) struct RestorePlan {
     pub(crate) maps_plain_oids: bool,
     #[prost(uint32, repeated, tag = "245")]
     pub(crate) kept_oids: Vec<u32>,
+    /// If not zero, `tables` come from the cluster's history, and the changes of privileges up to
+    /// this raw timestamp apply to them (`later_rights`).
+    #[prost(fixed64, tag = "250")]
+    pub(crate) history_until: u64,
+    /// The role is no superuser, so the job must not create roles.
+    #[prost(bool, tag = "251")]
+    pub(crate) is_by_owner: bool,
 }
 
 impl RestorePlan {
+    /// Returns [`RestorePlan::history_until`], if the tables come from the cluster's history.
+    pub(crate) fn history_end(&self) -> Option<Timestamp> {
+        (self.history_until != 0).then(|| Timestamp::from_raw(self.history_until))
+    }
+
+    /// Returns whether the source is this cluster, and not a backup.
+    pub(crate) fn reads_cluster(&self) -> bool {
+        self.copy.is_some() || self.history_end().is_some()
+    }
+
     /// Returns the first ID of each colocation group in the source.
     fn old_blocks(&self) -> Vec<u32> {
         // New IDs must ascend like the old ones, so groups dissolve if an ID lies above them.

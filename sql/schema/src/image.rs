@@ -205,6 +205,11 @@ impl Image {
         Ok(table.and_then(|table| table.roles().cloned()).unwrap_or_default())
     }
 
+    /// Replaces one of a database's descriptors.
+    pub fn replace(&mut self, database: DatabaseId, object: &Descriptor) {
+        self.0.insert(keys::descriptor(database, object.id), codec::encode_table(object));
+    }
+
     /// Returns a sequence's definition and position, if the image has both.
     pub fn sequence(
         &self,

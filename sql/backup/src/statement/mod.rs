@@ -4,6 +4,7 @@ mod backup;
 mod chain;
 mod choice;
 mod restore;
+mod undo;
 
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use sql_values::types::{Datum, SqlType, TextFormat, cut_bytes};
 use txn::Timestamp;
 use txn::version::Gate;
 
+pub use crate::dependents::OutsideKey;
 use crate::errors::{invalid, refused, warning};
 use crate::maintenance;
 use crate::manifest::{Header, Manifest, manifest_path};
@@ -26,6 +28,7 @@ use crate::repository::Repository;
 use crate::retries::Retries;
 use crate::state::{Access, JobState, Plan};
 pub use restore::start_copy;
+pub use undo::{Undo, list as list_dropped};
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 const EPOCH_MS: i64 = 946_684_800_000;
@@ -54,6 +57,8 @@ pub fn columns(command: &BackupCommand) -> &'static [(&'static str, SqlType)] {
     match command.action {
         _ if command.option("detached").is_some() => &[("job_id", SqlType::Int8)],
         BackupAction::Restore => &RESTORE_COLUMNS,
+        BackupAction::Undo => &undo::RESTORE_COLUMNS,
+        BackupAction::ListDropped => &undo::LOSS_COLUMNS,
         _ => &BACKUP_COLUMNS,
     }
 }
@@ -109,6 +114,9 @@ impl<'c> Execution<'c> {
             }
             BackupAction::Restore => Box::pin(restore::start(cx, &mut execution, as_of)).await?,
             BackupAction::List | BackupAction::Verify | BackupAction::Expire => {}
+            BackupAction::Undo | BackupAction::ListDropped => {
+                return Err(SqlError::internal("the statement has no location"));
+            }
         }
         Ok(execution)
     }

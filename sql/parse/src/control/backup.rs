@@ -1,4 +1,4 @@
-//! BACKUP, RESTORE, SHOW BACKUPS, VERIFY BACKUP and EXPIRE BACKUPS.
+//! BACKUP, RESTORE, SHOW BACKUPS, VERIFY BACKUP, EXPIRE BACKUPS and SHOW DROPPED TABLES.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +29,10 @@ pub enum BackupAction {
     Incremental,
     /// RESTORE.
     Restore,
+    /// RESTORE TABLE without a location, which reads the cluster's history.
+    Undo,
+    /// SHOW DROPPED TABLES.
+    ListDropped,
     /// SHOW BACKUPS.
     List,
     /// VERIFY BACKUP.
@@ -48,7 +52,7 @@ pub enum BackupTargets {
     Tables(Vec<Name>),
 }
 
-/// A statement about the backups in one location.
+/// A statement about the backups in one location, or about the cluster's history.
 #[derive(Clone, Debug)]
 pub struct BackupCommand {
     /// The statement.
@@ -57,7 +61,7 @@ pub struct BackupCommand {
     pub targets: BackupTargets,
     /// The ID of one backup in the location.
     pub backup: Option<String>,
-    /// A path, or a URL that may hold credentials.
+    /// A path, or a URL that may hold credentials. Empty for the cluster's history.
     pub location: Secret<String>,
     /// AS OF SYSTEM TIME.
     pub as_of: Option<Arc<AsOf>>,
@@ -70,7 +74,8 @@ impl BackupAction {
     pub fn name(self) -> &'static str {
         match self {
             Self::Full | Self::Incremental => "BACKUP",
-            Self::Restore => "RESTORE",
+            Self::Restore | Self::Undo => "RESTORE",
+            Self::ListDropped => "SHOW DROPPED TABLES",
             Self::List => "SHOW BACKUPS",
             Self::Verify => "VERIFY BACKUP",
             Self::Expire => "EXPIRE BACKUPS",
@@ -93,7 +98,10 @@ impl BackupAction {
                 "skip_cluster_settings",
                 "remove_regions",
             ],
-            Self::List => &[],
+            Self::Undo => {
+                &["detached", "new_table_name", "skip_missing_foreign_keys", "resume_schedules"]
+            }
+            Self::List | Self::ListDropped => &[],
             Self::Verify => &["encryption_passphrase"],
             Self::Expire => &["keep", "older_than"],
         }
@@ -111,12 +119,16 @@ impl BackupCommand {
             }
             "restore" => {
                 targets = parse_targets(cursor)?;
-                cursor.expect("from")?;
-                if !cursor.eat("latest in") && cursor.is_at(1, "in") {
-                    backup = cursor.string();
-                    cursor.expect("in")?;
+                if matches!(targets, BackupTargets::Tables(_)) && !cursor.is("from") {
+                    BackupAction::Undo
+                } else {
+                    cursor.expect("from")?;
+                    if !cursor.eat("latest in") && cursor.is_at(1, "in") {
+                        backup = cursor.string();
+                        cursor.expect("in")?;
+                    }
+                    BackupAction::Restore
                 }
-                BackupAction::Restore
             }
             "verify" if cursor.eat("backup") || cursor.eat("backups") => {
                 backup = cursor.string();
@@ -124,10 +136,14 @@ impl BackupCommand {
                 BackupAction::Verify
             }
             "show" if cursor.eat("backups in") => BackupAction::List,
+            "show" if cursor.eat("dropped tables") => BackupAction::ListDropped,
             "expire" if cursor.eat("backups in") => BackupAction::Expire,
             _ => return Ok(None),
         };
-        let location = Secret(cursor.string().ok_or_else(|| cursor.error())?);
+        let location = Secret(match action {
+            BackupAction::Undo | BackupAction::ListDropped => String::new(),
+            _ => cursor.string().ok_or_else(|| cursor.error())?,
+        });
         let (as_of, options) = (cursor.source.source_map.as_of(), parse_options(cursor, action)?);
         if as_of.is_some() && !matches!(word, "backup" | "restore") {
             return Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"));

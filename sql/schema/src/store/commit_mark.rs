@@ -144,6 +144,11 @@ pub fn before_unpublishing(mark: &[u8]) -> SqlResult<Vec<Descriptor>> {
     codec::decode::<Mark>(mark)?.descriptors()
 }
 
+/// Returns whether the commit that wrote the mark has truncated its table.
+pub fn has_truncation(mark: &[u8]) -> SqlResult<bool> {
+    Ok(!codec::decode::<Mark>(mark)?.truncations.is_empty())
+}
+
 /// Returns whether the transaction's notes describe all that the mark does (COMMIT-MARK-5).
 pub fn is_recorded(mark: &[u8]) -> SqlResult<bool> {
     Ok(codec::decode::<Mark>(mark)?.is_recorded)

@@ -1,10 +1,14 @@
 //! BACKUP, RESTORE, the statements that manage backups, and CREATE DATABASE with a template.
 
-use sql_backup::statement::{Execution, columns, start_copy};
+use sql_backup::statement::{Execution, OutsideKey, Undo, columns, list_dropped, start_copy};
 use sql_exec::sink::ResultSink;
 use sql_parse::{AsOf, BackupAction, BackupCommand, CreateDatabase};
 use sql_plan::OutputColumn;
-use sql_values::error::SqlResult;
+use sql_statement::context::authority::Login;
+use sql_statement::sinks::Collected;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+use txn::Timestamp;
 
 use super::{Run, Tag, output};
 use crate::session::{Session, as_of};
@@ -14,33 +18,24 @@ const FIRST_RESTORE_COLUMNS: usize = 2;
 
 impl Run for BackupCommand {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        let only_reads = matches!(self.action, BackupAction::List | BackupAction::Verify);
+        let only_reads = matches!(
+            self.action,
+            BackupAction::List | BackupAction::Verify | BackupAction::ListDropped
+        );
         if !only_reads {
             session.forbid_transaction(self.action.name())?;
         }
         session.find_schema_of_user().await?;
         let as_of = as_of::evaluate(session, self.as_of.as_deref()).await?;
-        let has_succeeded = match session.fence {
-            Some(fence) => Box::pin(fence.has_succeeded_before(&session.engine)).await?,
-            None => false,
-        };
-        let mut execution = Box::pin(Execution::start(
-            &mut session.statement_context()?,
-            self,
-            as_of,
-            has_succeeded,
-        ))
-        .await?;
-        if execution.has_job() {
-            // A schedule's session does not wait for the job, and discards the result.
-            let is_scheduled = session.fence.is_some();
-            Box::pin(session.commit(sink)).await?;
-            if is_scheduled {
-                return Ok(self.action.name().into());
+        let rows = match self.action {
+            BackupAction::ListDropped => {
+                Some(list_dropped(&mut session.statement_context()?).await?)
             }
-        }
-        let rows = Box::pin(execution.finish(&session.engine)).await?;
-        execution.notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
+            BackupAction::Undo => Box::pin(undo(self, session, as_of, sink)).await?,
+            _ => Box::pin(run_in_location(self, session, as_of, sink)).await?,
+        };
+        // A schedule's session does not wait for the job, and discards the result.
+        let Some(rows) = rows else { return Ok(self.action.name().into()) };
         let columns = columns_in(session, self);
         sink.columns(&columns)?;
         for mut row in rows {
@@ -49,6 +44,93 @@ impl Run for BackupCommand {
         }
         Ok(self.action.name().into())
     }
+}
+
+/// Runs a statement about backups. Returns no rows if a schedule has started a job.
+async fn run_in_location(
+    command: &BackupCommand,
+    session: &mut Session,
+    as_of: Option<Timestamp>,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<Option<Vec<Vec<Datum>>>> {
+    let has_succeeded = match session.fence {
+        Some(fence) => Box::pin(fence.has_succeeded_before(&session.engine)).await?,
+        None => false,
+    };
+    let mut execution = Box::pin(Execution::start(
+        &mut session.statement_context()?,
+        command,
+        as_of,
+        has_succeeded,
+    ))
+    .await?;
+    if execution.has_job() {
+        let is_scheduled = session.fence.is_some();
+        Box::pin(session.commit(sink)).await?;
+        if is_scheduled {
+            return Ok(None);
+        }
+    }
+    let rows = Box::pin(execution.finish(&session.engine)).await?;
+    execution.notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
+    Ok(Some(rows))
+}
+
+/// Restores tables from the cluster's history. Returns no rows if a schedule has started the job.
+async fn undo(
+    command: &BackupCommand,
+    session: &mut Session,
+    as_of: Option<Timestamp>,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<Option<Vec<Vec<Datum>>>> {
+    let is_scheduled = session.fence.is_some();
+    let mut cx = session.statement_context()?;
+    let mut undo = Undo::start(&mut cx, command, as_of).await?;
+    if is_scheduled && !undo.keys.is_empty() {
+        return Err(SqlError::unsupported("restoring foreign keys to other tables in a schedule")
+            .hint("Use skip_missing_foreign_keys."));
+    }
+    let user = cx.session.identity.name(cx.session.settings.present()).to_owned();
+    let role = cx.current_role.role;
+    Box::pin(session.commit(sink)).await?;
+    if is_scheduled {
+        return Ok(None);
+    }
+    let row = undo.finish(&session.engine).await;
+    // The tables exist now, so nothing below may fail the statement or have it retried.
+    for key in &undo.keys {
+        undo.notices.extend(add_key(session, (&user, role), key).await);
+    }
+    undo.notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
+    Ok(Some(vec![row]))
+}
+
+/// Adds a restored table's foreign key, and returns a warning unless that succeeds. The key stays
+/// NOT VALID if some of the rows that it references are gone.
+async fn add_key(session: &mut Session, role: (&str, u32), key: &OutsideKey) -> Option<SqlError> {
+    let unchecked = format!("{} NOT VALID", key.statement);
+    let first = if key.was_valid { &key.statement } else { &unchecked };
+    let error = run_as(session, role, first).await.err()?;
+    let is_added = error.state == SqlState::FOREIGN_KEY_VIOLATION
+        && run_as(session, role, &unchecked).await.is_ok();
+    let (outcome, hint) = match is_added {
+        true => ("is NOT VALID", "Repair the rows, and use VALIDATE CONSTRAINT.".to_owned()),
+        false => ("is not restored", format!("Add it with: {first}")),
+    };
+    let text = format!("foreign key \"{}\" {outcome}: {}", key.name, error.message);
+    Some(SqlError::new(SqlState::WARNING, text).hint(hint))
+}
+
+/// Runs a statement with the usual checks and retries, while the client's own is still running.
+async fn run_as(client: &mut Session, (user, role): (&str, u32), text: &str) -> SqlResult<()> {
+    let limit =
+        client.settings.get("lock_timeout").map(|it| ("lock_timeout".to_owned(), it.to_string()));
+    let session =
+        Session::new(client.engine.clone(), user, &client.client.database, limit.as_slice())?;
+    let mut session = Box::new(session.of_role(Login::on_behalf_of(role)));
+    let result = session.simple_query(text, &mut Collected::default()).await;
+    session.close();
+    result.map(drop)
 }
 
 /// Returns a statement's result columns, which depend on the session's `compatible_release`.
