@@ -52,7 +52,6 @@ pub mod catalog {
 /// The interface to backup locations, and its simulated implementation.
 pub mod object_store {
     pub use sql_backup::memory::MemoryStore;
-    pub use sql_backup::retries::busy;
     pub use sql_backup::upload_target;
     pub use sql_statement::object_store::*;
 }

@@ -3,13 +3,13 @@
 //! A backup copies key spans, the catalog's among them: their values at one timestamp, or all their
 //! changes since an earlier backup. A restore reads the catalog at its target time, gives every
 //! object a new ID, ingests the rows under those IDs and publishes the objects in one transaction.
-//! A database copy is a restore whose source is the cluster itself.
+//! The source can be the cluster itself, for a database copy or for a table from its history.
 //!
 //! The modules are listed in reading order: the files, the catalog, the jobs and the statements.
 
 mod errors;
 mod location;
-pub mod retries;
+mod retries;
 
 pub mod memory;
 mod spans;
@@ -31,6 +31,9 @@ mod selection;
 
 mod state;
 
+mod dependents;
+mod later_rights;
+mod losses;
 mod sequences;
 
 mod large_objects;

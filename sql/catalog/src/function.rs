@@ -444,6 +444,8 @@ pub enum ExecutorRequest {
     Size(SizeTarget),
     /// Calls a user-defined function.
     Written(Box<UserFunctionCall>),
+    /// Returns the status of the transaction with this ID.
+    TransactionStatus(u64),
     /// Changes a session setting.
     Setting(Box<SettingChange>),
     /// Calls a monitoring function.

@@ -20,6 +20,7 @@ mod regions;
 mod restore;
 mod round_trips;
 mod scale;
+mod unknown_outcomes;
 mod upgrade;
 
 use std::cell::RefCell;

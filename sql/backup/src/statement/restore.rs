@@ -81,7 +81,7 @@ pub(super) async fn start(
     repository.check_chain(&header.id).await?;
     let source = Source::backup(engine, repository, cipher, &header.id, at).await?;
     let (mut plan, scope) = Box::pin(resolve(cx, execution, &source, &header.scope)).await?;
-    let Preview { tables, notices, later } = Box::pin(prepare(cx, &source, &mut plan)).await?;
+    let Preview { tables, notices, later, .. } = Box::pin(prepare(cx, &source, &mut plan)).await?;
     execution.notices.extend(notices);
     let subject =
         format!("{} FROM {} IN {}", scope.describe(), header.id, execution.repository.name);

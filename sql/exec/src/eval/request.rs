@@ -163,7 +163,6 @@ impl Run<'_> {
                 | ExecutorRequest::Setting(_)
                 | ExecutorRequest::Written(_)
                 | ExecutorRequest::Message(_)
-                | ExecutorRequest::Transaction { if_assigned: false, .. }
         ) {
             self.txn.require_gateway(txn::api::Decline::Session).or_sql()?;
         }
@@ -191,6 +190,7 @@ impl Run<'_> {
                 let row = self.call_slot(*call).await?.next().transpose()?;
                 Ok(row.and_then(|row| row.into_iter().next()).unwrap_or(Datum::Null))
             }
+            ExecutorRequest::TransactionStatus(id) => self.ctx.routines.status_of(id).await,
             ExecutorRequest::Sleep(micros) => {
                 self.ctx.eval.interrupt.wait(Duration::from_micros(micros)).await?;
                 Ok(Datum::text(""))
@@ -203,8 +203,7 @@ impl Run<'_> {
                     return Ok(Datum::Null);
                 }
                 self.txn.mark_as_writer();
-                // Transaction start timestamps are unique per gateway.
-                let id = self.txn.began().raw();
+                let id = self.ctx.routines.transaction_id(self.txn.began()).await?;
                 Ok(if as_xid8 { Datum::xid8(id) } else { Datum::Int8(id as i64) })
             }
             ExecutorRequest::Size(of) => Box::pin(self.size(of)).await,

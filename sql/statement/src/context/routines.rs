@@ -338,6 +338,16 @@ impl Routines for StatementRoutines<'_> {
         Box::pin(super::slots::emit_message(self.session.engine, txn, message, is_read_only))
     }
 
+    fn transaction_id(&self, began: txn::Timestamp) -> BoxFuture<'_, SqlResult<u64>> {
+        let (session, is_read_only) = (self.session, self.outer.modes.read_only);
+        let assigned = session.resources.transaction_id.assign(session.engine, began, is_read_only);
+        Box::pin(async { Ok(assigned.await) })
+    }
+
+    fn status_of(&self, id: u64) -> BoxFuture<'_, SqlResult<Datum>> {
+        Box::pin(super::transaction_id::status(self.session.engine, id))
+    }
+
     fn note_sent_rows(&self) {
         self.may_restart.store(false, Ordering::Relaxed);
     }
