@@ -12,6 +12,7 @@ mod large_cluster;
 mod large_ranges;
 mod log_bytes;
 mod moves;
+mod outcomes;
 mod quick_restarts;
 mod read_committed;
 mod read_only;
@@ -20,7 +21,6 @@ mod regions;
 mod restore;
 mod round_trips;
 mod scale;
-mod unknown_outcomes;
 mod upgrade;
 
 use std::cell::RefCell;
