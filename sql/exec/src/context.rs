@@ -422,7 +422,7 @@ pub(crate) struct Shared {
     /// The tables in which a locking scan could miss a moved row (MOVES-3).
     pub(crate) watched: Vec<sql_catalog::descriptor::database::QualifiedTableId>,
     /// The timestamp at which the first of those scans began.
-    pub(crate) watched_since: Option<txn::Timestamp>,
+    pub(crate) watched_since: Option<Timestamp>,
     /// A locking read has waited (RECHECK-5).
     pub(crate) has_waited: bool,
     pub(crate) superseded: crate::superseded::Superseded,
