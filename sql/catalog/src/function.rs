@@ -460,6 +460,8 @@ pub enum ExecutorRequest {
     Statistic(Box<Statistic>),
     /// Calls a user-defined function.
     Written(Box<UserFunctionCall>),
+    /// Returns the status of the transaction with this ID.
+    TransactionStatus(u64),
     /// Changes a session setting.
     Setting(Box<SettingChange>),
     /// Calls a monitoring function.

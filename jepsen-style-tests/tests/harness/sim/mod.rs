@@ -12,6 +12,7 @@ mod large_cluster;
 mod large_ranges;
 mod log_bytes;
 mod moves;
+mod outcomes;
 mod quick_restarts;
 mod read_committed;
 mod read_only;
