@@ -15,6 +15,7 @@ use std::sync::Arc;
 use sql_parse::{DeclareCursor, FetchDirection, Statement};
 use sql_planner::bind;
 use sql_statement::context::paused;
+use sql_statement::context::transaction::State;
 use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -146,6 +147,20 @@ impl Session {
                 portal.backward(from_end.unsigned_abs() - 1, None)?;
                 portal.backward(1, sink)
             }
+        }
+    }
+
+    /// Call before a cursor or portal continues. Its locks may advance the transaction past a change
+    /// to the rows that other statements have read meanwhile.
+    pub(super) fn resume_cursor(&mut self) {
+        // Without a pause, no statement has come between, and the reads are the query's own.
+        let is_paused = |portal: &Portal| {
+            portal.rest.is_some() || portal.run.as_ref().is_some_and(|it| it.1.view().is_some())
+        };
+        if let State::Open(open) = &mut self.state
+            && self.portals.values().all(|it| !it.is_open_query() || is_paused(it))
+        {
+            open.txn.forget_statement_reads();
         }
     }
 

@@ -91,6 +91,9 @@ impl Session {
             Statement::Control(_) | Statement::Fetch { .. } => false,
             _ => true,
         };
+        if matches!(parsed.statement, Statement::Fetch { .. }) {
+            self.resume_cursor();
+        }
         if takes_snapshot {
             self.begin_statement(None).await?;
         } else if let State::Open(open) = &mut self.state {
@@ -141,6 +144,7 @@ impl Session {
     pub(super) async fn begin_statement(&mut self, portal: Option<&str>) -> SqlResult<()> {
         let is_begun = |name| self.portals.get(name).is_some_and(|portal| portal.is_begun());
         if portal.is_some_and(is_begun) || matches!(self.state, State::Failed(_)) {
+            self.resume_cursor();
             return Ok(());
         }
         self.ensure_open();

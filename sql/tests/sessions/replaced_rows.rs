@@ -182,3 +182,36 @@ async fn a_replaced_row_counts_as_updated_until_the_upgrade_is_finalized() {
         version.activate(ClusterVersion::NEWEST);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_does_not_depend_on_the_reads_of_finished_statements() {
+    let engine = configured(&LocalCluster::new(), Config::default());
+    let [writer, reader] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    for (change, expected) in [
+        ("delete from t where id = 2", &["1,0", "3,0", "FETCH 2"][..]),
+        ("update t set n = 7 where id = 2", &["1,0", "2,7", "3,0", "FETCH 3"]),
+    ] {
+        refill(writer).await;
+        ok(reader, &format!("{BEGIN}; {CURSOR}")).await;
+        ok(reader, "select * from t where id = 2").await;
+        ok(writer, change).await;
+        assert_eq!(ok(reader, "fetch all c").await, expected);
+        ok(reader, "commit").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joined_update_does_not_escape_a_check_through_a_replaced_row() {
+    let engine = configured(&LocalCluster::new(), Config::default());
+    let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    refill(writer).await;
+    ok(writer, "alter table t add check (n < 2)").await;
+    ok(writer, &format!("{BEGIN}; delete from t where id = 2; insert into t values (2, 1)")).await;
+    ok(waiter, BEGIN).await;
+    let update = "update t set n = n + s.x from (values (2, 6)) s (id, x) where t.id = s.id";
+    let commit = async {
+        pause(100).await;
+        ok(writer, "commit").await
+    };
+    assert_eq!(tokio::join!(Box::pin(state(waiter, update)), Box::pin(commit)).0, "23514");
+}

@@ -189,10 +189,18 @@ impl Txn {
         self.restart_reads().await.map(drop)
     }
 
+    /// At READ COMMITTED, keeps only the reads that the commit depends on. Call before a paused
+    /// statement continues, which the reads of finished ones must not fail (ISOLATION-3).
+    pub fn forget_statement_reads(&mut self) {
+        if self.isolation == Isolation::ReadCommitted {
+            self.snapshots.forget_reads();
+            self.state.reads = self.validated_reads.clone();
+        }
+    }
+
     /// Keeps only the reads that the commit depends on, and moves to the present, which it returns.
     async fn restart_reads(&mut self) -> Result<Timestamp, TxnError> {
-        self.snapshots.forget_reads();
-        self.state.reads = self.validated_reads.clone();
+        self.forget_statement_reads();
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
         // Repeating the statement cannot repair these reads, so a failure ends the transaction.

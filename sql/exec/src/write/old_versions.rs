@@ -109,8 +109,16 @@ async fn try_update(node: &Node, version: OldVersion, run: &mut Run<'_>) -> SqlR
             }
         }
     }
-    if set.is_empty() || !set.iter().all(|(_, value)| is_known(value)) {
+    if set.is_empty() {
         return Ok(());
+    }
+    if !set.iter().all(|(_, value)| is_known(value)) {
+        // A changed row has had its own check. To skip a replaced one is no serial order's result.
+        let has_checks = !own_rules.checks.is_empty() || !rules.policies.is_empty();
+        return match has_checks && run.shared.has_skipped_replaced {
+            true => Err(store::restart_error()),
+            false => Ok(()),
+        };
     }
     super::assign(&mut new, set, &over, leaf, run).await?;
     run.generate(own, &mut new, own_rules).await?;
