@@ -57,7 +57,8 @@ fn locks_behind_barrier(
 }
 
 /// The order in which a statement visits rows can decide which violation it meets. Returns true if
-/// the step at `at` has one, and PostgreSQL agrees with Meridian once a table's rows are in another order.
+/// the step at `at` has one, and PostgreSQL agrees with Meridian once a table's rows, or those
+/// of its VALUES, are in another order.
 fn follows_row_order(
     script: &Script,
     at: usize,
@@ -66,6 +67,13 @@ fn follows_row_order(
 ) -> Result<bool> {
     if !ours.outcomes[at].failure().is_some_and(Failure::is_violation) {
         return Ok(false);
+    }
+    if let Some(sql) = with_reversed_values(&script.schedule.steps[at].sql) {
+        let mut reversed = script.schedule.clone();
+        reversed.steps[at].sql = sql;
+        if agree(ours, &postgres.run(&script.setup, &reversed, &[])?, at) {
+            return Ok(true);
+        }
     }
     let mut start = 0;
     for table in script.schedule.rows.chunk_by(|a, b| a.0 == b.0) {
@@ -84,6 +92,14 @@ fn follows_row_order(
         start += table.len();
     }
     Ok(false)
+}
+
+/// Swaps the first two rows of a generated statement's VALUES.
+fn with_reversed_values(sql: &str) -> Option<String> {
+    let (head, rest) = sql.split_once("VALUES (")?;
+    let (first, rest) = rest.split_once(')')?;
+    let (second, tail) = rest.strip_prefix(", (")?.split_once(')')?;
+    Some(format!("{head}VALUES ({second}), ({first}){tail}"))
 }
 
 /// A locking cursor skips a row that its own transaction has since written. Under FOR KEY SHARE,
@@ -112,7 +128,9 @@ fn decisive_updates(
 ) -> Result<Vec<usize>> {
     let (steps, mut found) = (&script.schedule.steps, Vec::new());
     for (update, step) in steps[..at].iter().enumerate() {
-        if step.session == steps[at].session || !step.sql.contains(" SET ") {
+        // A deletion can update rows through a referential action.
+        let may_update = step.sql.contains(" SET ") || step.sql.contains("DELETE");
+        if step.session == steps[at].session || !may_update {
             continue;
         }
         let mut without = script.schedule.clone();

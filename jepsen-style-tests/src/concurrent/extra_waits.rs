@@ -19,6 +19,8 @@ pub(super) struct ExtraWait<'a> {
     turn: usize,
     /// A blocker had waited itself, perhaps for a row that was then deleted.
     has_blocker_waited: bool,
+    /// The earlier FETCH steps of its blockers.
+    fetches: Vec<usize>,
     /// Only the wait differs.
     has_same_answer: bool,
 }
@@ -39,6 +41,10 @@ impl<'a> ExtraWait<'a> {
         let has_blocker_waited = waiting.steps.iter().zip(&ours.outcomes).any(|(step, other)| {
             blockers.contains(&step.session) && other.sent < other.ended && other.ended <= turn
         });
+        let is_blockers_fetch = |it: &usize| {
+            waiting.steps[*it].verb() == "FETCH" && blockers.contains(&waiting.steps[*it].session)
+        };
+        let fetches = (0..at).filter(is_blockers_fetch).collect();
         let is_held_up = own.ended > turn || is_deadlock || own.code() == "55P03";
         (is_held_up && !waiting.steps[at].ends_block()).then_some(ExtraWait {
             script,
@@ -46,6 +52,7 @@ impl<'a> ExtraWait<'a> {
             at,
             turn,
             has_blocker_waited,
+            fetches,
             has_same_answer: own.answer == theirs.outcomes[at].answer,
         })
     }
@@ -59,7 +66,7 @@ impl<'a> ExtraWait<'a> {
         if self.is_for_locked_duplicate(theirs)? {
             return Ok(Some("a locked duplicate"));
         }
-        if self.is_for_skipped_row(theirs)? {
+        if self.is_for_skipped_row(theirs)? || self.is_behind_skipped_row(theirs)? {
             return Ok(Some("a row that a cursor skips"));
         }
         Ok(self.is_for_absent_key(ours)?.then_some("an absent key"))
@@ -72,7 +79,8 @@ impl<'a> ExtraWait<'a> {
         if !meridian.absent_key_waits(&self.waiting)?.contains(&(self.at, self.turn)) {
             return Ok(false);
         }
-        if self.has_blocker_waited || self.waiting.steps[self.at].verb() == "FETCH" {
+        let is_cursors = self.waiting.steps[self.at].verb() == "FETCH" || !self.fetches.is_empty();
+        if self.has_blocker_waited || is_cursors {
             return Ok(true);
         }
         let mut scanning = self.waiting.clone();
@@ -106,6 +114,21 @@ impl<'a> ExtraWait<'a> {
         for query in queries {
             let mut fresh = self.waiting.clone();
             fresh.steps[self.at].sql = query;
+            let trace = postgres.run(&self.script.setup, &fresh, &[])?;
+            if trace.outcomes[self.at].blockers.contains_key(&self.turn) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// A cursor keeps the lock of a row that it has skipped because its transaction had written it. The
+    /// step must wait on PostgreSQL if the blocker runs the cursor's query in place of that FETCH.
+    fn is_behind_skipped_row(&self, postgres: &mut Postgres) -> Result<bool> {
+        for fetch in &self.fetches {
+            let Some((query, true)) = cursor_of(&self.waiting, *fetch) else { continue };
+            let mut fresh = self.waiting.clone();
+            fresh.steps[*fetch].sql = query.to_owned();
             let trace = postgres.run(&self.script.setup, &fresh, &[])?;
             if trace.outcomes[self.at].blockers.contains_key(&self.turn) {
                 return Ok(true);
