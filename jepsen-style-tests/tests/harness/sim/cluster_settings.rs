@@ -80,6 +80,8 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
         let open = async |id, name| WireClient::open_in(&cluster, id, name).await.unwrap();
         let mut admin = WireClient::open(&cluster, a).await.unwrap();
         rows(&mut admin, "SET CLUSTER SETTING gc.age = '8s'").await;
+        // The collectors adopt it within a minute.
+        sleep(Duration::from_secs(62)).await;
         let mut writers = Vec::new();
         for name in ["before", "idle", "after"] {
             rows(&mut admin, &format!("CREATE DATABASE {name}")).await;
