@@ -1,4 +1,5 @@
-//! Tests geometry, user-defined casts and text search objects across nodes, upgrades and backups.
+//! Tests geometry, casts, operators, event triggers and text search objects across nodes, upgrades
+//! and backups.
 
 use sql::object_store::MemoryStore;
 use sql::session::{Session, Value};
@@ -135,4 +136,79 @@ async fn they_survive_a_copy_and_a_restore() {
     ok(&mut other, "restore table note from '/shop'").await;
     ok(&mut other, "insert into note (body, spot) values ('Forêts', '(1,3)')").await;
     assert_eq!(ok(&mut other, NOTES).await, expected);
+}
+
+const WATCHED: &str = "
+    create function is_near(int, int) returns bool immutable language sql return abs($1 - $2) < 2;
+    create operator <~> (function = is_near, leftarg = int, rightarg = int);
+    create table pair (a int, b int check (a <~> b));
+    create table log (line text);
+    create function note() returns event_trigger language plpgsql as $$ begin
+        insert into log select object_identity from pg_event_trigger_ddl_commands(); end $$;
+    create event trigger note on ddl_command_end when tag in ('CREATE VIEW')
+        execute function note();
+    comment on event trigger note is 'a trigger'";
+
+#[tokio::test(start_paused = true)]
+async fn event_triggers_and_operators_survive_a_copy_and_a_restore() {
+    let store = MemoryStore::default();
+    let (old, mut root) = new_cluster(&store);
+    ok(&mut root, "create database shop").await;
+    ok(&mut session_in(&old, "shop").await, WATCHED).await;
+    ok(&mut root, "backup database shop into '/shop'").await;
+    ok(&mut root, "create database copy template shop").await;
+    // In this cluster the backup's IDs belong to other objects.
+    let (new, mut other) = new_cluster(&store);
+    ok(&mut other, "create table a (n serial primary key); create table b (like a)").await;
+    ok(&mut other, "restore from '/shop'").await;
+    for (engine, database) in [(&old, "copy"), (&new, "shop")] {
+        let mut client = session_in(engine, database).await;
+        ok(&mut client, "create view v as select 1 <~> 2 as near").await;
+        assert_eq!(first(&mut client, "select * from log, v").await, "public.v,t");
+        assert_eq!(state(&mut client, "insert into pair values (1, 5)").await, "23514");
+        let comment = "select obj_description(oid, 'pg_event_trigger') from pg_event_trigger";
+        assert_eq!(first(&mut client, comment).await, "a trigger");
+        assert_eq!(state(&mut client, "drop function note").await, "2BP01");
+        assert_eq!(state(&mut client, "drop function is_near").await, "2BP01");
+    }
+    // A table brings its operator along, but no event trigger.
+    ok(&mut other, "restore table pair from '/shop'").await;
+    assert_eq!(state(&mut other, "insert into pair values (1, 5)").await, "23514");
+    assert_eq!(first(&mut other, "select count(*) from pg_event_trigger").await, "0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_node_sees_event_triggers_and_operators() {
+    let cluster = LocalCluster::new();
+    let (mut one, mut two) = (session(&engine(&cluster)), session(&engine(&cluster)));
+    ok(&mut two, "create view unseen as select 1").await;
+    assert_eq!(state(&mut two, "select 1 <~> 2").await, "42883");
+    ok(&mut one, WATCHED).await;
+    ok(&mut two, "create view seen as select 1 <~> 2").await;
+    ok(&mut one, "alter event trigger note disable").await;
+    ok(&mut two, "create view later as select 1").await;
+    assert_eq!(ok(&mut one, "table log").await, ["public.seen", "SELECT 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn additions_of_version_4_wait_for_it() {
+    let (mut root, version) = unfinalized_session(ClusterVersion(3));
+    let gated = [
+        "create function f() returns event_trigger language plpgsql as 'begin end'",
+        "create operator @* (function = repeat, leftarg = text, rightarg = int)",
+        "create extension cube",
+        "create extension moddatetime",
+        "create table a (c cid)",
+        "create table b (n int unique nulls not distinct deferrable)",
+        "create table c (n cidr, exclude using gist (n inet_ops with &&))",
+        "create view d as select pg_stat_get_live_tuples(1)",
+    ];
+    for text in gated {
+        let error = run(&mut root, text).await.expect_err(text);
+        assert!(error.message.contains("finalize-upgrade"), "{text}: {error}");
+    }
+    version.activate(ClusterVersion::NEWEST);
+    for text in gated {
+        ok(&mut root, text).await;
+    }
 }
