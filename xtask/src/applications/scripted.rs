@@ -54,12 +54,21 @@ pub(super) fn airflow(context: &Context) -> Result<()> {
     context.expect_rows(runs, "daily|success|3\ntotals|success|1")
 }
 
-pub(super) fn pg_boss(context: &Context) -> Result<()> {
+fn run_node(context: &Context, script: &str) -> Result<()> {
     let modules = "node_modules";
     std::os::unix::fs::symlink(context.installed.join(modules), context.directory.join(modules))?;
     let mut node = context.command("node");
     node.envs(context.login.ca.iter().map(|ca| ("NODE_EXTRA_CA_CERTS", ca)));
-    context.run(node.arg("squares.mjs"))?;
+    context.run(node.arg(script)).map(drop)
+}
+
+pub(super) fn postgres_meta(context: &Context) -> Result<()> {
+    run_node(context, "edit.mjs")?;
+    context.expect_rows("SELECT count(*), sum(price) FROM shop.item", "3|8")
+}
+
+pub(super) fn pg_boss(context: &Context) -> Result<()> {
+    run_node(context, "squares.mjs")?;
     context.expect_rows(
         "SELECT state, count(*), sum((output->>'square')::int), sum(retry_count)
         FROM pgboss.job WHERE name = 'squares' GROUP BY state",

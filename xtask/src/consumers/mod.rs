@@ -30,6 +30,7 @@ type Check = fn(&mut Server, &Source, &Options) -> Result<String>;
 const CHECKS: &[(&str, Check)] = &[
     ("recvlogical", |_, source, _| readers::recvlogical(source)),
     ("node", |_, source, _| readers::node(source)),
+    ("zero", |cluster, source, _| readers::zero(&cluster.root, source)),
     ("postgres15", |cluster, source, options| calm(&[15], false, options).run(cluster, source)),
     ("postgres18", |cluster, source, options| calm(&[18], false, options).run(cluster, source)),
     ("debezium", |cluster, source, options| calm(&[], true, options).run(cluster, source)),

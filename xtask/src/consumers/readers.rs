@@ -1,10 +1,11 @@
-//! The consumers that only read a stream: `pg_recvlogical` and `pg-logical-replication`.
+//! The consumers that run without a workload: `pg_recvlogical`, `pg-logical-replication` and Zero.
 
 use std::fs;
 
 use super::source::{Source, expect, script};
 use crate::external::install;
-use crate::external::process::{Result, run};
+use crate::external::process::{Result, free_port, run};
+use crate::external::servers::Login;
 
 /// Reads two transactions, each through another node, so the second read depends on the first's
 /// confirmation.
@@ -39,4 +40,20 @@ pub(super) fn node(source: &Source) -> Result<String> {
     let mut node = source.logins[0].command("node");
     run(node.current_dir(&source.directory).arg("consume.mjs"), &source.log("node"))?;
     Ok("two transactions on two connections".to_owned())
+}
+
+/// Zero runs as a superuser, because it follows schema changes with event triggers.
+pub(super) fn zero(root: &Login, source: &Source) -> Result<String> {
+    let node = install::conda("nodejs", &["nodejs=22"])?.join("node");
+    let modules = install::npm("zero", &["@rocicorp/zero@1.11.3"])?.join("node_modules");
+    std::os::unix::fs::symlink(modules, source.directory.join("node_modules"))?;
+    for name in ["zero.mjs", "loopback.mjs"] {
+        fs::copy(script(name), source.directory.join(name))?;
+    }
+    let login = Login { database: source.logins[0].database.clone(), ..root.clone() };
+    let mut node = login.command(node);
+    node.envs(login.ca.iter().map(|ca| ("NODE_EXTRA_CA_CERTS", ca)));
+    node.arg("zero.mjs").args([free_port()?, free_port()?].map(|port| port.to_string()));
+    run(node.current_dir(&source.directory), &source.log("zero"))?;
+    Ok("rows and five schema changes".to_owned())
 }
