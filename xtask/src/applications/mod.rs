@@ -36,6 +36,7 @@ const APPLICATIONS: &[Application] = &[
     Application { name: "gitea", install: |name| conda(name, &["--no-deps", "gitea=1.25.5"]), run: gitea::run },
     Application { name: "airflow", install: python, run: scripted::airflow },
     Application { name: "pg-boss", install: |name| npm(name, &["pg-boss@10.4.2"]), run: scripted::pg_boss },
+    Application { name: "postgres-meta", install: |name| npm(name, &["@supabase/postgres-meta@0.99.0"]), run: scripted::postgres_meta },
     Application { name: "procrastinate", install: python, run: scripted::procrastinate },
     Application { name: "dbt", install: python, run: scripted::dbt },
     Application { name: "pgvector", install: python, run: scripted::pgvector },
