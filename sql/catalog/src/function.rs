@@ -12,6 +12,7 @@ mod registry;
 mod slots;
 pub mod sql_json;
 mod statistic;
+mod trigger_event;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -25,6 +26,7 @@ pub use reference::FunctionRef;
 pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
 pub use slots::{LogicalMessage, PendingRows, SlotCall, SlotFunction};
 pub use statistic::Statistic;
+pub use trigger_event::TriggerEvent;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -32,7 +34,6 @@ use sql_values::memory::{Pool, SMALL_BYTES};
 use sql_values::types::{Datum, MAX_ARRAY_LEN, SqlType, TextFormat, TextStyle, Zone};
 
 use crate::CatalogView;
-use crate::descriptor::event_trigger::TriggerEvent;
 
 /// Maximum size of a value in bytes: PostgreSQL's allocation limit.
 pub const MAX_VALUE_LEN: usize = 0x3fff_ffff;

@@ -320,7 +320,10 @@ async fn new_schema(
 ) -> SqlResult<Option<Address>> {
     let name = match (&create.name, &create.owner) {
         (Some(name), _) | (None, Some(sql_parse::RoleSpec::Named(name))) => name.clone(),
-        (None, _) => cx.session.settings.user().to_owned(),
+        (None, Some(sql_parse::RoleSpec::Session)) => {
+            cx.session.identity.session_name(cx.session.settings.present()).to_owned()
+        }
+        (None, _) => cx.session.identity.name(cx.session.settings.present()).to_owned(),
     };
     Ok(Catalog::of(cx).schema(&name).await?.map(|oid| (NAMESPACE, oid, 0)))
 }

@@ -616,6 +616,9 @@ pub fn shown_index_definition(
         let extension = match class.split(' ').next() {
             Some("gin_trgm_ops" | "gist_trgm_ops") => Some(Extension::Trigram),
             Some("gist_hstore_ops") => Some(Extension::Hstore),
+            Some("gin__int_ops" | "gist__int_ops" | "gist__intbig_ops") => {
+                Some(Extension::IntArray)
+            }
             Some("citext_pattern_ops") => Some(Extension::Citext),
             _ => index.method.is_vector().then_some(Extension::Vector),
         };

@@ -37,9 +37,9 @@ pub enum Resolution {
     Field(String),
     /// The star of `(row).*` stands for these fields.
     Fields(Vec<String>),
-    /// These user-defined operators, each a symbol and its qualifier, are here or just before. The
-    /// last in the text comes first.
-    Operators(Vec<(String, String)>),
+    /// These user-defined operators, each a symbol, its qualifier and whether it is infix, are here
+    /// or just before. The last in the text comes first.
+    Operators(Vec<(String, String, bool)>),
 }
 
 /// The alias of a function in FROM, with one name for each of its columns.
@@ -120,6 +120,9 @@ pub fn parse_placed_expression(text: &str) -> SqlResult<Expression> {
     let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
     let mut source_map = SourceMap::of(text, 0);
     source_map.is_written = !text.starts_with(COPIED);
+    for (tokens, _) in Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?.pieces {
+        source_map.record_operators(&tokens);
+    }
     Ok(Expression { ast, source_map: Arc::new(source_map) })
 }
 
@@ -168,6 +171,13 @@ fn parses_with_all_keywords(text: &str) -> bool {
     attempt().unwrap_or(false)
 }
 
+/// True if a token follows an operator, or a parenthesis other than that of `OPERATOR(…)`.
+fn begins_operand(tokens: &[TokenWithSpan], at: usize) -> bool {
+    let before = |count: usize| tokens.get(at.checked_sub(count)?);
+    let is_named = name_of(before(2)).is_some_and(|word| word == "operator");
+    before(1).is_some_and(|it| is_operator(&it.token) || it.token == Token::LParen && !is_named)
+}
+
 /// Returns the bound form of each user-defined operator, by its first token, with its last token.
 fn bound_operators(
     tokens: &[TokenWithSpan],
@@ -182,10 +192,14 @@ fn bound_operators(
         if end > 0 && name_of(tokens.get(end - 1)).is_some_and(|word| word == "operator") {
             end = tokens.len().min(end + 4);
         }
-        for (symbol, qualifier) in operators {
-            let is_it =
-                |it: &TokenWithSpan| is_operator(&it.token) && it.token.to_string() == *symbol;
-            let at = tokens[..end].iter().rposition(is_it).ok_or_else(|| {
+        for (symbol, qualifier, is_infix) in operators {
+            let is_it = |at: &usize| {
+                is_operator(&tokens[*at].token)
+                    && tokens[*at].token.to_string() == *symbol
+                    // In `a - -1`, the sign lies nearer to the position.
+                    && !(*is_infix && begins_operand(tokens, *at))
+            };
+            let at = (0..end).rfind(is_it).ok_or_else(|| {
                 SqlError::unsupported(format!(
                     "operator {symbol} at this place in a stored definition"
                 ))

@@ -75,6 +75,9 @@ pub(super) async fn all(
     schemas: &[(String, u32)],
     addresses: &[Address],
 ) -> SqlResult<Vec<(Address, Object)>> {
+    if !addresses.is_empty() {
+        cx.open.catalog.load_schemas(&mut cx.open.txn).await?;
+    }
     let (interrupt, memory) = (cx.session.interrupt, cx.memory());
     let identify = |environment: &Environment<'_>| {
         let find = |(class, oid, column): Address, is_closed| {

@@ -17,6 +17,7 @@ mod domain;
 mod logic;
 mod membership;
 mod request;
+mod statistic;
 mod subquery;
 mod vector;
 

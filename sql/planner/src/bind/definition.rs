@@ -577,6 +577,7 @@ impl Origin {
         &mut self,
         position: Option<u32>,
         symbol: &str,
+        is_infix: bool,
         operator: ObjectRef,
     ) -> SqlResult<()> {
         let Some(recorder) = self.recorder() else { return Ok(()) };
@@ -586,7 +587,7 @@ impl Origin {
             let what = format!("operator {symbol} at this place in a stored definition");
             return Err(SqlError::unsupported(what));
         };
-        let new = (symbol.to_owned(), operator.qualifier());
+        let new = (symbol.to_owned(), operator.qualifier(), is_infix);
         // The binder may bind one expression several times.
         if !all.contains(&new) {
             all.push(new);

@@ -229,7 +229,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported(what).hint(hint).at_if(position));
         }
         let object = ObjectRef { descriptor: found.group.id, routine: Some(found.routine.oid) };
-        self.origin.record_user_operator(position, split(name).1, object)?;
+        self.origin.record_user_operator(position, split(name).1, types.len() == 2, object)?;
         Ok(Some(found))
     }
 

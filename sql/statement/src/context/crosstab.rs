@@ -22,11 +22,12 @@ fn bad_source() -> SqlError {
 /// Runs a query with the caller's privileges. It may not write.
 async fn query(cx: &mut StatementContext<'_>, text: &Datum) -> SqlResult<(Outcome, Vec<SqlType>)> {
     let Datum::Text(text) = text else { return Err(SqlError::internal("a query is not text")) };
-    super::routines::check_quotes(cx, text)?;
     let unplaced = |error| SqlError { position: None, ..error };
     let statements = sql_parse::parse(text).map_err(unplaced)?;
     let [statement] = statements.as_slice() else { return Err(bad_source()) };
-    super::routines::query_of(statement)?;
+    if !matches!(statement.statement, sql_parse::Statement::Query(_)) {
+        return Err(nested::refusal(statement));
+    }
     let outcome = nested::run(cx, statement, Shape::Plain, (&[], &[]), Wanted::All).await;
     let outcome = outcome.map_err(unplaced)?;
     let types = outcome.columns().iter().map(|column| column.ty).collect();

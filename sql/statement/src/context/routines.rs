@@ -409,6 +409,11 @@ impl StatementContext<'_> {
             return Err(SqlError::internal("a function without statements"));
         };
         if sql_catalog::function::CROSSTAB.contains(&call.function.oid) {
+            for argument in &call.args {
+                if let Datum::Text(text) = argument {
+                    check_quotes(&self, text)?;
+                }
+            }
             return Box::pin(super::crosstab::run(&mut self, &call)).await;
         }
         let id = TableId(written.group);
