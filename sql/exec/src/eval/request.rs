@@ -208,7 +208,7 @@ impl Run<'_> {
                 Ok(if as_xid8 { Datum::xid8(id) } else { Datum::Int8(id as i64) })
             }
             ExecutorRequest::Size(of) => Box::pin(self.size(of)).await,
-            ExecutorRequest::Statistic(wanted) => crate::system_rows::statistic(*wanted, self.ctx),
+            ExecutorRequest::Statistic(wanted) => super::statistic::read(*wanted, self.ctx),
             ExecutorRequest::Written(call) => {
                 let values = self.call_function(*call).await?;
                 Ok(values.into_iter().next().unwrap_or(Datum::Null))

@@ -19,6 +19,7 @@ mod coerce;
 mod collate;
 mod comparable;
 mod compare;
+mod conditional;
 mod current_of;
 mod definition;
 mod delete;

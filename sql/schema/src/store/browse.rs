@@ -33,7 +33,7 @@ impl TxnCatalog {
     }
 
     /// Browses the list of schemas.
-    pub(super) async fn load_schemas(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn load_schemas(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if self.schemas.is_some() {
             return Ok(());
         }
