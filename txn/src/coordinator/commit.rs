@@ -195,7 +195,11 @@ impl Txn {
             }
             match result {
                 Err(TxnError::Ambiguous) if self.commit.is_final => {
-                    return Box::pin(self.outcome_from_versions()).await;
+                    let outcome = Box::pin(self.outcome_from_versions()).await;
+                    if matches!(self.phase, Phase::InDoubt) {
+                        self.conclude(outcome.clone().map(Attempt::Committed))?;
+                    }
+                    return outcome;
                 }
                 Err(error) if may_renew && self.renew_after(&error) => may_renew = false,
                 result => return result,
