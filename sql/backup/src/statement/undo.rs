@@ -214,14 +214,16 @@ fn check_names(cx: &StatementContext<'_>, names: &[Name], new: Option<&str>) -> 
     }
 }
 
-/// Replaces the hints of `placement`, which has other databases to offer.
+/// Rewords the errors of `placement`, which speak of a backup and of other databases.
 fn with_hint(error: SqlError) -> SqlError {
     match error.state {
         SqlState::DUPLICATE_TABLE => error.hint(
             "Restore it WITH new_table_name, or copy its rows with INSERT ... SELECT ... AS OF SYSTEM TIME.",
         ),
         _ if error.hint.as_deref() == Some("Restore into another database.") => {
-            error.hint("Rename the existing one, or use CREATE TABLE ... AS with AS OF SYSTEM TIME.")
+            let message = error.message.replace("the one in the backup", "the one of that time");
+            SqlError { message, ..error }
+                .hint("Rename the existing one, or use CREATE TABLE ... AS with AS OF SYSTEM TIME.")
         }
         _ => error,
     }
