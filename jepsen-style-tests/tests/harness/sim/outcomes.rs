@@ -7,7 +7,7 @@ use jepsen_style_tests::sim::cluster::Cluster;
 use jepsen_style_tests::sim::scale::{Bench, Layout, Operation};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::in_the_world;
 
@@ -128,17 +128,24 @@ async fn a_leaseholder_that_was_cut_off_knows_that_its_own_commit_has_failed() {
             clients.push(client);
         }
         isolate(cluster, gateway);
-        let commits = futures::future::join_all(clients.iter_mut().map(|it| it.query("COMMIT")));
+        // Only the commit on the gateway's own range waits for a whole timeout before it is settled.
+        let healed = Instant::now() + 2 * OUTAGE;
+        let mut commits = Vec::new();
+        for mut client in clients {
+            commits.push(async move {
+                let error = client.query("COMMIT").await.unwrap().error;
+                (Instant::now() > healed, error.map(|(state, _)| state))
+            });
+        }
         let heal = async {
-            sleep(OUTAGE).await;
+            sleep_until(healed).await;
             cluster.network.heal_all();
         };
-        let answers = tokio::join!(commits, heal).0.into_iter();
-        let errors: Vec<_> = answers.filter_map(|it| Some(it.unwrap().error?.0)).collect();
-        assert!(!errors.is_empty() && !errors.contains(&"40003".to_owned()), "{errors:?}");
-        let count =
-            value(cluster, gateway, "SELECT count(*) FROM accounts WHERE balance = 77").await;
-        assert_eq!(count, (3 - errors.len()).to_string());
+        let answers = tokio::join!(futures::future::join_all(commits), heal).0;
+        let late: Vec<_> = answers.iter().filter(|it| it.0).map(|it| it.1.as_deref()).collect();
+        assert_eq!(late, [Some("40001")], "{answers:?}");
+        let changed = "SELECT count(*) FROM accounts WHERE balance = 77";
+        assert_eq!(value(cluster, gateway, changed).await, "0");
         cluster.stop().await;
     })
     .await;
