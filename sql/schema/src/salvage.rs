@@ -89,6 +89,11 @@ impl SalvagedCatalog {
         }
     }
 
+    /// Returns whether [`Self::counters`] has the next object ID.
+    pub fn has_next_id(&self) -> bool {
+        self.counters.contains_key(&keys::next_id())
+    }
+
     /// Returns the spans of the sequence states that lie among the data.
     pub fn state_spans(&self) -> Vec<Range<Bytes>> {
         let with_data = self.sequences.iter().filter(|(_, sequence)| sequence.is_with_data);

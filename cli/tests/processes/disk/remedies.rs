@@ -124,6 +124,7 @@ fn a_single_node_backs_up_and_grows_after_it_has_accepted_a_loss() {
     lose_block(&store, 3);
 
     let node = start();
+    assert_eq!(node.sql(&intact_rows("other")), "100\n");
     let accept = || run(&["node", "check", "--accept-loss", "--insecure", "--rpc-addr", rpc]);
     let refusal = text(&accept().stderr);
     assert!(refusal.contains("belong to public.accounts: drop"), "{refusal}");
@@ -139,45 +140,51 @@ fn a_single_node_backs_up_and_grows_after_it_has_accepted_a_loss() {
     assert_eq!(node.sql(&intact_rows("accounts")), format!("{ROWS}\n"));
 }
 
-/// Destroys the first and the last data block of a stopped store's table file. With
-/// `MERIDIAN_ALL_BLOCKS`, it destroys each part of the file in turn.
+/// Destroys a stopped store's own records, the block that ends all key spaces, and a filter.
 #[test]
-fn recover_saves_what_a_destroyed_block_leaves_readable() {
+fn a_stopped_store_yields_what_a_destroyed_block_leaves_readable() {
     let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
     let (store, [sql, rpc, _]) = (directory.path().join("alone"), &addresses);
     let node = Node::start_alone(directory.path(), &addresses);
     load(&node);
+    // The records of these ranges fill the first block, which the catalog would otherwise share.
+    let splits: Vec<_> = (1..100).map(|id| format!("({id})")).collect();
+    node.sql(&format!("ALTER TABLE other SPLIT AT VALUES {}", splits.join(", ")));
     flush(std::slice::from_ref(&store), rpc);
     assert_eq!(node.terminate(), Some(0));
     let (_, table) = tables(&store).remove(0);
     let intact = fs::read(&table).unwrap();
-    // A block's header begins with these bytes, and then its type. Zero is data.
-    let blocks = intact.windows(5).enumerate().filter(|(_, it)| it.starts_with(b"LSM\x03"));
-    let mut blocks: Vec<_> = blocks.map(|(at, header)| (at as u64, header[4] == 0)).collect();
-    if std::env::var_os("MERIDIAN_ALL_BLOCKS").is_none() {
-        blocks.retain(|(_, is_data)| *is_data);
-        blocks.drain(1..blocks.len() - 1);
-    }
-    for (at, _) in &blocks {
+    // A block's header begins with these bytes and its type: data, index or filter.
+    let headers = intact.windows(5).enumerate().filter(|(_, it)| it.starts_with(b"LSM\x03"));
+    let blocks: Vec<_> = headers.map(|(at, header)| (at as u64, header[4])).collect();
+    let (last, _) = blocks.iter().take_while(|(_, kind)| *kind == 0).last().unwrap();
+    let (filter, _) = blocks.iter().find(|(_, kind)| *kind == 2).unwrap();
+    let destroy_block = |at: u64| {
         fs::write(&table, &intact).unwrap();
         destroy(&table, at + 40).unwrap();
+    };
+    let rows = |node: &Node| -> u64 {
+        let count = |name| node.sql(&intact_rows(name)).trim().parse::<u64>().unwrap();
+        count("accounts") + count("other")
+    };
+    for at in [0, *last] {
+        destroy_block(at);
         let scratch = tempfile::tempdir_in(directory.path()).unwrap();
         let new = scratch.path().join("new");
-        let mut recover = meridian(&["recover", "--allow-missing-data", "--best-effort", "--to"]);
-        let output = recover.args([&new, &store]).output().unwrap();
+        let recover = |flags: &[&str]| {
+            let mut command = meridian(&["recover", "--allow-missing-data", "--to"]);
+            command.args([&new, &store]).args(flags).output().unwrap()
+        };
+        assert!(!recover(&[]).status.success());
+        let output = recover(&["--best-effort"]);
         let plan = format!("byte {at}: {}{}", text(&output.stdout), text(&output.stderr));
-        assert!(output.status.success(), "{plan}");
+        assert!(output.status.success() && plan.contains("DAMAGED"), "{plan}");
         let node = Node::start_or_join(&new, sql, rpc, None, &[]);
-        let rows = ["accounts", "other"].map(|name| node.try_sql(&intact_rows(name)));
-        let count = |rows: &std::process::Output| text(&rows.stdout).trim().parse().unwrap_or(0);
-        let left: u64 = rows.iter().map(count).sum();
-        eprintln!("byte {at}: {left} rows, {}", text(&rows[0].stderr));
-        assert!(left > ROWS && (left == ROWS + 100 || plan.contains("DAMAGED")), "{left}; {plan}");
-        match Some(at) == blocks.last().map(|(at, _)| at) {
-            true => backs_up_and_grows(&node, rpc, scratch.path()),
-            false => {
-                drop(node.sql(&format!("BACKUP INTO '{}'", new.with_extension("b").display())))
-            }
+        assert!(rows(&node) >= ROWS, "{plan}");
+        if at == 0 {
+            backs_up_and_grows(&node, rpc, scratch.path());
         }
     }
+    destroy_block(*filter);
+    assert_eq!(rows(&Node::start_alone(directory.path(), &addresses)), ROWS + 100);
 }

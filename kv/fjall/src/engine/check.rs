@@ -24,6 +24,8 @@ use crate::table::{Repair, is_tail, read_from, tail_start};
 use crate::{manifest, repair};
 
 const FLUSH_POLL: Duration = Duration::from_millis(5);
+/// Far fewer keys than one block of a filter covers.
+const KEYS_PER_PROBE: usize = 64;
 
 /// The state of repairs.
 #[derive(Default)]
@@ -80,8 +82,15 @@ impl FjallEngine {
     pub(super) fn correct_metadata(&self) -> Result<(), EngineError> {
         let metadata = Bytes::from_static(&[Space::Store as u8])
             ..Bytes::from_static(&[Space::RangeLocal as u8]);
-        let visit = &mut |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
-        match self.snapshot().visit(metadata, false, visit) {
+        // Only a point read uses the filters. One of an absent key asks every table.
+        let (view, mut seen) = (self.snapshot(), 0_usize);
+        let mut probes = vec![vec![Space::Store as u8, b'~', b'?']];
+        let visited = view.visit(metadata, false, &mut |key: &[u8], _: &[u8]| {
+            probes.extend(seen.is_multiple_of(KEYS_PER_PROBE).then(|| key.to_vec()));
+            seen += 1;
+            Ok(ControlFlow::Continue(()))
+        });
+        match visited.and_then(|()| probes.iter().try_for_each(|key| view.get(key).map(drop))) {
             Err(EngineError::Unreadable(_)) => {}
             result => return result,
         }

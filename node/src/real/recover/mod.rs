@@ -74,7 +74,11 @@ pub async fn recover(
     let no_mutation = |_: Mutant| false;
     let survey = Survey::take(&mut sources.survivors, &no_mutation)?;
     let cut = Cut::choose(&survey, options.mode, is_needed, &no_mutation)?;
-    let catalog = read_catalog(&cut, options.sequence_gap)?;
+    let mut catalog = read_catalog(&cut, options.sequence_gap)?;
+    if cut.oldest.is_none() && !survey.pieces.iter().any(|piece| piece.is_damaged) {
+        // The survivors have seen every allocation.
+        catalog.counters.clear();
+    }
     let plan = Plan { options, sources: &sources, survey: &survey, cut: &cut, catalog: &catalog };
     let text = plan.to_string();
     show(&text)?;
@@ -100,10 +104,6 @@ fn read_catalog(cut: &Cut<'_>, sequence_gap: u64) -> Result<SalvagedCatalog> {
     read(&mut catalog, sql::row::prefix_span(&[SYSTEM_PREFIX]))?;
     for span in catalog.state_spans() {
         read(&mut catalog, span)?;
-    }
-    if cut.oldest.is_none() {
-        // The survivors have seen every allocation.
-        catalog.counters.clear();
     }
     failure.map_or(Ok(catalog), refuse)
 }

@@ -33,6 +33,14 @@ impl Plan<'_> {
                  is only damaged, --best-effort keeps what is readable",
             );
         }
+        // A new table would reuse the ID of a lost one, and show its rows.
+        if self.damaged().any(|span| span.start.first() < Some(&DATA_PREFIX))
+            && !self.catalog.has_next_id()
+        {
+            return refuse(
+                "too much of the catalog is lost: give more stores, or restore a backup",
+            );
+        }
         if self.missing().chain(self.damaged()).next().is_some() && !self.options.allow_missing_data
         {
             return refuse(
@@ -112,7 +120,8 @@ impl Plan<'_> {
                 (Some(_), None) => " outside the missing spans",
                 (_, Some(_)) => " outside the missing and damaged spans",
             };
-            return writeln!(f, "No acknowledged commit is lost{outside}.");
+            writeln!(f, "No acknowledged commit is lost{outside}.")?;
+            return self.write_gap(f);
         };
         if let Some(piece) = cut.oldest {
             let (range, node) = (piece.range, piece.node);
@@ -151,9 +160,13 @@ impl Plan<'_> {
             Timestamp::ZERO => writeln!(f)?,
             end => writeln!(f, " until {}, or later if other nodes kept running", time(end))?,
         }
-        match cut.oldest {
-            Some(_) => writeln!(f, "Sequences skip up to {} values.", self.options.sequence_gap),
-            None => Ok(()),
+        self.write_gap(f)
+    }
+
+    fn write_gap(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cut.oldest.is_some() || self.damaged().next().is_some() {
+            true => writeln!(f, "Sequences skip up to {} values.", self.options.sequence_gap),
+            false => Ok(()),
         }
     }
 }
