@@ -248,7 +248,7 @@ impl Shared {
             let strategy = Arc::new(levels.strategy(due, tables));
             let run = || Ok(tree.compact(strategy, self.db.visible_seqno())?);
             let is_backlog = match due {
-                Due::Top => run().map(|()| false)?,
+                Due::Top | Due::Level0 => run().map(|()| false)?,
                 Due::Deep(_) => {
                     self.in_deep_thread(run)?;
                     fullness > BACKLOG && self.deep.load(Ordering::SeqCst) > 0

@@ -54,6 +54,8 @@ struct Level {
 pub(crate) enum Due {
     /// Of level 0 or of the highest other level, whichever is fuller.
     Top,
+    /// Of level 0, although that other level is fuller. It may have no table that can be compacted.
+    Level0,
     /// Of this level, which lies below those two.
     Deep(u8),
 }
@@ -157,7 +159,8 @@ impl Levels {
     /// Returns the due compactions, the most urgent first, each with its level's size as a multiple
     /// of the capacity.
     pub(crate) fn due(&self, due_tables: u8) -> Vec<(Due, f64)> {
-        let mut due = vec![(Due::Top, self.l0_tables as f64 / f64::from(due_tables))];
+        let l0_fullness = self.l0_tables as f64 / f64::from(due_tables);
+        let mut due = vec![(Due::Top, l0_fullness)];
         for (at, level) in self.used.iter().enumerate() {
             let capacity = self.capacity(level.number);
             let fullness = level.bytes as f64 / capacity as f64;
@@ -170,6 +173,14 @@ impl Levels {
                 (0, false) => {}
                 (_, false) => due.push((Due::Deep(level.number), fullness)),
             }
+        }
+        let is_outranked = |top: &Level| {
+            top.number < LAST
+                && !self.is_blocked(top.number)
+                && top.bytes as f64 / self.l1_bytes as f64 >= l0_fullness
+        };
+        if self.used.first().is_some_and(is_outranked) {
+            due.push((Due::Level0, l0_fullness));
         }
         due.retain(|(_, fullness)| *fullness >= 1.0);
         due.sort_by(|(_, a), (_, b)| b.total_cmp(a));
@@ -184,6 +195,14 @@ impl Levels {
                 .with_l0_threshold(due_tables)
                 .with_table_target_size(self.l1_bytes / u64::from(due_tables))
                 .with_level_ratio_policy(vec![1e6]),
+            // Level 0 ranks first if it has more tables than the top level would have of this size.
+            Due::Level0 => {
+                let bytes = self.used[0].bytes / (self.l0_tables as u64 - 1).max(1);
+                Leveled::default()
+                    .with_l0_threshold(1)
+                    .with_table_target_size(bytes.max(self.l1_bytes / L1_TABLES))
+                    .with_level_ratio_policy(vec![1e6])
+            }
             Due::Deep(number) => {
                 self.deep_strategy(number, self.capacity(number), self.table_bytes(number + 1))
             }

@@ -14,7 +14,7 @@ const FIVE_MILLION_SCALE: f64 = 50.0;
 /// Ten million posts and twenty million comments.
 const BEYOND_MEMORY_SCALE: f64 = 100.0;
 /// The flags that size a node's memory in `beyond-memory`, in MiB.
-const MEMORY: [(&str, u64); 3] = [("sql-memory", 192), ("block-cache", 96), ("row-cache", 32)];
+const MEMORY: [(&str, u64); 3] = [("sql-memory", 160), ("block-cache", 72), ("row-cache", 24)];
 /// What the manual allows a node beyond those flags.
 const OTHER_MIB: u64 = 2 << 10;
 /// The share of the first period's rate that the last one must keep.

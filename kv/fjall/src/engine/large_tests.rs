@@ -41,6 +41,10 @@ fn write_small_tables(path: &Path, last: u64) {
     let ingest = |numbers: Vec<u64>, round: u64| {
         for half in 0..2 {
             let mut tables = space.tree.ingestion().unwrap();
+            // As in a real store, the last level spans all keys.
+            if (round, half) == (0, 0) {
+                tables.write(&[Space::Store as u8][..], &b""[..]).unwrap();
+            }
             for number in numbers.iter().skip(half).step_by(2) {
                 tables.write(&key(*number)[..], &value(*number, round)[..]).unwrap();
             }

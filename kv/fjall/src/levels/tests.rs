@@ -32,6 +32,7 @@ fn the_fullest_level_is_compacted_first() {
     assert_eq!(store(4, 60, 600), [Due::Top]);
     assert_eq!(store(0, 70, 1_000), [Due::Deep(5), Due::Top]);
     assert_eq!(store(8, 70, 1_000), [Due::Top, Due::Deep(5)]);
+    assert_eq!(store(4, 500, 600), [Due::Top, Due::Level0]);
 }
 
 #[test]
@@ -62,7 +63,7 @@ fn a_crowded_level_is_rewritten_before_any_compaction_meets_it() {
 
 /// Drives lsm-tree's real strategy, on a store that is 4,096 times smaller than its real size.
 #[test]
-fn a_growing_store_has_few_tables_and_no_level_above_its_capacity() {
+fn a_growing_store_gets_larger_tables_and_never_starves_level_0() {
     const L1: u64 = 16 << 10;
     const KEYS: u64 = 10_000;
     let dir = tempfile::tempdir().unwrap();
@@ -98,14 +99,14 @@ fn a_growing_store_has_few_tables_and_no_level_above_its_capacity() {
         if number % 250 == 249 {
             space.tree.flush_active_memtable(0).unwrap();
             while compact() {}
+            assert!(now().l0_tables < 4, "{:?}", now().used);
         }
     }
     let levels = now();
-    let bytes: u64 = levels.used.iter().map(|level| level.bytes).sum();
-    let tables: u64 = levels.used.iter().map(|level| level.tables).sum();
-    // Tables of one size would be at least twice as many.
-    assert!(2 * tables < bytes / (L1 / L1_TABLES), "{:?}", levels.used);
-    assert_eq!((levels.used.len(), due(&levels)), (4, vec![]), "{:?}", levels.used);
+    let last = levels.used.last().unwrap();
+    // A table of level 1's size has 5 KiB with its last block.
+    assert!(last.bytes / last.tables > 13 << 9, "{:?}", levels.used);
+    assert!(!due(&levels).iter().any(|due| matches!(due, Due::Deep(_))), "{:?}", levels.used);
     assert_eq!(space.len().unwrap() as u64, KEYS);
 }
 
