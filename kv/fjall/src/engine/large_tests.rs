@@ -75,7 +75,11 @@ fn takes_writes_compacts_and_restarts(tables: u64) {
     note("opened");
     assert!(engine.stats().tables >= tables, "{:?}", engine.stats());
     let (mut written, mut longest) = (BTreeSet::new(), Duration::ZERO);
-    for number in (0..200).map(|at| xxh3_64(&[at]) % last) {
+    // The writes go on while the small tables are merged.
+    for at in (0_u64..).take_while(|at| *at < 50 || engine.stats().tables > tables / 2) {
+        assert!(began.elapsed() < Duration::from_secs(900), "{:?}", engine.stats());
+        std::thread::sleep(Duration::from_millis(20));
+        let number = xxh3_64(&at.to_le_bytes()) % last;
         let mut batch = EngineBatch::default();
         batch.put(key(number), value(number, 2));
         let began = Instant::now();
