@@ -41,6 +41,10 @@ fn write_small_tables(path: &Path, last: u64) {
     let ingest = |numbers: Vec<u64>, round: u64| {
         for half in 0..2 {
             let mut tables = space.tree.ingestion().unwrap();
+            // As in a real store, the last level spans all keys.
+            if (round, half) == (0, 0) {
+                tables.write(&[Space::Store as u8][..], &b""[..]).unwrap();
+            }
             for number in numbers.iter().skip(half).step_by(2) {
                 tables.write(&key(*number)[..], &value(*number, round)[..]).unwrap();
             }
@@ -71,7 +75,11 @@ fn takes_writes_compacts_and_restarts(tables: u64) {
     note("opened");
     assert!(engine.stats().tables >= tables, "{:?}", engine.stats());
     let (mut written, mut longest) = (BTreeSet::new(), Duration::ZERO);
-    for number in (0..200).map(|at| xxh3_64(&[at]) % last) {
+    // The writes go on while the small tables are merged.
+    for at in (0_u64..).take_while(|at| *at < 50 || engine.stats().tables > tables / 2) {
+        assert!(began.elapsed() < Duration::from_secs(900), "{:?}", engine.stats());
+        std::thread::sleep(Duration::from_millis(20));
+        let number = xxh3_64(&at.to_le_bytes()) % last;
         let mut batch = EngineBatch::default();
         batch.put(key(number), value(number, 2));
         let began = Instant::now();
