@@ -21,7 +21,7 @@ use txn::db::{BufferBudget, Db};
 use crate::size_limits::{KnownQuotas, SizeLimits};
 
 /// The temporary relations of a node's sessions. Every catalog query reads their descriptors.
-const TEMPORARY_TABLES: u64 = 200_000;
+const TEMPORARY_TABLES: u64 = 100_000;
 /// A tenant's write buffers may use its `memory_limit` divided by this number.
 const BUFFER_PART: u64 = 4;
 

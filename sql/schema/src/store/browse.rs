@@ -18,9 +18,9 @@ use crate::comments::{Comment, Place, range_of};
 use crate::descriptor_cache::DescriptorCache;
 use crate::{ALL_ROWS, codec, databases, keys};
 
-/// The most descriptors that a catalog query reads. It far exceeds the temporary tables that one
-/// role can create on a node (TEMPORARY-3).
-const MAX_BROWSED: usize = 1_000_000;
+/// The most descriptors that a catalog query reads. It exceeds the temporary tables that a node
+/// allows (TEMPORARY-3), and bounds the query's memory, which is about 5 kB for each.
+const MAX_BROWSED: usize = 250_000;
 
 impl TxnCatalog {
     /// Browses as much as a statement may ask for.
