@@ -106,7 +106,7 @@ fn is_divided_by(append: &node::Append, key: &SortKey) -> bool {
 pub(super) fn extreme_of_group(node: &Node, planner: Planner, facts: &Facts<'_>) -> Option<Node> {
     let Node::Aggregate(all) = node else { return None };
     let ([call], Node::Scan(_)) = (&all.aggregates[..], &*all.input) else { return None };
-    let key = super::min_max::sort_key(call, facts)?;
+    let key = facts.extreme_key(call)?;
     let column = &key.expr;
     let applies = all.sets.is_empty()
         && !all.keys.is_empty()

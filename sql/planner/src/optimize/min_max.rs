@@ -13,10 +13,8 @@
 //!   lacks an index, the rule does not apply.
 //! - MIN-MAX-3. NULLs are excluded, by the span if they could sort first.
 
-use sql_catalog::function::Body;
-use sql_plan::{AggregateCall, Expr, JoinKind, Node, SortKey, node};
+use sql_plan::{AggregateCall, Expr, JoinKind, Node, node};
 use sql_values::stack::grow_stack;
-use sql_values::types::pattern::pattern_of;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
@@ -65,38 +63,9 @@ fn is_plain(node: &Node) -> bool {
     })
 }
 
-/// Returns the order whose first value is the result of `min` or `max` over a column.
-pub(super) fn sort_key(call: &AggregateCall, facts: &Facts<'_>) -> Option<SortKey> {
-    let descending = match (&*call.function.name, &call.function.body) {
-        ("min" | "collated_min", Body::Aggregate(_)) => false,
-        ("max" | "collated_max", Body::Aggregate(_)) => true,
-        _ => return None,
-    };
-    let (None, [arg, pattern @ ..]) = (&call.filter, call.args.as_slice()) else { return None };
-    let column = match arg {
-        Expr::Cast { input, ty: SqlType::Text, .. }
-            if matches!(input.ty(), SqlType::Varchar(_)) =>
-        {
-            &**input
-        }
-        arg => arg,
-    };
-    let Expr::Slot(..) = column else { return None };
-    let ordered_as = match pattern {
-        [] => None,
-        // The optimizer drops some labels of collations, so the pattern decides.
-        [Expr::Const(pattern, _)] => {
-            let ty = facts.catalog.locale().ordered(column.ty());
-            Some((ty.text_order().is_some() && pattern_of(ty) == *pattern).then_some(ty)?)
-        }
-        _ => return None,
-    };
-    Some(SortKey { ordered_as, ..SortKey::of(column.clone(), descending) })
-}
-
 /// Rewrites one aggregate to read a single row. Returns `None` if no index provides the order.
 fn extreme(input: &Node, call: &AggregateCall, facts: &Facts<'_>) -> Option<Node> {
-    let key = sort_key(call, facts)?;
+    let key = facts.extreme_key(call)?;
     let column = &key.expr;
     let input = match facts.never_null(column, input) {
         true => input.clone(),

@@ -19,6 +19,7 @@ mod early_limit;
 mod effects;
 mod estimate;
 mod expression_statistics;
+mod extreme_key;
 mod facts;
 mod few_rows;
 mod first_rows;
