@@ -105,8 +105,11 @@ impl Scenario {
                 return Err("a consumer has not streamed long enough to meet its faults".into());
             }
             debezium.iter_mut().try_for_each(Debezium::revive)?;
+            // Until Debezium has streamed rows, each fault makes it repeat a growing snapshot.
+            let has_streamed = debezium.as_ref().is_none_or(|it| it.halts() > 0);
             // Without an owner, the slot is still recovering from the last fault.
             if self.has_faults
+                && has_streamed
                 && Instant::now() >= fault_at
                 && let Ok(node) = serving_node(source, &slots[kills % slots.len()])
             {
