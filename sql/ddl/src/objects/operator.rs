@@ -75,7 +75,8 @@ pub(super) async fn find_own(
     }
     let mut words: Vec<String> = types.iter().map(|ty| ty.name()).collect();
     let mut built_in = sql_functions::registry().operators(symbol).into_iter();
-    if built_in.any(|it| it.left.iter().chain([&it.right]).eq(&types)) {
+    let may_be_built_in = operator.name.schema.as_deref().is_none_or(|it| it == "pg_catalog");
+    if may_be_built_in && built_in.any(|it| it.left.iter().chain([&it.right]).eq(&types)) {
         let sides = format!("{}{}", if words.len() == 1 { "NONE," } else { "" }, words.join(","));
         let text = format!(
             "cannot drop operator {symbol}({sides}) because it is required by the database system"
