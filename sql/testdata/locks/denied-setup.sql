@@ -36,5 +36,8 @@ create view shared.peek as select id from secret;
 create sequence shared.my_counter;
 reset role;
 create cast (mood as bigint) with inout;
+create function announce() returns event_trigger language plpgsql as 'begin end';
+create event trigger announce on sql_drop when tag in ('drop domain') execute function announce();
+create operator shared.<~> (function = int4pl, leftarg = int, rightarg = int);
 create text search configuration words (copy = english);
 create publication sent for table secret;

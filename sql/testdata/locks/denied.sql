@@ -55,6 +55,12 @@ create policy p on secret using (true)
 create statistics s on id, n from secret
 create publication p for table secret
 create cast (mood as int) with inout
+create event trigger e on ddl_command_end execute function announce()
+alter event trigger announce disable
+drop event trigger announce
+create operator <#> (function = int4pl, leftarg = int, rightarg = int)
+alter operator shared.<~> (int, int) owner to guest
+drop operator shared.<~> (int, int)
 create text search configuration t (copy = english)
 create role r
 create database d

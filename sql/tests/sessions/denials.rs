@@ -52,10 +52,8 @@ fn every_kind_of_schema_change_has_a_denied_case() {
         ($($statement:ident: $word:literal;)*) => { [$(stringify!($statement)),*] };
     }
     let mut missing = BTreeSet::from(sql_parse::changes!(names));
-    // These need no privilege and take no lock.
-    for name in ["DoBlock", "DropOperator"] {
-        missing.remove(name);
-    }
+    // This needs no privilege and takes no lock.
+    missing.remove("DoBlock");
     for (text, _) in cases() {
         let parsed = sql_parse::parse(&text.replace(":job", "1")).expect(text);
         if let Statement::Ddl(change) = &parsed[0].statement {

@@ -145,8 +145,10 @@ async fn a_prepared_statement_is_planned_again_after_analyze() {
 async fn a_sample_shrinks_to_the_available_memory() {
     let cluster = LocalCluster::new();
     let mut one = session(&engine(&cluster));
-    let create = "create table t as select g as id, case when g % 2 = 0 then 0 else g end as skewed, \
-        nullif(g % 4, 0) as kind, g % 500 as uniform, repeat('x', 250) as a, repeat('y', 250) as b \
+    // The keys choose the sample, and hidden ones would depend on the clock.
+    let create = "create table t (id int primary key, skewed int, kind int, uniform int, a text, b text); \
+        insert into t select g, case when g % 2 = 0 then 0 else g end, \
+        nullif(g % 4, 0), g % 500, repeat('x', 250), repeat('y', 250) \
         from generate_series(1, 4000) g";
     ok(&mut one, create).await;
     let small = SqlEngine::new(db(&cluster), cluster.env.clone(), Memory::new(3 << 20));
