@@ -108,6 +108,8 @@ pub struct StatementCatalog<'a> {
     /// Known not to exist.
     absent: &'a BTreeSet<Missing>,
     missing: Mutex<BTreeSet<Missing>>,
+    /// No later attempt will learn which of its misses are absent.
+    is_executing: bool,
     /// A name was found in another schema than the first.
     is_shadowable: AtomicBool,
     /// A lookup passed over an unusable schema, or an object of another kind.
@@ -139,6 +141,7 @@ impl<'a> StatementCatalog<'a> {
             implied_homes: OnceLock::new(),
             absent,
             missing,
+            is_executing: false,
             is_shadowable,
             has_passed_over: AtomicBool::new(false),
             absent_overloads: Mutex::default(),
@@ -151,6 +154,16 @@ impl<'a> StatementCatalog<'a> {
     /// Lets `interrupt` cancel the planner.
     pub fn with_interrupt(self, interrupt: &'a Interrupt) -> Self {
         StatementCatalog { interrupt: Some(interrupt), ..self }
+    }
+
+    /// Makes this the view of a running plan, whose lookups name their fallbacks at once.
+    pub fn for_execution(self) -> Self {
+        StatementCatalog { is_executing: true, ..self }
+    }
+
+    /// True if a failed lookup must go on to its fallback, instead of awaiting the earlier misses.
+    fn is_settled(&self) -> bool {
+        self.is_executing || self.missing.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
     /// Supplies row security decisions. Without them, a protected table appears empty.
@@ -409,7 +422,7 @@ impl CatalogView for StatementCatalog<'_> {
         let name = descriptor_name(extension);
         let found = self.find(schema, &name, |found| installed_by(found).is_some());
         // Few extensions are in `pg_catalog`, so only a failed search pays for that lookup.
-        let is_settled = self.missing.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        let is_settled = self.is_settled();
         // Earlier releases installed them in `public` instead, and programs may name that schema.
         let may_apply = schema.is_none_or(|schema| matches!(schema, "pg_catalog" | "public"));
         if found.is_none() && is_settled && may_apply {
@@ -422,7 +435,7 @@ impl CatalogView for StatementCatalog<'_> {
         let known = self.catalog.known().find(|known| installed_by(known) == Some(extension));
         let found = self.extension(known.map(|known| known.schema.as_str()), extension)?;
         // Try the search path before loading everything.
-        let is_settled = self.missing.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        let is_settled = self.is_settled();
         if found.is_none() && is_settled {
             self.miss(Missing::Whole);
         }

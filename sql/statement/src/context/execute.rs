@@ -310,7 +310,8 @@ impl StatementContext<'_> {
             );
         }
         let absent = BTreeSet::new();
-        let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);
+        let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent)
+            .for_execution();
         let state = SessionView {
             session,
             outer: &outer,
