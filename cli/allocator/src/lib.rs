@@ -75,14 +75,9 @@ unsafe impl GlobalAlloc for MiMalloc {
 /// Debug builds do not inline its methods, which an unoptimized binary would compile unoptimized.
 pub struct Allocator;
 
-/// Calls a method of the allocator for this size. A trait object would cost each call an indirect jump.
-macro_rules! for_size {
-    ($bytes:expr, $method:ident($($argument:expr),*)) => {
-        match $bytes < LARGE_BYTES {
-            true => MiMalloc.$method($($argument),*),
-            false => System.$method($($argument),*),
-        }
-    };
+#[inline]
+fn for_size(bytes: usize) -> &'static dyn GlobalAlloc {
+    if bytes < LARGE_BYTES { &MiMalloc } else { &System }
 }
 
 // SAFETY: callers pass a block's current size, so each block returns to the allocator that made it.
@@ -90,23 +85,23 @@ macro_rules! for_size {
 unsafe impl GlobalAlloc for Allocator {
     #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        unsafe { for_size!(layout.size(), alloc(layout)) }
+        unsafe { for_size(layout.size()).alloc(layout) }
     }
 
     #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        unsafe { for_size!(layout.size(), alloc_zeroed(layout)) }
+        unsafe { for_size(layout.size()).alloc_zeroed(layout) }
     }
 
     #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        unsafe { for_size!(layout.size(), dealloc(block, layout)) }
+        unsafe { for_size(layout.size()).dealloc(block, layout) }
     }
 
     #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         if (layout.size() < LARGE_BYTES) == (size < LARGE_BYTES) {
-            return unsafe { for_size!(size, realloc(block, layout, size)) };
+            return unsafe { for_size(size).realloc(block, layout, size) };
         }
         // SAFETY: the caller guarantees that `size` is valid for this alignment.
         unsafe {
