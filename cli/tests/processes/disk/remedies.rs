@@ -136,8 +136,8 @@ fn a_single_node_backs_up_and_grows_after_it_has_accepted_a_loss() {
 
     let node = start();
     node.sql(&format!("RESTORE TABLE accounts FROM '{backup}'"));
-    backs_up_and_grows(&node, rpc, directory.path());
     assert_eq!(node.sql(&intact_rows("accounts")), format!("{ROWS}\n"));
+    backs_up_and_grows(&node, rpc, directory.path());
 }
 
 /// Destroys a stopped store's own records, the block that ends all key spaces, and a filter.
