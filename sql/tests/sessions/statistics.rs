@@ -151,7 +151,8 @@ async fn a_sample_shrinks_to_the_available_memory() {
         nullif(g % 4, 0), g % 500, repeat('x', 250), repeat('y', 250) \
         from generate_series(1, 4000) g";
     ok(&mut one, create).await;
-    let small = SqlEngine::new(db(&cluster), cluster.env.clone(), Memory::new(3 << 20));
+    // A third of this holds one grant of 1 MiB and the session's own bytes, but no second grant.
+    let small = SqlEngine::new(db(&cluster), cluster.env.clone(), Memory::new(4 << 20));
     ok(&mut session(&small), "analyze t").await;
     assert_eq!(first(&mut one, RELTUPLES).await, "4000");
     for (column, condition) in [

@@ -78,6 +78,8 @@ impl Binder<'_> {
         let fallback = match &call.output.on_error {
             _ if !matches!(ty.uncollated(), SqlType::Domain(_)) => None,
             _ if operation == Operation::Exists => None,
+            // The value may be that default, whose violation must not be hidden.
+            _ if matches!(call.output.on_empty, Some(Behavior::Default(_))) => None,
             Some(Behavior::Default(written)) => Some(self.json_default(written, ty.underlying())?),
             None | Some(Behavior::Null) => Some(Expr::Const(Datum::Null, ty.underlying())),
             Some(_) => None,
