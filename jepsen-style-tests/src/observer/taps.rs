@@ -368,6 +368,14 @@ impl RaftLog for Tapped<dyn RaftLog> {
         self.inner.purge()
     }
 
+    fn check(&self) -> Result<kv::log::LogCheck, LogError> {
+        self.inner.check()
+    }
+
+    fn rewrite(&self) -> Result<(), LogError> {
+        self.inner.rewrite()
+    }
+
     fn groups(&self) -> Vec<RangeId> {
         self.inner.groups()
     }

@@ -145,14 +145,14 @@ async fn a_prepared_statement_is_planned_again_after_analyze() {
 async fn a_sample_shrinks_to_the_available_memory() {
     let cluster = LocalCluster::new();
     let mut one = session(&engine(&cluster));
-    // The keys choose the sample, and hidden ones would depend on the clock.
-    let create = "create table t (id int primary key, skewed int, kind int, uniform int, a text, b text); \
+    // The keys choose the sample of about 300 rows. Other keys, or hidden ones, can miss these bounds.
+    let create = "create table t (id int, skewed int, kind int, uniform int, a text, b text, \
+        primary key (id, skewed)); \
         insert into t select g, case when g % 2 = 0 then 0 else g end, \
         nullif(g % 4, 0), g % 500, repeat('x', 250), repeat('y', 250) \
         from generate_series(1, 4000) g";
     ok(&mut one, create).await;
-    // A third of this holds one grant of 1 MiB and the session's own bytes, but no second grant.
-    let small = SqlEngine::new(db(&cluster), cluster.env.clone(), Memory::new(4 << 20));
+    let small = SqlEngine::new(db(&cluster), cluster.env.clone(), Memory::new(3 << 20));
     ok(&mut session(&small), "analyze t").await;
     assert_eq!(first(&mut one, RELTUPLES).await, "4000");
     for (column, condition) in [

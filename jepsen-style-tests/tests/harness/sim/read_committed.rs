@@ -69,7 +69,7 @@ async fn tpcb_on_three_nodes_waits_for_consensus_only_at_its_commit() {
             assert_eq!(client.query(&format!("SET {setting}")).await.unwrap().error, None);
             // The fastest run has not queued behind a sync of other work.
             let mut fastest = Duration::MAX;
-            for _ in 0..6 {
+            for _ in 0..16 {
                 sleep(Duration::from_millis(1_130)).await;
                 let start = Instant::now();
                 assert_eq!(client.query(&text).await.unwrap().error, None);

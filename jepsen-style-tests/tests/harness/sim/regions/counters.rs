@@ -124,6 +124,8 @@ async fn counters_agree_with_the_time(wan: &Wan, quorum: u64) {
             ("COMMIT".into(), 1 + quorum),
         ] {
             let before = total(&mut observer).await;
+            // A wait for the previous statement's replication takes time, but is no trip.
+            sleep(Duration::from_secs(1)).await;
             let cost = client.cost(&[&statement]).await;
             assert_eq!(total(&mut observer).await - before, cost, "{statement} from {region}");
             assert!(cost >= least, "{statement} from {region} took {cost}");
