@@ -182,9 +182,12 @@ async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
         let here = session.engine.db.closed_here().unwrap_or(now);
         return Ok(ts.max(here).min(now));
     }
-    if ts > now {
+    if ts.wall_ms() > now.wall_ms() {
         return Err(invalid("cannot specify timestamp in the future"));
     }
+    // A time stands for the end of its millisecond, which may be the current one. Reading before
+    // that end would miss commits that a later read at the same time sees.
+    session.engine.env.clock.reach(ts).await;
     Ok(ts)
 }
 
