@@ -143,6 +143,9 @@ pub trait LocalServer: Send + Sync {
     /// effect, if a batch is needed.
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<Option<Bytes>>;
 
+    /// Like [`LocalServer::fast_lock`], for a key that is never written. Returns whether it has locked.
+    fn fast_lock_unwritten(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> bool;
+
     /// Releases a transaction's unreplicated locks on a key. Returns false, without effect, if a batch
     /// is needed.
     fn fast_unlock(&self, txn: &TxnMeta, key: &Bytes) -> bool;

@@ -240,7 +240,7 @@ impl SessionLocks {
         let since = self.sender.env.clock.now();
         let txn = TxnMeta { read_ts: since.raw(), write_ts: since.raw(), ..self.owner() };
         let mode = lock.mode(number, Replication::Async);
-        if self.sender.here().and_then(|here| here.fast_lock(&txn, key, mode)).is_none() {
+        if !self.sender.here().is_some_and(|here| here.fast_lock_unwritten(&txn, key, mode)) {
             return false;
         }
         self.note_pending(key, lock, number, since);

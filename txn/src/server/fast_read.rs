@@ -145,35 +145,11 @@ impl LocalServer for ServerState {
     }
 
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<Option<Bytes>> {
-        (!self.is_served_elsewhere(key, None)).then_some(())?;
-        let span = Span { start: key.clone(), end: keys::successor(key) };
-        let (_latch, eval) = self.try_latch(txn, span, true, None)?;
-        if mode.replicated
-            || self.ended.has(&txn.id)
-            || !self.locks.has_room(key, false)
-            || self.locks.may_be_spilled(key)
-            || !self.locks.admits(key, &txn.id, mode.strength(), None)
-            // The batch decides whether the transaction needs a new ID (ASYNC-LOCKS-7).
-            || mode.is_async
-                && *key == txn.anchor
-                && self.markers.creation(key, &txn.id, txn.min_ts) == Creation::Refused
-        {
-            return None;
-        }
-        let plain = self.reader(View::Leased(&eval, None), txn);
-        let reader = Reader { lock: Some(mode.strength()), ..plain };
-        let (value, mut outcome) = reader.value(key).ok().filter(|(_, it)| it.is_final())?;
-        let since = (mode.is_async || txn.stores_locks).then_some(reader.read_ts);
-        let lock = (mode.number, mode.strength());
-        // The lease check has just read the clock.
-        self.locks.acquire_since(key, &owned(txn), lock, self.env.clock.latest(), since);
-        self.reads.add_key(key, reader.read_ts, Some(&txn.id));
-        if self.env.tasks.observer().is_some() {
-            value.iter().for_each(|value| outcome.rows.push(key, value));
-            let get = Get { key: key.clone(), lock: true, mode: Some(mode) };
-            self.report_read(&eval, txn, RequestKind::Get(get), outcome);
-        }
-        Some(value)
+        self.lock_at_once(txn, key, mode, true)
+    }
+
+    fn fast_lock_unwritten(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> bool {
+        self.lock_at_once(txn, key, mode, false).is_some()
     }
 
     fn fast_unlock(&self, txn: &TxnMeta, key: &Bytes) -> bool {
@@ -221,6 +197,47 @@ impl LocalServer for ServerState {
 }
 
 impl ServerState {
+    fn lock_at_once(
+        &self,
+        txn: &TxnMeta,
+        key: &Bytes,
+        mode: LockMode,
+        may_have_versions: bool,
+    ) -> Option<Option<Bytes>> {
+        (!self.is_served_elsewhere(key, None)).then_some(())?;
+        let span = Span { start: key.clone(), end: keys::successor(key) };
+        let (_latch, eval) = self.try_latch(txn, span, true, None)?;
+        if mode.replicated
+            || self.ended.has(&txn.id)
+            || !self.locks.has_room(key, false)
+            || self.locks.may_be_spilled(key)
+            || !self.locks.admits(key, &txn.id, mode.strength(), None)
+            // The batch decides whether the transaction needs a new ID (ASYNC-LOCKS-7).
+            || mode.is_async
+                && *key == txn.anchor
+                && self.markers.creation(key, &txn.id, txn.min_ts) == Creation::Refused
+        {
+            return None;
+        }
+        let plain = self.reader(View::Leased(&eval, None), txn);
+        let reader = Reader { lock: Some(mode.strength()), ..plain };
+        let (value, mut outcome) = match may_have_versions || eval.has_intents {
+            true => reader.value(key).ok().filter(|(_, it)| it.is_final())?,
+            false => (None, Outcome::default()),
+        };
+        let since = (mode.is_async || txn.stores_locks).then_some(reader.read_ts);
+        let lock = (mode.number, mode.strength());
+        // The lease check has just read the clock.
+        self.locks.acquire_since(key, &owned(txn), lock, self.env.clock.latest(), since);
+        self.reads.add_key(key, reader.read_ts, Some(&txn.id));
+        if self.env.tasks.observer().is_some() {
+            value.iter().for_each(|value| outcome.rows.push(key, value));
+            let get = Get { key: key.clone(), lock: true, mode: Some(mode) };
+            self.report_read(&eval, txn, RequestKind::Get(get), outcome);
+        }
+        Some(value)
+    }
+
     fn try_latch(
         &self,
         txn: &TxnMeta,
