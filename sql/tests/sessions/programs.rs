@@ -100,6 +100,11 @@ async fn an_execution_allocates_little_and_sends_no_request() {
             ("select sum(k) from t where id between $1 and $1 + 99", 102),
             ("select id, g from t where k > $1 order by k limit 20", 215),
             (
+                "select id, row_number() over (order by id) from t where id between $1 and $1 + 19",
+                1,
+            ),
+            ("select id from t where id > $1 union all select g from kinds order by 1 limit 10", 1),
+            (
                 "select b.g, label from t a join t b on b.id = a.k join kinds on kinds.g = b.g where a.id = $1",
                 78,
             ),
@@ -191,6 +196,21 @@ async fn programs_give_the_rows_of_batches_in_the_same_order() {
         "select id, k from t where g = $1 + 5000000000 and k >= 570",
         "select id, k from t where g = $1 order by k desc limit 5",
         "select label from kinds where label > 'kind ' || $1::int order by label limit 2",
+        "select * from (select id, row_number() over (order by id) n from t) r where n <= 20 + $1",
+        "select id, rank() over w, dense_rank() over w, lag(s, 2, 'none') over w, sum(k) over w
+            from t where id between $1 and $1 + 40 window w as (partition by g order by k / 100)",
+        "select g, k, count(*) over (partition by g) from t where g >= $1 order by g limit 3",
+        "select k, count(*) over (partition by k) from t where k >= $1 order by k limit 40",
+        "select string_agg(s, '') filter (where g > 1) over w, avg(10 / g) filter (where g > 0) over w,
+            nth_value(k, 2) over w from t where id between $1 and $1 + 20
+            window w as (order by id rows between $1 preceding and 1 following exclude current row)",
+        "select max(id) over (order by k range between 9 preceding and $1 following),
+            ntile($1) over (order by k) from t where id between $1 and $1 + 20",
+        "select sum(id) over (order by g groups 1 preceding exclude ties), count(*) over ()
+            from t where id between $1 and $1 + 9",
+        "select id, s from t where id < $1 union all select g, label from kinds
+            order by id desc limit 10 offset 2",
+        "select id, s from t where id > $1 union all select g, label from kinds order by id limit 200",
     ];
     for (name, query) in queries.iter().enumerate() {
         for client in [&mut *compiled, &mut *batches] {

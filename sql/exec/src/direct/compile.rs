@@ -146,7 +146,7 @@ fn supports(node: &Node) -> bool {
         Node::Sort(sort) => {
             let is_known = match (sort.method, &*sort.input) {
                 (SortMethod::Whole | SortMethod::Incremental(_), _) => true,
-                (SortMethod::Merge, Node::Append(append)) => append.choice.is_some(),
+                (SortMethod::Merge, Node::Append(_)) => true,
                 (SortMethod::Concatenate, Node::Append(append)) => append.is_single(),
                 _ => false,
             };
@@ -173,6 +173,15 @@ fn supports(node: &Node) -> bool {
                     && (!call.distinct || can_group(&call.args))
             };
             sets.is_empty() && can_group(keys) && aggregates.iter().all(can_call)
+        }
+        Node::Window(window) => {
+            let is_built_in = |call: &AggregateCall| {
+                matches!(call.function.body, Body::Aggregate(_) | Body::Window(_))
+                    && !call.is_volatile()
+            };
+            can_group(&window.partition)
+                && can_sort(&window.order)
+                && window.calls.iter().all(is_built_in)
         }
         Node::Join(join) => {
             let compares_alike = |(left, right): &(Expr, Expr)| {
@@ -234,7 +243,7 @@ impl Compiler<'_> {
             | Node::Append(node::Append { choice: Some(_), .. }) => {
                 self.query.needs_statement = true
             }
-            Node::Aggregate(_) => self.query.calls_functions = true,
+            Node::Aggregate(_) | Node::Window(_) => self.query.calls_functions = true,
             Node::RecursiveUnion(union) => self.work_tables.push(union.number),
             _ => {}
         }

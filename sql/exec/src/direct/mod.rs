@@ -28,6 +28,7 @@ mod reduce;
 mod reference_tables;
 mod rows;
 mod subprograms;
+mod window;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};

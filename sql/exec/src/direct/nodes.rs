@@ -8,7 +8,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
 use super::frame::{Demand, Frame, Sink, Step, Stop, Waits};
-use super::index_read::IndexRead;
+use super::index_read::{IndexRead, MAX_ROWS};
 use super::reduce::Keys;
 use super::rows::RowList;
 use crate::eval::result_of_rows;
@@ -87,6 +87,7 @@ impl Frame<'_> {
             Node::Limit(limit) => return self.limit(limit, demand, sink),
             Node::Apply(apply) => return self.apply(node, apply, demand, sink),
             Node::Join(join) => return self.join(node, join, demand, sink),
+            Node::Window(window) => return self.window(window, demand, sink),
             Node::RecursiveUnion(union) => return self.recurse(union, demand, sink),
             Node::Materialize(node) if node.by.is_empty() && demand == Demand::All => {
                 self.once(&node.input)?
@@ -117,7 +118,7 @@ impl Frame<'_> {
                         if let Demand::First(rows) = demand {
                             limit = limit.min(rows);
                         }
-                        self.first_of_each(append, limit)?
+                        self.first_of_each(append, limit, demand)?
                     }
                     _ => self.sort_input(sort, limit)?,
                 };
@@ -161,8 +162,19 @@ impl Frame<'_> {
     }
 
     /// Returns the first rows of each ordered input. They include the first rows of the merge.
-    fn first_of_each(&mut self, append: &node::Append, rows: usize) -> Step<RowList> {
+    fn first_of_each(
+        &mut self,
+        append: &node::Append,
+        rows: usize,
+        demand: Demand,
+    ) -> Step<RowList> {
         let (inputs, mut all) = (self.inputs_of(append)?, RowList::default());
+        // The operator reads only a share of each input. Partitions are exempt, because a
+        // program has them only for each outer row, where the operator would take a round trip.
+        let is_wasteful = demand != Demand::All && rows.saturating_mul(inputs.len()) > MAX_ROWS;
+        if is_wasteful && append.choice.is_none() {
+            return Err(Stop::Many);
+        }
         let demand = if rows == usize::MAX { Demand::All } else { Demand::First(rows) };
         self.each(inputs.len(), |at, frame| {
             let rows = frame.collect(inputs[at], demand)?;

@@ -24,7 +24,7 @@ impl Keys {
         Keys(types.into_iter().map(|ty| (ty, false, false)).collect())
     }
 
-    fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
+    pub(super) fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
         for ((a, b), (ty, descending, nulls_first)) in a.iter().zip(b).zip(&self.0) {
             let (order, is_reversed) = match (a.is_null(), b.is_null()) {
                 (false, false) => (ty.compare(a, b), descending),

@@ -5,22 +5,25 @@
 
 mod frame;
 mod lazy;
+mod listed;
 mod segment;
 mod sliding;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;
 
-use sql_catalog::function::{Body, WindowFn, WindowRows};
+use sql_catalog::function::{Body, EvalContext, WindowFn, WindowRows};
 use sql_plan::{AggregateCall, node};
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
-use self::frame::{Frames, Offsets, PeerGroups, RowPosition, Rows, offsets};
+use self::frame::{Frames, PeerGroups, RowPosition, Rows, offsets};
+pub(crate) use self::frame::{Offsets, offset_exprs};
 use self::lazy::Growing;
-use self::segment::{CallSlots, RowReader, Segment, Segments, call_slots};
+pub(crate) use self::listed::ListedWindow;
+use self::segment::{Buffered, CallSlots, Segment, Segments, call_slots};
 use self::sliding::Sliding;
 use super::user_aggregate::State;
 use crate::batch::{Batch, BatchBuilder};
@@ -67,7 +70,7 @@ struct Partition {
 
 /// A window function's view of the partition.
 struct View<'a> {
-    rows: RefCell<&'a mut RowReader>,
+    rows: RefCell<&'a mut dyn Buffered>,
     place: &'a RowPosition<'a>,
     frame: &'a Rows,
     slots: &'a CallSlots,
@@ -77,6 +80,25 @@ struct View<'a> {
     known: &'a [((usize, usize), Datum)],
     /// The first one that the function has asked for in vain.
     missing: Cell<Option<(usize, usize)>>,
+}
+
+impl<'a> View<'a> {
+    fn new(
+        rows: &'a mut dyn Buffered,
+        place: &'a RowPosition<'a>,
+        frame: &'a Rows,
+        slots: &'a CallSlots,
+        known: &'a [((usize, usize), Datum)],
+    ) -> Self {
+        let (rows, error, missing) = (RefCell::new(rows), OnceCell::new(), Cell::new(None));
+        View { rows, place, frame, slots, error, known, missing }
+    }
+
+    /// Returns the function's result, and the volatile argument that it has missed.
+    fn call(self, function: &mut WindowFn) -> SqlResult<(Datum, Option<(usize, usize)>)> {
+        let value = function(&self);
+        Ok((self.error.into_inner().map_or(value, Err)?, self.missing.get()))
+    }
 }
 
 impl WindowRows for View<'_> {
@@ -122,6 +144,33 @@ struct Setup {
 }
 
 impl Partition {
+    fn new(node: &node::Window, setup: &Setup, count: usize) -> SqlResult<Partition> {
+        let calls = node.calls.iter().zip(&setup.slots);
+        let calls = calls.map(|(call, slots)| Call::new(call, slots, node));
+        Ok(Partition { count, calls: calls.collect::<SqlResult<_>>()?, ..Partition::default() })
+    }
+
+    /// Moves to the next row, and returns its position and frame.
+    fn advance<'g>(
+        &mut self,
+        node: &node::Window,
+        setup: &Setup,
+        groups: PeerGroups<'g>,
+        reader: &mut dyn Buffered,
+        ctx: &EvalContext<'_>,
+    ) -> SqlResult<(RowPosition<'g>, Rows)> {
+        let at = self.at;
+        if at == self.peers.end {
+            (self.peers, self.groups) = (at..groups.end_of(at), self.groups + 1);
+        }
+        let place = RowPosition { at, group: self.groups - 1, peers: self.peers.clone(), groups };
+        let mut key = |row: usize| reader.datum(setup.width, row);
+        let frame =
+            self.frames.of(&node.frame, &setup.offsets, &place, &node.order, &mut key, ctx)?;
+        self.at += 1;
+        Ok((place, frame))
+    }
+
     /// Replaces `row` with the calls' results for the next row.
     async fn next(
         &mut self,
@@ -131,16 +180,10 @@ impl Partition {
         row: &mut Row,
         run: &mut Run<'_>,
     ) -> SqlResult<()> {
-        let (ctx, reader, at) = (&run.ctx.eval, &mut segment.rows, self.at);
+        let (ctx, reader) = (&run.ctx.eval, &mut segment.rows);
         let groups =
             PeerGroups { starts: &segment.starts_group, base: reader.base, count: self.count };
-        if at == self.peers.end {
-            (self.peers, self.groups) = (at..groups.end_of(at), self.groups + 1);
-        }
-        let place = RowPosition { at, group: self.groups - 1, peers: self.peers.clone(), groups };
-        let mut key = |row: usize| reader.datum(setup.width, row);
-        let frame =
-            self.frames.of(&node.frame, &setup.offsets, &place, &node.order, &mut key, ctx)?;
+        let (place, frame) = self.advance(node, setup, groups, reader, ctx)?;
         row.clear();
         for (number, call) in self.calls.iter_mut().enumerate() {
             ctx.interrupt.spend(1)?;
@@ -187,20 +230,8 @@ impl Partition {
                     // again once a missing argument has been evaluated.
                     let mut known: Vec<((usize, usize), Datum)> = Vec::new();
                     loop {
-                        let (value, missing) = {
-                            let view = View {
-                                rows: RefCell::new(&mut *reader),
-                                place: &place,
-                                frame: &frame,
-                                slots,
-                                error: OnceCell::new(),
-                                known: &known,
-                                missing: Cell::new(None),
-                            };
-                            let value = function(&view);
-                            let missing = view.missing.get();
-                            (view.error.into_inner().map_or(value, Err)?, missing)
-                        };
+                        let (value, missing) =
+                            View::new(reader, &place, &frame, slots, &known).call(function)?;
                         let Some((there, nth)) = missing else { break value };
                         let Some(expr) = written.args.get(nth) else { break value };
                         let found = Box::pin(lazy::argument(expr, reader, there, run)).await?;
@@ -209,7 +240,6 @@ impl Partition {
                 }
             });
         }
-        self.at += 1;
         Ok(())
     }
 }
@@ -260,10 +290,7 @@ impl Window {
                 && let Some(count) = segment.partitions.pop_front()
             {
                 segment.rows.base += partition.count;
-                let calls = node.calls.iter().zip(&setup.slots);
-                let calls = calls.map(|(call, slots)| Call::new(call, slots, node));
-                let calls = calls.collect::<SqlResult<_>>()?;
-                *partition = Partition { count, calls, ..Partition::default() };
+                *partition = Partition::new(node, setup, count)?;
                 setup.held.clear();
             }
             partition.next(node, setup, segment, &mut row, run).await?;

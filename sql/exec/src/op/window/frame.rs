@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use arrow_buffer::BooleanBufferBuilder;
 use sql_catalog::function::{Body, EvalContext};
-use sql_plan::{Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit, SortKey};
+use sql_plan::{Expr, Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -101,15 +101,31 @@ impl PeerGroups<'_> {
 }
 
 /// The PRECEDING or FOLLOWING offsets of a frame's start and end.
-pub(super) type Offsets = [Option<Datum>; 2];
+pub(crate) type Offsets = [Option<Datum>; 2];
 
-/// Evaluates the offsets, which are the same for all rows.
+/// Returns the expressions of a frame's offsets, which are the same for all rows.
+pub(crate) fn offset_exprs(frame: &Frame) -> [Option<&Expr>; 2] {
+    [&frame.start, &frame.end].map(|bound| match bound {
+        FrameBound::Preceding(given) | FrameBound::Following(given) => Some(&given.value),
+        _ => None,
+    })
+}
+
+/// Evaluates and checks the offsets.
 pub(super) async fn offsets(frame: &Frame, run: &mut Run<'_>) -> SqlResult<Offsets> {
     let mut offsets = [None, None];
-    let bounds = [(&frame.start, "starting"), (&frame.end, "ending")];
-    for (offset, (bound, which)) in offsets.iter_mut().zip(bounds) {
-        let (FrameBound::Preceding(given) | FrameBound::Following(given)) = bound else { continue };
-        let value = run.eval(&given.value, &[]).await?;
+    for (at, expr) in offset_exprs(frame).into_iter().enumerate() {
+        let Some(expr) = expr else { continue };
+        offsets[at] = Some(run.eval(expr, &[]).await?);
+        check_offsets(frame, &offsets)?;
+    }
+    Ok(offsets)
+}
+
+/// Refuses an offset that is NULL or negative.
+pub(super) fn check_offsets(frame: &Frame, offsets: &Offsets) -> SqlResult<()> {
+    for (value, which) in offsets.iter().zip(["starting", "ending"]) {
+        let Some(value) = value else { continue };
         if value.is_null() {
             let text = format!("frame {which} offset must not be null");
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
@@ -118,9 +134,8 @@ pub(super) async fn offsets(frame: &Frame, run: &mut Run<'_>) -> SqlResult<Offse
             let text = format!("frame {which} offset must not be negative");
             return Err(SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, text));
         }
-        *offset = Some(value);
     }
-    Ok(offsets)
+    Ok(())
 }
 
 /// Computes the frames of a partition's rows in order, so the bounds only move forward.

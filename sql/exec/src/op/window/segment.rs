@@ -29,7 +29,7 @@ const CACHED_BLOCKS: usize = 8;
 pub(super) struct CallSlots {
     pub(super) args: Range<usize>,
     /// The slot after the arguments tells whether the row passes the call's FILTER.
-    has_filter: bool,
+    pub(super) has_filter: bool,
     /// True if the call is volatile. It then has no slots, because its arguments are not buffered.
     pub(super) is_lazy: bool,
 }
@@ -49,7 +49,15 @@ pub(super) fn call_slots(node: &node::Window, width: usize) -> Vec<CallSlots> {
     slots.collect()
 }
 
-/// Random access to buffered rows.
+/// Random access to the rows of the current partition.
+pub(super) trait Buffered {
+    fn datum(&mut self, slot: usize, row: usize) -> SqlResult<Datum>;
+
+    /// Returns a call's arguments for a row, or `None` if its FILTER rejects the row.
+    fn args(&mut self, call: &CallSlots, row: usize) -> SqlResult<Option<&[Datum]>>;
+}
+
+/// Buffered rows that may have spilled.
 pub(super) struct RowReader {
     spool: Spool,
     /// Blocks and their first rows, most recently used first.
@@ -80,14 +88,15 @@ impl RowReader {
         let (first, rows) = &self.cache[0];
         Ok((rows, row - first))
     }
+}
 
-    pub(super) fn datum(&mut self, slot: usize, row: usize) -> SqlResult<Datum> {
+impl Buffered for RowReader {
+    fn datum(&mut self, slot: usize, row: usize) -> SqlResult<Datum> {
         let (rows, at) = self.block(row)?;
         rows.datum(slot, at)
     }
 
-    /// Returns a call's arguments for a row, or `None` if its FILTER rejects the row.
-    pub(super) fn args(&mut self, call: &CallSlots, row: usize) -> SqlResult<Option<&[Datum]>> {
+    fn args(&mut self, call: &CallSlots, row: usize) -> SqlResult<Option<&[Datum]>> {
         let (_, at) = self.block(row)?;
         let rows = &self.cache[0].1;
         if call.has_filter && rows.datum(call.args.end, at)? != Datum::Bool(true) {

@@ -13,7 +13,7 @@ use sql_values::memory::{Reservation, heap_bytes};
 use sql_values::types::Datum;
 
 use super::frame::Rows;
-use super::segment::{CallSlots, RowReader};
+use super::segment::{Buffered, CallSlots};
 
 /// An aggregate that follows the frames of a partition's rows.
 pub(super) struct Sliding {
@@ -35,7 +35,7 @@ impl Sliding {
     pub(super) fn value(
         &mut self,
         rows: &Rows,
-        reader: &mut RowReader,
+        reader: &mut dyn Buffered,
         call: &CallSlots,
         ctx: &EvalContext<'_>,
         held: &mut Reservation,
@@ -80,7 +80,7 @@ impl Sliding {
     fn follow(
         &mut self,
         rows: &Rows,
-        reader: &mut RowReader,
+        reader: &mut dyn Buffered,
         call: &CallSlots,
         ctx: &EvalContext<'_>,
     ) -> SqlResult<bool> {
