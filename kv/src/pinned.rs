@@ -25,7 +25,7 @@ use std::sync::Arc;
 const DESCRIPTORS: &str = "/proc/self/fd";
 
 /// A pinned directory is no longer where it was opened.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("the directory {} was moved, replaced or deleted while it was in use", .0.display())]
 pub struct Moved(PathBuf);
 

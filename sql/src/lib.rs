@@ -46,7 +46,7 @@ pub mod catalog {
     pub use sql_schema::databases::all as all_databases;
     pub use sql_schema::keys::roles as roles_key;
     pub use sql_schema::store::{descriptors_of, roles_now};
-    pub use sql_schema::{decode_table, is_readable, restart, salvage};
+    pub use sql_schema::{damaged_catalog, decode_table, is_readable, restart, salvage};
 }
 
 /// The interface to backup locations, and its simulated implementation.

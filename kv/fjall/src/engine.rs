@@ -341,7 +341,7 @@ impl FjallEngine {
         let before = self.present();
         let batches = before.batches + 1;
         self.rows.invalidate(batches, |invalidate| {
-            ingest::write(&self.space, &*before, batch, &bulk, |key| {
+            ingest::write(&self.space, (&*before, self.db.seqno()), batch, &bulk, |key| {
                 self.note_progress();
                 invalidate(xxh3_64(key));
             })

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use kv::pinned::shown;
 
-use crate::manifest::OPTIONS_KEYSPACE;
+use crate::manifest::{OPTIONS_KEYSPACE, read_if_present};
 
 /// The files as they were when the store was opened.
 pub(crate) struct FixedFiles(Vec<(PathBuf, Vec<u8>)>);
@@ -35,6 +35,7 @@ impl FixedFiles {
     pub(crate) fn repair(&self) -> io::Result<Option<String>> {
         let mut damage = None;
         for (path, bytes) in &self.0 {
+            // fjall deletes replaced files of its options only when their last reader has ended.
             if read_if_present(path)?.is_some_and(|found| found != *bytes) {
                 // In place, because fjall keeps its tables open.
                 let mut file = File::options().write(true).open(path)?;
@@ -45,13 +46,5 @@ impl FixedFiles {
             }
         }
         Ok(damage)
-    }
-}
-
-/// fjall deletes replaced files of its options only when their last reader has ended.
-fn read_if_present(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        bytes => bytes.map(Some),
     }
 }

@@ -18,7 +18,8 @@ use kv::keys::Space;
 use crate::error::failure;
 use crate::tiers::Shape;
 
-/// See FJALL-INGEST-3.
+/// See FJALL-INGEST-3. Its value is empty, or a sequence number (8 bytes, little endian) between
+/// those of the batches before and after the ingestion (FJALL-REBUILD-2).
 pub(crate) const MARKER: &[u8] = &[Space::Store as u8, b'~'];
 /// The largest memtable that the writer flushes itself. Other batches wait meanwhile.
 const FLUSH_BYTES_MAX: u64 = 32 << 20;
@@ -78,10 +79,10 @@ pub(crate) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
 }
 
 /// Ingests a batch with its [`EngineBatch::sorted_bulk`], and passes each key to `on_write`. The
-/// caller excludes other writers, and `view` shows the current state.
+/// caller excludes other writers, `view` shows the current state, and `sequence` is the next number.
 pub(crate) fn write(
     space: &Keyspace,
-    view: &dyn EngineSnapshot,
+    (view, sequence): (&dyn EngineSnapshot, SeqNo),
     batch: &EngineBatch,
     bulk: &[Group<'_>],
     mut on_write: impl FnMut(&[u8]),
@@ -104,7 +105,8 @@ pub(crate) fn write(
         EngineOp::Put(key, value) => (&key[..], Some(&value[..])),
         EngineOp::Delete(key) => (&key[..], None),
     });
-    let mut sorted = BTreeMap::from([(MARKER, Some(&b""[..]))]);
+    let sequence = sequence.to_le_bytes();
+    let mut sorted = BTreeMap::from([(MARKER, Some(&sequence[..]))]);
     sorted.extend(points);
     let mut points = sorted.into_iter().peekable();
     for group in bulk {

@@ -1,6 +1,7 @@
 //! kv-fjall: the [`kv::engine`] of a real node. `docs/internals/storage.md` lists its workarounds.
 //!
-//! The modules in reading order: helpers, file formats, writes and compaction, reads, the engine.
+//! The modules in reading order: helpers, file formats, writes and compaction, reads, the engine,
+//! and the copy of a damaged store.
 
 mod error;
 mod read_pool;
@@ -37,6 +38,8 @@ mod view;
 mod snapshot;
 
 mod engine;
+mod rebuild;
 
 pub use engine::{FjallEngine, FjallOptions};
 pub use read_pool::ReadPool;
+pub use rebuild::rebuild;

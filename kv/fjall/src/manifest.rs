@@ -25,33 +25,45 @@ const CURRENT: &str = "current";
 /// The keyspace in which fjall stores the options of the others.
 pub(crate) const OPTIONS_KEYSPACE: &str = "keyspaces/0";
 
-/// The directories of the store's keyspaces. One without a manifest was never completed.
+/// The directories of the store's keyspaces. One without a manifest and tables was never completed.
 pub(crate) fn keyspaces(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(dir.join("keyspaces")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
     let mut found = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    found.retain(|keyspace| keyspace.join(CURRENT).exists());
+    // fjall would delete the tables of one that has lost its manifest.
+    let has_tables = |keyspace: &Path| {
+        fs::read_dir(keyspace.join("tables")).is_ok_and(|mut tables| tables.next().is_some())
+    };
+    found.retain(|keyspace| keyspace.join(CURRENT).exists() || has_tables(keyspace));
     Ok(found)
+}
+
+/// Returns the number of the manifest that `current` names, and its contents if they match the
+/// checksum. Returns `None` if `current` is missing or malformed.
+pub(crate) fn current(keyspace: &Path) -> io::Result<Option<(u64, Option<Vec<u8>>)>> {
+    let Some(current) = read_if_present(&keyspace.join(CURRENT))? else { return Ok(None) };
+    let mut rest = &current[..];
+    let (Ok(number), Ok(checksum), [0]) = (rest.try_get_u64_le(), rest.try_get_u128_le(), rest)
+    else {
+        return Ok(None);
+    };
+    let manifest = read_if_present(&keyspace.join(format!("v{number}")))?;
+    Ok(Some((number, manifest.filter(|manifest| xxh3_128(manifest) == checksum))))
+}
+
+pub(crate) fn read_if_present(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        bytes => bytes.map(Some),
+    }
 }
 
 /// Fails unless every manifest matches its checksum.
 pub(crate) fn verify(dir: &Path) -> Result<(), EngineError> {
     for keyspace in keyspaces(dir)? {
-        let current = fs::read(keyspace.join(CURRENT))?;
-        let mut rest = &current[..];
-        let (number, checksum) = (rest.try_get_u64_le(), rest.try_get_u128_le());
-        let is_intact = match (number, checksum, rest) {
-            (Ok(number), Ok(checksum), [0]) => {
-                match fs::read(keyspace.join(format!("v{number}"))) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-                    manifest => xxh3_128(&manifest?) == checksum,
-                }
-            }
-            _ => false,
-        };
-        if !is_intact {
+        if !matches!(current(&keyspace)?, Some((_, Some(_)))) {
             let what = format!("the manifest in {} fails its checksum", shown(&keyspace));
             return Err(EngineError::Corrupt(what));
         }

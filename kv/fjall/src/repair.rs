@@ -58,7 +58,7 @@ const TRAILER: &[u8] = b"FJL\x03";
 /// See FJALL-REPAIR-5. The value is empty in a store's first batch.
 pub(crate) const LINK_KEY: &[u8] = &[Space::Store as u8, b'~', b'j'];
 /// No store reaches this sequence number, and fjall panics on one twice as high.
-const SEQUENCE_MAX: u64 = 1 << 62;
+pub(crate) const SEQUENCE_MAX: u64 = 1 << 62;
 
 /// The result of scanning a journal.
 #[derive(Debug, PartialEq, Eq)]
@@ -70,9 +70,27 @@ struct JournalScan {
 }
 
 /// A valid batch.
-pub(crate) struct Batch {
+pub(crate) struct Batch<'a> {
     pub(crate) sequence: u64,
-    link: Option<u64>,
+    pub(crate) link: Option<u64>,
+    items: &'a [u8],
+}
+
+impl<'a> Batch<'a> {
+    pub(crate) fn items(&self) -> impl Iterator<Item = Item<'a>> {
+        let mut rest = self.items;
+        std::iter::from_fn(move || item(&mut rest)).filter(|item| !item.key.is_empty())
+    }
+}
+
+/// A write in a batch.
+#[derive(Default)]
+pub(crate) struct Item<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) stored: &'a [u8],
+    pub(crate) is_deletion: bool,
+    /// Set if the stored value is compressed with LZ4.
+    pub(crate) uncompressed_len: Option<usize>,
 }
 
 /// Follows the sequence numbers through a store's journals (FJALL-REPAIR-5).
@@ -178,7 +196,7 @@ impl Chain {
         // A crash may have undone the deletion of an old journal, but not of its successor.
         let mut is_adjacent = self.journal.replace(number).is_some_and(|last| last + 1 == number);
         let mut rest = bytes;
-        while let Some((Batch { sequence, link }, behind)) = batch(rest) {
+        while let Some((Batch { sequence, link, .. }, behind)) = batch(rest) {
             let is_linked = !is_adjacent || link.zip(self.last).is_none_or(|(to, last)| to == last);
             if !is_linked || self.last >= Some(sequence) || sequence > SEQUENCE_MAX {
                 return Err(damaged(path, bytes.len() - rest.len()));
@@ -190,39 +208,45 @@ impl Chain {
 }
 
 /// Reads one valid batch and returns the remaining bytes.
-pub(crate) fn batch(mut rest: &[u8]) -> Option<(Batch, &[u8])> {
+pub(crate) fn batch(mut rest: &[u8]) -> Option<(Batch<'_>, &[u8])> {
     if rest.try_get_u8().ok()? != 1 {
         return None;
     }
     let count = rest.try_get_u32_le().ok()?;
-    let mut batch = Batch { sequence: rest.try_get_u64_le().ok()?, link: None };
+    let (sequence, mut link) = (rest.try_get_u64_le().ok()?, None);
     let items = rest;
     for _ in 0..count {
-        let (key, value) = item(&mut rest)?;
+        let Item { key, stored, .. } = item(&mut rest)?;
         if key == LINK_KEY {
-            batch.link = value.try_into().ok().map(u64::from_le_bytes);
+            link = stored.try_into().ok().map(u64::from_le_bytes);
         }
     }
-    let checksum = xxh3_64(&items[..items.len() - rest.len()]);
+    let batch = Batch { sequence, link, items: &items[..items.len() - rest.len()] };
+    let checksum = xxh3_64(batch.items);
     let ended = rest.try_get_u8().ok()? == 3 && rest.try_get_u64_le().ok()? == checksum;
     rest.strip_prefix(TRAILER).filter(|_| ended).map(|rest| (batch, rest))
 }
 
-/// Takes one well-formed item, and returns its key and stored value.
-fn item<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+/// Takes one well-formed item.
+fn item<'a>(rest: &mut &'a [u8]) -> Option<Item<'a>> {
     match rest.try_get_u8().ok()? {
         2 => {
-            let _value_type = rest.try_get_u8().ok()?;
-            let _compression = rest.try_get_u8().ok()?;
+            let is_deletion = rest.try_get_u8().ok()? != 0;
+            let is_compressed = rest.try_get_u8().ok()? != 0;
             let _keyspace = rest.try_get_u64_le().ok()?;
             let key = rest.try_get_u16_le().ok()?;
-            let _value = rest.try_get_u32_le().ok()?;
+            let value = rest.try_get_u32_le().ok()?;
             let stored = rest.try_get_u32_le().ok()?;
-            Some((rest.split_off(..usize::from(key))?, rest.split_off(..stored as usize)?))
+            Some(Item {
+                key: rest.split_off(..usize::from(key))?,
+                stored: rest.split_off(..stored as usize)?,
+                is_deletion,
+                uncompressed_len: is_compressed.then_some(value as usize),
+            })
         }
         4 => {
             let _keyspace = rest.try_get_u64_le().ok()?;
-            Some((&[], &[]))
+            Some(Item::default())
         }
         _ => None,
     }

@@ -15,7 +15,7 @@
 //!
 //! A placeholder holds one tombstone with the block's last key and sequence number, so the index
 //! stays valid. A table in which both a data block and the index are beyond correction cannot be
-//! repaired, because nothing then tells the block's span.
+//! repaired, because nothing then tells the block's span. Only `rebuild` reads it.
 
 #![expect(clippy::disallowed_methods, reason = "the real engine's files are this module's subject")]
 
@@ -26,11 +26,12 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use kv::engine::EngineError;
 use kv::keys::successor;
 use kv::pinned::shown;
 use lsm_tree::coding::Decode;
+use lsm_tree::file::MAGIC_BYTES;
 use lsm_tree::table::block::decoder::ParsedItem;
 use lsm_tree::table::block::{BlockType, Header};
 use lsm_tree::table::{
@@ -66,6 +67,14 @@ pub(crate) struct Repair {
     /// The tail is damaged and was not in memory.
     pub(crate) is_unrepaired: bool,
     searches_left: usize,
+}
+
+/// The intact data blocks of a table file.
+pub(crate) struct DataBlocks {
+    pub(crate) extents: Vec<Range<usize>>,
+    pub(crate) codec: CompressionType,
+    /// The file is known to have had no others.
+    pub(crate) is_whole: bool,
 }
 
 fn extent(handle: &BlockHandle) -> Range<usize> {
@@ -129,7 +138,7 @@ fn placeholder(handle: &KeyedBlockHandle, codec: CompressionType) -> Option<Vec<
 /// Builds a filter block of `size` bytes that matches every key.
 fn full_filter(size: usize) -> Option<Vec<u8>> {
     // The filter and hash types are zero. The number of bits and of hashes follow.
-    let mut body = [&lsm_tree::file::MAGIC_BYTES[..], &[0, 0]].concat();
+    let mut body = [&MAGIC_BYTES[..], &[0, 0]].concat();
     let bits = size.checked_sub(HEADER + body.len() + 16).filter(|bytes| *bytes > 0)? * 8;
     body.put_u64_le(bits as u64);
     body.put_u64_le(1);
@@ -166,11 +175,23 @@ fn contents(end: &[u8], offset: u64) -> Option<&[u8]> {
     (xxh3_128(contents) == u128::from_le_bytes(*checksum)).then_some(contents)
 }
 
-/// Returns where a file's data blocks end, if its table of contents is intact.
-fn data_end(file: &[u8]) -> Option<usize> {
-    // A magic (4) and a count (4) precede the first section's offset (8), length (8) and name.
-    let (len, name) = contents(file, 0)?.get(16..)?.split_first_chunk()?;
-    name.starts_with(b"\x04\x00data").then(|| u64::from_le_bytes(*len) as usize)
+/// Finds a section of a table or manifest, if the file's table of contents is intact.
+pub(crate) fn section(file: &[u8], name: &[u8]) -> Option<Range<usize>> {
+    // A magic (4) and a count (4) precede the entries.
+    let mut rest = contents(file, 0)?.get(8..)?;
+    loop {
+        let (start, len) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);
+        let name_len = rest.try_get_u16_le().ok()?;
+        if rest.split_off(..usize::from(name_len))? == name {
+            return Some(start as usize..start.checked_add(len)? as usize);
+        }
+    }
+}
+
+/// Decodes an intact data block.
+pub(crate) fn decode_items(mut block: &[u8], codec: CompressionType) -> Option<Vec<InternalValue>> {
+    let block = DataBlock::new(Block::from_reader(&mut block, codec).ok()?);
+    Some(block.iter().map(|item| item.materialize(block.as_slice())).collect())
 }
 
 /// Reads a file from `offset` to its end.
@@ -182,7 +203,7 @@ pub(crate) fn read_from(path: &Path, offset: u64) -> io::Result<Vec<u8>> {
 }
 
 impl Repair {
-    fn read(path: &Path) -> io::Result<Repair> {
+    pub(crate) fn read(path: &Path) -> io::Result<Repair> {
         Ok(Repair {
             bytes: fs::read(path)?,
             corrected: Vec::new(),
@@ -305,9 +326,43 @@ impl Repair {
     }
 
     /// Decodes a data block.
-    fn items(&mut self, at: Range<usize>, codec: CompressionType) -> Option<Vec<InternalValue>> {
-        let block = DataBlock::new(self.check_block(at.clone()).then(|| self.block(at, codec))??);
-        Some(block.iter().map(|item| item.materialize(block.as_slice())).collect())
+    pub(crate) fn items(
+        &mut self,
+        at: Range<usize>,
+        codec: CompressionType,
+    ) -> Option<Vec<InternalValue>> {
+        self.check_block(at.clone()).then(|| decode_items(&self.bytes[at], codec))?
+    }
+
+    /// Finds the data blocks by their headers, without the index and the tail.
+    pub(crate) fn data_blocks(&mut self) -> DataBlocks {
+        let end = section(&self.bytes, b"data").map(|data| data.end);
+        let (mut extents, mut start, mut is_whole) = (Vec::new(), 0, true);
+        // Either the table of contents or the header of the first index block marks the end.
+        while extents.is_empty() || Some(start) != end {
+            start = match self.block_at(start) {
+                Some((at, BlockType::Data)) if self.check_block(at.clone()) => {
+                    extents.push(at.clone());
+                    at.end
+                }
+                Some((_, BlockType::Index)) if !extents.is_empty() => break,
+                damaged => {
+                    is_whole = false;
+                    let next = damaged.map(|(at, _)| at.end).or_else(|| self.next_header(start));
+                    let Some(next) = next else { break };
+                    next
+                }
+            };
+        }
+        // An uncompressed block starts with a byte that no LZ4 block can start with.
+        let first = extents.first().and_then(|at| self.block(at.clone(), CompressionType::Lz4));
+        let codec = if first.is_some() { CompressionType::Lz4 } else { CompressionType::None };
+        DataBlocks { extents, codec, is_whole }
+    }
+
+    fn next_header(&self, after: usize) -> Option<usize> {
+        let mut later = self.bytes.windows(HEADER).enumerate().skip(after + 1);
+        later.find(|(_, it)| it.starts_with(&MAGIC_BYTES) && header(it).is_some()).map(|(at, _)| at)
     }
 
     /// Returns the handles of all data blocks, unless the index is damaged.
@@ -414,27 +469,15 @@ pub(crate) fn rewrite_damaged(keyspace: &Path, is_thorough: bool) -> Result<(), 
 /// Returns false if a data block is damaged too.
 fn rewrite(keyspace: &Path, path: &Path, id: TableId) -> Result<bool, fjall::Error> {
     let (mut repair, new) = (Repair::read(path)?, keyspace.join("rewritten"));
-    let (mut blocks, mut start, end) = (Vec::new(), 0, data_end(&repair.bytes));
-    // Either the table of contents or the header of the first index block marks the end.
-    while blocks.is_empty() || Some(start) != end {
-        match repair.block_at(start) {
-            Some((at, BlockType::Data)) if repair.check_block(at.clone()) => {
-                start = at.end;
-                blocks.push(at);
-            }
-            Some((_, BlockType::Index)) if !blocks.is_empty() => break,
-            _ => return Ok(false),
-        }
-    }
-    // An uncompressed block starts with a byte that no LZ4 block can start with.
-    let is_compressed = repair.block(blocks[0].clone(), CompressionType::Lz4).is_some();
-    let codec = if is_compressed { CompressionType::Lz4 } else { CompressionType::None };
+    let DataBlocks { extents, codec, is_whole: true } = repair.data_blocks() else {
+        return Ok(false);
+    };
     if new.exists() {
         fs::remove_file(&new)?;
     }
     let writer = Writer::new(new.clone(), id, 0)?.use_data_block_compression(codec);
     let mut writer = writer.use_partitioned_index().use_partitioned_filter();
-    for at in blocks {
+    for at in extents {
         let Some(items) = repair.items(at, codec) else { return Ok(false) };
         items.into_iter().try_for_each(|item| writer.write(item))?;
     }

@@ -37,7 +37,7 @@ pub const INITIAL_INDEX: u64 = 10;
 pub const INITIAL_TERM: u64 = 5;
 
 /// The log can no longer be trusted. The node stops.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
     /// There is no room left on the disk.
     #[error("raft log failed: {0}")]

@@ -14,12 +14,14 @@ fn refuse<T>(reason: impl Into<String>) -> io::Result<T> {
 
 /// Returns `path` if it is a store, and otherwise the stores directly inside it.
 pub(super) fn find_stores(path: &Path) -> io::Result<Vec<PathBuf>> {
-    if path.join(IDENTITY_FILE).exists() {
+    let is_store =
+        |path: &Path| [IDENTITY_FILE, "data/keyspaces"].iter().any(|it| path.join(it).exists());
+    if is_store(path) {
         return Ok(vec![path.to_owned()]);
     }
     let mut stores = Vec::new();
     for entry in fs::read_dir(path)? {
-        stores.extend(Some(entry?.path()).filter(|path| path.join(IDENTITY_FILE).exists()));
+        stores.extend(Some(entry?.path()).filter(|path| is_store(path)));
     }
     stores.sort();
     if stores.is_empty() { refuse("the directory holds no store") } else { Ok(stores) }

@@ -3,6 +3,7 @@
 //! Built-in databases need no row. Of these, only `postgres` can be changed; a row without an ID
 //! marks it as dropped.
 
+use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME, MAINTENANCE, TEMPLATES};
 use sql_rows::OrSql;
@@ -93,13 +94,16 @@ pub(crate) fn decode_all(rows: Vec<txn::rows::Row>) -> SqlResult<Vec<Database>> 
     Ok(all)
 }
 
-/// Writes a database under its name.
-pub fn put(txn: &mut Txn, database: &Database) -> SqlResult<()> {
+pub(crate) fn encode(database: &Database) -> Bytes {
     let Database { id, name, first_owner, allows_connections, is_template, locale } =
         database.clone();
     let (id, locale) = (Some(id.0), locale.names().to_vec());
-    let record = Record { id, name, first_owner, allows_connections, is_template, locale };
-    txn.put(keys::database(&database.name), codec::encode(&record)).or_sql()
+    codec::encode(&Record { id, name, first_owner, allows_connections, is_template, locale })
+}
+
+/// Writes a database under its name.
+pub fn put(txn: &mut Txn, database: &Database) -> SqlResult<()> {
+    txn.put(keys::database(&database.name), encode(database)).or_sql()
 }
 
 /// Removes a database name.

@@ -93,6 +93,8 @@ pub mod schedules;
 pub mod store;
 
 pub mod image;
+
+pub mod damaged_catalog;
 pub mod recording;
 pub mod temporary;
 

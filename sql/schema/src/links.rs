@@ -19,7 +19,7 @@ use txn::version::Gate;
 use crate::{MAX_TABLES, codec, keys};
 
 /// Returns the link keys implied by a descriptor.
-fn links_of(table: &Descriptor) -> BTreeSet<Bytes> {
+pub(crate) fn links_of(table: &Descriptor) -> BTreeSet<Bytes> {
     let owner = table.sequence().and_then(|sequence| sequence.owner);
     let owned = owner.map(|owner| keys::owned(table.database, owner.table, owner.column, table.id));
     let used = table.columns().iter().flat_map(|column| {

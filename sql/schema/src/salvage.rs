@@ -89,11 +89,6 @@ impl SalvagedCatalog {
         }
     }
 
-    /// Returns whether [`Self::counters`] has the next object ID.
-    pub fn has_next_id(&self) -> bool {
-        self.counters.contains_key(&keys::next_id())
-    }
-
     /// Returns the spans of the sequence states that lie among the data.
     pub fn state_spans(&self) -> Vec<Range<Bytes>> {
         let with_data = self.sequences.iter().filter(|(_, sequence)| sequence.is_with_data);
@@ -108,7 +103,7 @@ impl SalvagedCatalog {
 }
 
 /// Decodes a descriptor's key.
-fn descriptor_of(key: &Bytes) -> Option<QualifiedTableId> {
+pub(crate) fn descriptor_of(key: &Bytes) -> Option<QualifiedTableId> {
     let id = keys::table_of(key)?;
     let named = DatabaseId(u32::from_be_bytes(*key.get(2..)?.first_chunk()?));
     let mut databases = [DatabaseId::FIRST, named].into_iter();

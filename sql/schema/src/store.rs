@@ -77,6 +77,7 @@ pub use publications::{MAX_PUBLICATIONS, PublicationLock};
 pub use publish::Staged;
 pub(crate) use publish::with_recording;
 pub use release::LockMark;
+pub(crate) use roles::roles_in;
 pub use roles::{MAX_ROLES, RoleChanges};
 pub use schemas::schema_exists;
 pub use shared::TableUse;
@@ -594,8 +595,8 @@ impl TxnCatalog {
         let is_finalized = txn.version().is_active(txn::version::Gate::NameOrder);
         table.path_ordered = sql_catalog::resolve::path_ordered(old, &table, is_finalized);
         self.carry_oids(txn, old, &mut table);
-        let named = old.map(roles::roles_in).unwrap_or_default();
-        roles::roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
+        let named = old.map(roles_in).unwrap_or_default();
+        roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
         codec::check_writable(old, &table, txn.version())?;
         self.check_outlives_nothing(&table)?;
         self.note_copied_types(old, &table);

@@ -152,14 +152,14 @@ impl<'a> Cut<'a> {
         Ok(())
     }
 
-    /// Copies the cut with its history (TXN-SALVAGE-3). Records and locks are left out. A surviving
-    /// key in `replaced` ends with the value given there.
+    /// Copies the cut with its history (TXN-SALVAGE-3). Records and locks are left out. A key in
+    /// `replaced` ends with the value given there, or deleted.
     pub fn write(
         &self,
         store: &mut NewStore<'_>,
-        replaced: &BTreeMap<Bytes, Bytes>,
+        replaced: &BTreeMap<Bytes, Option<Bytes>>,
     ) -> Result<Copied, EngineError> {
-        let mut copied = Copied::default();
+        let (mut copied, mut replaced) = (Copied::default(), replaced.clone());
         for piece in &self.pieces {
             let (Range { start, end }, mut batch) = (&piece.span, WriteBatch::default());
             for (entry, at) in mvcc::range_tombstones(&piece.data, start, end)? {
@@ -179,8 +179,8 @@ impl<'a> Cut<'a> {
                     if !copied.admit(version.ts, self.timestamp) {
                         continue;
                     }
-                    if let Some(value) = replaced.get(key).filter(|_| newest.is_none()) {
-                        version.value = Some(value.clone());
+                    if let Some(value) = replaced.remove(key) {
+                        version.value = value;
                     }
                     mvcc::put_version_over(&mut batch, key.clone(), &version, newest.as_ref());
                     newest.get_or_insert(version);
@@ -188,14 +188,18 @@ impl<'a> Cut<'a> {
                         store.insert(start, std::mem::take(&mut batch))?;
                     }
                 }
-                if let Some(value) = replaced.get(key).filter(|_| newest.is_none()) {
-                    let version = Version::new(self.timestamp, self.timestamp, Some(value.clone()));
-                    copied.admit(version.ts, self.timestamp);
-                    mvcc::put_version_over(&mut batch, key.clone(), &version, None);
-                }
                 Ok(())
             })?;
             store.insert(start, batch)?;
+        }
+        // The remaining keys have no version in the cut.
+        let ts = self.timestamp.min(copied.newest.next());
+        for (key, value) in replaced.into_iter().filter(|(_, value)| value.is_some()) {
+            let Some(piece) = self.survey.piece_of(&key) else { continue };
+            let mut batch = WriteBatch::default();
+            copied.admit(ts, self.timestamp);
+            mvcc::put_version_over(&mut batch, key, &Version::new(ts, ts, value), None);
+            store.insert(&piece.span.start, batch)?;
         }
         Ok(copied)
     }

@@ -7,7 +7,7 @@ use crate::clock::Timestamp;
 use crate::engine::{Engine, EngineBatch, EngineError, EngineSnapshot, FileChoice};
 use crate::ids::{NodeId, RangeId};
 use crate::lineage::Lineage;
-use crate::log::{LogError, RaftLog};
+use crate::log::{INITIAL_INDEX, LogError, RaftLog};
 use crate::range::bootstrap::{META_RANGE, StoreIdent, initial_ranges, read_ident};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::size::SizeScan;
@@ -59,7 +59,7 @@ impl Survivor {
     pub fn open_for_remains(
         engine: Arc<dyn Engine>,
         log: Result<Arc<dyn RaftLog>, LogError>,
-        ident: StoreIdent,
+        ident: Option<StoreIdent>,
     ) -> Result<Survivor, OpenError> {
         match find_lost(&*engine)? {
             Some(lost) => {
@@ -69,9 +69,15 @@ impl Survivor {
         }
     }
 
-    /// Treats a store that has lost its ranges' records as a damaged replica of all keys.
-    fn without_records(engine: Arc<dyn Engine>, ident: StoreIdent) -> Result<Survivor, OpenError> {
-        let ident = read_ident(&*engine)?.unwrap_or(ident);
+    /// Treats a store whose records cannot be trusted as a damaged replica of all keys.
+    pub fn without_records(
+        engine: Arc<dyn Engine>,
+        ident: Option<StoreIdent>,
+    ) -> Result<Survivor, OpenError> {
+        // The store's own record may be an older one, which a lost entry had replaced.
+        let known = ident.into_iter().chain(read_ident(&*engine)?);
+        let ident = known.max_by_key(|it| it.active_version.max(it.required_version));
+        let ident = ident.ok_or(OpenError::Empty)?;
         let (view, mut replicas) = (engine.snapshot(), BTreeMap::new());
         let mut lost = SpanSet::default();
         for range in initial_ranges(&[NodeId(ident.node_id)]) {
@@ -144,6 +150,18 @@ impl Survivor {
             lineage: Lineage::load(&*view)?,
             engine,
         })
+    }
+
+    /// Whether the engine may have lost synced entries that the log no longer has either.
+    pub fn has_lost_applied_entries(&self) -> Result<bool, LogError> {
+        let Ok(log) = &self.log else { return Ok(false) };
+        for range in log.groups() {
+            let applied = self.replicas.get(&range).map_or(INITIAL_INDEX, |it| it.applied.index);
+            if log.state(range)?.is_some_and(|group| group.truncated.0 > applied) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The store's node.

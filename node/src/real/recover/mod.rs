@@ -4,6 +4,7 @@
 //! timestamp. This module handles the directories. It works on copies and publishes the result by
 //! one rename, so an interruption changes neither the survivors nor the destination.
 
+mod engine;
 mod plan;
 mod source;
 
@@ -12,12 +13,14 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use kv::ids::NodeId;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::mutant::Mutant;
-use kv::range::bootstrap::{SYSTEM_PREFIX, StoreIdent};
+use kv::range::bootstrap::{DATA_PREFIX, KEYSPACE_END, SYSTEM_PREFIX, StoreIdent};
 use kv::store::salvage::{NewStore, Survey};
 use kv_fjall::FjallEngine;
+use sql::catalog::damaged_catalog::{Remains, Repairs};
 use sql::catalog::salvage::{SalvagedCatalog, is_needed};
 pub use txn::salvage::Mode;
 use txn::salvage::{Copied, Cut};
@@ -69,8 +72,7 @@ pub async fn recover(
     let RecoverOptions { stores, destination, .. } = options;
     let paths = source::find_all(stores)?;
     let staging = Staging::create(destination, &paths, "recovery").map_err(within(destination))?;
-    let keeps_remains = options.mode == Mode::BestEffort;
-    let mut sources = Sources::open(&paths, &staging, keeps_remains)?;
+    let mut sources = Sources::open(&paths, &staging, options)?;
     let no_mutation = |_: Mutant| false;
     let survey = Survey::take(&mut sources.survivors, &no_mutation)?;
     let cut = Cut::choose(&survey, options.mode, is_needed, &no_mutation)?;
@@ -79,7 +81,9 @@ pub async fn recover(
         // The survivors have seen every allocation.
         catalog.counters.clear();
     }
-    let plan = Plan { options, sources: &sources, survey: &survey, cut: &cut, catalog: &catalog };
+    let repairs = &repair_catalog(&survey, &cut)?;
+    let plan =
+        Plan { options, sources: &sources, survey: &survey, cut: &cut, catalog: &catalog, repairs };
     let text = plan.to_string();
     show(&text)?;
     plan.check()?;
@@ -108,14 +112,30 @@ fn read_catalog(cut: &Cut<'_>, sequence_gap: u64) -> Result<SalvagedCatalog> {
     failure.map_or(Ok(catalog), refuse)
 }
 
+fn repair_catalog(survey: &Survey, cut: &Cut<'_>) -> Result<Repairs> {
+    let mut damaged = survey.pieces.iter().filter(|it| it.is_damaged && is_needed(&it.span));
+    if !damaged.any(|piece| piece.span.start.first() < Some(&DATA_PREFIX)) {
+        return Ok(Repairs::default());
+    }
+    let mut remains = Remains::default();
+    let all = Bytes::from_static(&[SYSTEM_PREFIX])..Bytes::from_static(KEYSPACE_END);
+    cut.scan(&all, |key, value, _| match value {
+        Some(value) if key.first() == Some(&SYSTEM_PREFIX) => remains.add_record(key, value),
+        Some(_) => remains.add_row(key),
+        None => {}
+    })?;
+    remains.repair().or_else(|error| refuse(format!("the catalog: {}", error.message)))
+}
+
 async fn write_store(directory: &Path, plan: &Plan<'_>) -> Result<Recovered> {
     let (rng, sources) = (os_rng()?, plan.sources);
     let (cluster_id, version) = (rng.next_u64().max(1), sources.version());
     let engine = FjallEngine::open(directory.join("data"))?;
     let ident = StoreIdent::first(cluster_id, NEW_NODE).at_version(version);
     let mut store = NewStore::new(&engine, ident, plan.survey);
-    let mut replaced = plan.catalog.counters.clone();
-    replaced.extend(plan.catalog.slots.clone());
+    let advanced = plan.catalog.counters.iter().chain(&plan.catalog.slots);
+    let advanced = advanced.map(|(key, value)| (key.clone(), Some(value.clone())));
+    let replaced = advanced.chain(plan.repairs.writes.clone()).collect();
     let copied = plan.cut.write(&mut store, &replaced)?;
     store.finish(copied.newest, sources.clock_bound()).await?;
     RaftEngineLog::open(directory.join("log"))?;

@@ -8,6 +8,7 @@ use kv::clock::Timestamp;
 use kv::range::bootstrap::DATA_PREFIX;
 use kv::store::salvage::Survey;
 use kv::version::Gate;
+use sql::catalog::damaged_catalog::Repairs;
 use sql::catalog::salvage::{SalvagedCatalog, is_needed};
 use txn::salvage::{Cut, Mode};
 
@@ -22,6 +23,7 @@ pub(super) struct Plan<'a> {
     pub(super) survey: &'a Survey,
     pub(super) cut: &'a Cut<'a>,
     pub(super) catalog: &'a SalvagedCatalog,
+    pub(super) repairs: &'a Repairs,
 }
 
 impl Plan<'_> {
@@ -31,14 +33,6 @@ impl Plan<'_> {
             return refuse(
                 "the catalog has no surviving replica: give more stores, or restore a backup. If it \
                  is only damaged, --best-effort keeps what is readable",
-            );
-        }
-        // A new table would reuse the ID of a lost one, and show its rows.
-        if self.damaged().any(|span| span.start.first() < Some(&DATA_PREFIX))
-            && !self.catalog.has_next_id()
-        {
-            return refuse(
-                "too much of the catalog is lost: give more stores, or restore a backup",
             );
         }
         if self.missing().chain(self.damaged()).next().is_some() && !self.options.allow_missing_data
@@ -93,6 +87,9 @@ impl Plan<'_> {
             if store.is_outdated {
                 write!(f, "; an outdated copy")?;
             }
+            for finding in &directory.findings {
+                write!(f, "; {finding}")?;
+            }
             match &store.log {
                 Ok(_) => writeln!(f)?,
                 Err(why) => writeln!(f, "; its log is ignored ({why})")?,
@@ -108,7 +105,7 @@ impl Plan<'_> {
             let (start, end) = (span.start.escape_ascii(), span.end.escape_ascii());
             writeln!(f, "{state}: keys [{start}, {end}) of {}", self.describe(span))?;
         }
-        Ok(())
+        self.repairs.findings.iter().try_for_each(|finding| writeln!(f, "CATALOG: {finding}"))
     }
 
     fn write_loss(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

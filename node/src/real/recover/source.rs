@@ -2,6 +2,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,24 +13,57 @@ use kv::log::{LogError, RaftLog};
 use kv::range::bootstrap::StoreIdent;
 use kv::store::salvage::Survivor;
 use kv::version::ClusterVersion;
-use kv_fjall::FjallEngine;
 
-use super::{Result, refuse, within};
+use super::{RecoverOptions, Result, engine, refuse, within};
 use crate::real::os_rng;
 use crate::real::pki::CertsDir;
 use crate::real::rpc::Address;
-use crate::real::setup::{StoreFile, StoreSecrets, StoreState};
+use crate::real::setup::{SetupError, StoreFile, StoreSecrets, StoreState};
 use crate::real::staging::{IDENTITY_FILE, Staging, copy_tree, find_stores, lock_store};
-
-/// The error number of a failed read from a device.
-const EIO: i32 = 5;
 
 /// The original of a survivor.
 pub(super) struct SourceDirectory {
     pub(super) path: PathBuf,
     pub(super) address: Address,
     pub(super) is_secure: bool,
+    /// The damage that opening it has overcome.
+    pub(super) findings: Vec<String>,
     _lock: File,
+}
+
+/// The contents of a store's identity file.
+struct Identity {
+    ident: StoreIdent,
+    address: Address,
+    is_secure: bool,
+}
+
+impl Identity {
+    /// Returns `None` if the file is damaged or names no cluster. A start replaces a missing file
+    /// with one of the latter kind.
+    fn read(store: &Path, copy: &Path) -> Result<Option<Identity>> {
+        match copy_tree(&store.join(IDENTITY_FILE), &copy.join(IDENTITY_FILE)) {
+            Err(why) if is_lost(&why) => return Ok(None),
+            copied => copied?,
+        }
+        let file = match StoreFile::open(copy, &*os_rng()?) {
+            Err(SetupError::Damaged(_)) => return Ok(None),
+            file => file?,
+        };
+        let (StoreState::Member(node, known) | StoreState::Founded(node, known)) = file.state()
+        else {
+            return Ok(None);
+        };
+        Ok(known.get(*node).map(|member| Identity {
+            ident: StoreIdent::first(known.cluster_id, *node).at_version(known.version),
+            address: member.advertised,
+            is_secure: file.is_secure(),
+        }))
+    }
+}
+
+fn is_lost(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound || engine::is_unreadable(error)
 }
 
 /// One or more different stores of one cluster. Both lists have the same order.
@@ -48,11 +82,10 @@ pub(super) fn find_all(given: &[PathBuf]) -> Result<Vec<PathBuf>> {
 }
 
 impl Sources {
-    /// With `keeps_remains`, the stores also offer what is readable in their damaged spans.
     pub(super) fn open(
         paths: &[PathBuf],
         staging: &Staging,
-        keeps_remains: bool,
+        options: &RecoverOptions,
     ) -> Result<Sources> {
         // Refuse a running node before spending time on copies.
         let locks = paths.iter().map(|path| lock_store(path).map_err(within(path)));
@@ -60,40 +93,38 @@ impl Sources {
         let mut sources = Sources::default();
         for (index, (path, lock)) in paths.iter().zip(locks).enumerate() {
             let copy = staging.scratch(&format!("old{index}"));
-            sources.add(path, &copy, lock, keeps_remains).map_err(within(path))?;
+            sources.add(path, &copy, lock, options).map_err(within(path))?;
         }
         Ok(sources)
     }
 
-    fn add(&mut self, path: &Path, copy: &Path, lock: File, keeps_remains: bool) -> Result<()> {
-        for part in ["data", IDENTITY_FILE] {
-            copy_tree(&path.join(part), &copy.join(part))?;
-        }
-        let file = StoreFile::open(copy, &*os_rng()?)?;
-        let member = match file.state() {
-            StoreState::Member(node, known) | StoreState::Founded(node, known) => {
-                let ident = StoreIdent::first(known.cluster_id, *node).at_version(known.version);
-                known.get(*node).map(|member| (member, ident))
-            }
-            StoreState::Waiting => None,
-        };
-        let Some((member, ident)) = member else {
-            return refuse("the store belongs to no cluster");
-        };
+    fn add(
+        &mut self,
+        path: &Path,
+        copy: &Path,
+        lock: File,
+        options: &RecoverOptions,
+    ) -> Result<()> {
+        fs::create_dir(copy)?;
+        let identity = Identity::read(path, copy)?;
         let log = match copy_tree(&path.join("log"), &copy.join("log")) {
             Ok(()) => RaftEngineLog::open(copy.join("log")),
-            Err(why)
-                if why.kind() == io::ErrorKind::NotFound || why.raw_os_error() == Some(EIO) =>
-            {
-                Err(LogError::Io(why.to_string()))
-            }
+            Err(why) if is_lost(&why) => Err(LogError::Io(why.to_string())),
             Err(error) => return Err(error.into()),
         };
         let log = log.map(|log| Arc::new(log) as Arc<dyn RaftLog>);
-        let engine = Arc::new(FjallEngine::open(copy.join("data"))?);
-        let survivor = match keeps_remains {
-            true => Survivor::open_for_remains(engine, log, ident)?,
-            false => Survivor::open(engine, log)?,
+        let ident = identity.as_ref().map(|identity| identity.ident.clone());
+        let (survivor, finding) = engine::open(&path.join("data"), copy, (log, ident), options)?;
+        let mut findings = Vec::from_iter(finding);
+        let (address, is_secure) = match identity {
+            Some(identity) => (identity.address, identity.is_secure),
+            None => {
+                // Every secure store has this directory, even with a separate `--certs-dir`.
+                let is_secure = StoreSecrets::of(path).directory().0.exists();
+                let mode = if is_secure { "secure" } else { "insecure" };
+                findings.push(format!("{IDENTITY_FILE} is lost, so it is taken to be {mode}"));
+                (Address::Ip((Ipv4Addr::LOCALHOST, 1).into()), is_secure)
+            }
         };
         for (other, directory) in self.survivors.iter().zip(&self.directories) {
             let other_path = directory.path.display();
@@ -107,8 +138,9 @@ impl Sources {
         self.survivors.push(survivor);
         self.directories.push(SourceDirectory {
             path: path.to_owned(),
-            address: member.advertised,
-            is_secure: file.is_secure(),
+            address,
+            is_secure,
+            findings,
             _lock: lock,
         });
         Ok(())

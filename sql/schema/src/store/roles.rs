@@ -69,7 +69,7 @@ pub(super) struct Edit {
 }
 
 /// Returns the roles that own, or have privileges on, an object or one of its parts.
-pub(super) fn roles_in(table: &Descriptor) -> BTreeSet<u32> {
+pub(crate) fn roles_in(table: &Descriptor) -> BTreeSet<u32> {
     let of_rights = |rights: &Rights| {
         let grants = rights.grants.iter().flatten();
         Vec::from_iter(grants.flat_map(|it| [it.grantee, it.grantor]).chain([rights.owner]))
