@@ -18,8 +18,8 @@
 //! - PG-3. After an extended-protocol error, all messages except Terminate are skipped until Sync.
 //! - PG-4. A statement's output can be discarded until its first byte is sent ([`sink`]).
 //! - PG-5. Shutdown waits for the running statement, and for its Sync if already received. A cancel
-//!   request drops the statement and asks the session for the outcome. An unknown outcome is
-//!   reported as 40003, never as an abort.
+//!   request drops the statement, unless that is finding out the outcome of its commit. An unknown
+//!   outcome is reported as 40003, never as an abort.
 //! - PG-6. A connection is in the cancel table for exactly its lifetime.
 //! - PG-7. An implicit transaction commits at Sync, or with its last statement if Sync has already
 //!   arrived. ReadyForQuery follows the commit. Nothing commits if the client disconnects without

@@ -8,6 +8,7 @@ use sql_statement::context::conflict;
 use sql_statement::context::transaction::State;
 use sql_values::accounts;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Mutant;
 
 use super::cursor::plpgsql;
 use super::faults::INJECTED_RETRY;
@@ -206,9 +207,11 @@ impl Session {
         self.audit.may_have_committed = true;
         let span = spans::commit();
         let reader_id = self.resources.transaction_id.get().filter(|_| !open.txn.has_writes());
-        let result = open.commit().await;
+        let is_droppable = self.engine.env.mutation(Mutant::CancelledTakenForUndone);
+        let result = open.commit((!is_droppable).then_some(&self.interrupt)).await;
         if let Some(id) = reader_id.filter(|_| result.is_ok()) {
-            self.engine.leases.transaction_ids().note_reader_committed(&id).await;
+            let noted = self.engine.leases.transaction_ids().note_reader_committed(&id);
+            self.interrupt.await_outcome(Box::pin(noted).as_mut()).await;
         }
         drop(span);
         self.audit.may_have_committed = result

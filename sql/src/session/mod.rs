@@ -517,7 +517,14 @@ impl Session {
             self.forbid_scope_retry();
         }
         self.running.awaits_unlock = true;
-        self.resources.advisory.settled(&self.engine.env.clock).await;
+        {
+            let settled = std::pin::pin!(self.resources.advisory.settled(&self.engine.env.clock));
+            match self.state {
+                // The transaction has ended, so an interrupt ends only this wait.
+                State::Idle => _ = self.interrupt.until_raised(settled).await,
+                _ => settled.await,
+            }
+        }
         self.running.awaits_unlock = false;
     }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use sql_values::interrupt::{Interrupt, Reason};
 use txn::Clock;
 
-/// Returns `None` if `work` was dropped because of `limit`. A call that may commit is asked to stop
-/// instead, because only it can find out its outcome (CALL-3).
+/// Returns `None` if `work` was dropped because of `limit`. Work that may commit is asked to stop
+/// instead, because only it can find out its outcome (CALL-3, INTERRUPT-6).
 pub(super) async fn within<T>(
     clock: &Clock,
     interrupt: &Interrupt,

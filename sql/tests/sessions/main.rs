@@ -37,6 +37,7 @@ mod global_keys;
 mod idle_writers;
 mod indexed;
 mod ingestion;
+mod interrupted_commits;
 mod job_history;
 mod job_queue;
 mod jobs;

@@ -14,15 +14,20 @@
 //! - INTERRUPT-5. Work counts depend only on the statement and its data, so simulations yield at
 //!   the same points in every run. Only the timeout depends on the clock. Work that a cache may
 //!   save is counted apart ([`Interrupt::spend_on_cache`]).
+//! - INTERRUPT-6. A commit outlasts a cancel request or timeout by up to `OUTCOME_WAIT`, so that
+//!   the client learns its outcome.
 //!
 //! HAZARD: a loop that reports no work is bounded only by the size of its input, and so by the
 //! statement's memory limit. Superlinear loops must report work.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
+use std::task::Poll;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, select};
 
 use crate::error::{SqlError, SqlResult, SqlState};
 
@@ -37,6 +42,8 @@ const HAND_OVER: u32 = 16_384;
 const UNIT_BYTES: usize = 4_096;
 /// Interval between interrupt checks while a statement sleeps.
 const WAIT: Duration = Duration::from_millis(20);
+/// See INTERRUPT-6. The leases of a failed node move within this time.
+const OUTCOME_WAIT: Duration = Duration::from_secs(5);
 /// No deadline.
 const NEVER: u64 = u64::MAX;
 
@@ -281,6 +288,36 @@ impl Interrupt {
             }
             world.sleep(left.min(WAIT)).await;
         }
+    }
+
+    /// Returns `None` if the statement is interrupted while `work` waits. Whoever raises the interrupt
+    /// must then poll the statement instead of dropping it ([`Interrupt::answers_cancel`]).
+    pub async fn until_raised<T>(&self, mut work: Pin<&mut impl Future<Output = T>>) -> Option<T> {
+        let mut answers = None;
+        poll_fn(|context| match work.as_mut().poll(context) {
+            Poll::Ready(done) => Poll::Ready(Some(done)),
+            Poll::Pending if self.check().is_err() => Poll::Ready(None),
+            Poll::Pending => {
+                answers.get_or_insert_with(|| self.commits_unless_cancelled());
+                Poll::Pending
+            }
+        })
+        .await
+    }
+
+    /// Runs a commit, and keeps an interrupt from dropping it for a while (INTERRUPT-6).
+    pub async fn await_outcome<T>(&self, mut commit: Pin<&mut impl Future<Output = T>>) -> T {
+        if let Some(done) = self.until_raised(commit.as_mut()).await {
+            return done;
+        }
+        if let Some(world) = &self.0.world {
+            let _answers = self.commits_unless_cancelled();
+            let waited = select(commit.as_mut(), world.sleep(OUTCOME_WAIT)).await;
+            if let Either::Left((done, _)) = waited {
+                return done;
+            }
+        }
+        commit.await
     }
 }
 

@@ -49,6 +49,8 @@ pub(super) struct WaitOptions {
     pub(super) is_victim: bool,
     /// The wait that the statement began on another node, and its start.
     pub(super) inherited: Option<Box<(Ticket, Duration)>>,
+    /// See [`Txn::stop_waiting_when`].
+    is_cancelled: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 impl WaitOptions {
@@ -67,6 +69,7 @@ impl WaitOptions {
             survives_deadlocks: false,
             is_victim: false,
             inherited: None,
+            is_cancelled: None,
         }
     }
 }
@@ -179,9 +182,12 @@ pub(crate) fn report_wait(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
 impl Txn {
     /// Returns how long the next batch may wait at the server, or `LockTimeout`.
     pub(super) fn wait_budget(&self, wait: &LockWait) -> Result<Duration, TxnError> {
-        // Only a transaction that waits can be in a cycle. Reports expire, so each round repeats
-        // them.
         if !wait.last.is_empty() {
+            if self.waits.is_cancelled.as_ref().is_some_and(|is_cancelled| is_cancelled()) {
+                return Err(TxnError::LockTimeout);
+            }
+            // Only a transaction that waits can be in a cycle. Reports expire, so each round repeats
+            // them.
             let waiter = wait.waiter(self.state.meta.clone());
             for blocked in self.waits.session.iter().chain(self.waits.main.as_deref()) {
                 report_wait(&self.sender, blocked, &waiter);
@@ -235,6 +241,12 @@ impl Txn {
     /// Sets the lock timeout. `None` waits indefinitely.
     pub fn set_lock_timeout(&mut self, limit: Option<Duration>) {
         self.waits.timeout = limit;
+    }
+
+    /// Makes lock waits end with `LockTimeout` once `is_cancelled` holds. A commit that ends so has a
+    /// known outcome (TXN-WAIT-1), unlike one that is dropped.
+    pub fn stop_waiting_when(&mut self, is_cancelled: Box<dyn Fn() -> bool + Send + Sync>) {
+        self.waits.is_cancelled = Some(is_cancelled);
     }
 
     /// Sets whether a deadlock only ends the wait, as a lock timeout does. The caller must then roll

@@ -52,7 +52,8 @@ impl Run for SetClusterSetting {
         // Its own transaction lets the statement undo a cluster-wide read-only default.
         let _commits = session.interrupt.commits();
         session.running.commits_apart = true;
-        change_setting(&engine.db, change).await.or_sql()?;
+        let mut commit = Box::pin(change_setting(&engine.db, change));
+        session.interrupt.await_outcome(commit.as_mut()).await.or_sql()?;
         session.running.commits_apart = false;
         let user = session.client.login.name();
         tracing::info!(?user, change = ?message, "a cluster setting was changed");

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
 use sql_system::session_objects::SessionObjects;
 use sql_system::settings::{Assignment, Assignments, Modes, Saved};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
 use txn::db::{Isolation, KeyScope, Savepoint, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
@@ -521,15 +523,30 @@ impl OpenTxn {
         self.ending = true;
     }
 
-    /// Commits and returns the timestamp. The transaction ends even on failure.
+    /// Commits and returns the timestamp. The transaction ends even on failure. A client's commit
+    /// reports its true outcome despite that client's `interrupt` (INTERRUPT-6).
     #[txn::boxed]
-    pub async fn commit(&mut self) -> SqlResult<Timestamp> {
+    pub async fn commit(&mut self, interrupt: Option<&Interrupt>) -> SqlResult<Timestamp> {
         self.ending = true;
         if let Some(ts) = self.committed_elsewhere {
             self.catalog.commit_settled(Some(ts));
             return Ok(ts);
         }
         self.catalog.bind_commit(&mut self.txn).await?;
+        if let Some(interrupt) = interrupt.filter(|_| self.txn.has_writes()).cloned() {
+            self.txn.stop_waiting_when(Box::new(move || interrupt.check().is_err()));
+        }
+        let sent = pin!(self.send_commit());
+        let Some(interrupt) = interrupt else { return sent.await.or_sql() };
+        let result = interrupt.await_outcome(sent).await;
+        if let Err(TxnError::LockTimeout | TxnError::Retry { .. }) = result {
+            // The interrupt has ended the lock wait, or rules out another attempt.
+            interrupt.check()?;
+        }
+        result.or_sql()
+    }
+
+    async fn send_commit(&mut self) -> Result<Timestamp, TxnError> {
         self.committing = true;
         let mut result = self.txn.commit().await;
         if result == Err(TxnError::Ambiguous) && self.txn.mutation(Mutant::UnknownSaidRetry) {
@@ -549,7 +566,7 @@ impl OpenTxn {
         if result != Err(TxnError::Ambiguous) {
             self.catalog.commit_settled(result.as_ref().ok().copied());
         }
-        result.or_sql()
+        result
     }
 
     /// Returns whether a commit was requested, which ends the transaction regardless of outcome.

@@ -504,8 +504,8 @@ async fn end(open: &mut OpenTxn, call: &Call, terms: &LoanTerms, output: &Output
     let is_complete = output.notifications.is_empty() && output.assigned.is_empty();
     if output.error.is_none() && is_complete && terms.declined().is_none() {
         if terms.may_commit() && open.txn.take_over_commit(&encoded).await {
-            committed = open.commit().await.ok();
-        } else if call.may_end && open.txn.has_only_read() && open.commit().await.is_ok() {
+            committed = open.commit(None).await.ok();
+        } else if call.may_end && open.txn.has_only_read() && open.commit(None).await.is_ok() {
             return CallReply::of_read(encoded);
         }
     }
