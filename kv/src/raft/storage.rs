@@ -190,12 +190,15 @@ impl GroupStorage {
     pub(crate) fn truncated_index(&self) -> u64 {
         self.truncated.0
     }
-}
 
-fn to_raft(error: LogError) -> Error {
-    match error {
-        LogError::NoEntry { .. } => Error::Store(StorageError::Unavailable),
-        other => Error::Store(StorageError::Other(Box::new(other))),
+    /// Converts the error of a read that begins at `index`.
+    fn to_raft(&self, index: u64, error: LogError) -> Error {
+        Error::Store(match error {
+            LogError::NoEntry { .. } => StorageError::Unavailable,
+            // A leader then sends a snapshot instead (LOG-REPAIR-1).
+            LogError::Corrupt(_) if index <= self.applied.0 => StorageError::Compacted,
+            other => StorageError::Other(Box::new(other)),
+        })
     }
 }
 
@@ -216,7 +219,7 @@ impl Storage for GroupStorage {
             return Err(Error::Store(StorageError::Compacted));
         }
         let max_bytes = max_size.into().unwrap_or(u64::MAX);
-        self.read(low, high, max_bytes).map_err(to_raft)
+        self.read(low, high, max_bytes).map_err(|error| self.to_raft(low, error))
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
@@ -231,7 +234,11 @@ impl Storage for GroupStorage {
         }
         match self.recent.term(index) {
             Some(term) => Ok(term),
-            None => self.log.term(self.range, index).map_err(to_raft),
+            None => match self.log.term(self.range, index) {
+                // Raft must know the term of a truncation point.
+                Err(LogError::Corrupt(_)) if index == self.applied.0 => Ok(self.applied.1),
+                read => read.map_err(|error| self.to_raft(index, error)),
+            },
         }
     }
 

@@ -2,7 +2,8 @@
 //! ignores it, so that other replicas take over. They also track running writes for
 //! [`crate::store::stall`].
 //!
-//! A damaged block of the engine is the exception: see [`crate::store::damage`].
+//! The exceptions are a damaged block of the engine ([`crate::store::damage`]), and a damaged log entry
+//! that is already applied (LOG-REPAIR-1).
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -197,6 +198,25 @@ fn watch_log<T>(shared: &SharedRef, result: Result<T, LogError>) -> Result<T, Lo
     })
 }
 
+impl FailStopLog {
+    /// Watches a read that begins at `index`. Damage to an applied entry only starts a repair
+    /// (LOG-REPAIR-1).
+    fn watch_read<T>(
+        &self,
+        (range, index): (RangeId, u64),
+        result: Result<T, LogError>,
+    ) -> Result<T, LogError> {
+        let is_applied =
+            || self.shared.published(range).is_some_and(|it| it.applied_index >= index);
+        if matches!(result, Err(LogError::Corrupt(_))) && is_applied() {
+            self.shared.scrub.is_log_suspect.store(true, Ordering::Relaxed);
+            self.shared.scrub.due.notify_one();
+            return result;
+        }
+        watch_log(&self.shared, result)
+    }
+}
+
 impl Engine for FailStopEngine {
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         let backlog = self.engine.backlog()?;
@@ -290,11 +310,11 @@ impl RaftLog for FailStopLog {
         high: u64,
         max_bytes: u64,
     ) -> Result<Vec<Entry>, LogError> {
-        watch_log(&self.shared, self.log.entries(range, low, high, max_bytes))
+        self.watch_read((range, low), self.log.entries(range, low, high, max_bytes))
     }
 
     fn term(&self, range: RangeId, index: u64) -> Result<u64, LogError> {
-        watch_log(&self.shared, self.log.term(range, index))
+        self.watch_read((range, index), self.log.term(range, index))
     }
 
     fn is_in_the_way(&self, range: RangeId) -> bool {

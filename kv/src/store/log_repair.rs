@@ -3,6 +3,9 @@
 //! A replica needs no entry that its engine has durably applied. It therefore truncates its log
 //! beyond the damage, whatever its leader has decided, and the log copies the rest to new files. A
 //! follower that still needed those entries gets a snapshot.
+//!
+//! - LOG-REPAIR-1. If Raft meets an applied entry's damage first, the entry counts as truncated
+//!   already, and the scrub checks the log at once. Damage to any other entry stops the store.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

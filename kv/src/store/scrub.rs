@@ -119,6 +119,9 @@ impl Scrubber {
         let mut result = self.save();
         while result.is_ok() && shared.failure.get().is_none() {
             shared.views().forget_old(clock.monotonic());
+            if shared.scrub.is_log_suspect.swap(false, Ordering::Relaxed) {
+                self.check_other_files().await;
+            }
             let requested = {
                 let mut requested = shared.scrub.requested();
                 requested.is_running = requested.pending.is_some();

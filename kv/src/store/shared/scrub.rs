@@ -1,6 +1,6 @@
 //! The state that the scrub (`store::scrub`) shares with requests and metrics.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 
 use tokio::sync::Notify;
@@ -15,8 +15,10 @@ pub(crate) type FileChecker = Box<dyn Fn() -> Option<(String, bool)> + Send + Sy
 #[derive(Default)]
 pub(crate) struct Scrub {
     requested: Mutex<RequestedCheck>,
-    /// A check was requested, or the settings have changed.
+    /// A check was requested, the log is suspect, or the settings have changed.
     pub(crate) due: Notify,
+    /// A read has met a damaged entry since the log was last checked.
+    pub(crate) is_log_suspect: AtomicBool,
     /// When the last round ended, or else when the first began, in Unix milliseconds.
     pub(crate) completed_ms: AtomicU64,
     pub(crate) node_files: OnceLock<FileChecker>,
