@@ -119,8 +119,12 @@ const LONG_TESTS: &[Task] = &[
     task("many-locks", "Lock and reference ten million rows, with bounds on memory and CPU time", &[
         "LOCKED_ROWS=10000000 cargo test --release --locked -p meridian --test processes many_locks -- --ignored --nocapture",
     ]),
-    task("sick-node", "Compare the p99 beside a node that is paused 90% of the time with that beside a dead one", &[
+    task("sick-node", "Compare the p99 beside a node that is full, or paused 90% of the time, with that beside a dead one (needs unshare)", &[
         "cargo test --release --locked -p meridian --test processes a_mostly_paused_node -- --ignored --nocapture",
+        "unshare -rm cargo test --release --locked -p meridian --test processes a_full_node -- --ignored --nocapture",
+    ]),
+    task("every-block", "Destroy each block of a small store in turn, and follow the manual", &[
+        "cargo test --locked -p meridian --test processes every_destroyed_block -- --ignored --nocapture",
     ]),
     task("terminal", "The interactive shell and the demo (needs tmux and less)", &[
         "cargo test --locked -p meridian --test processes terminal:: -- --ignored",

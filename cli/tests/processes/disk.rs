@@ -1,6 +1,7 @@
 //! Tests of full disks and corrupted files.
 
 mod damage;
+mod every_block;
 mod remedies;
 
 use std::process::Command;

@@ -1,5 +1,9 @@
-//! The other two nodes must keep serving while one is frozen, slow, partitioned or shut down.
+//! The other two nodes must keep serving while one is frozen, slow, full, partitioned or shut down.
 
+use std::fs::File;
+use std::io::Read;
+use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -157,22 +161,104 @@ async fn p99_of_the_others(addresses: &[String], time: Duration) -> Duration {
     times[times.len() * 99 / 100]
 }
 
+/// Creates the table of [`p99_of_the_others`], and waits until the first node has a lease to lose.
+fn prepare_sickness(cluster: &Cluster) {
+    cluster.node(0).sql("CREATE TABLE t (id bigint PRIMARY KEY, writer bigint NOT NULL)");
+    cluster.node(0).sql("INSERT INTO t SELECT id, 0 FROM generate_series(0, 3) id");
+    // Leases follow the workload.
+    wait_until("a lease on the first node", || {
+        cluster.node(0).sql(&"SELECT writer FROM t WHERE id = 0;".repeat(500));
+        metric(cluster.http_address(0), "meridian_leases") > 0
+    });
+}
+
+/// A small file system in memory, unmounted on drop.
+struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    /// It is somewhat larger than the smallest disk reserve.
+    const MIB: u64 = 320;
+
+    fn mount(path: PathBuf) -> SmallDisk {
+        std::fs::create_dir(&path).unwrap();
+        let options = format!("size={}m,mode=700", Self::MIB);
+        let mount =
+            Command::new("mount").args(["-t", "tmpfs", "-o", &options, "none"]).arg(&path).status();
+        assert!(mount.unwrap().success(), "cannot mount: run the test under unshare -rm");
+        SmallDisk(path)
+    }
+
+    /// Takes up to this much space, as another program would.
+    fn fill(&self, name: &str, mib: u64) -> std::io::Result<u64> {
+        let mut file = File::create(self.0.join(name))?;
+        std::io::copy(&mut std::io::repeat(1).take(mib << 20), &mut file)
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg(&self.0).status();
+    }
+}
+
+#[test]
+#[ignore = "mounts a file system, and compares latencies: cargo xtask sick-node"]
+fn a_full_node_costs_no_more_than_a_dead_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(directory.path().join("0"));
+    let mut cluster = Cluster::start(directory.path());
+    prepare_sickness(&cluster);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let addresses = cluster.sql_addresses().to_vec();
+    let p99 =
+        |seconds| runtime.block_on(p99_of_the_others(&addresses, Duration::from_secs(seconds)));
+    let full = std::thread::scope(|scope| {
+        let clients = scope.spawn(|| {
+            p99(15);
+            p99(15)
+        });
+        disk.fill("most", SmallDisk::MIB - 40).unwrap();
+        clients.join().unwrap()
+    });
+    assert!(cluster.node(0).log().contains("the disk is full"));
+    assert_eq!(metric(cluster.http_address(0), "meridian_leases"), 0);
+    // The others can write more than the full node has room for.
+    cluster.node(1).sql("CREATE TABLE large (id int PRIMARY KEY, pad text)");
+    for first in (0..60).map(|step| step * 100) {
+        cluster.node(1).sql(&format!(
+            "INSERT INTO large SELECT id, (SELECT string_agg(md5(id || '.' || n), '')
+             FROM generate_series(1, 320) n) FROM generate_series({first}, {first} + 99) id"
+        ));
+    }
+    assert!(cluster.node_mut(0).is_alive());
+    // Without any space, the node stops at its next write.
+    std::thread::scope(|scope| {
+        scope.spawn(|| p99(10));
+        assert!(disk.fill("rest", SmallDisk::MIB).is_err());
+    });
+    cluster.kill(0);
+    std::thread::sleep(Duration::from_secs(10));
+    let dead = p99(15);
+    eprintln!("p99 beside a full node: {full:?}; beside a dead one: {dead:?}");
+
+    for name in ["most", "rest"] {
+        std::fs::remove_file(disk.0.join(name)).unwrap();
+    }
+    cluster.restart(0);
+    assert_eq!(cluster.node(0).sql("SELECT count(*) FROM large"), "6000\n");
+    assert!(full <= 3 * dead);
+}
+
 #[test]
 #[ignore = "takes a minute, and compares latencies: cargo xtask sick-node"]
 fn a_mostly_paused_node_costs_no_more_than_a_dead_one() {
     let mut cluster = Cluster::temporary();
-    cluster.node(0).sql("CREATE TABLE t (id bigint PRIMARY KEY, writer bigint NOT NULL)");
-    cluster.node(0).sql("INSERT INTO t SELECT id, 0 FROM generate_series(0, 3) id");
+    prepare_sickness(&cluster);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let addresses = cluster.sql_addresses().to_vec();
     let p99 =
         |seconds| runtime.block_on(p99_of_the_others(&addresses, Duration::from_secs(seconds)));
     let metric = |name| metric(cluster.http_address(0), name);
-    // Leases follow the workload.
-    wait_until("a lease on the first node", || {
-        cluster.node(0).sql(&"SELECT writer FROM t WHERE id = 0;".repeat(500));
-        metric("meridian_leases") > 0
-    });
     let slow = std::thread::scope(|scope| {
         let clients = scope.spawn(|| {
             p99(15);

@@ -15,7 +15,7 @@ fn destroy(path: &Path, at: u64) -> Option<()> {
 }
 
 /// Lists the files below `dir` that are not empty, relative to `store`.
-fn files(store: &Path, dir: &str) -> Vec<String> {
+pub(super) fn files(store: &Path, dir: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(store.join(dir)).unwrap().flatten() {
         let name = format!("{dir}/{}", entry.file_name().to_str().unwrap());
@@ -93,22 +93,63 @@ fn a_majority_restarts_after_its_logs_were_damaged() {
     assert_eq!(cluster.node(0).sql("SELECT sum(n) FROM accounts"), format!("{}\n", 2 * ROWS));
 }
 
-/// Backs the cluster up, splits a range and adds two nodes.
+#[test]
+fn a_leader_sends_a_snapshot_in_place_of_a_damaged_entry() {
+    let mut cluster = Cluster::temporary();
+    load(cluster.node(0));
+    let rpc = cluster.rpc_addresses()[0].clone();
+    wait_until("a clean check", || check(&rpc).status.success());
+    cluster.kill(2);
+    // A restart empties the caches of entries, and the absent node keeps the logs from being truncated.
+    for step in 1..=20 {
+        cluster.node(0).sql(&format!("UPDATE other SET pad = md5(pad || {step})"));
+    }
+    let audit = "SELECT md5(string_agg(pad, '' ORDER BY id)) FROM other";
+    let expected = cluster.node(0).sql(audit);
+    assert_eq!(cluster.stop(), [Some(0); 2]);
+    (0..2).for_each(|index| cluster.restart(index));
+    assert_eq!(cluster.node(0).sql(audit), expected);
+    for index in 0..2 {
+        let (path, middle) = middle_of_log(&cluster.store(index)).unwrap();
+        (2..10).for_each(|step| destroy(&path, 2 * middle - step * 4_000).unwrap());
+    }
+    cluster.restart(2);
+    wait_until("a repair", || {
+        (0..2).any(|index| cluster.node(index).log().contains("the log was rewritten"))
+    });
+    wait_until("a clean check", || check(&rpc).status.success());
+    assert!((0..3).all(|index| cluster.node_mut(index).is_alive()));
+    assert_eq!(cluster.node(2).sql(audit), expected);
+}
+
 fn backs_up_and_grows(node: &Node, rpc: &str, directory: &Path) {
+    backs_up_and_grows_at(node, (rpc, &free()), "accounts", directory);
+}
+
+/// Backs the cluster up, splits a table's range and adds two nodes at these addresses.
+pub(super) fn backs_up_and_grows_at(
+    node: &Node,
+    (rpc, addresses): (&str, &[String; 4]),
+    table: &str,
+    directory: &Path,
+) {
     node.sql(&format!("BACKUP INTO '{}'", directory.join("later").display()));
-    node.sql("ALTER TABLE accounts SPLIT AT VALUES (1234)");
-    let addresses: [String; 4] = free();
+    node.sql(&format!("ALTER TABLE {table} SPLIT AT VALUES (1234)"));
     let _others = [0, 2].map(|at| {
         let store = directory.join(format!("joined{at}"));
         Node::start_or_join(&store, &addresses[at], &addresses[at + 1], Some(rpc), &[])
     });
-    wait_until("three replicas of each range", || {
-        let status = text(&run(&["node", "status", "--insecure", "--rpc-addr", rpc]).stdout);
-        let replicas = status.lines().skip(1).filter_map(|line| line.split_whitespace().nth(3));
-        let replicas: Vec<_> = replicas.collect();
-        replicas.len() == 3 && replicas.iter().all(|count| *count == replicas[0])
-    });
+    wait_until("three replicas of each range", || has_three_replicas(rpc));
     wait_until("a clean check", || check(rpc).status.success());
+}
+
+/// Whether three nodes have replicas, and equally many.
+pub(super) fn has_three_replicas(rpc: &str) -> bool {
+    let status = text(&run(&["node", "status", "--insecure", "--rpc-addr", rpc]).stdout);
+    let replicas = status.lines().skip(1).filter_map(|line| line.split_whitespace().nth(3));
+    let is_count = |count: &&str| count.parse::<u64>().is_ok_and(|count| count > 0);
+    let replicas: Vec<_> = replicas.filter(is_count).collect();
+    replicas.len() == 3 && replicas.iter().all(|count| *count == replicas[0])
 }
 
 #[test]
