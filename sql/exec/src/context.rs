@@ -426,7 +426,7 @@ pub(crate) struct Shared {
     /// A locking read has waited (RECHECK-5).
     pub(crate) has_waited: bool,
     pub(crate) superseded: crate::superseded::Superseded,
-    /// It has skipped a row whose key another row has taken (MOVES-5).
+    /// It has skipped a row whose key another row may have taken (MOVES-5, MOVES-7).
     pub(crate) has_skipped_replaced: bool,
     /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,

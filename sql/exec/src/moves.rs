@@ -19,6 +19,11 @@
 //! - MOVES-6. The key's versions show a deletion by an earlier transaction. A transaction that reuses
 //!   a key which it has freed itself leaves no such version, and deletes the marker of the key's
 //!   marker instead.
+//! - MOVES-7. A statement does not block the key of a row that it has lost. It releases the key of a
+//!   deleted row, unless it has looked that key up. A restart releases the batch that causes it,
+//!   whose rows the next attempt may not select.
+//! - MOVES-8. A statement that may have been held up since its snapshot does not wait for the key
+//!   of a row that is already deleted or replaced.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,7 +31,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_plan::{LockStrength, RowLock, WaitPolicy, node};
 use sql_rows::{OrSql, row};
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Isolation, KeyChange, LockBatch, Txn, TxnError};
 use txn::version::Gate;
@@ -68,43 +73,115 @@ fn skips_replaced(lock: RowLock, run: &Run<'_>) -> bool {
         && has_markers(run.txn)
 }
 
-/// Call before a locking read. Returns the argument of [`skip_replaced`], if MOVES-5 applies.
+/// Call before a locking read. Returns its batch, if some of the locks may have to be released.
 pub(crate) fn begin_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
-    skips_replaced(lock, run).then(|| run.txn.begin_lock_batch())
+    let is_action = !run.txn.has_snapshot() && is_watching(run);
+    (skips_replaced(lock, run) || is_action).then(|| run.txn.begin_lock_batch())
 }
 
-/// Enforces MOVES-5 and MOVES-2 for the keys with values that a batch has locked. The statement must
-/// have read them at its snapshot, which is behind.
+/// The keys that have lost their rows.
+#[derive(Default)]
+struct Lost {
+    /// Another row may have taken the key.
+    deleted: BTreeSet<Bytes>,
+    /// The row may still match under another key, or have returned to this one.
+    moved: BTreeSet<Bytes>,
+}
+
+/// Returns the keys that have lost their rows after `since`. The answer is complete only for
+/// locked keys with values.
+async fn find_lost(keys: Vec<Bytes>, since: Timestamp, txn: &mut Txn) -> SqlResult<Lost> {
+    let changes = txn.find_changes(keys, since).await.or_sql()?;
+    let markers = changes.keys().flat_map(|key| [marker(key), reuse_marker(key)]);
+    let markers: Vec<Bytes> = markers.flatten().collect();
+    let written = txn.find_written(markers, since).await.or_sql()?;
+    let is_written = |key: Option<Bytes>| key.is_some_and(|it| written.binary_search(&it).is_ok());
+    let mut lost = Lost::default();
+    for (key, change) in changes {
+        if is_written(marker(&key)) {
+            lost.moved.insert(key);
+        } else if change == KeyChange::Deleted || is_written(reuse_marker(&key)) {
+            lost.deleted.insert(key);
+        }
+    }
+    Ok(lost)
+}
+
+/// Enforces MOVES-5 and MOVES-2 for the keys with values that a batch has locked, and with
+/// `frees_absent` MOVES-7 for the others. The statement must have read them at its snapshot, which is
+/// behind.
 pub(crate) async fn skip_replaced(
     keys: &[Bytes],
     values: &mut [Option<Bytes>],
-    batch: LockBatch,
+    (batch, frees_absent): (LockBatch, bool),
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
     let Some(since) = run.txn.snapshot_ts() else { return Ok(()) };
     let found = keys.iter().zip(&*values).filter(|it| it.1.is_some()).map(|it| it.0.clone());
-    let found: Vec<Bytes> = found.collect();
-    let changes = run.txn.find_changes(found, since).await.or_sql()?;
-    let markers = changes.keys().flat_map(|key| [marker(key), reuse_marker(key)]);
-    let markers: Vec<Bytes> = markers.flatten().collect();
-    let written = run.txn.find_written(markers, since).await.or_sql()?;
-    let is_written = |key: Option<Bytes>| key.is_some_and(|it| written.binary_search(&it).is_ok());
-    let mut replaced = BTreeSet::new();
-    for (key, change) in changes {
-        // The selected row may still match under another key, or have returned to this one.
-        if is_written(marker(&key)) {
-            return Err(store::restart_error());
-        }
-        if change == KeyChange::Deleted || is_written(reuse_marker(&key)) {
-            replaced.insert(key);
-        }
+    let lost = find_lost(found.collect(), since, run.txn).await?;
+    if !lost.moved.is_empty() {
+        return Err(store::restart_error());
     }
+    let mut freed = Vec::new();
     for (key, value) in keys.iter().zip(values) {
-        value.take_if(|_| replaced.contains(key));
+        if value.take_if(|_| lost.deleted.contains(key)).is_some()
+            || frees_absent && value.is_none()
+        {
+            freed.push(key.clone());
+        }
     }
-    run.shared.has_skipped_replaced |= !replaced.is_empty();
-    run.txn.release_keys(batch, replaced.into_iter().collect()).await;
+    run.shared.has_skipped_replaced |= !freed.is_empty();
+    run.txn.release_keys(batch, freed).await;
     Ok(())
+}
+
+/// Enforces MOVES-7 for the keys that a referential action has locked and does not use. It has no
+/// snapshot, and so tests a row that has replaced the selected one like any other.
+pub(crate) async fn free_unused(
+    keys: Vec<Bytes>,
+    batch: LockBatch,
+    run: &mut Run<'_>,
+) -> SqlResult<()> {
+    let Some(since) = run.shared.watched_since.filter(|_| !keys.is_empty()) else { return Ok(()) };
+    let Lost { deleted, moved } = find_lost(keys, since, run.txn).await?;
+    run.txn.release_keys(batch, deleted.into_iter().chain(moved).collect()).await;
+    Ok(())
+}
+
+/// Enforces MOVES-7 if the `outcome` of a batch restarts the statement. Later attempts keep their
+/// locks, so that they make progress.
+pub(crate) async fn free_for_restart<T: Sync>(
+    outcome: &SqlResult<T>,
+    keys: &[Bytes],
+    batch: Option<LockBatch>,
+    run: &mut Run<'_>,
+) {
+    if let (Err(error), Some(batch)) = (outcome, batch)
+        && error.state == SqlState::SERIALIZATION_FAILURE
+        && run.txn.can_repeat_statement()
+        && run.txn.failed_attempts() < MAX_WATCHED_ATTEMPTS
+    {
+        run.txn.release_keys(batch, keys.to_vec()).await;
+    }
+}
+
+/// True if MOVES-8 applies. Other statements have only just read their rows, and the check would
+/// lengthen each wait for a busy row.
+pub(crate) fn may_be_stale(lock: RowLock, run: &Run<'_>) -> bool {
+    lock.policy != WaitPolicy::Skip
+        && skips_replaced(lock, run)
+        && (run.shared.is_paused || run.txn.is_snapshot_behind() || run.shared.pace.may_wait())
+}
+
+/// Returns unlocked keys whose rows were certainly deleted or replaced after the snapshot (MOVES-8).
+pub(crate) async fn find_deleted(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<BTreeSet<Bytes>> {
+    // If the timestamp cannot advance, fewer deletions are found, and the statement waits.
+    run.txn.try_catch_up().await.or_sql()?;
+    let since = run.txn.snapshot_ts().filter(|_| run.txn.is_snapshot_behind());
+    let Some(since) = since else { return Ok(BTreeSet::new()) };
+    let Lost { deleted, .. } = find_lost(keys.to_vec(), since, run.txn).await?;
+    run.shared.has_skipped_replaced |= !deleted.is_empty();
+    Ok(deleted)
 }
 
 /// False if a scan names one primary key of a table without siblings, which no moved row matches.

@@ -272,7 +272,11 @@ pub(crate) async fn point_row(
         let matched = matched.map_err(named)?;
         run.ctx.changes.count_reads(node, 1, matched.page.len());
         let rows = matched.rows;
-        let Some((_, stored)) = rows.iter().next() else { return Ok(None) };
+        let Some((_, stored)) = rows.iter().next() else {
+            run.shared.has_skipped_replaced |=
+                !table.holds_rows(index) && !run.shared.superseded.0.is_empty();
+            return Ok(None);
+        };
         return run.decode(table, Some(columns), stored).await.map(Some);
     }
     let entry = point(key, how.of_entries(table, index), update, run).await.map_err(named)?;
@@ -294,14 +298,20 @@ pub(crate) async fn point_row(
             None => row::decode_wanted(table, columns, &stored),
         })
     } else {
-        let entries = [entry].into_iter().collect();
+        let entries = [entry.clone()].into_iter().collect();
         let mut rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
         if is_locked {
             rows = Box::pin(recheck::page(node, rows, run)).await?;
             rows = Box::pin(recheck::without_own_changes(rows, run)).await?;
         }
-        // `rows` is empty if SKIP LOCKED skipped the row.
-        let Some((_, stored)) = rows.iter().next() else { return Ok(None) };
+        // SKIP LOCKED may have skipped the row, or it has lost the entry.
+        let Some((_, stored)) = rows.iter().next() else {
+            if is_locked && run.shared.is_single_read && run.shared.writes {
+                let keys = row_keys(table, index, &[entry].into_iter().collect())?;
+                Box::pin(recheck::note_lost(&keys, run)).await?;
+            }
+            return Ok(None);
+        };
         Some(run.decode(table, Some(columns), stored).await)
     };
     let row = row.transpose()?;

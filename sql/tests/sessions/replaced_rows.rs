@@ -215,3 +215,126 @@ async fn a_joined_update_does_not_escape_a_check_through_a_replaced_row() {
     };
     assert_eq!(tokio::join!(Box::pin(state(waiter, update)), Box::pin(commit)).0, "23514");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_update_by_a_unique_key_does_not_escape_a_check_through_a_replaced_row() {
+    let engine = configured(&LocalCluster::new(), Config::default());
+    let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(writer, "create table u (k int unique, n int check (n >= 0))").await;
+    ok(waiter, "set default_transaction_isolation = 'read committed'").await;
+    for filter in ["k = 1", "k = 1 and n < 5"] {
+        ok(writer, "delete from u; insert into u values (1, 0)").await;
+        ok(writer, &format!("{BEGIN}; delete from u; insert into u values (1, 0)")).await;
+        let update = format!("update u set n = n - 1 where {filter}");
+        let commit = async {
+            pause(100).await;
+            ok(writer, "commit").await
+        };
+        let code = tokio::join!(Box::pin(state(waiter, &update)), Box::pin(commit)).0;
+        assert_eq!(code, "23514", "{filter}");
+    }
+}
+
+const CURSORS: [&str; 4] = [
+    "select id from t for update",
+    "select id from t where n >= 0 for update",
+    "select id from t order by n + id limit 3 for update",
+    "select id from t join generate_series(1, 3) g on g + n >= id and g = id for update of t",
+];
+
+#[tokio::test(start_paused = true)]
+async fn a_cursor_neither_locks_nor_waits_for_a_row_that_it_skips() {
+    let engine = configured(&LocalCluster::new(), Config::default());
+    let [other, reader] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(reader, "set lock_timeout = '1s'").await;
+    let (update, delete) = ("update t set n = 1 where id = 2", "delete from t where id = 2");
+    let (insert, share) =
+        ("insert into t values (2, 0)", "select from t where id = 2 for key share");
+    let replace = format!("{delete}; {insert}");
+    for query in CURSORS {
+        // The other session's lock precedes the FETCH or follows it.
+        for is_held in [true, false] {
+            for (own, committed, lock) in
+                [(update, "select", share), ("select", delete, insert), ("select", &replace, share)]
+            {
+                refill(other).await;
+                ok(reader, &format!("{BEGIN}; declare c cursor for {query}")).await;
+                ok(reader, own).await;
+                ok(other, committed).await;
+                ok(other, &format!("{BEGIN}; {}", if is_held { lock } else { "select" })).await;
+                assert_eq!(rows(reader, "fetch all c").await, ["1", "3"], "{query}: {lock}");
+                ok(other, if is_held { "select" } else { lock }).await;
+                ok(other, "commit").await;
+                ok(reader, "commit").await;
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_that_was_held_up_does_not_wait_for_the_row_that_has_replaced_its_own() {
+    let engine = configured(&LocalCluster::new(), Config::default());
+    let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    refill(writer).await;
+    let gate = "begin perform pg_advisory_xact_lock_shared(1); return true; end";
+    ok(writer, &format!("create function gate() returns bool language plpgsql as '{gate}'")).await;
+    ok(writer, "select pg_advisory_lock(1)").await;
+    ok(waiter, &format!("set lock_timeout = '1s'; {BEGIN}")).await;
+    let replace = async {
+        pause(100).await;
+        ok(writer, "delete from t where id = 2; insert into t values (2, 0)").await;
+        ok(writer, &format!("{BEGIN}; select from t where id = 2 for key share")).await;
+        ok(writer, "select pg_advisory_unlock(1)").await
+    };
+    let delete = ok(waiter, "delete from t where n = 0 and gate()");
+    assert_eq!(tokio::join!(Box::pin(delete), Box::pin(replace)).0, ["DELETE 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_leaves_a_key_unlocked_that_has_lost_its_row() {
+    let stored = Config { flush_keys: 0, ..Config::default() };
+    for config in [Config::default(), stored] {
+        let engine = configured(&LocalCluster::new(), config);
+        let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+        ok(writer, "create table p (id int primary key); set lock_timeout = '1s'").await;
+        for (number, index) in ["select", "create index on c (p, u)"].into_iter().enumerate() {
+            ok(writer, "drop table if exists c").await;
+            let columns = "id int primary key, p int references p on delete cascade, u int";
+            ok(writer, &format!("create table c ({columns})")).await;
+            ok(writer, index).await;
+            for statement in [
+                "delete from p where id = 1",
+                "select from c where p = 1 order by u + id limit 1 for update",
+                "update c set u = u + 1 where p = 1",
+            ] {
+                for change in ["delete from c", "update c set id = 9"] {
+                    ok(writer, "delete from p; insert into p values (1), (2)").await;
+                    ok(writer, "insert into c values (1, 1, 0)").await;
+                    ok(waiter, BEGIN).await;
+                    let writes = format!("{change}; insert into c values (1, 2, 0)");
+                    behind(writer, &writes, waiter, statement).await;
+                    let probe = run(writer, "select from c where id = 1 for update nowait").await;
+                    assert!(probe.is_ok(), "{statement} behind {change}, index {number}");
+                    ok(waiter, "commit").await;
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_includes_an_awaited_transaction_only_with_all_that_committed_before_it() {
+    let engine = configured(&LocalCluster::new(), Config { flush_keys: 0, ..Config::default() });
+    let [writer, waiter, other] = &mut *Box::new([(); 3].map(|()| session(&engine)));
+    refill(writer).await;
+    ok(writer, &format!("{BEGIN}; delete from t where id = 2; insert into t values (2, 5)")).await;
+    ok(waiter, BEGIN).await;
+    let commits = async {
+        pause(200).await;
+        ok(other, "insert into t values (4, 0)").await;
+        ok(writer, "commit").await
+    };
+    let update = rows(waiter, "update t set n = n where id in (2, 4) returning id");
+    let updated = tokio::join!(Box::pin(update), Box::pin(commits)).0;
+    assert!(updated.is_empty() || updated == ["2", "4"], "{updated:?}");
+}

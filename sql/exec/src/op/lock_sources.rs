@@ -170,13 +170,9 @@ async fn lock(
     let (places, keys) = keys_of(node, source, rows, run).await?;
     let read_ts = run.txn.read_ts();
     let lock = run.shared.lock_of(table.id, source.lock);
-    let locked = read::locking::seen_keys(&keys, lock, run).await;
-    let mut locked = locked.map_err(|error| of_table(error, &table.name))?;
-    if run.shared.is_paused {
-        let written = run.txn.written_since_pin(&keys).await.or_sql()?;
-        let own = keys.iter().zip(&mut locked).filter(|(key, _)| written.contains(*key));
-        own.for_each(|(_, stored)| *stored = None);
-    }
+    let batch = moves::begin_batch(lock, run);
+    let locked = read::locking::seen_keys(&keys, (lock, batch), run).await;
+    let locked = locked.map_err(|error| of_table(error, &table.name))?;
     let skips = source.lock.policy == WaitPolicy::Skip;
     let mut seen = Vec::new();
     if !skips && run.txn.is_snapshot_behind() && !run.txn.mutation(Mutant::RecheckSkipped) {

@@ -4,6 +4,8 @@
 //! that it writes. The statement would then see all the writes of a transaction that it has waited
 //! for. It therefore first tries without waiting, and reads the rows at its snapshot if that fails.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use sql_plan::{LockStrength, RowLock};
 use sql_rows::{OrSql, row};
@@ -24,6 +26,23 @@ fn without_wait(lock: db::RowLock, run: &Run<'_>) -> Option<db::RowLock> {
     applies.then_some(db::RowLock { policy: WaitPolicy::Error, ..lock })
 }
 
+/// Where the keys of a locking read come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// The statement may not have read them yet.
+    Lookup,
+    /// It has read their rows at its snapshot.
+    Snapshot,
+}
+
+impl Source {
+    /// True if the statement must read the keys at its snapshot around a wait. FOR KEY SHARE must
+    /// always know whether it waits (RECHECK-5).
+    fn needs_read(self, lock: RowLock) -> bool {
+        self == Source::Lookup || lock.strength == LockStrength::KeyShare
+    }
+}
+
 /// Locks and reads keys.
 pub(super) async fn keys(
     keys: &[Bytes],
@@ -31,14 +50,45 @@ pub(super) async fn keys(
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Option<Bytes>>> {
     let batch = moves::begin_batch(lock, run);
-    let mut values = lock_unseen(keys, lock, run).await.or_sql()?;
-    if run.txn.is_snapshot_behind() {
-        Box::pin(compare_with_snapshot(keys, &mut values, (lock, batch), run)).await?;
-    } else if lock.strength == LockStrength::KeyShare && recheck::tracks_pages(lock, run) {
-        // Any other lock keeps its key as the snapshot has it (RECHECK-6).
-        keys.iter().for_each(|key| run.txn.track_snapshot_read((key.clone(), row::after(key))));
+    lock_batch(keys, (lock, batch), Source::Lookup, run).await
+}
+
+/// Locks and reads keys that the statement has read at its snapshot. `batch` must have just begun.
+/// A row that a cursor's transaction has since written counts as absent.
+pub(crate) async fn seen_keys(
+    seen: &[Bytes],
+    (lock, batch): (RowLock, Option<LockBatch>),
+    run: &mut Run<'_>,
+) -> SqlResult<Vec<Option<Bytes>>> {
+    let mut values = lock_batch(seen, (lock, batch), Source::Snapshot, run).await?;
+    // Above READ COMMITTED, this read joins the read set, and so must follow the wait.
+    if run.shared.is_paused && !run.txn.has_snapshot() {
+        let written = run.txn.written_since_pin(seen).await.or_sql()?;
+        let own = seen.iter().zip(&mut values).filter(|(key, _)| written.contains(*key));
+        own.for_each(|(_, value)| *value = None);
     }
     Ok(values)
+}
+
+async fn lock_batch(
+    keys: &[Bytes],
+    (lock, batch): (RowLock, Option<LockBatch>),
+    source: Source,
+    run: &mut Run<'_>,
+) -> SqlResult<Vec<Option<Bytes>>> {
+    let mut outcome = lock_wanted(keys, (lock, batch), source, run).await;
+    if let Ok(values) = &mut outcome {
+        if run.txn.is_snapshot_behind() {
+            let how = (lock, batch);
+            let compared = Box::pin(compare_with_snapshot(keys, values, how, source, run)).await;
+            outcome = compared.and(outcome);
+        } else if lock.strength == LockStrength::KeyShare && recheck::tracks_pages(lock, run) {
+            // Any other lock keeps its key as the snapshot has it (RECHECK-6).
+            keys.iter().for_each(|key| run.txn.track_snapshot_read((key.clone(), row::after(key))));
+        }
+    }
+    moves::free_for_restart(&outcome, keys, batch, run).await;
+    outcome
 }
 
 /// Enforces RECHECK-6 and MOVES-5 for locked keys, which may be newer than the snapshot.
@@ -46,55 +96,81 @@ async fn compare_with_snapshot(
     keys: &[Bytes],
     values: &mut [Option<Bytes>],
     (lock, batch): (RowLock, Option<LockBatch>),
+    source: Source,
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
     // This comes first, because it advances the snapshot over a commit that may have preceded it.
-    if recheck::tracks_pages(lock, run) {
+    if recheck::tracks_pages(lock, run) && source.needs_read(lock) {
         run.txn.get_many(keys).await.or_sql()?;
     }
+    // A cursor locks only rows that it has seen. SKIP LOCKED has not locked the absent keys.
+    let frees_absent = (source == Source::Snapshot || run.shared.is_paused)
+        && lock.policy != sql_plan::WaitPolicy::Skip;
     match batch.filter(|_| run.txn.is_snapshot_behind()) {
-        Some(batch) => moves::skip_replaced(keys, values, batch, run).await,
+        Some(batch) => moves::skip_replaced(keys, values, (batch, frees_absent), run).await,
         None => Ok(()),
     }
 }
 
-async fn lock_unseen(
+/// Locks and reads keys, apart from those whose rows the statement is known to skip.
+async fn lock_wanted(
     keys: &[Bytes],
-    lock: RowLock,
+    (lock, batch): (RowLock, Option<LockBatch>),
+    source: Source,
     run: &mut Run<'_>,
-) -> Result<Vec<Option<Bytes>>, TxnError> {
-    let lock = store::txn_lock(lock);
-    let mut seen: Vec<Option<Bytes>> = Vec::new();
-    if let Some(first) = without_wait(lock, run) {
-        match run.txn.get_many_locked(keys, first).await {
-            Err(TxnError::Locked) => seen = run.txn.look_at_many(keys, lock).await?,
-            values => return values,
-        }
-        run.shared.has_waited = true;
+) -> SqlResult<Vec<Option<Bytes>>> {
+    let (wanted, mut skipped) = (store::txn_lock(lock), BTreeSet::new());
+    // A cursor skips the rows that its transaction has since written.
+    if run.shared.is_paused && run.txn.has_snapshot() {
+        skipped = run.txn.written_since_pin(keys).await.or_sql()?;
     }
-    let values = run.txn.get_many_locked(keys, lock).await?;
+    let reads = source.needs_read(lock) && without_wait(wanted, run).is_some();
+    let may_be_stale = moves::may_be_stale(lock, run);
+    if !reads && !may_be_stale {
+        return lock_except(keys, &skipped, wanted, run).await.or_sql();
+    }
+    let at_once = db::RowLock { policy: WaitPolicy::Error, ..wanted };
+    match lock_except(keys, &skipped, at_once, run).await {
+        Err(TxnError::Locked) => {}
+        values => return values.or_sql(),
+    }
+    let seen = match (reads, recheck::tracks_pages(lock, run)) {
+        // The snapshot must not advance over the awaited transaction (RECHECK-6).
+        (true, true) => run.txn.get_many(keys).await.or_sql()?,
+        (true, false) => run.txn.look_at_many(keys, wanted).await.or_sql()?,
+        (false, _) => Vec::new(),
+    };
+    run.shared.has_waited |= reads;
+    let mut deleted = BTreeSet::new();
+    if may_be_stale {
+        deleted = Box::pin(moves::find_deleted(keys, run)).await?;
+        skipped.extend(deleted.iter().cloned());
+    }
+    let values = lock_except(keys, &skipped, wanted, run).await.or_sql()?;
+    if let Some(batch) = batch {
+        // The first request may have locked them.
+        run.txn.release_keys(batch, deleted.into_iter().collect()).await;
+    }
     for ((old, key), value) in seen.iter().zip(keys).zip(&values) {
         run.shared.superseded.note(key, old.as_deref(), value.as_deref());
     }
     Ok(values)
 }
 
-/// Locks and reads keys that the statement has read at its snapshot.
-pub(crate) async fn seen_keys(
-    seen: &[Bytes],
-    lock: RowLock,
+/// Locks and reads keys. The `skipped` ones count as absent.
+async fn lock_except(
+    keys: &[Bytes],
+    skipped: &BTreeSet<Bytes>,
+    lock: db::RowLock,
     run: &mut Run<'_>,
-) -> SqlResult<Vec<Option<Bytes>>> {
-    // Only this lock must know whether it waits (RECHECK-5).
-    if lock.strength == LockStrength::KeyShare {
-        return Box::pin(keys(seen, lock, run)).await;
+) -> Result<Vec<Option<Bytes>>, TxnError> {
+    if skipped.is_empty() {
+        return run.txn.get_many_locked(keys, lock).await;
     }
-    let batch = moves::begin_batch(lock, run);
-    let mut values = run.txn.get_many_locked(seen, store::txn_lock(lock)).await.or_sql()?;
-    if let Some(batch) = batch.filter(|_| run.txn.is_snapshot_behind()) {
-        Box::pin(moves::skip_replaced(seen, &mut values, batch, run)).await?;
-    }
-    Ok(values)
+    let rest: Vec<Bytes> = keys.iter().filter(|key| !skipped.contains(*key)).cloned().collect();
+    let mut values = run.txn.get_many_locked(&rest, lock).await?.into_iter();
+    let value = |key: &Bytes| if skipped.contains(key) { None } else { values.next().flatten() };
+    Ok(keys.iter().map(value).collect())
 }
 
 /// Locks and reads the first `limit` rows of a span. Also returns the last key that it has examined,
@@ -119,7 +195,8 @@ pub(crate) async fn span(
     };
     let (seen, last) = with_last(seen.or_sql()?, limit);
     let keys = recheck::keys_of(&seen);
-    let values = Box::pin(seen_keys(&keys, lock, run)).await?;
+    let batch = moves::begin_batch(lock, run);
+    let values = Box::pin(seen_keys(&keys, (lock, batch), run)).await?;
     for ((key, old), value) in seen.iter().zip(&values) {
         run.shared.superseded.note(key, Some(old), value.as_deref());
     }
@@ -154,8 +231,10 @@ async fn lock_span(
     }
     let keys = recheck::keys_of(&rows);
     let mut values: Vec<_> = rows.to_vec().into_iter().map(|row| Some(row.value)).collect();
-    Box::pin(compare_with_snapshot(&keys, &mut values, (lock, batch), run)).await?;
-    Ok(Some((found(keys, values), last)))
+    let compared = compare_with_snapshot(&keys, &mut values, (lock, batch), Source::Lookup, run);
+    let compared = Box::pin(compared).await;
+    moves::free_for_restart(&compared, &keys, batch, run).await;
+    compared.map(|()| Some((found(keys, values), last)))
 }
 
 /// Returns the keys that have values.

@@ -223,7 +223,8 @@ impl<'n> Matcher<'n> {
             }
             // The lock table keeps the keys, which must not keep the whole page alive.
             let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-            let values = super::locking::seen_keys(&keys, self.lock, run).await?;
+            let batch = moves::begin_batch(self.lock, run);
+            let values = super::locking::seen_keys(&keys, (self.lock, batch), run).await?;
             let is_as_tested = |(key, value): (&Bytes, &Option<Bytes>)| {
                 self.tested.get(key).map(|(old, _)| old) == value.as_ref()
             };
@@ -234,6 +235,10 @@ impl<'n> Matcher<'n> {
                     let old = self.tested.get(key).map(|(old, _)| &old[..]);
                     run.shared.superseded.note(key, old, value.as_deref());
                 }
+            }
+            if let Some(batch) = batch.filter(|_| !is_quiet && !run.txn.has_snapshot()) {
+                let unused = self.unmatched(&keys, &values, run).await?;
+                Box::pin(moves::free_unused(unused, batch, run)).await?;
             }
             if !is_quiet && moves::may_match(self.scan) {
                 moves::check_keys(&keys, &values, self.lock, run).await.or_sql()?;
@@ -248,7 +253,7 @@ impl<'n> Matcher<'n> {
             candidates.for_each_span(|span| run.txn.track_read((span.start, span.end)));
         }
         let mut rows = RowsBuilder::default();
-        for row in recheck::without_own_changes(locked, run).await?.to_vec() {
+        for row in locked.to_vec() {
             let old = self.tested.get(&row.key).map_or(&row.value, |(old, _)| old).clone();
             if recheck::keeps_old(&self.scan.table, self.lock, (&old, &row.value), run)? {
                 rows.push(&row.key, &old);
@@ -259,6 +264,24 @@ impl<'n> Matcher<'n> {
             }
         }
         Ok(Matched { rows: rows.finish(), page, rest })
+    }
+
+    /// Returns the keys that have no row, or one that fails the filter.
+    async fn unmatched(
+        &mut self,
+        keys: &[Bytes],
+        values: &[Option<Bytes>],
+        run: &mut Run<'_>,
+    ) -> SqlResult<Vec<Bytes>> {
+        let mut found = Vec::new();
+        for (key, value) in keys.iter().zip(values) {
+            let matches = match value.clone() {
+                Some(value) => self.matches(&Row { key: key.clone(), value }, run).await?,
+                None => false,
+            };
+            found.extend((!matches).then(|| key.clone()));
+        }
+        Ok(found)
     }
 
     async fn matches(&mut self, row: &Row, run: &mut Run<'_>) -> SqlResult<bool> {

@@ -33,6 +33,16 @@ pub(crate) async fn seen(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<Vec<Opt
     run.txn.look_at_many(keys, RowLock::UPDATE).await.or_sql()
 }
 
+/// Records the rows that a lookup in a secondary index has selected and then lost. Another row may
+/// have taken the entry, so the statement cannot count as having begun after its wait.
+pub(super) async fn note_lost(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<()> {
+    for (key, old) in keys.iter().zip(seen(keys, run).await?) {
+        run.shared.superseded.note(key, old.as_deref(), None);
+    }
+    run.shared.has_skipped_replaced = true;
+    Ok(())
+}
+
 /// True if RECHECK-6 applies to a scan. SKIP LOCKED promises no consistent view.
 pub(super) fn tracks_pages(lock: sql_plan::RowLock, run: &Run<'_>) -> bool {
     run.txn.has_snapshot() && !run.shared.is_single_read && lock.policy != WaitPolicy::Skip

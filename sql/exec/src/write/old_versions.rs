@@ -20,7 +20,7 @@ use crate::{moves, store};
 pub(super) async fn check(node: &Node, run: &mut Run<'_>) -> SqlResult<()> {
     if !run.ctx.may_restart
         || !run.txn.has_snapshot()
-        || run.shared.is_single_read
+        || run.shared.is_single_read && !run.shared.has_skipped_replaced
         || run.shared.is_streaming()
         || run.txn.failed_attempts() >= moves::MAX_WATCHED_ATTEMPTS
     {
