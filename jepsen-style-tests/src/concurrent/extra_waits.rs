@@ -6,11 +6,34 @@ use anyhow::Result;
 
 use super::meridian::Meridian;
 use super::postgres::Postgres;
-use super::script::{DECLARE, Definition, Rule, Schedule, Script};
+use super::script::{Definition, Rule, Schedule, Script};
 use super::trace::{DEADLOCK, Trace};
 
+/// Returns a step with a deliberate wait, and the name of that wait. The step at `at` differs from
+/// PostgreSQL's `closest` run. `plain` is its run without allowances.
+pub(super) fn find(
+    script: &Script,
+    at: usize,
+    [ours, closest, plain]: [&Trace; 3],
+    meridian: &mut Meridian,
+    postgres: &mut Postgres,
+) -> Result<Option<(usize, &'static str)>> {
+    // A delay can turn an extra wait into another difference, even one of a later step.
+    let is_late = |it: &usize| ours.outcomes[*it].ended > plain.outcomes[*it].ended;
+    let late = (0..=at).rev().filter(is_late).map(|it| (it, plain));
+    for (step, theirs) in std::iter::once((at, closest)).chain(late) {
+        if let Some(wait) = ExtraWait::of(script, step, ours, theirs)
+            && let Some(cause) = wait.cause(meridian, postgres)?
+        {
+            return Ok(Some((step, cause)));
+        }
+    }
+    let action = failing_action(script, at, (ours, plain), postgres)?;
+    Ok(action.map(|step| (step, "the child of a failing action")))
+}
+
 /// A step that Meridian held up, although PostgreSQL answered it.
-pub(super) struct ExtraWait<'a> {
+struct ExtraWait<'a> {
     script: &'a Script,
     /// The script's schedule, changed so that the step waits instead of failing.
     waiting: Schedule,
@@ -19,15 +42,11 @@ pub(super) struct ExtraWait<'a> {
     turn: usize,
     /// A blocker had waited itself, perhaps for a row that was then deleted.
     has_blocker_waited: bool,
-    /// The earlier FETCH steps of its blockers.
-    fetches: Vec<usize>,
-    /// Only the wait differs.
-    has_same_answer: bool,
 }
 
 impl<'a> ExtraWait<'a> {
     /// Returns `None` if the step at `at` differs in another way.
-    pub(super) fn of(script: &'a Script, at: usize, ours: &Trace, theirs: &Trace) -> Option<Self> {
+    fn of(script: &'a Script, at: usize, ours: &Trace, theirs: &Trace) -> Option<Self> {
         let (own, turn) = (&ours.outcomes[at], theirs.outcomes[at].ended);
         let mut waiting = script.schedule.clone();
         waiting.steps[at].sql = waiting.steps[at].sql.replace(" NOWAIT", "");
@@ -41,10 +60,6 @@ impl<'a> ExtraWait<'a> {
         let has_blocker_waited = waiting.steps.iter().zip(&ours.outcomes).any(|(step, other)| {
             blockers.contains(&step.session) && other.sent < other.ended && other.ended <= turn
         });
-        let is_blockers_fetch = |it: &usize| {
-            waiting.steps[*it].verb() == "FETCH" && blockers.contains(&waiting.steps[*it].session)
-        };
-        let fetches = (0..at).filter(is_blockers_fetch).collect();
         let is_held_up = own.ended > turn || is_deadlock || own.code() == "55P03";
         (is_held_up && !waiting.steps[at].ends_block()).then_some(ExtraWait {
             script,
@@ -52,35 +67,25 @@ impl<'a> ExtraWait<'a> {
             at,
             turn,
             has_blocker_waited,
-            fetches,
-            has_same_answer: own.answer == theirs.outcomes[at].answer,
         })
     }
 
     /// Returns the name of the wait, if it is a deliberate one.
-    pub(super) fn cause(
-        &self,
-        ours: &mut Meridian,
-        theirs: &mut Postgres,
-    ) -> Result<Option<&'static str>> {
+    fn cause(&self, ours: &mut Meridian, theirs: &mut Postgres) -> Result<Option<&'static str>> {
         if self.is_for_locked_duplicate(theirs)? {
             return Ok(Some("a locked duplicate"));
-        }
-        if self.is_for_skipped_row(theirs)? || self.is_behind_skipped_row(theirs)? {
-            return Ok(Some("a row that a cursor skips"));
         }
         Ok(self.is_for_absent_key(ours)?.then_some("an absent key"))
     }
 
     /// A lookup by primary key locks the key even if no row has it. The awaited key must have no
     /// committed row, and the wait must vanish when no statement can use such a lookup. A scan
-    /// has such a lock only after it has waited for the row's deletion, or if it is an older cursor's.
+    /// has such a lock only after it has waited for the row's deletion.
     fn is_for_absent_key(&self, meridian: &mut Meridian) -> Result<bool> {
         if !meridian.absent_key_waits(&self.waiting)?.contains(&(self.at, self.turn)) {
             return Ok(false);
         }
-        let is_cursors = self.waiting.steps[self.at].verb() == "FETCH" || !self.fetches.is_empty();
-        if self.has_blocker_waited || is_cursors {
+        if self.has_blocker_waited {
             return Ok(true);
         }
         let mut scanning = self.waiting.clone();
@@ -89,52 +94,6 @@ impl<'a> ExtraWait<'a> {
             step.sql = sql.replace("= s.id", "= s.id + 0");
         }
         Ok(!meridian.absent_key_waits(&scanning)?.contains(&(self.at, self.turn)))
-    }
-
-    /// A cursor learns that its row was replaced, or written by its own transaction, only once it has
-    /// the key's lock. One of those must be possible, and the cursor's query must wait on PostgreSQL if
-    /// it runs now. If the answers agree, a query of the whole table may do so instead.
-    fn is_for_skipped_row(&self, postgres: &mut Postgres) -> Result<bool> {
-        let (earlier, fetch) = (&self.waiting.steps[..self.at], &self.waiting.steps[self.at]);
-        let Some((query, has_written)) = cursor_of(&self.waiting, self.at) else {
-            return Ok(false);
-        };
-        let has_deleted =
-            earlier.iter().any(|step| step.session != fetch.session && step.sql.contains("DELETE"));
-        if !has_deleted && !has_written {
-            return Ok(false);
-        }
-        let mut queries = vec![query.to_owned()];
-        if self.has_same_answer
-            && let Some(table) = query.split(" FROM ").nth(1).and_then(|it| it.split(' ').next())
-            && let Some((_, clause)) = query.rsplit_once(" FOR ")
-        {
-            queries.push(format!("SELECT FROM {table} t FOR {clause}"));
-        }
-        for query in queries {
-            let mut fresh = self.waiting.clone();
-            fresh.steps[self.at].sql = query;
-            let trace = postgres.run(&self.script.setup, &fresh, &[])?;
-            if trace.outcomes[self.at].blockers.contains_key(&self.turn) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// A cursor keeps the lock of a row that it has skipped because its transaction had written it. The
-    /// step must wait on PostgreSQL if the blocker runs the cursor's query in place of that FETCH.
-    fn is_behind_skipped_row(&self, postgres: &mut Postgres) -> Result<bool> {
-        for fetch in &self.fetches {
-            let Some((query, true)) = cursor_of(&self.waiting, *fetch) else { continue };
-            let mut fresh = self.waiting.clone();
-            fresh.steps[*fetch].sql = query.to_owned();
-            let trace = postgres.run(&self.script.setup, &fresh, &[])?;
-            if trace.outcomes[self.at].blockers.contains_key(&self.turn) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     /// DO NOTHING waits for a transaction that has locked the existing row, which may have buffered
@@ -160,29 +119,14 @@ impl<'a> ExtraWait<'a> {
     }
 }
 
-/// If the step at `at` is a FETCH, returns its cursor's query, and whether its session has updated or
-/// deleted rows since the DECLARE.
-pub(super) fn cursor_of(schedule: &Schedule, at: usize) -> Option<(&str, bool)> {
-    let fetch = Some(&schedule.steps[at]).filter(|step| step.verb() == "FETCH")?;
-    let mut has_written = false;
-    for step in schedule.steps[..at].iter().rev().filter(|step| step.session == fetch.session) {
-        if let Some(declared) = step.sql.strip_prefix(DECLARE) {
-            return Some((declared.split(';').next()?, has_written));
-        }
-        has_written |= step.sql.contains(" SET ") || step.sql.contains("DELETE");
-    }
-    None
-}
-
 /// Returns a step up to `last` that has failed after its referential action waited, where PostgreSQL
 /// reports 23502 at once. PostgreSQL must wait too if a trigger makes it lock the child first.
-pub(super) fn failing_action(
+fn failing_action(
     script: &Script,
     last: usize,
-    ours: &Trace,
+    (ours, theirs): (&Trace, &Trace),
     postgres: &mut Postgres,
 ) -> Result<Option<usize>> {
-    let theirs = postgres.run(&script.setup, &script.schedule, &[])?;
     for (at, (own, other)) in ours.outcomes.iter().zip(&theirs.outcomes).enumerate().take(last + 1)
     {
         let failure = other.failure().filter(|it| it.code == "23502");

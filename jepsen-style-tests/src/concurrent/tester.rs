@@ -6,14 +6,16 @@ use std::fmt;
 use anyhow::Result;
 use kv::mutant::Mutant;
 
-use super::accidents;
+use super::accidents::{Accident, Difference};
 use super::checks::{ORPHAN, TWO_HOLDERS};
-use super::extra_waits::{ExtraWait, failing_action};
+use super::extra_waits;
 use super::meridian::Meridian;
 use super::postgres::Postgres;
 use super::script::{Schedule, Script};
 use super::trace::{Problem, Trace};
 use super::verdict::{Judge, Verdict};
+
+const ALIKE: &str = "schedules alike on PostgreSQL";
 
 /// How often each thing happened.
 pub type Counts = BTreeMap<String, usize>;
@@ -120,40 +122,40 @@ impl Tester {
             let mut sent: Vec<_> = schedule.steps.drain(..).zip(ours.outcomes).collect();
             sent.sort_by_key(|(_, outcome)| outcome.sent);
             (schedule.steps, ours.outcomes) = sent.into_iter().unzip();
-            let mut judge = Judge {
-                steps: &schedule.steps,
-                ours: &ours,
-                defers_checks: setup.defers_checks(),
-                reference: &mut |steps, victims| {
-                    let rows = schedule.rows.clone();
-                    postgres.run(setup, &Schedule { rows, steps, gap_ms: None }, victims)
-                },
-            };
-            let (at, cause) = match judge.judge()? {
+            let (at, cause) = match compare(&script, &ours, postgres)? {
                 (Verdict::Alike(allowances), _) => {
-                    count("schedules alike on PostgreSQL", 1);
+                    count(ALIKE, 1);
                     allowances.iter().for_each(|it| count(&format!("allowed: {it:?}"), 1));
                     return Ok(None);
                 }
-                (Verdict::Differs(problem), _)
-                    if let Some((at, cause)) =
-                        accidents::find(&script, &problem, &ours, postgres)? =>
-                {
-                    (at, cause.to_owned())
-                }
-                (Verdict::Differs(problem), theirs) => {
-                    let step = problem.step.filter(|_| !self.is_strict);
-                    let wait = step.and_then(|at| ExtraWait::of(&script, at, &ours, &theirs));
-                    let cause = wait.map(|wait| wait.cause(meridian, postgres)).transpose()?;
-                    let explained = match (step, cause.flatten()) {
-                        (Some(last), None) => failing_action(&script, last, &ours, postgres)?
-                            .map(|at| (at, "the child of a failing action")),
-                        (step, cause) => step.zip(cause),
+                (Verdict::Differs(problem), closest) => {
+                    let plain = postgres.run(&script.setup, &script.schedule, &[])?;
+                    let traces = [&ours, &closest, &plain];
+                    let difference = Difference {
+                        script: &script,
+                        problem: &problem,
+                        ours: &ours,
+                        theirs: &plain,
                     };
-                    let Some((at, cause)) = explained else {
-                        return Ok(Some(Finding { script, problem, ours, theirs: Some(theirs) }));
-                    };
-                    (at, format!("an extra wait for {cause}"))
+                    if let Some(at) = problem.step.filter(|_| !self.is_strict)
+                        && let Some((at, cause)) =
+                            extra_waits::find(&script, at, traces, meridian, postgres)?
+                    {
+                        (at, format!("an extra wait for {cause}"))
+                    } else {
+                        match difference.explain(&mut |it| compare(it, &ours, postgres))? {
+                            Some(Accident::Alike(choice)) => {
+                                count(ALIKE, 1);
+                                count(&format!("left open by PostgreSQL: {choice}"), 1);
+                                return Ok(None);
+                            }
+                            Some(Accident::UpTo(at, choice)) => (at, choice.to_owned()),
+                            None => {
+                                let theirs = Some(closest);
+                                return Ok(Some(Finding { script, problem, ours, theirs }));
+                            }
+                        }
+                    }
                 }
                 (Verdict::Undefined(at), theirs) => {
                     (at, if theirs.race.is_some() { "a race" } else { "lock order" }.to_owned())
@@ -167,4 +169,14 @@ impl Tester {
             }
         }
     }
+}
+
+/// Judges Meridian's trace by PostgreSQL's runs of a script. Also returns the closest run.
+fn compare(script: &Script, ours: &Trace, postgres: &mut Postgres) -> Result<(Verdict, Trace)> {
+    let Script { setup, schedule } = script;
+    let reference = &mut |steps, victims: &[usize]| {
+        let rows = schedule.rows.clone();
+        postgres.run(setup, &Schedule { rows, steps, gap_ms: None }, victims)
+    };
+    Judge { steps: &schedule.steps, ours, defers_checks: setup.defers_checks(), reference }.judge()
 }

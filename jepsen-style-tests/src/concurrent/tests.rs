@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use kv::mutant::Mutant;
 
+use super::accidents::{Accident, Difference};
 use super::script::{Columns, Rule, SESSIONS, Step};
-use super::trace::{Failure, Outcome, Rows, Trace, WaitGraph, deadlocked};
+use super::trace::{Failure, Outcome, Problem, Rows, Trace, WaitGraph, deadlocked};
 use super::verdict::{Allowance, Judge, Verdict};
 use super::{Counts, ROUND, Script, Series, Tester, checks, shrink};
 
@@ -153,6 +154,69 @@ fn a_key_counts_as_unchanged_only_if_its_assignment_has_no_effect() {
     assert_eq!(judge("rid = t.rid -> 1 @5"), Verdict::Alike([Allowance::UnchangedKey].into()));
     assert_eq!(kind(judge("rid = t.rid -> 1 @7")), "missing wait");
     assert_eq!(kind(judge("rid = t.rid -> A+1 1 @5")), "missing wait");
+}
+
+#[test]
+fn a_success_in_place_of_a_violation_needs_a_serial_order() {
+    let (ours, theirs) = (beside("INSERT -> A+1 2 @5"), beside("INSERT -> A+1 23503"));
+    let serial =
+        |content| format!("B: INSERT -> 2 @{content}; A: BEGIN; A: UPDATE -> 1; A: COMMIT");
+    let allowed = Verdict::Alike([Allowance::SerialOrder].into());
+    assert_eq!(verdict(&ours, &[&theirs, &serial(5)]), allowed);
+    assert_eq!(kind(verdict(&ours, &[&theirs, &serial(6)])), "success instead of 23503");
+    let at_once = beside("INSERT -> 23503");
+    assert_eq!(kind(verdict(&ours, &[&at_once, &serial(5)])), "longer wait");
+}
+
+/// Explains a difference in the third step. PostgreSQL runs like Meridian the variants that contain
+/// `mark`.
+fn accident(ours: &str, theirs: &str, mark: &str) -> Option<&'static str> {
+    let ((steps, ours), theirs) = (run(ours), run(theirs).1);
+    let mut script: Script = "setup: CREATE TABLE t (rid int)\nA: SELECT".parse().unwrap();
+    script.schedule.steps = steps;
+    let problem = Problem::new("", Some(2), String::new());
+    let compare = &mut |variant: &Script| {
+        Ok(match variant.annotated(|_| Vec::new()).contains(mark) {
+            true => (Verdict::Alike([].into()), ours.clone()),
+            false => (Verdict::Differs(problem.clone()), theirs.clone()),
+        })
+    };
+    let difference =
+        Difference { script: &script, problem: &problem, ours: &ours, theirs: &theirs };
+    let (Accident::Alike(name) | Accident::UpTo(_, name)) = difference.explain(compare).unwrap()?;
+    Some(name)
+}
+
+#[test]
+fn a_variant_must_have_meridians_outcome_and_excuses_no_longer_wait() {
+    for (statement, mark, [ours, theirs], [other, its], expected) in [
+        ("INSERT", "slow_t", ["A+1 1", "A+1 23503"], ["A+1 1", "23503"], "a slower statement"),
+        (
+            "SELECT FOR KEY SHARE",
+            "SELECT FOR SHARE",
+            ["2", "1"],
+            ["A+1 2", "1"],
+            "the version under FOR KEY SHARE",
+        ),
+        ("DELETE", "skip_first", ["23502", "23503"], ["23502", "1"], "the order of rows"),
+    ] {
+        let script = |result| beside(&format!("{statement} -> {result}"));
+        assert_eq!(accident(&script(ours), &script(theirs), mark), Some(expected));
+        assert_eq!(accident(&script(ours), &script(theirs), "no variant"), None);
+        assert_eq!(accident(&script(other), &script(its), mark), None, "{statement}");
+    }
+}
+
+#[test]
+fn only_a_statement_without_rows_may_keep_fewer_locks() {
+    let explain = |holder: &str| {
+        let script =
+            |row| format!("A: BEGIN; A: {holder}; B: SELECT SKIP LOCKED -> {row}; A: COMMIT");
+        accident(&script("1"), &script(""), "$undone$")
+    };
+    assert_eq!(explain("SELECT FOR UPDATE"), Some("locks on rows that are not returned"));
+    assert_eq!(explain("SELECT FOR UPDATE -> 1"), None);
+    assert_eq!(explain("INSERT ON CONFLICT DO UPDATE"), None);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::trace::{DEADLOCK, Failure, Outcome, Problem, Trace};
 /// The most serial orders that are tried.
 const MAX_ORDERS: usize = 60;
 /// The columns that a generated schema may use in keys.
-const KEY_COLUMNS: [&str; 4] = ["id", "grp", "u", "ref"];
+pub(super) const KEY_COLUMNS: [&str; 4] = ["id", "grp", "u", "ref"];
 /// Stands in for a statement that failed.
 const FAIL: &str = "SELECT 1 / 0";
 
@@ -126,14 +126,18 @@ impl Judge<'_> {
             // An insert must wait for a transaction that removes its key, although the serial order
             // with the insert first would explain a refusal: a queue would lose a job that way.
             let may_be_serial = is_sooner && has_effect
-                || own.answer.is_ok() && other.failure().is_some_and(Failure::is_abort);
+                || own.answer.is_ok()
+                    && other.failure().is_some_and(|it| {
+                        it.is_abort() || it.is_violation() && own.ended == other.ended
+                    });
             if may_be_serial && self.is_serial()? {
                 used.insert(Allowance::SerialOrder);
                 break Verdict::Alike(used);
             }
-            // Either the update or FOR KEY SHARE may be the one that waits on PostgreSQL.
-            let is_share = (is_sooner || self.steps[at].avoids_waits())
-                && self.steps[at].sql.contains("FOR KEY SHARE");
+            // Either the update or FOR KEY SHARE may be the one that waits on PostgreSQL. A foreign
+            // key check takes that lock too.
+            let is_share = is_sooner
+                || own.ended == other.ended && self.steps[at].sql.contains("FOR KEY SHARE");
             let blocks = transactions(self.steps).unwrap_or_default();
             for update in (0..=at).filter(|it| if *it == at { needs_no_wait } else { is_share }) {
                 let Some(sql) = without_key_assignment(&self.steps[update].sql) else { continue };

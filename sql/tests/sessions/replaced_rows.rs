@@ -254,9 +254,11 @@ async fn a_cursor_neither_locks_nor_waits_for_a_row_that_it_skips() {
     for query in CURSORS {
         // The other session's lock precedes the FETCH or follows it.
         for is_held in [true, false] {
-            for (own, committed, lock) in
-                [(update, "select", share), ("select", delete, insert), ("select", &replace, share)]
-            {
+            for (own, committed, lock) in [
+                (update, "select", share),
+                ("select", delete, insert),
+                ("select", replace.as_str(), share),
+            ] {
                 refill(other).await;
                 ok(reader, &format!("{BEGIN}; declare c cursor for {query}")).await;
                 ok(reader, own).await;
