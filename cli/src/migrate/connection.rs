@@ -126,6 +126,7 @@ impl Endpoint {
             connection.run("SET search_path = pg_catalog, pg_temp").await?;
         }
         connection.run(OPTIONAL_SETTINGS).await?;
+        connection.silence_event_triggers().await?;
         Ok(connection)
     }
 }
@@ -153,6 +154,18 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn is_source(&self) -> bool {
         self.name == "source"
+    }
+
+    /// Keeps the command's own DDL from firing the database's event triggers. One that writes would fail
+    /// while writes are stopped, or change one server only. The check refuses those that still fire.
+    async fn silence_event_triggers(&mut self) -> anyhow::Result<()> {
+        if !self.holds("EXISTS (SELECT FROM pg_event_trigger WHERE evtenabled = 'O')").await? {
+            return Ok(());
+        }
+        match self.run("SET session_replication_role = replica").await {
+            Err(error) if sqlstate(&error) == Some("42501") => Ok(()),
+            outcome => outcome,
+        }
     }
 
     pub(super) fn database(&self) -> &str {

@@ -45,7 +45,8 @@ pub(super) async fn prepare(migration: &mut Migration<'_>) -> anyhow::Result<()>
         Definitions::of_source(holder, &name, &excluded, &Definitions::default()).await?;
     let selection = Selection::without(holder, &excluded).await?;
     let schema = dump::read(&job.options.pg_dump, &job.source, Some(&snapshot.name), &selection);
-    let schema = schema.await?;
+    let mut schema = schema.await?;
+    schema.postpone_indexes(&mut snapshot.holder, job.options.chunk_rows).await?;
     carry_roles(migration).await?;
     let Migration { target, state, .. } = migration;
     state.begin(target).await?;
@@ -116,6 +117,9 @@ async fn run_statements(
         let Migration { target, state, .. } = migration;
         state.begin(target).await?;
         for sql in statements.iter().filter(is_due) {
+            if state.phase == Phase::Constraints && sql.starts_with("CREATE INDEX ") {
+                eprintln!("Running {}", dump::summary(sql));
+            }
             target.run(sql).await.with_context(|| format!("cannot run {}", dump::summary(sql)))?;
         }
         state.step += statements.len();

@@ -16,10 +16,28 @@ use crate::shell::split::{Token, code_tokens, token};
 pub(super) struct Schema {
     /// Before the copy. A load into an empty table builds its indexes as it goes.
     pub early: Vec<String>,
-    /// Once all tables are at one position: triggers, foreign keys and unvalidated constraints.
+    /// Once all tables are at one position: triggers, foreign keys, unvalidated constraints and
+    /// [postponed indexes](Schema::postpone_indexes).
     pub late: Vec<String>,
     /// At the cutover: what makes a trigger fire even for replicated changes.
     pub last: Vec<String>,
+}
+
+impl Schema {
+    /// Builds the plain indexes of tables with several chunks after the copy. Only a table's first chunk
+    /// is ingested. Each later one would scatter its entries over the whole index, which the store then
+    /// has to compact again and again.
+    pub(super) async fn postpone_indexes(
+        &mut self,
+        source: &mut Connection,
+        chunk_rows: u64,
+    ) -> anyhow::Result<()> {
+        let sql = include_str!("late_indexes.sql").replace("$ROWS", &chunk_rows.to_string());
+        let heads = source.column(&sql).await?;
+        let is_late = |statement: &mut String| heads.iter().any(|head| statement.starts_with(head));
+        self.late.splice(..0, self.early.extract_if(.., is_late));
+        Ok(())
+    }
 }
 
 /// Which objects a dump has.

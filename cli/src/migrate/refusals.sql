@@ -25,6 +25,12 @@ SELECT format('Subscription %I writes to the source, and a cutover cannot stop i
     format('Run ALTER SUBSCRIPTION %I DISABLE.', subname)
 FROM pg_subscription WHERE subenabled AND subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())
 UNION ALL
+SELECT format('Event trigger %I would fire for the migration''s own commands, and could stop the cutover.', evtname),
+    CASE evtenabled WHEN 'O' THEN 'Connect as a role that may set session_replication_role, or disable'
+    ELSE format('Run ALTER EVENT TRIGGER %I ENABLE, or disable', evtname) END || ' the trigger until the migration ends.'
+FROM pg_event_trigger WHERE evtname <> 'meridian_read_only'
+    AND (evtenabled IN ('A', 'R') OR evtenabled = 'O' AND current_setting('session_replication_role') <> 'replica')
+UNION ALL
 SELECT format('The source has the schema %I, which belongs to migrations.', nspname),
     'Finish or abandon the migration that made it, or rename it.'
 FROM pg_namespace WHERE nspname IN ('meridian_migrate', 'meridian_read_only')

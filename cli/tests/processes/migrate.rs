@@ -1,6 +1,7 @@
 //! `meridian migrate` from a real PostgreSQL.
 
 mod checking;
+mod event_triggers;
 mod late_code;
 mod locale;
 pub(crate) mod postgres;
@@ -80,10 +81,14 @@ impl Servers {
     /// Gives the source database these options of CREATE DATABASE.
     fn with_database(options: &str) -> Servers {
         let servers = Servers::start();
-        let other = servers.source.url.replace("/shop", "/postgres");
+        servers.recreate_source(options);
+        servers
+    }
+
+    fn recreate_source(&self, options: &str) {
+        let other = self.source.url.replace("/shop", "/postgres");
         psql(&other, "DROP DATABASE shop");
         psql(&other, &format!("CREATE DATABASE shop TEMPLATE template0 {options}"));
-        servers
     }
 
     fn migrate(&self, flags: &[&str]) -> Run {

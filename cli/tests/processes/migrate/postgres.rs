@@ -71,6 +71,7 @@ impl Postgres {
                 command.uid(NOBODY).gid(NOBODY);
             }
             command.current_dir(path).env("LC_ALL", "C.UTF-8").args(["-D", "data"]);
+            command.env("LOCPATH", format!("{}:/usr/lib/locale", path.display()));
             command
         };
         let arguments =
@@ -89,6 +90,16 @@ impl Postgres {
             || try_psql(&format!("{url}/postgres"), "CREATE DATABASE shop").status.success();
         wait_until("PostgreSQL starts", create);
         postgres
+    }
+
+    /// Compiles a locale of the C library, such as `en_US`, for this server.
+    pub(super) fn add_locale(&self, name: &str) {
+        let mut command = Command::new("localedef");
+        command
+            .args(["-i", name, "-f", "UTF-8"])
+            .arg(self.directory.path().join(format!("{name}.UTF-8")));
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "install the package locales: {}", text(&output.stderr));
     }
 
     /// Starts pgbench, which exits at the first statement that fails.

@@ -57,6 +57,31 @@ fn a_copy_keeps_its_chunks_and_gets_past_corrected_rows() {
     servers.assert_equal();
 }
 
+#[test]
+fn the_plain_indexes_of_a_table_with_several_chunks_are_built_after_the_copy() {
+    let servers = Servers::start();
+    servers.in_source(
+        "CREATE TABLE \"Big\" (id int PRIMARY KEY, rank int UNIQUE, v text); \
+         CREATE INDEX \"By v\" ON \"Big\" (v); CREATE INDEX partial ON \"Big\" (lower(v)) WHERE id > 9; \
+         CREATE INDEX described ON \"Big\" (v, id); COMMENT ON INDEX described IS 'kept'; \
+         INSERT INTO \"Big\" SELECT n, n, n FROM generate_series(1, 300) n; \
+         CREATE TABLE small (id int PRIMARY KEY, v text); CREATE INDEX ON small (v); ANALYZE",
+    );
+    let (flags, names) = (
+        ["--chunk-rows=100"],
+        "SELECT string_agg(indexname, ' ' ORDER BY indexname) FROM pg_indexes WHERE schemaname = 'public'",
+    );
+    servers.kill(&flags, &["phase = 'constraints'"], Fault::HangBefore, "copy");
+    let early = "Big_pkey Big_rank_key described small_pkey small_v_idx";
+    assert_eq!(psql(&servers.target, names), early);
+    servers.in_source("UPDATE \"Big\" SET v = 'Late' WHERE id = 10");
+    servers.kill(&[], &["CREATE INDEX", "; COMMIT"], Fault::HangAfter, "constraints");
+    servers.migrate(&["--cutover", "--max-pause", "5m"]).exits_with(0);
+    assert_eq!(psql(&servers.target, names), servers.in_source(names));
+    let found = "SELECT id FROM \"Big\" WHERE lower(v) = 'late' AND id > 9";
+    assert_eq!(psql(&servers.target, found), "10");
+}
+
 /// `kind` fails unless it runs as its owner in Meridian.
 const PARTITIONED: &str = "CREATE ROLE bob; GRANT CREATE ON SCHEMA public TO bob; SET ROLE bob; \
     CREATE TABLE account (id int PRIMARY KEY); INSERT INTO account VALUES (1); \
