@@ -183,6 +183,11 @@ pub trait Routines: Send + Sync {
         Box::pin(async { Err(SqlError::unsupported("a transaction ID in this context")) })
     }
 
+    /// Returns the `xmin` and `xmax` of the transaction's snapshot, followed by the IDs in progress.
+    fn current_snapshot<'f>(&'f self, _: &'f mut Txn) -> BoxFuture<'f, SqlResult<Vec<u64>>> {
+        Box::pin(async { Err(SqlError::unsupported("a snapshot in this context")) })
+    }
+
     /// Returns the result of `pg_xact_status`.
     fn status_of(&self, _id: u64) -> BoxFuture<'_, SqlResult<Datum>> {
         Box::pin(async { Err(SqlError::unsupported("a transaction's status in this context")) })

@@ -205,10 +205,15 @@ impl Session {
         let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
         self.audit.may_have_committed = true;
         let span = spans::commit();
-        let reader_id = self.resources.transaction_id.get().filter(|_| !open.txn.has_writes());
+        let (id, has_writes) = (self.resources.transaction_id.get(), open.txn.has_writes());
+        id.iter().filter(|_| has_writes).for_each(|id| id.begin_commit());
         let result = open.commit().await;
-        if let Some(id) = reader_id.filter(|_| result.is_ok()) {
-            self.engine.leases.transaction_ids().note_reader_committed(&id).await;
+        match id {
+            Some(id) if has_writes => id.end_commit(&result),
+            Some(id) if result.is_ok() => {
+                self.engine.leases.transaction_ids().note_reader_committed(&id).await;
+            }
+            _ => {}
         }
         drop(span);
         self.audit.may_have_committed = result
