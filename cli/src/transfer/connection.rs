@@ -41,6 +41,7 @@ pub(super) struct TableColumn {
     pub precision: Option<Precision>,
     pub target: Target,
     pub is_generated: bool,
+    pub holds_zones: bool,
 }
 
 pub(super) async fn connect(server: &Server) -> anyhow::Result<Client> {
@@ -144,7 +145,10 @@ pub(super) async fn table_columns(
             _ => scale.map(Precision::Places),
         };
         let (target, is_generated) = (Target::of_type(type_name), !generated.is_empty());
-        columns.push(TableColumn { name: name.clone(), kind, precision, target, is_generated });
+        let holds_zones = type_name.ends_with(" with time zone[]")
+            || ["tstzrange", "tstzmultirange"].contains(&type_name.trim_end_matches("[]"));
+        let name = name.clone();
+        columns.push(TableColumn { name, kind, precision, target, is_generated, holds_zones });
     }
     Ok(Some(columns))
 }

@@ -51,6 +51,8 @@ pub(super) struct Conversion {
     pub takes_lists: bool,
     /// True for `json` and `jsonb`, in which a string has quotes.
     pub takes_json: bool,
+    /// True for an array or a range of times with a zone.
+    pub holds_zones: bool,
 }
 
 /// The digits that a column keeps.
@@ -88,7 +90,15 @@ impl Conversion {
     /// Returns the conversion for values in SQL's own notation.
     pub(super) fn standard(kind: Kind) -> Self {
         let (mark, order) = (DecimalMark::Point, DateOrder::Ymd);
-        Conversion { kind, mark, order, precision: None, takes_lists: false, takes_json: false }
+        Conversion {
+            kind,
+            mark,
+            order,
+            precision: None,
+            takes_lists: false,
+            takes_json: false,
+            holds_zones: false,
+        }
     }
 
     /// Appends a value, and returns how the column will change it.
@@ -96,6 +106,8 @@ impl Conversion {
         let is_text = self.kind == Kind::Text;
         let text = if is_text { field.text } else { field.text.trim() };
         let is_marker = options.null.iter().any(|null| null == text);
+        let plain = self.holds_zones.then(|| zone::with_plain_offsets(text, options.offset_sign));
+        let text = plain.as_deref().unwrap_or(text);
         let is_string = field.class == Class::String;
         // Quotes protect a marker only in formats where they are optional.
         if is_marker && (is_string || field.class == Class::Number) {
@@ -138,7 +150,10 @@ impl Conversion {
 
     /// Returns what the column assumes about a value's time zone.
     pub(super) fn zone_guess(self, text: &str, options: &Import) -> Option<Change> {
-        if !matches!(self.kind, Kind::TimeTz | Kind::TimestampTz) {
+        if self.holds_zones {
+            let item = Conversion::standard(Kind::TimestampTz);
+            return text.split(zone::DELIMITERS).find_map(|part| item.zone_guess(part, options));
+        } else if !matches!(self.kind, Kind::TimeTz | Kind::TimestampTz) {
             return None;
         }
         match NamedOffset::find(text) {

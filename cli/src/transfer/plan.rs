@@ -253,7 +253,8 @@ fn map_to_table(
     for (index, heading) in wanted {
         let as_created = || known.find(&NewNames::default().take(heading.trim(), index));
         let found = known.find(&heading).or_else(as_created).map(|at| &table[at]);
-        let Some(TableColumn { name, kind, precision, target, is_generated }) = found else {
+        let Some(TableColumn { name, kind, precision, target, is_generated, holds_zones }) = found
+        else {
             let (number, heading, known) = (index + 1, shown(&heading), known.names());
             if skips_unknown {
                 eprintln!("note: skipped column {number}, {heading}, which the table lacks");
@@ -276,6 +277,7 @@ fn map_to_table(
                 precision: *precision,
                 takes_lists,
                 takes_json,
+                holds_zones: *holds_zones,
                 ..Conversion::standard(*kind)
             };
             mappings.push(Mapping {
@@ -332,6 +334,13 @@ fn map_to_new_table(
             let name = shown(&name);
             eprintln!(
                 "note: column {name} is text because of {outlier}; --null can make that NULL"
+            );
+        }
+        if let Some((unit, value)) = profiles.get(index).and_then(Profile::common_unit) {
+            let (name, unit) = (shown(&name), shown(unit));
+            eprintln!(
+                "note: column {name} is text because its numbers have a unit, as in {value}; \
+                --unit {unit} leaves that out"
             );
         }
         if let Some(value) = profiles.get(index).and_then(Profile::quoted_number) {

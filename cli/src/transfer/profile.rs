@@ -8,6 +8,7 @@ use super::convert::Kind;
 use super::date::{DateOrder, DateTime};
 use super::number::{self, DecimalMark, Number};
 use super::record::{Class, Field, NULL_MARKER, shown};
+use super::spelling::unit_of;
 
 /// The digits of a second's fraction that a timestamp keeps.
 const FRACTION_DIGITS: usize = 6;
@@ -195,6 +196,9 @@ pub(super) struct Profile {
     /// NaN and infinities.
     specials: u64,
     other: Option<Example>,
+    /// The unit of the first value, and how many values in a row have had it.
+    unit: Option<String>,
+    with_unit: u64,
     unquoted: u64,
     /// Unquoted `\N`.
     markers: u64,
@@ -245,7 +249,18 @@ impl Profile {
             self.specials += 1;
         } else if !self.numbers.add(line, text) && !self.dates.add(line, text) {
             note(&mut self.other, line, text);
+            if self.with_unit + 1 == self.count
+                && let Some(unit) = unit_of(text)
+            {
+                self.with_unit +=
+                    u64::from(self.unit.get_or_insert_with(|| unit.to_owned()) == unit);
+            }
         }
+    }
+
+    /// Returns the unit that all values have beside a number, and the first of them.
+    pub(super) fn common_unit(&self) -> Option<(&str, &Example)> {
+        self.unit.as_deref().zip(self.other.as_ref()).filter(|_| self.with_unit == self.count)
     }
 
     /// Chooses the kind of a new column. It is text unless another keeps every value.

@@ -35,6 +35,15 @@ fn narrow(c: char) -> char {
     }
 }
 
+/// Returns what is evidently a number's unit: a currency or percent sign, or a short word after a space.
+pub(super) fn unit_of(text: &str) -> Option<&str> {
+    let sign = text.matches(['$', '€', '£', '¥', '₹', '%']).next();
+    let word = text.rsplit_once(' ').map(|(_, word)| word);
+    let unit =
+        sign.or(word.filter(|word| word.len() <= 4 && word.chars().all(char::is_alphabetic)))?;
+    Number::parse_any(&without(text, unit)?).map(|_| unit)
+}
+
 /// Removes a unit from either end. A sign or an opening parenthesis may precede it, as in `-$5`.
 fn without(text: &str, unit: &str) -> Option<String> {
     let unsigned = text.strip_prefix(['-', '\u{2212}', '+', '(']).unwrap_or(text);

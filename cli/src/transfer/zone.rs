@@ -51,6 +51,18 @@ pub(super) fn with_plain_offset(text: &str, sign: Option<OffsetSign>) -> Option<
     (sign.unwrap_or(usual) == OffsetSign::Iso).then(|| format!("{} {offset}", time.trim_end()))
 }
 
+/// What surrounds the items of an array, a range or a list.
+pub(super) const DELIMITERS: [char; 9] = ['{', '}', '[', ']', '(', ')', ',', '"', '\''];
+
+/// Applies [`with_plain_offset`] to each time in an array or a range.
+pub(super) fn with_plain_offsets(text: &str, sign: Option<OffsetSign>) -> String {
+    let respell = |part: &str| {
+        let time = part.trim_end_matches(DELIMITERS);
+        with_plain_offset(time, sign).unwrap_or_else(|| time.to_owned()) + &part[time.len()..]
+    };
+    text.split_inclusive(DELIMITERS).map(respell).collect()
+}
+
 /// Returns whether a time ends with an abbreviation that several populous zones share.
 pub(super) fn has_shared_abbreviation(text: &str) -> bool {
     let name = &text[text.trim_end_matches(|c: char| c.is_ascii_alphabetic()).len()..];

@@ -128,8 +128,33 @@ fn an_offset_after_gmt_or_utc_counts_eastward() {
             (b"at\n2023-05-20 08:00 IST\n", "", east, "India"),
         ],
     );
+    let (note, noon) = ("--offset-sign posix", r#""{""2023-05-20 12:00:00+00"",NULL}""#);
+    check(
+        "n int, at timestamptz[]",
+        &[
+            (b"n;at\n1;{2023-05-20 15:00 GMT+3,NULL}\n", "", &format!("(1,{noon})"), note),
+            (b"n;at\n1;['2023-05-20 09:00 UTC-3', None]\n", "", &format!("(1,{noon})"), note),
+            (b"n;at\n1;{2023-05-20 09:00 GMT+3,NULL}\n", note, &format!("(1,{noon})"), ""),
+        ],
+    );
+    let from_noon = r#"(1,"[""2023-05-20 12:00:00+00"",)")"#;
+    check("n int, at tstzrange", &[(b"n;at\n1;[2023-05-20 15:00 GMT+3,)\n", "", from_noon, note)]);
     check("at timetz", &[(b"at\n09:00 GMT+3\n", "", "(09:00:00+03)", "--offset-sign posix")]);
     check("", &[(b"n,at\n1,2023-05-20 09:00 GMT+3\n", "", "(1,\"2023-05-20 09:00 GMT+3\")", "")]);
+}
+
+#[test]
+fn a_column_that_is_text_because_of_a_unit_has_a_note() {
+    check(
+        "",
+        &[
+            (b"n,price\n1,$5.50\n2,-$7\n", "", "(1,$5.50) (2,-$7)", "--unit \"$\" leaves"),
+            (b"n,price\n1,$5.50\n2,-$7\n", "--unit $", "(1,5.50) (2,-7)", "drops the unit"),
+            (b"n,mass\n1,5 kg\n2,7 kg\n", "", "(1,\"5 kg\") (2,\"7 kg\")", "--unit \"kg\" leaves"),
+            (b"n,mass\n1,5 kg\n2,7 lb\n", "", "(1,\"5 kg\") (2,\"7 lb\")", ""),
+            (b"n,code\n1,H008\n2,H009\n", "", "(1,H008) (2,H009)", ""),
+        ],
+    );
 }
 
 #[test]
