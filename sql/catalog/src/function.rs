@@ -463,6 +463,8 @@ pub enum ExecutorRequest {
     Written(Box<UserFunctionCall>),
     /// Returns the status of the transaction with this ID.
     TransactionStatus(u64),
+    /// Returns the current snapshot, as a value of this type.
+    Snapshot(SqlType),
     /// Changes a session setting.
     Setting(Box<SettingChange>),
     /// Calls a monitoring function.

@@ -1,13 +1,13 @@
-//! Functions that the session executes: sleeps and transaction IDs.
+//! Functions that the session executes: sleeps, transaction IDs and snapshots.
 
 use sql_catalog::function::ExecutorRequest;
 use sql_values::error::SqlResult;
-use sql_values::types::Datum;
 use sql_values::types::datetime::{self, SECOND};
+use sql_values::types::{Datum, SqlType};
 
 use super::advisory::request_function;
 use super::signature::*;
-use super::{EvalContext, Function};
+use super::{EvalContext, Function, ParamType};
 
 fn wait(micros: i64) -> SqlResult<ExecutorRequest> {
     Ok(ExecutorRequest::Sleep(u64::try_from(micros).unwrap_or(0)))
@@ -52,16 +52,22 @@ fn status(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     }))
 }
 
+fn snapshot<const IS_OLD: bool>(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Snapshot(if IS_OLD { SqlType::TxidSnapshot } else { SqlType::PgSnapshot }))
+}
+
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     request_function(2626, "pg_sleep", &[FLOAT8], VOID, sleep),
     request_function(2943, "txid_current", &[], INT8, transaction),
+    request_function(2944, "txid_current_snapshot", &[], ParamType::Exact(SqlType::TxidSnapshot), snapshot::<true>).stable(),
     request_function(3348, "txid_current_if_assigned", &[], INT8, assigned),
     request_function(3360, "txid_status", &[INT8], TEXT, status),
     request_function(3935, "pg_sleep_for", &[INTERVAL], VOID, sleep_for),
     request_function(3936, "pg_sleep_until", &[TIMESTAMPTZ], VOID, sleep_until),
     request_function(5059, "pg_current_xact_id", &[], XID8, transaction_as_xid8),
     request_function(5060, "pg_current_xact_id_if_assigned", &[], XID8, assigned_as_xid8),
+    request_function(5061, "pg_current_snapshot", &[], ParamType::Exact(SqlType::PgSnapshot), snapshot::<false>).stable(),
     request_function(5066, "pg_xact_status", &[XID8], TEXT, status),
 ];

@@ -19,6 +19,8 @@
 //!   that node does not answer.
 //! - TRANSACTION-ID-4. Inquiries read and commit before an ID's expiry. Outcomes are deleted after it.
 
+pub mod snapshots;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -32,6 +34,7 @@ use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::version::Gate;
 use txn::{NodeId, Timestamp};
 
+use self::snapshots::{Issuer, Ledger};
 use crate::claim::Claims;
 use crate::{codec, keys};
 
@@ -148,8 +151,9 @@ struct Issued {
     oldest: u64,
     /// By period and database.
     slots: BTreeMap<(u32, DatabaseId), u16>,
-    /// The tracked IDs of open transactions.
-    running: BTreeSet<u64>,
+    /// The IDs of the open transactions that may write.
+    running: BTreeMap<u64, DatabaseId>,
+    ledger: Ledger,
     /// The monotonic time before which the node does not try to take a slot.
     paused_until: Duration,
     /// The monotonic time at which it last looked for expired slots.
@@ -168,12 +172,13 @@ impl Issued {
         while self.slots.first_key_value().is_some_and(|((first, _), _)| *first < period) {
             self.slots.pop_first();
         }
+        self.ledger.forget(now);
     }
 
-    /// Returns the next unused [`stem`] for a start time, unless that is forgotten. A full millisecond
+    /// Returns the next unused [`stem`] for a start in milliseconds, unless that is forgotten. A full millisecond
     /// borrows from the next.
-    fn next(&self, began: Timestamp) -> Option<u64> {
-        let first = Some(millisecond_of(began.raw())).filter(|first| *first >= self.oldest)?;
+    fn next(&self, start: u64) -> Option<u64> {
+        let first = Some(start).filter(|first| *first >= self.oldest)?;
         let count = |millisecond| self.counts.get(&millisecond).copied().unwrap_or(0);
         (first..u64::MAX).find(|it| count(*it) < COUNTERS).map(|it| stem(it, count(it)))
     }
@@ -184,7 +189,7 @@ impl Issued {
         let is_open = slot.is_some_and(|slot| u64::from(*slot) == id & SLOTS)
             && millisecond_of(id) >= self.oldest;
         let count = self.counts.get(&millisecond_of(id)).copied().unwrap_or(0);
-        match self.running.contains(&id) {
+        match self.running.contains_key(&id) {
             true => Use::Running,
             false if is_open && id >= stem(millisecond_of(id), 0) + (count << COUNTER_SHIFT) => {
                 Use::Unissued
@@ -203,12 +208,15 @@ fn lock(issued: &Mutex<Issued>) -> MutexGuard<'_, Issued> {
 pub struct TransactionId {
     id: u64,
     database: DatabaseId,
+    may_write: bool,
     issued: Arc<Mutex<Issued>>,
 }
 
 impl Drop for TransactionId {
     fn drop(&mut self) {
-        lock(&self.issued).running.remove(&self.id);
+        if self.may_write {
+            lock(&self.issued).running.remove(&self.id);
+        }
     }
 }
 
@@ -219,31 +227,46 @@ impl TransactionId {
     }
 
     /// Adds the outcome to the writes of a transaction that commits next (TRANSACTION-ID-1). Fails
-    /// with 40001 if an inquiry has reported the transaction as aborted.
+    /// with 40001 if an inquiry or a snapshot has reported the transaction as ended.
     #[txn::boxed]
     pub async fn join_commit(&self, db: &Db, txn: &mut Txn, now: Timestamp) -> SqlResult<()> {
-        if !is_tracked(self.id) {
+        let (database, id) = (self.database, self.id);
+        if !self.may_write {
             return Ok(());
         }
-        let (key, expiry) = (outcome_key(self.database, self.id), expiry_of(self.id));
-        let has_expired = now >= expiry;
-        let found = if has_expired {
+        let (key, expiry) = (outcome_key(database, id), expiry_of(id));
+        if !is_tracked(id) || now >= expiry {
             // The outcome may have been deleted, but `txn` holds back the collection of its history.
-            db.begin(TxnOptions { as_of: Some(expiry), ..TxnOptions::default() })
-                .get(key.clone())
-                .await
-        } else {
-            let relied = txn.rely(true);
-            let found = txn.get(key.clone()).await;
-            txn.rely(relied);
-            found
-        };
-        match found.or_sql()? {
-            Some(_) => Err(reported_as_aborted()),
-            None if has_expired => Ok(()),
-            None => txn.put_witness(key, Bytes::from_static(COMMITTED)).or_sql(),
+            let mut past = db.begin(TxnOptions { as_of: Some(expiry), ..TxnOptions::default() });
+            if is_tracked(id) && past.get(key).await.or_sql()?.is_some() {
+                return Err(reported_as_aborted());
+            }
+            // No snapshot asks about this ID (ID-SNAPSHOT-4).
+            let [has_epoch] = are_present(txn, [snapshots::epoch_key(database)]).await?;
+            return if has_epoch { Err(snapshots::overtaken()) } else { Ok(()) };
+        }
+        match are_present(txn, [key.clone(), snapshots::seal_key(database, id)]).await? {
+            [true, _] => Err(reported_as_aborted()),
+            [_, true] => {
+                // The retry needs another slot (ID-SNAPSHOT-3).
+                let own = (period_of(id), database);
+                lock(&self.issued)
+                    .slots
+                    .retain(|of, slot| *of != own || u64::from(*slot) != id & SLOTS);
+                Err(snapshots::overtaken())
+            }
+            _ => txn.put_witness(key, Bytes::from_static(COMMITTED)).or_sql(),
         }
     }
+}
+
+/// Reads keys, and makes the commit depend on them at every isolation level.
+async fn are_present<const N: usize>(txn: &mut Txn, keys: [Bytes; N]) -> SqlResult<[bool; N]> {
+    let relied = txn.rely(true);
+    let found = txn.get_many(&keys).await;
+    txn.rely(relied);
+    let found = found.or_sql()?;
+    Ok(std::array::from_fn(|at| found.get(at).is_some_and(Option::is_some)))
 }
 
 fn reported_as_aborted() -> SqlError {
@@ -270,6 +293,7 @@ impl TransactionIds {
             let answer = Bytes::from(vec![lock(&own).use_of(id, database) as u8]);
             Box::pin(async { Ok(answer) })
         });
+        snapshots::register(&claims, &issued);
         TransactionIds { claims, issued, taking: tokio::sync::Mutex::default() }
     }
 
@@ -288,8 +312,8 @@ impl TransactionIds {
             && env.clock.now() < expiry_of(began.raw());
         let mut taking = None;
         loop {
-            let (stem, is_shared) = match self.try_issue(database, began, may_track) {
-                Ok(id) => return self.hold(database, id),
+            let (stem, is_shared) = match self.try_issue(database, began, may_write, may_track) {
+                Ok(id) => return self.hold(database, id, may_write),
                 Err(Lack::SharedSlot(stem)) => (stem, true),
                 Err(Lack::OwnSlot(stem)) => (stem, false),
             };
@@ -304,9 +328,12 @@ impl TransactionIds {
                     lock(&self.issued).slots.insert((period_of(stem), database), slot);
                 }
                 Ok(Some(slot)) => {
-                    let id = stem | TRACKED | u64::from(slot);
-                    lock(&self.issued).running.insert(id);
-                    return self.hold(database, id);
+                    let (id, mut issued) = (stem | TRACKED | u64::from(slot), lock(&self.issued));
+                    // The floor may have risen meanwhile (ID-SNAPSHOT-1).
+                    if millisecond_of(id) >= issued.ledger.floor(database) {
+                        issued.running.insert(id, database);
+                        return self.hold(database, id, may_write);
+                    }
                 }
                 failure => {
                     tracing::warn!(
@@ -319,32 +346,38 @@ impl TransactionIds {
         }
     }
 
-    fn hold(&self, database: DatabaseId, id: u64) -> TransactionId {
-        TransactionId { id, database, issued: self.issued.clone() }
+    fn hold(&self, database: DatabaseId, id: u64, may_write: bool) -> TransactionId {
+        TransactionId { id, database, may_write, issued: self.issued.clone() }
     }
 
     fn try_issue(
         &self,
         database: DatabaseId,
         began: Timestamp,
+        may_write: bool,
         may_track: bool,
     ) -> Result<u64, Lack> {
         let (env, mut issued) = (&self.claims.env, lock(&self.issued));
         issued.forget(env.clock.now());
         let may_take = may_track && env.clock.monotonic() >= issued.paused_until;
-        let Some(mut id) = issued.next(began) else {
-            let stem = stem(millisecond_of(began.raw()), 0);
-            return if may_take { Err(Lack::OwnSlot(stem)) } else { Ok(began.raw()) };
-        };
-        match issued.slots.get(&(period_of(id), database)).copied().filter(|_| may_track) {
-            Some(slot) => {
-                id |= TRACKED | u64::from(slot);
-                issued.running.insert(id);
+        let start = millisecond_of(began.raw()).max(issued.ledger.floor(database));
+        let id = match issued.next(start) {
+            Some(stem) => {
+                let slot = issued.slots.get(&(period_of(stem), database)).filter(|_| may_track);
+                let last = match slot {
+                    Some(slot) => TRACKED | u64::from(*slot),
+                    None if may_take => return Err(Lack::SharedSlot(stem)),
+                    None => env.node_id.0 & SLOTS,
+                };
+                *issued.counts.entry(millisecond_of(stem)).or_default() += 1;
+                stem | last
             }
-            None if may_take => return Err(Lack::SharedSlot(id)),
-            None => id |= env.node_id.0 & SLOTS,
+            None if may_take => return Err(Lack::OwnSlot(stem(start, 0))),
+            None => began.raw(),
+        };
+        if may_write {
+            issued.running.insert(id, database);
         }
-        *issued.counts.entry(millisecond_of(id)).or_default() += 1;
         Ok(id)
     }
 
@@ -352,20 +385,30 @@ impl TransactionIds {
     async fn take_slot(&self, database: DatabaseId, period: u32) -> Result<Option<u16>, TxnError> {
         let Claims { db, env, .. } = &*self.claims;
         let holder = codec::encode(&Holder { node: env.node_id.0, database: database.0 });
-        let attempt = db.run(self.claims.with_timeout(SLOT_TIMEOUT), |txn| {
-            let (holder, rng) = (holder.clone(), env.rng.clone());
+        let process = *lock(&self.issued).ledger.process.get_or_insert_with(|| env.rng.next_u64());
+        let issuer = codec::encode(&Issuer { node: env.node_id.0, process });
+        let attempt = db.run_dated(self.claims.with_timeout(SLOT_TIMEOUT), |txn| {
+            let (holder, issuer, rng) = (holder.clone(), issuer.clone(), env.rng.clone());
             Box::pin(async move {
                 for _ in 0..SLOT_PROBES {
                     let slot = rng.below(SLOTS) as u16;
                     let key = keys::transaction_slot(period, slot);
                     if txn.get(key.clone()).await?.is_none() {
-                        return txn.put(key, holder).map(|()| Some(slot));
+                        let has_epoch = txn.get(snapshots::epoch_key(database)).await?.is_some();
+                        txn.put(snapshots::issuer_key(database, period, slot), issuer)?;
+                        return txn.put(key, holder).map(|()| Some((slot, has_epoch)));
                     }
                 }
                 Ok(None)
             })
         });
-        env.clock.timeout(SLOT_TIMEOUT, attempt).await.unwrap_or(Err(TxnError::Unavailable))
+        let attempt = env.clock.timeout(SLOT_TIMEOUT, attempt).await;
+        let (taken, at) = attempt.unwrap_or(Err(TxnError::Unavailable))?;
+        if let Some((_, true)) = taken {
+            // Earlier snapshots may not have asked this node (ID-SNAPSHOT-1).
+            lock(&self.issued).ledger.raise_floor(database, millisecond_of(at.raw()));
+        }
+        Ok(taken.map(|(slot, _)| slot))
     }
 
     /// Stores the outcome of a transaction that has committed without writes. A write of its own
@@ -374,7 +417,7 @@ impl TransactionIds {
     #[txn::boxed]
     pub async fn note_reader_committed(&self, id: &TransactionId) {
         if is_tracked(id.id) {
-            let stored = self.decide(id.database, id.id, COMMITTED);
+            let stored = decide(&self.claims.db, id.database, id.id, COMMITTED);
             let _ = self.claims.env.clock.timeout(READER_TIMEOUT, stored).await;
         }
     }
@@ -407,37 +450,10 @@ impl TransactionIds {
             Some(it) if it == Use::Unissued as u8 => return Ok(None),
             _ => {}
         }
-        match self.decide(database, id, ABORTED).await {
+        match decide(db, database, id, ABORTED).await {
             // 40003 would say that the inquirer's own statement may have committed.
             Err(TxnError::Ambiguous) => Err(TxnError::Unavailable).or_sql(),
             decided => decided.or_sql(),
-        }
-    }
-
-    /// Stores `outcome` unless the ID has one, and returns the stored one (TRANSACTION-ID-2). Returns
-    /// `None` if the ID has expired (TRANSACTION-ID-4).
-    async fn decide(
-        &self,
-        database: DatabaseId,
-        id: u64,
-        outcome: &'static [u8],
-    ) -> Result<Option<Status>, TxnError> {
-        let decided = self.claims.db.run(TxnOptions::default(), |txn| {
-            Box::pin(async move {
-                let key = outcome_key(database, id);
-                txn.commit_before(CommitDeadline::new(expiry_of(id)));
-                if let Some(stored) = txn.get(key.clone()).await? {
-                    return Ok(stored);
-                }
-                txn.put(key, Bytes::from_static(outcome)).map(|()| Bytes::from_static(outcome))
-            })
-        });
-        match decided.await {
-            Ok(stored) if stored == COMMITTED => Ok(Some(Status::Committed)),
-            Ok(stored) if stored == ABORTED => Ok(Some(Status::Aborted)),
-            Ok(_) => Err(TxnError::Invalid("a transaction's outcome is unreadable".into())),
-            Err(TxnError::DeadlineExceeded) => Ok(None),
-            Err(error) => Err(error),
         }
     }
 
@@ -453,7 +469,34 @@ impl TransactionIds {
     }
 }
 
-/// Deletes the first expired slots, and returns the key prefixes of their outcomes, which the same
+/// Stores `outcome` unless the ID has one, and returns the stored one (TRANSACTION-ID-2). Returns
+/// `None` if the ID has expired (TRANSACTION-ID-4).
+async fn decide(
+    db: &Db,
+    database: DatabaseId,
+    id: u64,
+    outcome: &'static [u8],
+) -> Result<Option<Status>, TxnError> {
+    let decided = db.run(TxnOptions::default(), |txn| {
+        Box::pin(async move {
+            let key = outcome_key(database, id);
+            txn.commit_before(CommitDeadline::new(expiry_of(id)));
+            if let Some(stored) = txn.get(key.clone()).await? {
+                return Ok(stored);
+            }
+            txn.put(key, Bytes::from_static(outcome)).map(|()| Bytes::from_static(outcome))
+        })
+    });
+    match decided.await {
+        Ok(stored) if stored == COMMITTED => Ok(Some(Status::Committed)),
+        Ok(stored) if stored == ABORTED => Ok(Some(Status::Aborted)),
+        Ok(_) => Err(TxnError::Invalid("a transaction's outcome is unreadable".into())),
+        Err(TxnError::DeadlineExceeded) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Deletes the first expired slots, and returns the key prefixes of their outcomes and issuers, which the same
 /// transaction must record for deletion (TRANSACTION-ID-4).
 pub(crate) async fn expire(txn: &mut Txn) -> Result<BTreeSet<Bytes>, TxnError> {
     let first_kept = period_of(txn.read_ts().saturating_sub(RETENTION + DELETION_DELAY).raw());
@@ -462,7 +505,9 @@ pub(crate) async fn expire(txn: &mut Txn) -> Result<BTreeSet<Bytes>, TxnError> {
     for slot in txn.scan(start, end, MAX_SWEPT).await? {
         let holder: Holder = codec::decode(&slot.value).map_err(codec::invalid)?;
         let period = keys::period_of_transaction_slot(&slot.key);
-        prefixes.extend(period.map(|it| outcomes_prefix(DatabaseId(holder.database), it)));
+        let database = DatabaseId(holder.database);
+        prefixes.extend(period.map(|it| outcomes_prefix(database, it)));
+        prefixes.extend(period.map(|it| snapshots::issuers_prefix(database, it)));
         txn.delete(slot.key)?;
     }
     Ok(prefixes)

@@ -221,7 +221,7 @@ async fn only_transactions_with_an_id_store_an_outcome_and_it_expires() {
     ok(client, "insert into t values (1)").await;
     assert_eq!(stored().await, (0, 1));
     let id = first(client, "insert into t values (txid_current()) returning id").await;
-    assert_eq!(stored().await, (1, 3));
+    assert_eq!(stored().await, (1, 4));
     pause(23 * HOUR).await;
     assert_eq!(status(client, &id).await, "committed");
     pause(2 * HOUR).await;
@@ -232,4 +232,90 @@ async fn only_transactions_with_an_id_store_an_outcome_and_it_expires() {
         pause(1_000).await;
     }
     assert_eq!(stored().await, (0, 2));
+}
+
+const SNAPSHOT: &str = "select pg_current_snapshot()";
+const OUTBOX: &str =
+    "select count(*) from t where id < txid_snapshot_xmin(txid_current_snapshot())";
+
+async fn is_visible(session: &mut Session, id: &str, snapshot: &str) -> bool {
+    first(session, &format!("select pg_visible_in_snapshot('{id}', '{snapshot}')")).await == "t"
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_lists_the_transactions_that_it_does_not_see() {
+    for level in ["serializable", "repeatable read", "read committed"] {
+        let engine = engine(&LocalCluster::new());
+        let [slow, quick, late, reader] = &mut [(); 4].map(|()| session(&engine));
+        ok(reader, "create table t (id bigint primary key)").await;
+        ok(late, "begin").await;
+        pause(10).await;
+        let slow_id = begin_insert(slow, level).await;
+        pause(10).await;
+        let quick_id = first(quick, "insert into t values (txid_current()) returning id").await;
+
+        ok(reader, &format!("begin isolation level {level} read only")).await;
+        let snapshot = first(reader, SNAPSHOT).await;
+        assert!(snapshot.starts_with(&slow_id) && snapshot.ends_with(&format!(":{slow_id}")));
+        assert!(is_visible(reader, &quick_id, &snapshot).await);
+        assert_eq!(first(reader, OUTBOX).await, "0");
+        // Its own ID holds back `xmin`, and is not listed.
+        let own = first(slow, SNAPSHOT).await;
+        assert!(own.starts_with(&slow_id) && own.ends_with(':'), "{own}");
+        // This one began first, and must not appear below `xmax`.
+        let late_id = first(late, "insert into t values (txid_current()) returning id").await;
+        assert!(!is_visible(reader, &late_id, &snapshot).await);
+
+        ok(slow, "commit").await;
+        let expected = if level == "read committed" { "2" } else { "0" };
+        assert_eq!(first(reader, OUTBOX).await, expected, "{level}");
+        ok(reader, "commit").await;
+        ok(late, "rollback").await;
+        assert_eq!(first(reader, OUTBOX).await, "2");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_snapshot_lists_what_has_committed_since() {
+    let (mut writer, mut reader) = two_sessions();
+    ok(&mut reader, "create table t (id bigint primary key)").await;
+    let id = begin_insert(&mut writer, "serializable").await;
+    pause(10).await;
+    ok(&mut reader, "begin isolation level repeatable read; table t").await;
+    ok(&mut writer, "commit").await;
+    pause(120_000).await;
+    assert!(first(&mut reader, SNAPSHOT).await.ends_with(&format!(":{id}")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_fences_the_transactions_of_a_node_that_does_not_answer() {
+    for level in ["serializable", "repeatable read", "read committed"] {
+        let (mut client, mut other) = sessions_on_two_nodes();
+        ok(&mut client, "create table t (id bigint primary key)").await;
+        let id = begin_insert(&mut client, level).await;
+        pause(10).await;
+        assert_eq!(first(&mut other, OUTBOX).await, "0");
+        let snapshot = first(&mut other, SNAPSHOT).await;
+        assert!(is_visible(&mut other, &id, &snapshot).await);
+        assert_eq!(state(&mut client, "commit").await, "40001", "{level}");
+        // Nobody knows what the node had committed by then.
+        ok(&mut other, "begin as of system time '-5ms'").await;
+        assert_eq!(state(&mut other, SNAPSHOT).await, "72000");
+
+        let id = begin_insert(&mut client, level).await;
+        ok(&mut client, "commit").await;
+        assert!(!is_visible(&mut client, &id, &snapshot).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_without_a_status_cannot_commit_behind_a_snapshot() {
+    let (mut client, version) = unfinalized_session(ClusterVersion(3));
+    ok(&mut client, "create table t (id bigint primary key)").await;
+    assert_eq!(state(&mut client, SNAPSHOT).await, "0A000");
+    let id = begin_insert(&mut client, "read committed").await;
+    version.activate(ClusterVersion::NEWEST);
+    pause(10).await;
+    assert!(first(&mut client, SNAPSHOT).await.starts_with(&id));
+    assert_eq!(state(&mut client, "commit").await, "40001");
 }

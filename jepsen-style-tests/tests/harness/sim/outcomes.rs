@@ -1,5 +1,7 @@
-//! `pg_xact_status`, and what a gateway finds out itself, when it fails around a commit.
+//! `pg_xact_status`, `pg_current_snapshot` and what a gateway finds out itself, when it fails around a
+//! commit.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -146,6 +148,92 @@ async fn a_leaseholder_that_was_cut_off_knows_that_its_own_commit_has_failed() {
         assert_eq!(late, [Some("40001")], "{answers:?}");
         let changed = "SELECT count(*) FROM accounts WHERE balance = 77";
         assert_eq!(value(cluster, gateway, changed).await, "0");
+        cluster.stop().await;
+    })
+    .await;
+}
+
+/// Returns the rows of a statement, or `None` if it fails or hangs.
+async fn try_run(client: &mut WireClient, text: &str) -> Option<Vec<Vec<Option<String>>>> {
+    let answer = timeout(OUTAGE + RECOVERY, client.query(text)).await.ok()?.ok()?;
+    (answer.is_ready && answer.error.is_none()).then_some(answer.rows)
+}
+
+fn numbers(text: &str) -> Vec<u64> {
+    text.split([':', ',']).filter(|it| !it.is_empty()).map(|it| it.parse().unwrap()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_calls_visible_exactly_the_committed_ids_that_its_statement_sees() {
+    const IDS: &str = "SELECT coalesce(string_agg(id::text, ','), '') FROM outbox";
+    const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+    in_the_world(async {
+        let bench = Bench::start(Layout::even(3), &[Operation::Update]).await.unwrap();
+        let (cluster, seen) = (&bench.cluster, &RefCell::new(Vec::new()));
+        let mut client = WireClient::open(cluster, NodeId(1)).await.unwrap();
+        run(&mut client, "CREATE TABLE outbox (id bigint PRIMARY KEY)").await;
+        let end = Instant::now() + 4 * (OUTAGE + RECOVERY);
+        // Writers ask for their ID late and commit later still. Readers read before or after the call.
+        let work = |number: u64| async move {
+            let (node, mut round) = (NodeId(1 + number % 3), number);
+            while Instant::now() < end {
+                round += 1;
+                let pause = |factor| sleep(Duration::from_millis(round * factor % 400));
+                pause(131).await;
+                let Some(mut client) = WireClient::open(cluster, node).await else { continue };
+                let begin = format!("BEGIN ISOLATION LEVEL {}", LEVELS[round as usize % 3]);
+                if try_run(&mut client, &begin).await.is_none() {
+                    continue;
+                } else if number < 6 {
+                    pause(71).await;
+                    try_run(&mut client, "INSERT INTO outbox VALUES (txid_current())").await;
+                    pause(37).await;
+                    try_run(&mut client, "COMMIT").await;
+                    continue;
+                }
+                let mut parts = ["pg_current_snapshot()".to_owned(), format!("({IDS})")];
+                parts.rotate_left(round as usize % 2);
+                let query = format!("SELECT {}", parts.join(", "));
+                if let Some(mut rows) = try_run(&mut client, &query).await {
+                    rows[0].rotate_left(round as usize % 2);
+                    let [snapshot, ids] = [0, 1].map(|at| numbers(rows[0][at].as_ref().unwrap()));
+                    seen.borrow_mut().push((snapshot, ids));
+                }
+            }
+        };
+        let faults = async {
+            let mut outages = Vec::new();
+            for round in 0..4 {
+                let node = NodeId(1 + round % 3);
+                sleep(RECOVERY).await;
+                match round % 2 {
+                    0 => isolate(cluster, node),
+                    _ => cluster.crash(node).await,
+                }
+                let before = seen.borrow().len();
+                sleep(OUTAGE).await;
+                outages.push(seen.borrow().len() - before);
+                cluster.network.heal_all();
+                if round % 2 == 1 {
+                    cluster.restart(node);
+                }
+            }
+            outages
+        };
+        let outages = tokio::join!(futures::future::join_all((0..9).map(work)), faults).1;
+        sleep(RECOVERY).await;
+        let (committed, seen) = (numbers(&value(cluster, NodeId(2), IDS).await), seen.take());
+        for (snapshot, ids) in &seen {
+            for id in &committed {
+                let is_visible = *id < snapshot[1] && !snapshot[2..].contains(id);
+                assert_eq!(is_visible, ids.contains(id), "{id} in {snapshot:?}");
+            }
+        }
+        let listing = seen.iter().filter(|(snapshot, _)| snapshot.len() > 2).count();
+        assert!(committed.len() > 100 && listing > 100, "{} {listing}", committed.len());
+        assert!(outages.iter().all(|count| *count > 0), "{outages:?}");
+        let last = numbers(&value(cluster, NodeId(3), "SELECT pg_current_snapshot()").await);
+        assert!(committed.iter().all(|id| *id < last[0]), "{last:?}");
         cluster.stop().await;
     })
     .await;

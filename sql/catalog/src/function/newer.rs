@@ -141,7 +141,9 @@ pub fn is_added_name(name: &str) -> bool {
 
 /// True for the names of the functions that cluster version 4 added.
 pub fn is_of_version_4(name: &str) -> bool {
-    name.starts_with("pg_stat_get_") || name.starts_with("pg_event_trigger_") || name == "cideq"
+    name.starts_with("pg_stat_get_")
+        || name.starts_with("pg_event_trigger_")
+        || ["cideq", "pg_current_snapshot", "txid_current_snapshot"].contains(&name)
 }
 
 fn is_search_type(param: &ParamType) -> bool {

@@ -17,7 +17,7 @@ use sql_catalog::function::{
 use sql_plan::Expr;
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, snapshot_from};
 
 use super::{Evaluator, Stop, Value};
 use crate::context::{OpenSet, Run};
@@ -197,6 +197,9 @@ impl Run<'_> {
                 Ok(row.and_then(|row| row.into_iter().next()).unwrap_or(Datum::Null))
             }
             ExecutorRequest::TransactionStatus(id) => self.ctx.routines.status_of(id).await,
+            ExecutorRequest::Snapshot(ty) => {
+                Ok(snapshot_from(ty, &self.ctx.routines.current_snapshot(self.txn).await?))
+            }
             ExecutorRequest::Sleep(micros) => {
                 self.ctx.eval.interrupt.wait(Duration::from_micros(micros)).await?;
                 Ok(Datum::text(""))

@@ -344,6 +344,10 @@ impl Routines for StatementRoutines<'_> {
         Box::pin(async { Ok(assigned.await) })
     }
 
+    fn current_snapshot<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Vec<u64>>> {
+        Box::pin(self.session.resources.transaction_id.snapshot(self.session.engine, txn))
+    }
+
     fn status_of(&self, id: u64) -> BoxFuture<'_, SqlResult<Datum>> {
         Box::pin(super::transaction_id::status(self.session.engine, id))
     }

@@ -3,10 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sql_schema::transaction_ids::snapshots::{Snapshot, read_time};
 use sql_schema::transaction_ids::{Status, TransactionId};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Timestamp;
+use txn::db::Txn;
 
 use crate::engine::SqlEngine;
 
@@ -17,6 +19,8 @@ pub struct SessionTransactionId {
     id: Mutex<Option<(Arc<TransactionId>, Timestamp)>>,
     /// Spares the transactions without an ID the lock.
     is_assigned: AtomicBool,
+    /// The last snapshot, with the start time of its transaction. A filter asks for it in each row.
+    snapshot: Mutex<Option<(Snapshot, Timestamp)>>,
 }
 
 impl SessionTransactionId {
@@ -59,6 +63,24 @@ impl SessionTransactionId {
             engine.leases.transaction_ids().issue(engine.database, began, !is_read_only).await;
         self.is_assigned.store(true, Ordering::Relaxed);
         self.id().insert((Arc::new(new), began)).0.get()
+    }
+
+    /// Returns the numbers of `pg_current_snapshot`.
+    pub(super) async fn snapshot(&self, engine: &SqlEngine, txn: &mut Txn) -> SqlResult<Vec<u64>> {
+        let last = || self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let known =
+            last().clone().filter(|(it, began)| (it.at, *began) == (read_time(txn), txn.began()));
+        let Snapshot { xmax, open, .. } = match known {
+            Some((known, _)) => known,
+            None => {
+                let taken = engine.leases.transaction_ids().snapshot(engine.database, txn).await?;
+                *last() = Some((taken.clone(), txn.began()));
+                taken
+            }
+        };
+        // As in PostgreSQL, the transaction's own ID holds back `xmin` without being listed.
+        let (xmin, own) = (open.first().copied().unwrap_or(xmax), self.get().map(|it| it.get()));
+        Ok([xmin, xmax].into_iter().chain(open.into_iter().filter(|id| Some(*id) != own)).collect())
     }
 }
 

@@ -84,7 +84,7 @@ pub use range::{Bound, Range};
 pub use range_type::RangeType;
 pub use record::{Names, Record};
 pub use size::{datum_bytes, heap_bytes};
-pub use snapshot::snapshot_of;
+pub use snapshot::{snapshot_from, snapshot_of};
 pub use sort_key::{as_key, canonical, sort_key};
 pub use string::{MAX_NAME, byte_in, cut_bytes, internal_char, shown_byte};
 pub use style::{DateOrder, DateStyle, IntervalStyle, TextStyle};

@@ -39,7 +39,7 @@ pub(super) static PG_SNAPSHOT: TypeDef = TypeDef {
 const CODEC: Codec = Codec {
     parse: |ty, text, _| {
         let found = parse(text).ok_or_else(|| invalid_syntax("pg_snapshot", text))?;
-        Ok(packed(ty, &found))
+        Ok(snapshot_from(ty, &found))
     },
     write: |value, ty, format, out| match snapshot_of(value).as_deref() {
         Some([first, end, open @ ..]) => {
@@ -55,7 +55,7 @@ const CODEC: Codec = Codec {
             numbers.push(bytes.try_get_u64().map_err(|_| too_short())?);
         }
         match is_snapshot(&numbers) && bytes.is_empty() {
-            true => Ok(packed(ty, &numbers)),
+            true => Ok(snapshot_from(ty, &numbers)),
             false => Err(invalid("invalid external pg_snapshot data")),
         }
     },
@@ -91,7 +91,8 @@ fn parse(text: &str) -> Option<Vec<u64>> {
     is_snapshot(&numbers).then_some(numbers)
 }
 
-fn packed(ty: SqlType, numbers: &[u64]) -> Datum {
+/// Builds a snapshot from the numbers that [`snapshot_of`] returns.
+pub fn snapshot_from(ty: SqlType, numbers: &[u64]) -> Datum {
     let id = if ty == SqlType::PgSnapshot { TypeId::PgSnapshot } else { TypeId::TxidSnapshot };
     let bytes: Vec<u8> = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
     Datum::Packed(id, bytes.into())
