@@ -19,10 +19,11 @@
 //!   a threshold.
 //! - DISK-RESERVE-5. A follower that is out of space gets no entries of a data range, unless the
 //!   quorum needs it (`core::full_followers`). It falls behind as if it were down.
+//! - DISK-RESERVE-6. If the quorum needs that follower again, it takes its backlog only while that
+//!   fits. The range may then lack a quorum, but the node keeps serving its other ranges.
 //!
-//! HAZARD: other nodes learn the status within a second. Their writes until then, those of other
-//! programs, and the backlog of a follower that is needed again consume the reserve. If it runs
-//! out, a write fails and the store stops.
+//! HAZARD: other nodes learn the status within a second. Their writes until then, and those of other
+//! programs, consume the reserve. If it runs out, a write fails and the store stops.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,8 +33,10 @@ use crate::api::DiskShortage;
 use crate::engine::{DiskSpace, Engine};
 use crate::env::Env;
 use crate::ids::NodeId;
+use crate::range::bootstrap::DATA_PREFIX;
 use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 use crate::range::nodes::DiskStatus;
+use crate::rpc::RaftMessage;
 use crate::store::shared::{Shared, SharedRef};
 use crate::version::Gate;
 
@@ -45,11 +48,20 @@ const RESERVE_PART: u64 = 10;
 const RESERVE_MIN: u64 = 256 << 20;
 /// Maximum reserve: a few seconds of writes.
 const RESERVE_MAX: u64 = 1 << 30;
+/// A backlog leaves the reserve divided by this free.
+const BACKLOG_FLOOR_PART: u64 = 16;
+/// An entry is written to the log, the journal and a table, and some of that after the next check.
+const BACKLOG_COST_FACTOR: u64 = 8;
 
 impl DiskSpace {
     /// Returns the free space below which the store counts as full.
     pub fn reserve(self) -> u64 {
         (self.total / RESERVE_PART).clamp(RESERVE_MIN, RESERVE_MAX)
+    }
+
+    /// Returns the bytes of backlog that a full store takes until its next check (DISK-RESERVE-6).
+    fn backlog_budget(self) -> u64 {
+        self.free.saturating_sub(self.reserve() / BACKLOG_FLOOR_PART) / BACKLOG_COST_FACTOR
     }
 }
 
@@ -72,6 +84,9 @@ pub(crate) async fn disk_reserve_loop(env: Env, engine: Arc<dyn Engine>, shared:
         let space = engine.space();
         let spare = space.map_or(0, |space| space.free.saturating_sub(space.reserve()).max(1));
         shared.spare_bytes.store(spare, Ordering::Relaxed);
+        shared
+            .backlog_budget
+            .store(space.map_or(u64::MAX, DiskSpace::backlog_budget), Ordering::Relaxed);
         if let Some(space) = space
             && let room = room_on(space, before)
             && room != before
@@ -100,6 +115,19 @@ impl Shared {
     /// Returns the latest local disk status.
     pub(crate) fn room(&self) -> DiskStatus {
         DiskStatus::try_from(self.room.load(Ordering::Relaxed)).unwrap_or_default()
+    }
+
+    /// Returns false if a message has committed entries for which the disk has no room
+    /// (DISK-RESERVE-6). The leader sends them again.
+    pub(super) fn has_room_for(&self, range: &RangeDescriptor, message: &RaftMessage) -> bool {
+        if self.room() != DiskStatus::Out || range.start.first() < Some(&DATA_PREFIX) {
+            return true;
+        }
+        // New entries have passed DISK-RESERVE-1, and may be the ones that free space.
+        let backlog = message.entries.iter().filter(|entry| entry.index <= message.commit);
+        let bytes: u64 = backlog.map(|entry| entry.data.len() as u64).sum();
+        let spend = |left: u64| left.checked_sub(bytes);
+        self.backlog_budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
     }
 
     /// Returns the shortage that keeps the range from taking writes, if any (DISK-RESERVE-1).

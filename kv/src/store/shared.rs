@@ -127,6 +127,8 @@ pub struct Shared {
     pub(super) room: AtomicI32,
     /// The free bytes above the reserve, at least one. Zero if unknown.
     pub(super) spare_bytes: AtomicU64,
+    /// The bytes of backlog that a full disk can still take (DISK-RESERVE-6).
+    pub(super) backlog_budget: AtomicU64,
     pub(crate) failure: OnceLock<Failure>,
     /// The node is draining and accepts no leases.
     pub draining: AtomicBool,

@@ -74,8 +74,13 @@ impl Core {
             message.commit = 0;
         }
         let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
+        let lacks_room = replica
+            .state
+            .as_ref()
+            .is_some_and(|it| !self.shared.has_room_for(&it.descriptor, &message));
         // A replica that cannot keep up with applying should not become leader.
         if covered
+            || lacks_room
             || replica.is_installing
             || hands_over(&message) && (stalls || !replica.group.may_campaign())
         {
