@@ -230,7 +230,12 @@ fn a_full_node_costs_no_more_than_a_dead_one() {
              FROM generate_series(1, 320) n) FROM generate_series({first}, {first} + 99) id"
         ));
     }
+    // That backlog must not stop it when the quorum needs it.
+    cluster.kill(1);
+    std::thread::sleep(Duration::from_secs(15));
     assert!(cluster.node_mut(0).is_alive());
+    cluster.restart(1);
+    wait_until("a write", || cluster.node(1).try_sql("UPDATE t SET writer = 0").status.success());
     // Without any space, the node stops at its next write.
     std::thread::scope(|scope| {
         scope.spawn(|| p99(10));

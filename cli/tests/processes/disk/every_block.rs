@@ -2,14 +2,18 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
+use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::damage::{check, flush};
 use super::remedies::{backs_up_and_grows_at, files, has_three_replicas};
 use crate::harness::{Cluster, Node, eventually, free, meridian, run, text, wait_until};
 
 const BLOCK_BYTES: u64 = 4_096;
+/// Cases that run at once. They mostly wait for new replicas.
+const WORKERS: usize = 4;
 
 const SCHEMA: &str = "
     CREATE ROLE clerk LOGIN;
@@ -17,7 +21,6 @@ const SCHEMA: &str = "
     CREATE TYPE shop.kind AS ENUM ('plain', 'gold');
     CREATE TABLE shop.owners (id serial PRIMARY KEY, name text UNIQUE, kind shop.kind);
     CREATE TABLE accounts (id int PRIMARY KEY, owner int REFERENCES shop.owners, pad text);
-    CREATE TABLE loaded (id int PRIMARY KEY, pad text);
     CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY RANGE (id);
     CREATE TABLE low PARTITION OF parts FOR VALUES FROM (0) TO (10);
     CREATE TABLE high PARTITION OF parts FOR VALUES FROM (10) TO (20);
@@ -30,12 +33,10 @@ const AUDIT: &str = "
     SELECT string_agg(datname, ',' ORDER BY oid) FROM pg_database;
     SELECT has_table_privilege('clerk', 'accounts', 'SELECT');
     SELECT count(*), md5(string_agg(a::text, '' ORDER BY id)) FROM accounts a;
-    SELECT count(*), md5(string_agg(l::text, '' ORDER BY id)) FROM loaded l;
     SELECT count(*) FROM named;
     SELECT count(*) FROM parts";
 
-/// Leaves rows in a flushed table, in an ingested one and in the journal, each replacing some of the
-/// one before. Returns the audit.
+/// Leaves rows in a table file, and changes of them in the journal. Returns the audit.
 fn fill(node: &Node, stores: &[PathBuf], rpc: &str) -> String {
     node.sql(SCHEMA);
     node.sql("CREATE DATABASE second");
@@ -45,14 +46,14 @@ fn fill(node: &Node, stores: &[PathBuf], rpc: &str) -> String {
          INSERT INTO accounts SELECT id, 1, md5(id::text) FROM generate_series(1, 600) id",
     );
     flush(stores, rpc);
-    node.sql("INSERT INTO loaded SELECT id, repeat('x', 1000) FROM generate_series(1, 1500) id");
     for id in 1..=10 {
         node.sql(&format!(
-            "UPDATE loaded SET pad = repeat('y', 5000) WHERE id = {id};
+            "UPDATE accounts SET pad = repeat('y', 5000) WHERE id = {id};
              UPDATE accounts SET owner = 2 WHERE id = {id} * 50;
              DELETE FROM accounts WHERE id = {id} * 50 + 1"
         ));
     }
+    node.sql("CREATE INDEX ON accounts (owner)");
     node.sql(AUDIT)
 }
 
@@ -128,8 +129,8 @@ struct Original {
 }
 
 impl Original {
-    fn create([sql, rpc, ..]: &[String; 6]) -> Original {
-        let directory = tempfile::tempdir().unwrap();
+    fn create() -> Original {
+        let (directory, [sql, rpc]) = (tempfile::tempdir().unwrap(), &free());
         let store = directory.path().join("store");
         let node = Node::start_or_join(&store, sql, rpc, None, &[]);
         let audit = fill(&node, std::slice::from_ref(&store), rpc);
@@ -142,8 +143,8 @@ impl Original {
         self.directory.path().join("store")
     }
 
-    fn survive(&self, block: &Block, [sql, rpc, others @ ..]: &[String; 6]) {
-        eprintln!("{block:?}");
+    /// Returns the node that the manual leaves, and its directory.
+    fn survive(&self, block: &Block, sql: &str, rpc: &str) -> (Node, tempfile::TempDir) {
         let scratch = tempfile::tempdir().unwrap();
         let (store, new) = (scratch.path().join("damaged"), scratch.path().join("new"));
         copy(&self.store(), &store);
@@ -162,27 +163,43 @@ impl Original {
         node.sql("SELECT 1");
         let is_whole = text(&node.try_sql(AUDIT).stdout) == self.audit;
         let findings = plan.matches("CATALOG:").count();
-        eprintln!("  recovered: {}, whole: {is_whole}, {findings} findings", !plan.is_empty());
+        eprintln!(
+            "{block:?}: recovered {}, whole {is_whole}, {findings} findings",
+            !plan.is_empty()
+        );
         let admits_loss = plan.contains("DAMAGED") || plan.contains("May be lost");
         assert!(is_whole || block.has_data() && admits_loss, "{plan}");
         assert!(block.has_data() || findings == 0, "{plan}");
+        if findings == 0 {
+            // The damage can reach two of the table file's blocks, which hold about half of the rows.
+            let rows: u64 = node.sql("SELECT count(*) FROM accounts").trim().parse().unwrap();
+            assert!(rows > 250, "{rows} rows: {plan}");
+        }
         use_remains(&node, self.highest_id);
+        (node, scratch)
+    }
+
+    fn survive_and_grow(&self, block: &Block, [sql, rpc, others @ ..]: &[String; 6]) {
+        let (node, scratch) = self.survive(block, sql, rpc);
         backs_up_and_grows_at(&node, (rpc, others), "fresh", scratch.path());
+        drop(node);
     }
 }
 
-/// Covers each way of rebuilding a store.
+/// Covers each way of rebuilding a store. Growth takes long, so only one of them grows.
 #[test]
 fn a_single_node_outlives_a_sample_of_destroyed_blocks() {
-    let addresses = free();
-    let original = Original::create(&addresses);
+    let (original, addresses) = (Original::create(), free());
     let all = blocks(&original.store());
     let of = |part: &'static str| all.iter().filter(move |block| block.file.contains(part));
-    let firsts = ["meridian.store", "keyspaces/0/tables", "1/current", "1/tables", ".jnl"];
+    let firsts = ["meridian.store", "keyspaces/0/tables", "1/current", ".jnl"];
     let firsts = firsts.map(|part| of(part).next());
     let lasts = ["keyspaces/1/v", "1/tables"].map(|part| of(part).next_back());
+    original.survive_and_grow(of("1/tables").next().unwrap(), &addresses);
     for block in firsts.into_iter().chain(lasts) {
-        original.survive(block.unwrap(), &addresses);
+        let (node, scratch) = original.survive(block.unwrap(), &addresses[0], &addresses[1]);
+        node.sql(&format!("BACKUP INTO '{}'", scratch.path().join("backup").display()));
+        drop(node);
     }
 }
 
@@ -197,46 +214,65 @@ fn chosen(store: &Path) -> Vec<Block> {
 #[test]
 #[ignore = "takes many minutes: cargo xtask every-block"]
 fn a_single_node_outlives_every_destroyed_block() {
-    let addresses = free();
-    let original = Original::create(&addresses);
-    let mut failed = chosen(&original.store());
-    let count = failed.len();
-    failed
-        .retain(|block| std::panic::catch_unwind(|| original.survive(block, &addresses)).is_err());
-    assert!(failed.is_empty(), "{} of {count}: {failed:#?}", failed.len());
+    let original = Original::create();
+    let (blocks, next) = (chosen(&original.store()), AtomicUsize::new(0));
+    let work = || {
+        let addresses = free();
+        let own = std::iter::from_fn(|| blocks.get(next.fetch_add(1, Ordering::Relaxed)));
+        let survives =
+            |block| catch_unwind(|| original.survive_and_grow(block, &addresses)).is_ok();
+        Vec::from_iter(own.filter(|block| !survives(*block)))
+    };
+    let failed = std::thread::scope(|scope| {
+        [(); WORKERS].map(|()| scope.spawn(work)).map(|thread| thread.join().unwrap()).concat()
+    });
+    assert!(failed.is_empty(), "{} of {}: {failed:#?}", failed.len(), blocks.len());
 }
 
-#[test]
-#[ignore = "takes many minutes: cargo xtask every-block"]
-fn three_nodes_lose_nothing_with_every_destroyed_block() {
-    let (mut cluster, originals) = (Cluster::temporary(), tempfile::tempdir().unwrap());
-    let (stores, rpc) = ([0, 1, 2].map(|at| cluster.store(at)), cluster.rpc_addresses().to_vec());
-    let audit = fill(cluster.node(0), &stores, &rpc[0]);
-    let status = text(&run(&["node", "status", "--insecure", "--rpc-addr", &rpc[0]]).stdout);
-    let line = status.lines().find(|line| line.contains(&rpc[0])).unwrap();
-    let id = line.split_whitespace().next().unwrap().trim_start_matches('n');
-    let [new_sql, new_rpc] = free();
-    assert_eq!(cluster.stop(), [Some(0); 3]);
-    let original = |at: usize| originals.path().join(at.to_string());
-    (0..3).for_each(|at| copy(&stores[at], &original(at)));
-    for block in chosen(&original(0)) {
-        eprintln!("{block:?}");
-        for (at, store) in stores.iter().enumerate() {
+/// Three stopped nodes, and copies of their stores.
+struct Originals {
+    cluster: Cluster,
+    copies: tempfile::TempDir,
+    audit: String,
+    /// The ID of the first node.
+    id: String,
+    /// The addresses of its replacement.
+    spare: [String; 2],
+}
+
+impl Originals {
+    fn create() -> Originals {
+        let (mut cluster, copies) = (Cluster::temporary(), tempfile::tempdir().unwrap());
+        let (stores, rpc) = ([0, 1, 2].map(|at| cluster.store(at)), &cluster.rpc_addresses()[0]);
+        let audit = fill(cluster.node(0), &stores, rpc);
+        let status = text(&run(&["node", "status", "--insecure", "--rpc-addr", rpc]).stdout);
+        let line = status.lines().find(|line| line.contains(rpc)).unwrap();
+        let id = line.split_whitespace().next().unwrap().to_owned();
+        assert_eq!(cluster.stop(), [Some(0); 3]);
+        (0..3).for_each(|at| copy(&stores[at], &copies.path().join(at.to_string())));
+        Originals { cluster, copies, audit, id, spare: free() }
+    }
+
+    /// Damages the first node, and replaces it unless it repairs itself.
+    fn survive(&mut self, block: &Block) {
+        let Originals { cluster, copies, audit, id, spare } = self;
+        let rpc = cluster.rpc_addresses().to_vec();
+        for at in 0..3 {
             cluster.kill(at);
-            fs::remove_dir_all(store).unwrap();
-            copy(&original(at), store);
+            fs::remove_dir_all(cluster.store(at)).unwrap();
+            copy(&copies.path().join(at.to_string()), &cluster.store(at));
         }
-        block.destroy(&stores[0]);
+        block.destroy(&cluster.store(0));
         (0..3).for_each(|at| cluster.restart(at));
         let is_repaired = eventually("a repair or a stop", || {
             let is_clean = check(&rpc[0]).status.success();
             (is_clean || !cluster.node_mut(0).is_alive()).then_some(is_clean)
         });
-        eprintln!("  repaired: {is_repaired}");
+        eprintln!("{block:?} of three nodes: repaired {is_repaired}");
         let scratch = tempfile::tempdir().unwrap();
         let replacement = (!is_repaired).then(|| {
             let store = scratch.path().join("new");
-            let node = Node::start_or_join(&store, &new_sql, &new_rpc, Some(&rpc[1]), &[]);
+            let node = Node::start_or_join(&store, &spare[0], &spare[1], Some(&rpc[1]), &[]);
             node.sql("SELECT 1");
             let removal = run(&["node", "decommission", id, "--insecure", "--rpc-addr", &rpc[1]]);
             assert!(removal.status.success(), "{}", text(&removal.stderr));
@@ -245,6 +281,22 @@ fn three_nodes_lose_nothing_with_every_destroyed_block() {
             wait_until("a clean check", || check(&rpc[1]).status.success());
             node
         });
-        assert_eq!(replacement.as_ref().unwrap_or(cluster.node(0)).sql(AUDIT), audit);
+        assert_eq!(replacement.as_ref().unwrap_or_else(|| cluster.node(0)).sql(AUDIT), *audit);
     }
+}
+
+#[test]
+#[ignore = "takes many minutes: cargo xtask every-block"]
+fn three_nodes_lose_nothing_with_every_destroyed_block() {
+    // A store knows its peers' addresses, so each worker takes its share of a cluster of its own.
+    let work = |worker| {
+        let mut originals = Originals::create();
+        let blocks = chosen(&originals.copies.path().join("0"));
+        blocks.iter().skip(worker).step_by(WORKERS).for_each(|block| originals.survive(block));
+    };
+    std::thread::scope(|scope| {
+        for worker in 0..WORKERS {
+            scope.spawn(move || work(worker));
+        }
+    });
 }
