@@ -58,9 +58,11 @@ async fn a_cancel_request_during_a_commit_applies_to_the_next_statement_of_its_q
 async fn a_timeout_ends_the_lock_wait_of_a_commit_with_a_known_failure() {
     let cluster = LocalCluster::new();
     let (mut holder, mut client) = begin(&cluster).await;
-    ok(&mut holder, "select from t for update").await;
+    ok(&mut holder, "select from t where id = 100 for update").await;
     ok(&mut client, "set statement_timeout = 100").await;
-    assert_eq!(outcome(&mut client, "insert into t values (1)", 1_000).await, "57014");
+    // Only the commit checks the keys of this many rows.
+    let insert = "insert into t select generate_series(2, 202)";
+    assert_eq!(outcome(&mut client, insert, 1_000).await, "57014");
     ok(&mut holder, "rollback").await;
     pause(1_000).await;
     assert_eq!(first(&mut holder, "select count(*) from t").await, "0");
