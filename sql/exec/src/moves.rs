@@ -75,7 +75,11 @@ fn skips_replaced(lock: RowLock, run: &Run<'_>) -> bool {
 
 /// Call before a locking read. Returns its batch, if some of the locks may have to be released.
 pub(crate) fn begin_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
-    let is_action = !run.txn.has_snapshot() && is_watching(run);
+    // A referential action has no snapshot. A foreign key check needs whichever row has its key.
+    let is_action = run.txn.isolation() == Isolation::ReadCommitted
+        && !run.txn.has_snapshot()
+        && lock.strength != LockStrength::KeyShare
+        && has_markers(run.txn);
     (skips_replaced(lock, run) || is_action).then(|| run.txn.begin_lock_batch())
 }
 
