@@ -31,7 +31,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_plan::{LockStrength, RowLock, WaitPolicy, node};
 use sql_rows::{OrSql, row};
-use sql_values::error::{SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Isolation, KeyChange, LockBatch, Txn, TxnError};
 use txn::version::Gate;
@@ -152,6 +152,11 @@ pub(crate) async fn free_unused(
     Ok(())
 }
 
+/// True if an error is a conflict that has left the transaction open.
+fn allows_restart(error: &SqlError, txn: &Txn) -> bool {
+    error.state == SqlState::SERIALIZATION_FAILURE && txn.can_repeat_statement()
+}
+
 /// Enforces MOVES-7 if the `outcome` of a batch restarts the statement. Later attempts keep their
 /// locks, so that they make progress.
 pub(crate) async fn free_for_restart<T: Sync>(
@@ -161,8 +166,7 @@ pub(crate) async fn free_for_restart<T: Sync>(
     run: &mut Run<'_>,
 ) {
     if let (Err(error), Some(batch)) = (outcome, batch)
-        && error.state == SqlState::SERIALIZATION_FAILURE
-        && run.txn.can_repeat_statement()
+        && allows_restart(error, run.txn)
         && run.txn.failed_attempts() < MAX_WATCHED_ATTEMPTS
     {
         run.txn.release_keys(batch, keys.to_vec()).await;
@@ -183,7 +187,12 @@ pub(crate) async fn find_deleted(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult
     run.txn.try_catch_up().await.or_sql()?;
     let since = run.txn.snapshot_ts().filter(|_| run.txn.is_snapshot_behind());
     let Some(since) = since else { return Ok(BTreeSet::new()) };
-    let Lost { deleted, .. } = find_lost(keys.to_vec(), since, run.txn).await?;
+    let deleted = match find_lost(keys.to_vec(), since, run.txn).await {
+        Ok(lost) => lost.deleted,
+        // The holder of a key may be writing its marker, which fails the request like a refresh.
+        Err(error) if allows_restart(&error, run.txn) => BTreeSet::new(),
+        Err(error) => return Err(error),
+    };
     run.shared.has_skipped_replaced |= !deleted.is_empty();
     Ok(deleted)
 }

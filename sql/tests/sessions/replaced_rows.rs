@@ -340,3 +340,17 @@ async fn a_snapshot_includes_an_awaited_transaction_only_with_all_that_committed
     let updated = tokio::join!(Box::pin(update), Box::pin(commits)).0;
     assert!(updated.is_empty() || updated == ["2", "4"], "{updated:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_waits_for_a_transaction_that_has_just_stored_a_replacement() {
+    let engine = configured(&LocalCluster::new(), Config { flush_keys: 0, ..Config::default() });
+    let [writer, reader] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    for query in CURSORS {
+        refill(writer).await;
+        ok(reader, &format!("{BEGIN}; declare c cursor for {query}")).await;
+        let replace = "delete from t where id = 2; insert into t values (2, 0)";
+        let fetched = behind(writer, replace, reader, "fetch all c").await;
+        assert_eq!(fetched, ["1", "3", "FETCH 2"], "{query}");
+        ok(reader, "commit").await;
+    }
+}
