@@ -91,6 +91,9 @@ impl Judge<'_> {
                 if let Some(at) = loops.find(|at| self.skips_across_pause(*at)) {
                     break Verdict::Undefined(at);
                 }
+                if let Some(all) = self.keeps_key(&theirs, turn, None)? {
+                    break Verdict::Alike(all);
+                }
                 let detail = "the tables differ at the end".to_owned();
                 break Verdict::Differs(Problem::new("other contents", None, detail));
             };
@@ -134,34 +137,8 @@ impl Judge<'_> {
                 used.insert(Allowance::SerialOrder);
                 break Verdict::Alike(used);
             }
-            // Either the update or FOR KEY SHARE may be the one that waits on PostgreSQL. A foreign
-            // key check takes that lock too.
-            let is_share = is_sooner
-                || own.ended == other.ended && self.steps[at].sql.contains("FOR KEY SHARE");
-            let blocks = transactions(self.steps).unwrap_or_default();
-            for update in (0..=at).filter(|it| if *it == at { needs_no_wait } else { is_share }) {
-                let Some(sql) = without_key_assignment(&self.steps[update].sql) else { continue };
-                let is_kept = |step: &usize| {
-                    self.ours.outcomes[*step].answer.is_ok()
-                        && !self.steps[*step].sql.starts_with("ROLLBACK")
-                };
-                let is_all_kept = self.ours.contents == theirs.contents
-                    && blocks.iter().any(|it| it.contains(&update) && it.iter().all(is_kept));
-                // If an earlier update is rolled back, only its text shows that the key stays.
-                let is_own =
-                    |key: &str| self.steps[update].sql.contains(&format!("{key} = t.{key},"));
-                if update < at && !is_all_kept && !KEY_COLUMNS.into_iter().any(is_own) {
-                    continue;
-                }
-                let mut steps = self.steps.to_vec();
-                steps[update].sql = sql;
-                let (ours, defers_checks) = (self.ours, self.defers_checks);
-                let mut judge =
-                    Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
-                if let (Verdict::Alike(mut all), _) = judge.judge()? {
-                    all.insert(Allowance::UnchangedKey);
-                    return Ok((Verdict::Alike(all), theirs));
-                }
+            if let Some(all) = self.keeps_key(&theirs, turn, needs_no_wait.then_some(at))? {
+                break Verdict::Alike(all);
             }
             // The session has gone on while PostgreSQL's still waits. The early step itself stays,
             // so the next run still has to justify it.
@@ -306,6 +283,41 @@ impl Judge<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// Verifies an [`Allowance::UnchangedKey`] for an update up to `turn`. FOR KEY SHARE may have
+    /// skipped its row, so the difference can show in any later step. The step at `early` is known to
+    /// need no wait.
+    fn keeps_key(
+        &mut self,
+        theirs: &Trace,
+        turn: usize,
+        early: Option<usize>,
+    ) -> Result<Option<BTreeSet<Allowance>>> {
+        let (ours, defers_checks) = (self.ours, self.defers_checks);
+        let blocks = transactions(self.steps).unwrap_or_default();
+        for (update, step) in self.steps.iter().enumerate().take(turn + 1) {
+            let Some(sql) = without_key_assignment(&step.sql) else { continue };
+            let is_kept = |at: &usize| {
+                ours.outcomes[*at].answer.is_ok() && !self.steps[*at].sql.starts_with("ROLLBACK")
+            };
+            let is_all_kept = ours.contents == theirs.contents
+                && blocks.iter().any(|it| it.contains(&update) && it.iter().all(is_kept));
+            // If an update is rolled back, only its text shows that the key stays.
+            let is_own = |key: &str| step.sql.contains(&format!("{key} = t.{key},"));
+            if early != Some(update) && !is_all_kept && !KEY_COLUMNS.into_iter().any(is_own) {
+                continue;
+            }
+            let mut steps = self.steps.to_vec();
+            steps[update].sql = sql;
+            let mut judge =
+                Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
+            if let (Verdict::Alike(mut all), _) = judge.judge()? {
+                all.insert(Allowance::UnchangedKey);
+                return Ok(Some(all));
+            }
+        }
+        Ok(None)
     }
 
     /// Verifies an [`Allowance::SerialOrder`].
