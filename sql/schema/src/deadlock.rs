@@ -399,9 +399,7 @@ impl SessionWaits {
     pub async fn during<T>(&self, locks: &SessionLocks, request: impl Future<Output = T>) -> T {
         let (mut request, clock) = (pin!(request), &self.0.leases.env().clock);
         loop {
-            if let Either::Left((result, _)) =
-                select(&mut request, clock.sleep(REPORT_INTERVAL)).await
-            {
+            if let Some(result) = clock.timeout(REPORT_INTERVAL, &mut request).await {
                 return result;
             }
             if *self.0.holdings() != Holdings::default() {

@@ -164,11 +164,23 @@ impl SessionLocks {
         let number = self.begin(key);
         let mut asked = LockRequestGuard { locks: self, number, key, is_answered: false };
         let is_alone = self.sender.is_single_node.get().is_some_and(|test| test());
-        let mut is_async = is_alone && self.sender.env.version.is_active(Gate::StoredLocks);
+        let is_async = is_alone && self.sender.env.version.is_active(Gate::StoredLocks);
         if is_async && !self.is_lost() && self.lock_here(key, lock, number) {
             asked.is_answered = true;
             return Ok(number);
         }
+        Box::pin(self.request(asked, (lock, is_async), timeout, txn)).await
+    }
+
+    /// Asks the leaseholder for a lock, and waits for it.
+    async fn request(
+        &self,
+        mut asked: LockRequestGuard<'_>,
+        (lock, mut is_async): (RowLock, bool),
+        timeout: Option<Duration>,
+        txn: Option<&TxnMeta>,
+    ) -> Result<u32, TxnError> {
+        let (key, number) = (asked.key, asked.number);
         self.state().has_sent = true;
         let mut wait = LockWait::default();
         let mut backoff = Backoff::new();

@@ -11,7 +11,7 @@
 //!
 //! STATE-1 to STATE-3 hold separately for each statement snapshot (`snapshot`).
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::NodeId;
@@ -89,10 +89,9 @@ impl ReadState {
 
 /// 16 random bytes.
 pub(crate) fn new_id(env: &Env) -> Bytes {
-    let mut id = BytesMut::with_capacity(16);
-    id.extend_from_slice(&env.rng.next_u64().to_be_bytes());
-    id.extend_from_slice(&env.rng.next_u64().to_be_bytes());
-    id.freeze()
+    let halves = [env.rng.next_u64(), env.rng.next_u64()].map(u128::from);
+    // A buffer would allocate again when it is first cloned.
+    Bytes::from_owner((halves[0] << 64 | halves[1]).to_be_bytes())
 }
 
 impl TxnState {

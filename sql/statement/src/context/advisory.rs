@@ -320,7 +320,7 @@ impl StatementAdvisory<'_> {
             let cluster = self.cluster();
             let place = keys::advisory(self.session.state().database, key);
             let request = cluster.lock(&place, lock, self.lock_timeout, Some(txn.meta()));
-            let locked = self.waits.during(&cluster, Box::pin(request)).await;
+            let locked = self.waits.during(&cluster, request).await;
             let number = match locked {
                 Ok(number) => number,
                 Err(TxnError::Locked) => return Ok(false),
@@ -334,8 +334,9 @@ impl StatementAdvisory<'_> {
                 }
             };
             self.session.state().held.insert(name, (number, Counts::default()));
-            txn.belongs_to(Some(cluster.owner()));
-            self.waits.set_owner(Some(cluster.owner()));
+            let owner = Some(cluster.owner());
+            txn.belongs_to(owner.clone());
+            self.waits.set_owner(owner);
             // Advance the snapshot to see the previous holder's writes.
             txn.try_catch_up().await.or_sql()?;
         }

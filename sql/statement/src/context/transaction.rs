@@ -253,6 +253,8 @@ impl OpenTxn {
         Self::new(txn, catalog, explicit, modes, (time, restarts))
     }
 
+    /// Inlined, because a call would copy its large arguments once more.
+    #[inline(always)]
     fn new(
         txn: Txn,
         catalog: TxnCatalog,
