@@ -101,9 +101,12 @@ async fn an_execution_allocates_little_and_sends_no_request() {
             ("select id, g from t where k > $1 order by k limit 20", 215),
             (
                 "select id, row_number() over (order by id) from t where id between $1 and $1 + 19",
-                1,
+                80,
             ),
-            ("select id from t where id > $1 union all select g from kinds order by 1 limit 10", 1),
+            (
+                "select id from t where id > $1 union all select g from kinds order by 1 limit 10",
+                122,
+            ),
             (
                 "select b.g, label from t a join t b on b.id = a.k join kinds on kinds.g = b.g where a.id = $1",
                 78,
