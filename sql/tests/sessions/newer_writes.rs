@@ -99,3 +99,16 @@ async fn argument_names_and_canonical_keys_wait_for_the_upgrade() {
     let error = run(&mut root, "insert into t values ('a:B')").await.unwrap_err();
     assert_eq!(error.state.as_str(), "23505");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_virtual_column_that_fails_a_write_is_named() {
+    let (_, mut root) = new_cluster(&MemoryStore::default());
+    let table =
+        "create table t (a int primary key, b int, r int generated always as (a / b) virtual)";
+    ok(&mut root, &format!("{table}; insert into t values (1, 1)")).await;
+    for statement in ["insert into t values (2, 0)", "update t set b = 0 where a = 1"] {
+        let error = run(&mut root, statement).await.expect_err("0.2.0 has promised this");
+        assert_eq!(error.state.as_str(), "22012");
+        assert!(error.hint.is_some_and(|it| it.contains("virtual column \"r\"")), "{statement}");
+    }
+}
