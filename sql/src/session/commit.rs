@@ -8,6 +8,7 @@ use sql_statement::context::conflict;
 use sql_statement::context::transaction::State;
 use sql_values::accounts;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Mutant;
 
 use super::cursor::plpgsql;
 use super::faults::INJECTED_RETRY;
@@ -207,11 +208,13 @@ impl Session {
         let span = spans::commit();
         let (id, has_writes) = (self.resources.transaction_id.get(), open.txn.has_writes());
         id.iter().filter(|_| has_writes).for_each(|id| id.begin_commit());
-        let result = open.commit().await;
+        let is_droppable = self.engine.env.mutation(Mutant::CancelledTakenForUndone);
+        let result = open.commit((!is_droppable).then_some(&self.interrupt)).await;
         match id {
             Some(id) if has_writes => id.end_commit(&result),
             Some(id) if result.is_ok() => {
-                self.engine.leases.transaction_ids().note_reader_committed(&id).await;
+                let noted = self.engine.leases.transaction_ids().note_reader_committed(&id);
+                self.interrupt.await_outcome(Box::pin(noted).as_mut()).await;
             }
             _ => {}
         }
