@@ -241,18 +241,19 @@ impl TransactionId {
             if is_tracked(id) && past.get(key).await.or_sql()?.is_some() {
                 return Err(reported_as_aborted());
             }
-            // No snapshot asks about this ID (ID-SNAPSHOT-4).
-            let [has_epoch] = are_present(txn, [snapshots::epoch_key(database)]).await?;
-            return if has_epoch { Err(snapshots::overtaken()) } else { Ok(()) };
+            // No snapshot asks about this ID (ID-SNAPSHOT-4). The commit would write no outcome, so no
+            // snapshot's read pushes it above the epoch: that needs a read of the present too.
+            let epoch = snapshots::epoch_key(database);
+            let [has_epoch] = are_present(txn, [epoch.clone()]).await?;
+            let is_overtaken = has_epoch
+                || txn.version().is_active(Gate::Definitions4)
+                    && db.begin(TxnOptions::default()).get(epoch).await.or_sql()?.is_some();
+            return if is_overtaken { Err(snapshots::overtaken()) } else { Ok(()) };
         }
         match are_present(txn, [key.clone(), snapshots::seal_key(database, id)]).await? {
             [true, _] => Err(reported_as_aborted()),
             [_, true] => {
-                // The retry needs another slot (ID-SNAPSHOT-3).
-                let own = (period_of(id), database);
-                lock(&self.issued)
-                    .slots
-                    .retain(|of, slot| *of != own || u64::from(*slot) != id & SLOTS);
+                lock(&self.issued).ledger.failed.insert(database, id);
                 Err(snapshots::overtaken())
             }
             _ => txn.put_witness(key, Bytes::from_static(COMMITTED)).or_sql(),
@@ -310,6 +311,9 @@ impl TransactionIds {
         let may_track = may_write
             && db.version().is_active(Gate::Definitions4)
             && env.clock.now() < expiry_of(began.raw());
+        if may_track {
+            self.leave_sealed_slot(database).await;
+        }
         let mut taking = None;
         loop {
             let (stem, is_shared) = match self.try_issue(database, began, may_write, may_track) {

@@ -121,6 +121,8 @@ pub(super) fn overtaken() -> SqlError {
 pub(super) struct Ledger {
     /// Drawn with the first slot.
     pub(super) process: Option<u64>,
+    /// Each database's last ID that failed to commit, until the node has looked for its seal.
+    pub(super) failed: BTreeMap<DatabaseId, u64>,
     /// The earliest millisecond of each database's next IDs (ID-SNAPSHOT-1).
     floors: BTreeMap<DatabaseId, u64>,
     /// The IDs whose commit has begun and has no known outcome.
@@ -181,8 +183,14 @@ impl TransactionId {
 
     /// Records the result of the commit, unless its outcome is unknown.
     pub fn end_commit(&self, result: &SqlResult<Timestamp>) {
-        if !result.as_ref().is_err_and(|it| it.state == SqlState::STATEMENT_COMPLETION_UNKNOWN) {
-            lock(&self.issued).ledger.settle(self.database, self.id, result.as_ref().ok().copied());
+        let ledger = &mut lock(&self.issued).ledger;
+        match result {
+            Ok(at) => ledger.settle(self.database, self.id, Some(*at)),
+            Err(error) if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN => {}
+            Err(_) => {
+                ledger.settle(self.database, self.id, None);
+                ledger.failed.insert(self.database, self.id);
+            }
         }
     }
 }
@@ -248,6 +256,20 @@ fn without_ambiguity<T>(result: Result<T, TxnError>) -> SqlResult<T> {
 }
 
 impl TransactionIds {
+    /// Gives up the slot of a failed commit if it is sealed (ID-SNAPSHOT-3), so that the retry succeeds.
+    /// A seal above that transaction's read timestamp looks like any other conflict to it.
+    pub(super) async fn leave_sealed_slot(&self, database: DatabaseId) {
+        let Some(id) = lock(&self.issued).ledger.failed.remove(&database) else { return };
+        let mut present = self.claims.db.begin(self.claims.with_timeout(GATEWAY_TIMEOUT));
+        if super::is_tracked(id) && matches!(present.get(seal_key(database, id)).await, Ok(Some(_)))
+        {
+            let own = (super::period_of(id), database);
+            lock(&self.issued)
+                .slots
+                .retain(|of, slot| *of != own || u64::from(*slot) != id & SLOTS);
+        }
+    }
+
     /// Returns the snapshot of the transaction's plain reads. It reads the outcomes that would falsify
     /// that, so it stays true if the transaction's timestamp advances.
     #[txn::boxed]
