@@ -217,14 +217,14 @@ fn a_full_node_costs_no_more_than_a_dead_one() {
             p99(15);
             p99(15)
         });
-        disk.fill("most", SmallDisk::MIB - 40).unwrap();
+        disk.fill("most", SmallDisk::MIB - 20).unwrap();
         clients.join().unwrap()
     });
     assert!(cluster.node(0).log().contains("the disk is full"));
     assert_eq!(metric(cluster.http_address(0), "meridian_leases"), 0);
-    // The others can write more than the full node has room for.
+    // The others write more than the full node has room for, but too little to truncate their logs.
     cluster.node(1).sql("CREATE TABLE large (id int PRIMARY KEY, pad text)");
-    for first in (0..60).map(|step| step * 100) {
+    for first in (0..14).map(|step| step * 100) {
         cluster.node(1).sql(&format!(
             "INSERT INTO large SELECT id, (SELECT string_agg(md5(id || '.' || n), '')
              FROM generate_series(1, 320) n) FROM generate_series({first}, {first} + 99) id"
@@ -250,7 +250,7 @@ fn a_full_node_costs_no_more_than_a_dead_one() {
         std::fs::remove_file(disk.0.join(name)).unwrap();
     }
     cluster.restart(0);
-    assert_eq!(cluster.node(0).sql("SELECT count(*) FROM large"), "6000\n");
+    assert_eq!(cluster.node(0).sql("SELECT count(*) FROM large"), "1400\n");
     assert!(full <= 3 * dead);
 }
 
