@@ -74,6 +74,8 @@ mod pushdown;
 mod read;
 mod write;
 
+mod window;
+
 mod direct;
 mod op;
 mod repeated;

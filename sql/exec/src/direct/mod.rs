@@ -29,6 +29,7 @@ mod reference_tables;
 mod rows;
 mod subprograms;
 mod window;
+mod window_calls;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};

@@ -8,7 +8,8 @@ use sql_values::types::Datum;
 use super::frame::{Demand, Frame, Sink, Step, Stop};
 use super::reduce::Keys;
 use super::rows::RowList;
-use crate::op::window::{ListedWindow, Offsets, offset_exprs};
+use super::window_calls::ListedWindow;
+use crate::window::frame::{Offsets, offset_exprs};
 
 /// The rows of frames that count as one work unit. An aggregate may visit each for every result.
 const FRAME_ROWS_PER_WORK: usize = 16;

@@ -49,7 +49,7 @@ mod table_ranges;
 mod user_aggregate;
 mod values;
 mod virtual_scan;
-pub(crate) mod window;
+mod window;
 mod work_table_scan;
 mod write;
 

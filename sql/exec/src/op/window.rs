@@ -3,31 +3,26 @@
 //! The input is sorted, so partitions and peer groups are contiguous. The operator buffers whole
 //! partitions, then computes the calls for each row as it emits that row.
 
-mod frame;
 mod lazy;
-mod listed;
 mod segment;
-mod sliding;
 
-use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;
 
-use sql_catalog::function::{Body, EvalContext, WindowFn, WindowRows};
+use sql_catalog::function::{Body, WindowFn};
 use sql_plan::{AggregateCall, node};
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
-use self::frame::{Frames, PeerGroups, RowPosition, Rows, offsets};
-pub(crate) use self::frame::{Offsets, offset_exprs};
 use self::lazy::Growing;
-pub(crate) use self::listed::ListedWindow;
-use self::segment::{Buffered, CallSlots, Segment, Segments, call_slots};
-use self::sliding::Sliding;
+use self::segment::{Segment, Segments};
 use super::user_aggregate::State;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
+use crate::window::frame::{Offsets, offsets};
+use crate::window::sliding::Sliding;
+use crate::window::{Buffered, CallSlots, Cursor, View, call_slots};
 
 /// The state of one call within a partition.
 enum Call {
@@ -58,79 +53,8 @@ impl Call {
 /// The partition being emitted.
 #[derive(Default)]
 struct Partition {
-    count: usize,
+    cursor: Cursor,
     calls: Vec<Call>,
-    frames: Frames,
-    /// The next row.
-    at: usize,
-    /// The last row's peers, and the number of peer groups up to and including them.
-    peers: Range<usize>,
-    groups: usize,
-}
-
-/// A window function's view of the partition.
-struct View<'a> {
-    rows: RefCell<&'a mut dyn Buffered>,
-    place: &'a RowPosition<'a>,
-    frame: &'a Rows,
-    slots: &'a CallSlots,
-    /// The first failure to read an argument.
-    error: OnceCell<SqlError>,
-    /// The volatile arguments that have been evaluated for this result, by row and position.
-    known: &'a [((usize, usize), Datum)],
-    /// The first one that the function has asked for in vain.
-    missing: Cell<Option<(usize, usize)>>,
-}
-
-impl<'a> View<'a> {
-    fn new(
-        rows: &'a mut dyn Buffered,
-        place: &'a RowPosition<'a>,
-        frame: &'a Rows,
-        slots: &'a CallSlots,
-        known: &'a [((usize, usize), Datum)],
-    ) -> Self {
-        let (rows, error, missing) = (RefCell::new(rows), OnceCell::new(), Cell::new(None));
-        View { rows, place, frame, slots, error, known, missing }
-    }
-
-    /// Returns the function's result, and the volatile argument that it has missed.
-    fn call(self, function: &mut WindowFn) -> SqlResult<(Datum, Option<(usize, usize)>)> {
-        let value = function(&self);
-        Ok((self.error.into_inner().map_or(value, Err)?, self.missing.get()))
-    }
-}
-
-impl WindowRows for View<'_> {
-    fn count(&self) -> usize {
-        self.place.groups.count
-    }
-    fn current(&self) -> usize {
-        self.place.at
-    }
-    fn peers(&self) -> Range<usize> {
-        self.place.peers.clone()
-    }
-    fn groups_before(&self) -> usize {
-        self.place.group
-    }
-    fn in_frame(&self, nth: usize, from_end: bool) -> Option<usize> {
-        self.frame.nth(nth, from_end)
-    }
-    fn argument(&self, row: usize, argument: usize) -> Datum {
-        if self.slots.is_lazy {
-            let known = self.known.iter().find(|(place, _)| *place == (row, argument));
-            if known.is_none() && self.missing.get().is_none() {
-                self.missing.set(Some((row, argument)));
-            }
-            return known.map_or(Datum::Null, |(_, value)| value.clone());
-        }
-        let Some(slot) = self.slots.args.clone().nth(argument) else { return Datum::Null };
-        self.rows.borrow_mut().datum(slot, row).unwrap_or_else(|error| {
-            self.error.get_or_init(|| error);
-            Datum::Null
-        })
-    }
 }
 
 /// The state that all partitions share.
@@ -147,28 +71,7 @@ impl Partition {
     fn new(node: &node::Window, setup: &Setup, count: usize) -> SqlResult<Partition> {
         let calls = node.calls.iter().zip(&setup.slots);
         let calls = calls.map(|(call, slots)| Call::new(call, slots, node));
-        Ok(Partition { count, calls: calls.collect::<SqlResult<_>>()?, ..Partition::default() })
-    }
-
-    /// Moves to the next row, and returns its position and frame.
-    fn advance<'g>(
-        &mut self,
-        node: &node::Window,
-        setup: &Setup,
-        groups: PeerGroups<'g>,
-        reader: &mut dyn Buffered,
-        ctx: &EvalContext<'_>,
-    ) -> SqlResult<(RowPosition<'g>, Rows)> {
-        let at = self.at;
-        if at == self.peers.end {
-            (self.peers, self.groups) = (at..groups.end_of(at), self.groups + 1);
-        }
-        let place = RowPosition { at, group: self.groups - 1, peers: self.peers.clone(), groups };
-        let mut key = |row: usize| reader.datum(setup.width, row);
-        let frame =
-            self.frames.of(&node.frame, &setup.offsets, &place, &node.order, &mut key, ctx)?;
-        self.at += 1;
-        Ok((place, frame))
+        Ok(Partition { cursor: Cursor::new(count), calls: calls.collect::<SqlResult<_>>()? })
     }
 
     /// Replaces `row` with the calls' results for the next row.
@@ -181,9 +84,9 @@ impl Partition {
         run: &mut Run<'_>,
     ) -> SqlResult<()> {
         let (ctx, reader) = (&run.ctx.eval, &mut segment.rows);
-        let groups =
-            PeerGroups { starts: &segment.starts_group, base: reader.base, count: self.count };
-        let (place, frame) = self.advance(node, setup, groups, reader, ctx)?;
+        let groups = (&segment.starts_group, reader.base);
+        let (place, frame) =
+            self.cursor.advance(node, &setup.offsets, groups, (reader, setup.width), ctx)?;
         row.clear();
         for (number, call) in self.calls.iter_mut().enumerate() {
             ctx.interrupt.spend(1)?;
@@ -273,23 +176,23 @@ impl Window {
             }
         };
         let partition = &mut self.partition;
-        if partition.at == partition.count
+        if partition.cursor.at == partition.cursor.count
             && self.segment.as_ref().is_none_or(|segment| segment.partitions.is_empty())
         {
             (self.segment, *partition) = (None, Partition::default());
             self.segment = Box::pin(self.input.next(node, run)).await?;
         }
         let Some(segment) = &mut self.segment else { return Ok(None) };
-        let (block, start) = segment.rows.block(partition.at)?;
+        let (block, start) = segment.rows.block(partition.cursor.at)?;
         let input = block.project(0..setup.width);
         let types: Vec<SqlType> = node.calls.iter().map(|call| call.ty).collect();
         let mut results = BatchBuilder::new(&types, pool);
         let (scratch, mut row, mut end) = (pool.scratch(), Row::new(), start);
         while end < input.len() && !results.is_full() {
-            if partition.at == partition.count
+            if partition.cursor.at == partition.cursor.count
                 && let Some(count) = segment.partitions.pop_front()
             {
-                segment.rows.base += partition.count;
+                segment.rows.base += partition.cursor.count;
                 *partition = Partition::new(node, setup, count)?;
                 setup.held.clear();
             }

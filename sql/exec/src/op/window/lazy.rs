@@ -10,9 +10,9 @@ use sql_values::error::SqlResult;
 use sql_values::memory::{Reservation, heap_bytes, row_bytes};
 use sql_values::types::Datum;
 
-use super::frame::Rows;
 use super::segment::RowReader;
 use crate::context::Run;
+use crate::window::frame::Rows;
 
 fn input_row(reader: &mut RowReader, row: usize) -> SqlResult<Row> {
     let (block, at) = reader.block(row)?;

@@ -1,7 +1,6 @@
 //! Buffers a window's input as segments of whole partitions, which may spill.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::BooleanArray;
@@ -21,41 +20,10 @@ use crate::op::Op;
 use crate::op::arguments::Arguments;
 use crate::op::parts::Parts;
 use crate::spill::Spool;
+use crate::window::{Buffered, CallSlots};
 
 /// Blocks kept decoded, for the current row, the ends of its frame, and `lag` and `lead`.
 const CACHED_BLOCKS: usize = 8;
-
-/// The slots that a call reads from a buffered row.
-pub(super) struct CallSlots {
-    pub(super) args: Range<usize>,
-    /// The slot after the arguments tells whether the row passes the call's FILTER.
-    pub(super) has_filter: bool,
-    /// True if the call is volatile. It then has no slots, because its arguments are not buffered.
-    pub(super) is_lazy: bool,
-}
-
-/// Returns each call's slots. A buffered row has the `width` input slots, the first sort key if
-/// there is one, and then these.
-pub(super) fn call_slots(node: &node::Window, width: usize) -> Vec<CallSlots> {
-    let mut end = width + node.order.len().min(1);
-    let slots = node.calls.iter().map(|call| {
-        if call.is_volatile() {
-            return CallSlots { args: end..end, has_filter: false, is_lazy: true };
-        }
-        let (args, has_filter) = (end..end + call.args.len(), call.filter.is_some());
-        end = args.end + usize::from(has_filter);
-        CallSlots { args, has_filter, is_lazy: false }
-    });
-    slots.collect()
-}
-
-/// Random access to the rows of the current partition.
-pub(super) trait Buffered {
-    fn datum(&mut self, slot: usize, row: usize) -> SqlResult<Datum>;
-
-    /// Returns a call's arguments for a row, or `None` if its FILTER rejects the row.
-    fn args(&mut self, call: &CallSlots, row: usize) -> SqlResult<Option<&[Datum]>>;
-}
 
 /// Buffered rows that may have spilled.
 pub(super) struct RowReader {
@@ -251,7 +219,7 @@ impl Segments {
     }
 }
 
-/// Evaluates the columns that [`call_slots`] describes.
+/// Evaluates the columns that [`crate::window::call_slots`] describes.
 async fn arguments(batch: &Batch, node: &node::Window, run: &mut Run<'_>) -> SqlResult<Batch> {
     let pool = run.ctx.eval.memory;
     let mut all = Batch::nulls(&[], batch.len());

@@ -12,7 +12,7 @@ use crate::context::Run;
 
 /// A frame's rows as up to three ranges. EXCLUDE cuts one gap, which may retain the current row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Rows([Range<usize>; 3]);
+pub(crate) struct Rows([Range<usize>; 3]);
 
 impl Rows {
     /// Applies the frame exclusion to `run`.
@@ -31,7 +31,7 @@ impl Rows {
     }
 
     /// Returns the rows as one range, if they are contiguous.
-    pub(super) fn run(&self) -> Option<Range<usize>> {
+    pub(crate) fn run(&self) -> Option<Range<usize>> {
         let mut runs = self.0.iter().filter(|run| !run.is_empty());
         match (runs.next(), runs.next()) {
             (run, None) => Some(run.cloned().unwrap_or_default()),
@@ -40,17 +40,17 @@ impl Rows {
     }
 
     /// Returns the ranges in order. Some may be empty.
-    pub(super) fn ranges(&self) -> [Range<usize>; 3] {
+    pub(crate) fn ranges(&self) -> [Range<usize>; 3] {
         self.0.clone()
     }
 
     /// Iterates over the rows in order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = usize> {
         self.0.iter().cloned().flatten()
     }
 
     /// Returns the nth row from the start or the end.
-    pub(super) fn nth(&self, mut nth: usize, from_end: bool) -> Option<usize> {
+    pub(crate) fn nth(&self, mut nth: usize, from_end: bool) -> Option<usize> {
         let [first, second, third] = &self.0;
         let runs = if from_end { [third, second, first] } else { [first, second, third] };
         for run in runs {
@@ -65,29 +65,29 @@ impl Rows {
 }
 
 /// The position of the current row in its partition.
-pub(super) struct RowPosition<'a> {
+pub(crate) struct RowPosition<'a> {
     /// The row's index.
-    pub(super) at: usize,
+    pub(crate) at: usize,
     /// The index of the row's peer group.
-    pub(super) group: usize,
+    pub(crate) group: usize,
     /// The row's peers.
-    pub(super) peers: Range<usize>,
-    pub(super) groups: PeerGroups<'a>,
+    pub(crate) peers: Range<usize>,
+    pub(crate) groups: PeerGroups<'a>,
 }
 
 /// The boundaries of a partition's peer groups.
 #[derive(Clone, Copy)]
-pub(super) struct PeerGroups<'a> {
+pub(crate) struct PeerGroups<'a> {
     /// Whether each row starts a group. The partition's rows begin at `base`.
-    pub(super) starts: &'a BooleanBufferBuilder,
-    pub(super) base: usize,
+    pub(crate) starts: &'a BooleanBufferBuilder,
+    pub(crate) base: usize,
     /// The number of rows in the partition.
-    pub(super) count: usize,
+    pub(crate) count: usize,
 }
 
 impl PeerGroups<'_> {
     /// Returns the end of the group that contains `row`.
-    pub(super) fn end_of(self, row: usize) -> usize {
+    pub(crate) fn end_of(self, row: usize) -> usize {
         (row + 1..self.count).find(|row| self.starts.get_bit(self.base + row)).unwrap_or(self.count)
     }
 
@@ -112,7 +112,7 @@ pub(crate) fn offset_exprs(frame: &Frame) -> [Option<&Expr>; 2] {
 }
 
 /// Evaluates and checks the offsets.
-pub(super) async fn offsets(frame: &Frame, run: &mut Run<'_>) -> SqlResult<Offsets> {
+pub(crate) async fn offsets(frame: &Frame, run: &mut Run<'_>) -> SqlResult<Offsets> {
     let mut offsets = [None, None];
     for (at, expr) in offset_exprs(frame).into_iter().enumerate() {
         let Some(expr) = expr else { continue };
@@ -123,7 +123,7 @@ pub(super) async fn offsets(frame: &Frame, run: &mut Run<'_>) -> SqlResult<Offse
 }
 
 /// Refuses an offset that is NULL or negative.
-pub(super) fn check_offsets(frame: &Frame, offsets: &Offsets) -> SqlResult<()> {
+pub(crate) fn check_offsets(frame: &Frame, offsets: &Offsets) -> SqlResult<()> {
     for (value, which) in offsets.iter().zip(["starting", "ending"]) {
         let Some(value) = value else { continue };
         if value.is_null() {
@@ -140,7 +140,7 @@ pub(super) fn check_offsets(frame: &Frame, offsets: &Offsets) -> SqlResult<()> {
 
 /// Computes the frames of a partition's rows in order, so the bounds only move forward.
 #[derive(Default)]
-pub(super) struct Frames {
+pub(crate) struct Frames {
     start: usize,
     end: usize,
     /// In a GROUPS frame, the indexes of the groups that begin at `start` and `end`.
@@ -150,7 +150,7 @@ pub(super) struct Frames {
 
 impl Frames {
     /// Returns the current row's frame. `value` returns a row's sort key.
-    pub(super) fn of(
+    pub(crate) fn of(
         &mut self,
         frame: &Frame,
         offsets: &Offsets,

@@ -13,10 +13,10 @@ use sql_values::memory::{Reservation, heap_bytes};
 use sql_values::types::Datum;
 
 use super::frame::Rows;
-use super::segment::{Buffered, CallSlots};
+use super::{Buffered, CallSlots};
 
 /// An aggregate that follows the frames of a partition's rows.
-pub(super) struct Sliding {
+pub(crate) struct Sliding {
     make: fn() -> Box<dyn Accumulator>,
     /// True if rows leave the frame at its start.
     loses: bool,
@@ -26,13 +26,13 @@ pub(super) struct Sliding {
 }
 
 impl Sliding {
-    pub(super) fn new(make: fn() -> Box<dyn Accumulator>, frame: &Frame) -> Sliding {
+    pub(crate) fn new(make: fn() -> Box<dyn Accumulator>, frame: &Frame) -> Sliding {
         let loses = frame.start != FrameBound::Unbounded && frame.exclude == FrameExclusion::None;
         Sliding { make, loses, running: None, last: None }
     }
 
     /// Aggregates a frame.
-    pub(super) fn value(
+    pub(crate) fn value(
         &mut self,
         rows: &Rows,
         reader: &mut dyn Buffered,
