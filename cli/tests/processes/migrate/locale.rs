@@ -50,8 +50,8 @@ fn the_check_names_the_columns_that_sort_differently() {
     assert_eq!(output.matches("sorts differently").count(), 1, "{output}");
 }
 
-/// These names mix letter case, accents, spaces and punctuation. No two differ only in punctuation,
-/// where ICU may order otherwise than the C library.
+/// These names mix letter case, accents, spaces and punctuation. Any two differ in a base letter or
+/// a digit, because ICU may break the other ties otherwise than the C library.
 const PEOPLE: &str = "CREATE TABLE city (name text PRIMARY KEY); \
     INSERT INTO city VALUES ('Zürich'), ('aachen'), ('Århus'), ('St. Louis'), ('Stade'), ('évry'); \
     CREATE TABLE person (id bigserial PRIMARY KEY, name text NOT NULL, city text REFERENCES city, \
@@ -59,7 +59,7 @@ const PEOPLE: &str = "CREATE TABLE city (name text PRIMARY KEY); \
     CREATE TABLE product (code text PRIMARY KEY); INSERT INTO product VALUES ('ab'), ('a©b'), ('az'); \
     INSERT INTO person (name, city) SELECT \
         ('{Émile,emile,Zoe,de Vries,Devries,O''Brien,Obrien,Ørn,Łukasz,Straße,anne-marie}'::text[])[n % 11 + 1] \
-        || substr(' -.aÉ', n % 7 + 1, 1) || translate(left(md5(n::text), 12), '0123c', 'ABéÅ-'), \
+        || substr(' -.aÉ', n % 7 + 1, 1) || translate(left(md5(n::text), 12), '0123', 'GHñØ'), \
         ('{Zürich,aachen,Århus,St. Louis,Stade,évry}'::text[])[n % 6 + 1] FROM generate_series(1, $ROWS) n; \
     CREATE INDEX ON person (name); ANALYZE";
 const WRITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/migrate/people.sql");
