@@ -259,10 +259,6 @@ async fn a_snapshot_lists_the_transactions_that_it_does_not_see() {
         assert!(snapshot.starts_with(&slow_id) && snapshot.ends_with(&format!(":{slow_id}")));
         assert!(is_visible(reader, &quick_id, &snapshot).await);
         assert_eq!(first(reader, OUTBOX).await, "0");
-        // Its own ID holds back `xmin`, and is not listed.
-        let holds = "select txid_snapshot_xmin(txid_current_snapshot()) <= txid_current()";
-        assert_eq!(first(slow, holds).await, "t");
-        assert!(first(slow, SNAPSHOT).await.ends_with(':'));
         // This one began first, and must not appear below `xmax`.
         let late_id = first(late, "insert into t values (txid_current()) returning id").await;
         assert!(!is_visible(reader, &late_id, &snapshot).await);
@@ -273,6 +269,12 @@ async fn a_snapshot_lists_the_transactions_that_it_does_not_see() {
         ok(reader, "commit").await;
         ok(late, "rollback").await;
         assert_eq!(first(reader, OUTBOX).await, "2");
+
+        // Its own ID holds back `xmin`, and is not listed.
+        let own_id = begin_insert(slow, "read committed").await;
+        pause(10).await;
+        let own = first(slow, SNAPSHOT).await;
+        assert!(own.starts_with(&format!("{own_id}:")) && own.ends_with(':'), "{own}");
     }
 }
 
