@@ -31,7 +31,10 @@ struct Nodes {
 impl Nodes {
     /// Also returns two sessions of the gateway.
     async fn start(mutant: Option<Mutant>) -> (Nodes, Session, Session) {
-        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        Nodes::start_in(mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant)).await
+    }
+
+    async fn start_in(cluster: Arc<LocalCluster>) -> (Nodes, Session, Session) {
         let [gateway, holder] =
             [db(&cluster), db(&cluster).beside(cluster.server().local_server())].map(|db| {
                 db.detect_single_node(|| false);
@@ -577,6 +580,27 @@ async fn a_failed_or_unanswered_call_leaves_no_lock() {
     ok(&mut other, "begin").await;
     fail(&nodes.cluster, "call", SendFault::Unanswered);
     assert_eq!(outcome(&mut other, lock_all, 100).await, "00000");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_meets_a_full_lock_table_keeps_no_lock_of_a_skipped_row() {
+    let mut memory = Config::default().memory;
+    memory.lock_keys = 8;
+    let (_nodes, mut client, mut other) = Nodes::start_in(LocalCluster::with_memory(memory)).await;
+    let table = "create table u (k int primary key, v int unique);
+        insert into u select n, n from generate_series(1, 20) n";
+    ok(&mut client, table).await;
+    // With one of these counts, the table has room for only some of the insert's keys.
+    for held in 1..12 {
+        ok(&mut client, "begin isolation level read committed").await;
+        for key in 1..=held {
+            ok(&mut client, &format!("select from u where k = {key} for update")).await;
+        }
+        ok(&mut client, "insert into u values (20, 20) on conflict do nothing").await;
+        let lock = "select from u where k = 20 for update nowait";
+        assert_eq!(outcome(&mut other, lock, 100).await, "00000", "{held}");
+        ok(&mut client, "rollback").await;
+    }
 }
 
 /// Returns two sessions of a single node at `level`, and a table `t` with the row (1, 0).

@@ -255,6 +255,7 @@ impl Txn {
                 self.released().await;
                 return reply;
             }
+            self.give_up_undecided().await;
             self.state.export(&mut loan);
             self.locks.export(&mut loan);
         } else {

@@ -181,6 +181,8 @@ pub struct Txn {
     operation: Operation,
     /// The keys that a tentative read has locked so far.
     tentative_reads: Vec<tentative::Read>,
+    /// The start of the tentative locks that are neither kept nor given up yet.
+    undecided_locks: Option<Savepoint>,
     /// The keys at which locking reads have recently found its own stored deletions.
     found_deletions: BTreeSet<Bytes>,
     requests: RequestTimes,
@@ -255,6 +257,7 @@ impl Txn {
             statement: StatementMode::default(),
             operation: Operation::Ordinary,
             tentative_reads: Vec::new(),
+            undecided_locks: None,
             found_deletions: BTreeSet::new(),
             requests: RequestTimes::default(),
             certainty: Certainty::default(),

@@ -5,6 +5,8 @@
 //! - TENTATIVE-2. A lock can be lost, so a read that is recorded at a later timestamp is refreshed
 //!   first.
 //! - TENTATIVE-3. The transaction writes nothing while it has tentative locks.
+//! - TENTATIVE-4. A borrower that declines its statement gives up its tentative locks. The gateway
+//!   would take them for ordinary ones, and keep them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -36,7 +38,9 @@ pub(super) struct Read {
 impl Txn {
     /// Begins a set of tentative locks.
     pub fn begin_locks(&mut self) -> Result<TentativeLocks, TxnError> {
-        Ok(TentativeLocks { savepoint: self.savepoint()?, reads: Vec::new() })
+        let savepoint = self.savepoint()?;
+        self.undecided_locks = Some(savepoint);
+        Ok(TentativeLocks { savepoint, reads: Vec::new() })
     }
 
     /// Like [`Txn::get_many_newest_for_update`] with a lock that does not skip, which joins
@@ -71,6 +75,7 @@ impl Txn {
     #[kv::boxed]
     pub async fn keep_locks(&mut self, locks: TentativeLocks) -> Result<(), TxnError> {
         self.refresh_tentative(&locks).await?;
+        self.undecided_locks = None;
         for Read { key, lock, .. } in locks.reads {
             self.note_read((key.clone(), successor(&key)), Some(lock), std::iter::once(key));
         }
@@ -90,6 +95,7 @@ impl Txn {
         for key in read {
             self.track_read((key.clone(), successor(key)));
         }
+        self.undecided_locks = None;
         // Unlike after an ordinary rollback, the statement continues.
         let modes = (self.statement, self.is_marked_as_writer);
         self.rollback_to(locks.savepoint)?;
@@ -97,6 +103,14 @@ impl Txn {
         self.release(locks.savepoint)?;
         self.released().await;
         Ok(())
+    }
+
+    /// Enforces TENTATIVE-4, also if the transaction has failed.
+    pub(super) async fn give_up_undecided(&mut self) {
+        if let Some(savepoint) = self.undecided_locks.take() {
+            self.locks.release_since(savepoint, None, &self.sender, &self.state.meta);
+            self.released().await;
+        }
     }
 
     /// Enforces TENTATIVE-2.
