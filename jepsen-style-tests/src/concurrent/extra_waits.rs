@@ -28,6 +28,9 @@ pub(super) fn find(
             return Ok(Some((step, cause)));
         }
     }
+    if is_for_later_duplicate(script, at, (ours, plain), postgres)? {
+        return Ok(Some((at, "a later duplicate of a deferred key")));
+    }
     let action = failing_action(script, at, (ours, plain), postgres)?;
     Ok(action.map(|step| (step, "the child of a failing action")))
 }
@@ -117,6 +120,31 @@ impl<'a> ExtraWait<'a> {
         }
         Ok(false)
     }
+}
+
+/// The check of a deferred unique key waits for any stored duplicate, and PostgreSQL only for an
+/// earlier one. PostgreSQL's COMMIT must wait too if its session runs after the others.
+fn is_for_later_duplicate(
+    script: &Script,
+    at: usize,
+    (ours, theirs): (&Trace, &Trace),
+    postgres: &mut Postgres,
+) -> Result<bool> {
+    let (step, turn) = (&script.schedule.steps[at], theirs.outcomes[at].ended);
+    let is_deferred = |it: &Definition| {
+        let parts = it.sql.split("UNIQUE (").skip(1).filter_map(|rest| rest.split_once(')'));
+        parts.into_iter().any(|(_, options)| options.starts_with(" DEFERRABLE"))
+    };
+    if !step.ends_block()
+        || ours.outcomes[at].ended <= turn
+        || !script.setup.definitions.iter().any(is_deferred)
+    {
+        return Ok(false);
+    }
+    let mut later = script.schedule.clone();
+    later.steps[..at].sort_by_key(|it| it.session == step.session);
+    let outcome = &postgres.run(&script.setup, &later, &[])?.outcomes[at];
+    Ok(outcome.sent == turn && outcome.blockers.contains_key(&turn))
 }
 
 /// Returns a step up to `last` that has failed after its referential action waited, where PostgreSQL
