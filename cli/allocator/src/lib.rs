@@ -4,12 +4,9 @@
 //! aggregate would thus occupy up to three times the memory that `--sql-memory` counts. The system
 //! allocator remaps a large buffer to grow it, and unmaps it when it is freed.
 //!
-//! This is a separate crate because all others forbid unsafe code. For the same reason, it also asks
-//! for huge pages for the program's code.
+//! This is a separate crate because all others forbid unsafe code.
 
 pub mod counting;
-#[cfg(target_os = "linux")]
-pub mod huge_pages;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 
@@ -17,6 +14,20 @@ use libmimalloc_sys as mi;
 
 /// From this size on, glibc gives each allocation a mapping of its own.
 const LARGE_BYTES: usize = 32 << 20;
+
+/// Keeps this process on small pages, without allocating. mimalloc asks for huge ones, which add
+/// over 20 MB to an idle node.
+#[cfg(target_os = "linux")]
+pub fn disable_huge_pages() {
+    use std::ffi::{c_int, c_ulong};
+    const PR_SET_THP_DISABLE: c_int = 41;
+    unsafe extern "C" {
+        fn prctl(option: c_int, ...) -> c_int;
+    }
+    let [on, unused]: [c_ulong; 2] = [1, 0];
+    // SAFETY: this option takes only numbers.
+    unsafe { prctl(PR_SET_THP_DISABLE, on, unused, unused, unused) };
+}
 
 struct MiMalloc;
 

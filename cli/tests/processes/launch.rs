@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::embedded::shell;
-use crate::harness::{Node, eventually, meridian, run, text, wait_until};
+use crate::harness::{Node, eventually, free, meridian, run, text, wait_until};
 
 /// Starts a single node whose URL file and log are in `directory`.
 fn spawn(directory: &Path, flags: &[&str]) -> Node {
@@ -128,4 +128,16 @@ fn only_an_interrupted_creation_starts_over() {
         fs::write(store.join("data.creating"), "").unwrap();
         assert_eq!(shell(store, statement).unwrap(), "1\n");
     }
+}
+
+/// Huge pages would add over 20 MB to an idle node.
+#[test]
+fn nodes_use_no_huge_pages() {
+    let (directory, [sql]) = (tempfile::tempdir().unwrap(), free());
+    let log = directory.path().join("log");
+    let demo = launch::Node::without_store(meridian(&[]), launch::Role::Demo(1), log);
+    let node = Node::of(demo.flags(["--sql-addr", &sql]), &sql);
+    assert_eq!(node.sql("SELECT 1"), "1\n");
+    let status = fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
 }
