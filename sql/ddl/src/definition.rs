@@ -380,7 +380,7 @@ pub async fn upgrade(cx: &mut DataEditor<'_>, id: TableId) -> SqlResult<()> {
 /// Gives new OIDs to subobjects of a descriptor that share their derived OIDs (SUBOBJECT-1).
 #[txn::boxed]
 pub async fn replace_shared_oids(
-    cx: &mut DataEditor<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
     shared: &[Subobject],
 ) -> SqlResult<()> {
