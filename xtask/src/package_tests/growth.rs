@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use launch::{Node, Role};
+
 use super::project::{Project, expect};
-use crate::external::process::{Result, Service, free_port};
+use crate::external::process::{Result, free_port};
 use crate::external::servers::{Login, random_secret};
 
 const DEADLINE: Duration = Duration::from_secs(180);
@@ -34,10 +36,11 @@ pub(super) fn run(project: &Project) -> Result<()> {
     let mut flags = "--convert-to-secure --root-password-file password".to_owned();
     for store in ["n1", "n2", "n3"] {
         let (port, rpc) = (free_port()?, free_port()?);
-        let addresses = format!("--sql-addr 127.0.0.1:{port} --rpc-addr 127.0.0.1:{rpc}");
-        let start = format!("exec meridian start --store {store} {addresses} {flags}");
-        let log = project.directory.join(store).with_extension("log");
-        let mut node = Service::start(&mut project.command(&start), &log)?;
+        let mut installed = project.command(r#"exec "$0" "$@""#);
+        installed.arg("meridian");
+        let node = Node::new(installed, Role::Member(&[]), &project.directory.join(store));
+        let node = node.at(format!("127.0.0.1:{port}"), format!("127.0.0.1:{rpc}"));
+        let mut node = node.flags(flags.split(' ')).take()?;
         node.deadline = DEADLINE;
         let ca = Some(project.directory.join("n1/certs/ca.crt"));
         let (user, database) = ("root".to_owned(), "defaultdb".to_owned());
