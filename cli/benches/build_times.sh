@@ -19,6 +19,10 @@ timed() {
 }
 
 echo "$(git rev-parse --short HEAD): $(git ls-files -z '*.rs' | xargs -0 cat | wc -l) lines of Rust, $(grep -c '^name = ' Cargo.lock) packages"
+# The demo, and what `cargo xtask test` then builds. The later builds must not reuse these.
+timed clean build
+timed 'after the demo' test --workspace --tests --profile dev --no-run
+rm -rf target
 timed clean build --release -p meridian
 echo "the binary: $(($(wc -c <target/release/meridian) / 1000000)) MB"
 timed clean test --workspace --no-run
