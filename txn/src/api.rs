@@ -909,6 +909,10 @@ pub struct QueryTxn {
     /// aborted. `Unrecorded` still means that the outcome is unknown.
     #[prost(bool, tag = "4")]
     pub settle: bool,
+    /// With `settle`: if that commit can still happen, reports `Pending` and prevents nothing. It
+    /// needs no gate, because a binary that ignores it settles the commit.
+    #[prost(bool, tag = "5")]
+    pub may_resend: bool,
 }
 
 /// Removes a record.

@@ -549,6 +549,8 @@ async fn only_a_finalized_cluster_has_calls() {
 async fn a_statement_keeps_its_role_when_its_commit_is_retried() {
     let (nodes, mut client, _) = Nodes::start(None).await;
     ok(&mut client, "create role r; grant all on t to r").await;
+    // The gateway sends a lost commit once more before the session retries.
+    fail(&nodes.cluster, "commit", SendFault::Lost);
     fail(&nodes.cluster, "commit", SendFault::Lost);
     let query = "set role r; update t set v = v + 1 where k = 1 returning v, current_user::text";
     assert_eq!(ok(&mut client, query).await, ["SET", "1,r", "UPDATE 1"]);

@@ -222,7 +222,10 @@ async fn settle(sender: &Sender, lent: &TxnMeta, receipt: &Receipt) -> Option<Ca
     let (txn_id, anchor) = (lent.id.clone(), lent.anchor.clone());
     // After any answer, the transaction has committed or never will.
     let own = sender
-        .query_record(QueryTxn { txn_id, anchor, min_ts, settle: true }, deadline)
+        .query_record(
+            QueryTxn { txn_id, anchor, min_ts, settle: true, may_resend: false },
+            deadline,
+        )
         .await
         .ok()?;
     match sender.read_receipt(receipt, &lent.id, deadline).await.ok()? {

@@ -13,6 +13,8 @@
 //!   the first request may have committed and been cleaned up.
 //! - COMMIT-4. A one-phase commit deletes any record that a heartbeat created. A record that
 //!   remains after an unknown outcome shows that the commit did not happen.
+//! - COMMIT-5. A commit that was lost on its way is sent again, as when the former leaseholder stops
+//!   just after a lease transfer. Only success counts as the answer to that (COMMIT-3).
 //!
 //! Only the server knows whether a commit fits in one command, because that includes the versions
 //! that move to the history. If it answers `TooLarge`, the coordinator falls back to intents.
@@ -20,7 +22,7 @@
 //! A large commit sends many batches of intents. The operation timeout applies to each batch, and
 //! `heartbeat` keeps the transaction alive while it makes progress.
 //!
-//! HAZARD: a one-phase commit leaves no record and is not resent after a lost response. The
+//! HAZARD: a one-phase commit leaves no record, so a refusal of its repetition proves nothing. The
 //! anchor's leaseholder can settle the outcome in two cases: it still remembers the commit, or it
 //! has held the lease since the transaction began and now prevents the commit
 //! (`command::query_txn`). Otherwise a `receipt` shows the outcome, or else the versions of the
@@ -162,6 +164,16 @@ enum Attempt {
     Unknown,
 }
 
+/// What a query does to a one-phase commit that has not happened (`command::query_txn`).
+#[derive(Clone, Copy, PartialEq)]
+enum Query {
+    Read,
+    /// Prevents it.
+    Settle,
+    /// Leaves it possible, if it still is.
+    SettleUnlessOpen,
+}
+
 impl Txn {
     pub(super) async fn try_commit(&mut self) -> Result<Timestamp, TxnError> {
         self.keep_validated_reads();
@@ -187,7 +199,7 @@ impl Txn {
                             | TxnError::Unavailable
                             | TxnError::RangeUnavailable(_))
                     );
-                match Box::pin(self.settle_one_phase(None)).await {
+                match Box::pin(self.settle_one_phase(None, None)).await {
                     Ok(Attempt::Committed(ts)) => return Ok(ts),
                     Err(TxnError::Ambiguous) if is_unproven => result = Err(TxnError::Ambiguous),
                     _ => {}
@@ -360,11 +372,11 @@ impl Txn {
         requests.push(request(RequestKind::EndTxn(end)));
         let mut batch = BatchRequest { is_joint, checks, ..self.state.batch(requests) };
         batch.can_forward &= !self.locks.asynchronous.has_unwritten();
-        let batch = wait.complete(batch, self.wait_budget(wait)?);
+        let batch = Arc::new(wait.complete(batch, self.wait_budget(wait)?));
         self.phase.enter(Phase::InDoubt);
         // Not repeatable: after a lease change, a second delivery could be refused although the
         // first committed (COMMIT-3).
-        let attempt = match self.sender.send(range, Arc::new(batch), false, deadline).await {
+        let attempt = match self.sender.send(range, batch.clone(), false, deadline).await {
             Ok(answer) => {
                 self.state.learn(&answer);
                 match &answer.response.error {
@@ -382,7 +394,8 @@ impl Txn {
                 }
             }
             Err(SendError::Unknown) => {
-                let settled = Box::pin(self.settle_one_phase(receipt.as_ref())).await;
+                let lost = (!is_joint).then_some(batch);
+                let settled = Box::pin(self.settle_one_phase(receipt.as_ref(), lost)).await;
                 // The anchor's answer does not cover the commands of the other ranges.
                 self.commit.is_final &= !is_joint;
                 settled
@@ -423,17 +436,30 @@ impl Txn {
             && matches!(holder(), Leaseholders::One(node) if node != self.sender.env.node_id)
     }
 
-    /// Asks the anchor's leaseholder to settle a one-phase commit whose response was lost.
-    async fn settle_one_phase(&mut self, receipt: Option<&Receipt>) -> Result<Attempt, TxnError> {
+    /// Asks the anchor's leaseholder to settle a one-phase commit whose response was lost. If the
+    /// `lost` batch has not arrived there, sends it once more (COMMIT-5).
+    async fn settle_one_phase(
+        &mut self,
+        receipt: Option<&Receipt>,
+        lost: Option<Arc<BatchRequest>>,
+    ) -> Result<Attempt, TxnError> {
         let timed_out = self.deadline.is_some_and(|end| self.sender.env.clock.monotonic() >= end);
+        let lost = lost.filter(|_| !timed_out);
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         // Settling may abort the transaction, whose locks then pass to rivals (FENCE-4).
         if self.locks.asynchronous.has_fence && self.locks.asynchronous.settled_after.is_none() {
-            let now = self.query(false, deadline).await.map_or(0, |it| it.response.now);
+            let now = self.query(Query::Read, deadline).await.map_or(0, |it| it.response.now);
             self.locks.asynchronous.settled_after = Some(now);
         }
-        let Ok(asked) = self.query(true, deadline).await else { return Err(TxnError::Ambiguous) };
+        let query = if lost.is_some() { Query::SettleUnlessOpen } else { Query::Settle };
+        let Ok(asked) = self.query(query, deadline).await else { return Err(TxnError::Ambiguous) };
         let mut found = status(&asked.response);
+        if let Some(batch) = lost.filter(|_| found == Some(TxnStatus::Pending)) {
+            return match self.resend_one_phase(batch).await {
+                Some(ts) => Ok(Attempt::Committed(ts)),
+                None => Box::pin(self.settle_one_phase(receipt, None)).await,
+            };
+        }
         // This answer covers all deliveries. Another query would meet its marker, and learn nothing.
         if found == Some(TxnStatus::Aborted) && asked.response.error.is_none() {
             self.commit.has_sent_checks = false;
@@ -460,9 +486,20 @@ impl Txn {
         }
     }
 
-    async fn query(&self, settle: bool, deadline: Duration) -> Result<Answer, SendError> {
+    /// Returns the commit timestamp if this delivery, or the earlier one, has succeeded (SERVER-3).
+    async fn resend_one_phase(&mut self, batch: Arc<BatchRequest>) -> Option<Timestamp> {
+        let deadline = self.op_deadline();
+        let range = self.sender.lookup(&self.state.meta.anchor, deadline).await.ok()?;
+        let answer = self.sender.send(range, batch, false, deadline).await.ok()?;
+        answer.response.error.is_none().then_some(())?;
+        self.state.learn(&answer);
+        Some(self.recorded_ts(&answer))
+    }
+
+    async fn query(&self, kind: Query, deadline: Duration) -> Result<Answer, SendError> {
         let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.state.meta.clone();
-        let query = QueryTxn { txn_id, anchor: anchor.clone(), min_ts, settle };
+        let (settle, may_resend) = (kind != Query::Read, kind == Query::SettleUnlessOpen);
+        let query = QueryTxn { txn_id, anchor: anchor.clone(), min_ts, settle, may_resend };
         let query = self.state.fixed_batch(vec![request(RequestKind::QueryTxn(query))]);
         self.sender.send_to_key(&anchor, Arc::new(query), true, deadline).await
     }
@@ -676,7 +713,7 @@ impl Txn {
         let mut backoff = Backoff::new();
         let mut refused = false;
         while backoff.pause(&self.sender.env, deadline).await {
-            let Ok(asked) = self.query(false, deadline).await else { continue };
+            let Ok(asked) = self.query(Query::Read, deadline).await else { continue };
             // A batch error says nothing about the record.
             if asked.response.error.is_none() {
                 match status(&asked.response) {

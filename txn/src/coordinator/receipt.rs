@@ -46,8 +46,9 @@ impl Sender {
         deadline: Duration,
     ) -> Result<Option<(Timestamp, Bytes)>, TxnError> {
         let Receipt { anchor, slot: txn_id, issued: min_ts, .. } = receipt.clone();
-        let found =
-            self.query_record(QueryTxn { txn_id, anchor, min_ts, settle: false }, deadline).await?;
+        let found = self
+            .query_record(QueryTxn { txn_id, anchor, min_ts, ..QueryTxn::default() }, deadline)
+            .await?;
         if let Some(output) = found.output.filter(|output| output.starts_with(id)) {
             return Ok(Some((Timestamp::from_raw(found.commit_ts), output.slice(id.len()..))));
         }

@@ -3,6 +3,8 @@
 //! - QUERY-TXN-1. A query settles a one-phase commit whose response was lost, if this leaseholder
 //!   can know the outcome: a delivery in progress holds the record's latch until applied, and a
 //!   later one is refused.
+//! - QUERY-TXN-2. If no delivery has ended the transaction and its gateway can send another, the query
+//!   leaves it open. A lost request is no reason for an abort.
 
 use super::{BatchContext, Command};
 use crate::api::{QueryTxn, Response, TxnRecord, TxnStatus};
@@ -19,10 +21,16 @@ impl Command for QueryTxn {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let (anchor, id) = (&self.anchor, &self.txn_id);
+        let markers = &evaluation.server.markers;
+        let is_open = markers.creation(anchor, id, self.min_ts) == Creation::Allowed;
         let can_settle = match record::get(&evaluation.eval.snapshot, anchor, id)? {
             Some(found) if is_finished(&found) || !self.settle => return Ok(answer(found)),
             // The transaction has since moved on to a parallel commit.
             Some(found) if found.status() == TxnStatus::Staging => return Ok(answer(found)),
+            _ if self.may_resend && is_open => {
+                let status = TxnStatus::Pending as i32;
+                return Ok(answer(TxnRecord { status, ..TxnRecord::default() }));
+            }
             // A one-phase commit would have removed this record, so none happened.
             Some(_) => {
                 record::remove(&mut evaluation.batch, anchor.clone(), id.clone());
@@ -30,16 +38,13 @@ impl Command for QueryTxn {
                 true
             }
             None => {
-                let markers = &evaluation.server.markers;
                 // A marker with an owner proves a commit. One without may stem from a lease change.
                 if let Creation::Committed(ts) = markers.creation(anchor, id, 0) {
                     return Ok(answer(committed_record(ts)));
                 }
                 // If the markers already refuse the record, an earlier leaseholder may have
                 // committed the transaction, and the outcome stays unknown, unless it was given up here.
-                self.settle
-                    && (markers.has_failed(anchor, id)
-                        || markers.creation(anchor, id, self.min_ts) == Creation::Allowed)
+                self.settle && (is_open || markers.has_failed(anchor, id))
             }
         };
         if !can_settle {

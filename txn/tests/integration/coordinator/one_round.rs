@@ -174,7 +174,7 @@ async fn a_one_phase_commit_removes_the_record_of_its_heartbeats_even_after_a_sp
 async fn a_refused_commit_whose_next_attempt_is_lost_has_a_known_outcome() {
     let (cluster, db) = start(None).await;
     let txn = pushed(&db, Isolation::Serializable, false).await;
-    for fate in [SendFault::Refused(ErrorKind::RetryAt), SendFault::Lost] {
+    for fate in [SendFault::Refused(ErrorKind::RetryAt), SendFault::Lost, SendFault::Lost] {
         cluster.meet(FaultTrigger { request: "commit".into(), fate, times: 1 });
     }
     assert!(commit(txn, &["a", "c"]).await.is_err_and(|error| error.is_retry()));
@@ -188,4 +188,44 @@ async fn a_commit_whose_refusal_is_lost_has_a_known_outcome() {
     cluster.meet(FaultTrigger { request: "commit".into(), fate: SendFault::Unanswered, times: 1 });
     assert!(commit(txn, &["c"]).await.is_err_and(|error| error.is_retry()));
     assert_eq!(get(&db, "c").await, 0);
+}
+
+/// A drained node gives its lease away and stops, while the gateway still takes it for the leaseholder.
+#[tokio::test(start_paused = true)]
+async fn a_commit_that_is_lost_after_a_lease_transfer_succeeds_once() {
+    for isolation in [Isolation::Serializable, Isolation::Snapshot, Isolation::ReadCommitted] {
+        for has_record in [false, true] {
+            let (cluster, db) = start(None).await;
+            let txn = pushed(&db, isolation, false).await;
+            if has_record {
+                sleep(Duration::from_millis(1_500)).await;
+            }
+            cluster.take_over(b"a", cluster.prepare_transfer(b"a").await);
+            let (request, fate) = ("commit".into(), SendFault::Lost);
+            cluster.meet(FaultTrigger { request, fate, times: 1 });
+            assert_eq!(commit(txn, &["c"]).await, Ok(()), "{isolation:?} {has_record}");
+            assert!(is_clean(&cluster).await);
+            // The first delivery may still arrive.
+            let mut sent = cluster.sent().into_iter();
+            let first = sent.rfind(|batch| !batch.checks.is_empty()).unwrap();
+            assert_eq!(get(&db, "c").await, 2);
+            set(&db, "c", Some(3)).await;
+            cluster.server().execute(cluster.range_of(b"c").id(), Arc::new(first)).await.unwrap();
+            assert_eq!(get(&db, "c").await, 3);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_commit_still_fails_if_its_reads_have_changed_or_its_locks_are_gone() {
+    for is_failover in [false, true] {
+        let (cluster, db) = start(None).await;
+        let txn = pushed(&db, Isolation::Serializable, !is_failover).await;
+        if is_failover {
+            cluster.change_lease(b"a");
+        }
+        cluster.meet(FaultTrigger { request: "commit".into(), fate: SendFault::Lost, times: 1 });
+        assert!(commit(txn, &["c"]).await.is_err_and(|error| error.is_retry()));
+        assert_eq!(get(&db, "c").await, 0);
+    }
 }
