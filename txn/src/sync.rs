@@ -5,10 +5,15 @@
 //! and exercises none of these interleavings.
 
 #[cfg(not(test))]
+pub(crate) use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
+#[cfg(not(test))]
 pub(crate) use std::sync::{Mutex, MutexGuard};
 
 #[cfg(test)]
-pub(crate) use orders::{Mutex, MutexGuard, in_orders};
+pub(crate) use orders::{
+    Mutex, Mutex as ShardedLock, MutexGuard, MutexGuard as ShardedLockReadGuard,
+    MutexGuard as ShardedLockWriteGuard, in_orders,
+};
 
 #[cfg(test)]
 mod orders;

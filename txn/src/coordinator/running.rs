@@ -28,9 +28,23 @@ impl KeyScope {
 
 type Counts = BTreeMap<(Timestamp, Option<u32>), (usize, Option<KeyScope>)>;
 
+/// Every transaction enters and leaves, so one lock would serialize a node's point reads.
+const SHARDS: usize = 16;
+
+/// Aligned so that shards do not share a cache line.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Shard(Mutex<Counts>);
+
+impl Shard {
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.0.lock().expect("lock poisoned")
+    }
+}
+
 /// The number of running transactions per start timestamp and scope.
 #[derive(Debug, Default)]
-pub(crate) struct RunningTxns(Mutex<Counts>);
+pub(crate) struct RunningTxns([Shard; SHARDS]);
 
 /// Keeps a transaction registered until dropped.
 #[derive(Debug)]
@@ -40,8 +54,9 @@ pub(crate) struct RunningGuard {
 }
 
 impl RunningTxns {
-    fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().expect("lock poisoned")
+    /// Locks a timestamp's shard. Concurrent transactions differ in the clock's counter.
+    fn counts(&self, since: Timestamp) -> MutexGuard<'_, Counts> {
+        self.0[since.raw() as usize % SHARDS].counts()
     }
 
     /// Registers a transaction that reads at or above `since`. Without a scope, it may read any key.
@@ -51,15 +66,18 @@ impl RunningTxns {
         scope: Option<KeyScope>,
     ) -> RunningGuard {
         let key = (since, scope.map(|scope| scope.id));
-        self.counts().entry(key).or_insert((0, scope)).0 += 1;
+        self.counts(since).entry(key).or_insert((0, scope)).0 += 1;
         RunningGuard { among: self.clone(), key }
     }
 
     /// Returns the oldest timestamp of each scope that has one below `before`, by scope ID.
     pub(crate) fn oldest(&self, before: Timestamp) -> Vec<(Option<KeyScope>, Timestamp)> {
         let mut oldest = BTreeMap::new();
-        for ((since, id), (_, scope)) in self.counts().range(..(before, None)) {
-            oldest.entry(*id).or_insert((*scope, *since));
+        for shard in &self.0 {
+            for ((since, id), (_, scope)) in shard.counts().range(..(before, None)) {
+                let (_, first) = oldest.entry(*id).or_insert((*scope, *since));
+                *first = (*first).min(*since);
+            }
         }
         oldest.into_values().collect()
     }
@@ -67,7 +85,7 @@ impl RunningTxns {
 
 impl Drop for RunningGuard {
     fn drop(&mut self) {
-        let mut counts = self.among.counts();
+        let mut counts = self.among.counts(self.key.0);
         if let Some((count, _)) = counts.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {

@@ -24,7 +24,8 @@
 //!   capacity.
 //!
 //! Eviction is pseudo-random: under LRU, repeated scans of a table slightly larger than the cache
-//! would never hit.
+//! would never hit. A hit therefore changes nothing, and takes only its thread's shard of the lock. So
+//! does a write that touches no chunk.
 
 mod assembly;
 mod keys;
@@ -34,6 +35,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
 use kv::api::{BatchOp, RangeEvent};
@@ -50,7 +52,7 @@ pub(super) use self::patches::{Patch, Sight, max_patches};
 use crate::mvcc::{Intent, Version};
 use crate::processor::Column;
 use crate::rows::Rows;
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 
 /// A new chunk ends once its keys and values have this size.
 pub(super) const CHUNK_BYTES: usize = 512 << 10;
@@ -204,8 +206,8 @@ struct Entry {
     columns: Columns,
     patches: Patches,
     decoded: Option<Arc<DecodedPatches>>,
-    /// The hits since the last write.
-    merges: u32,
+    /// The hits since the last write, up to about [`IDLE_MERGES`].
+    merges: AtomicU32,
 }
 
 impl Entry {
@@ -225,6 +227,10 @@ impl Entry {
             && (self.base.keys.len() == 0 || lookup.columns.iter().all(has))
     }
 
+    fn is_idle(&self) -> bool {
+        self.merges.load(Ordering::Relaxed) >= IDLE_MERGES
+    }
+
     fn snapshot(&self, columns: &[Bytes]) -> Cached {
         Cached {
             id: self.id,
@@ -233,13 +239,13 @@ impl Entry {
             patches: self.patches.clone(),
             decoded: self.decoded.clone(),
             part: None,
-            is_idle: self.merges >= IDLE_MERGES,
+            is_idle: self.is_idle(),
         }
     }
 
     /// Applies an operation on the data or lock space. Returns false if the chunk must go.
     fn patch(&mut self, op: &BatchOp) -> bool {
-        self.merges = 0;
+        *self.merges.get_mut() = 0;
         let patch = match op.value.clone() {
             None => {
                 self.patches.remove_intent(&op.key);
@@ -283,12 +289,12 @@ impl State {
     /// Iterates over the adjacent chunks from the one that contains `start`, while they have all
     /// that a scan wants.
     fn run<'s>(
-        &'s mut self,
+        &'s self,
         (start, end): (&'s Bytes, &'s Bytes),
         lookup: Lookup<'s>,
-    ) -> impl Iterator<Item = (&'s Bytes, &'s mut Entry)> {
+    ) -> impl Iterator<Item = (&'s Bytes, &'s Entry)> {
         let mut next = self.start_of(start).unwrap_or(start).clone();
-        self.by_start.range_mut::<Bytes, _>(&next..end).take_while(move |(start, entry)| {
+        self.by_start.range::<Bytes, _>(&next..end).take_while(move |(start, entry)| {
             **start == std::mem::replace(&mut next, entry.end.clone()) && entry.serves(lookup)
         })
     }
@@ -385,7 +391,7 @@ impl State {
 /// The keys that a proposal has patched. Dropping it removes their chunks, unless the proposal has
 /// been applied (COLUMN-CACHE-2).
 #[derive(Default)]
-pub(super) struct Unconfirmed(Option<(Arc<Mutex<State>>, Vec<Bytes>)>);
+pub(super) struct Unconfirmed(Option<(Arc<ShardedLock<State>>, Vec<Bytes>)>);
 
 impl Unconfirmed {
     /// Keeps the patches or removes their chunks. The proposal must still hold its latches.
@@ -393,7 +399,7 @@ impl Unconfirmed {
         if let Some((state, keys)) = self.0.take()
             && !is_applied
         {
-            let mut state = state.lock().expect("lock poisoned");
+            let mut state = state.write().expect("lock poisoned");
             keys.iter().for_each(|key| state.remove_overlapping(key, Included(key)));
         }
     }
@@ -407,7 +413,7 @@ impl Drop for Unconfirmed {
 
 /// The column cache of a node.
 pub(super) struct ColumnCache {
-    state: Arc<Mutex<State>>,
+    state: Arc<ShardedLock<State>>,
     capacity: usize,
     is_observed: bool,
 }
@@ -417,12 +423,16 @@ impl ColumnCache {
         ColumnCache { state: Arc::default(), capacity, is_observed }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("lock poisoned")
+    fn state(&self) -> ShardedLockReadGuard<'_, State> {
+        self.state.read().expect("lock poisoned")
+    }
+
+    fn state_mut(&self) -> ShardedLockWriteGuard<'_, State> {
+        self.state.write().expect("lock poisoned")
     }
 
     pub(super) fn set_limit(&self, bytes: usize) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         state.limit = Some(bytes);
         state.evict_to(self.capacity);
     }
@@ -434,7 +444,7 @@ impl ColumnCache {
         lookup: Lookup<'_>,
         max_chunks: usize,
     ) -> Option<Bytes> {
-        let mut state = self.state();
+        let state = self.state();
         let (_, last) = state.run(span, lookup).take(max_chunks).last()?;
         Some((&last.end).min(span.1).clone())
     }
@@ -446,8 +456,10 @@ impl ColumnCache {
         lookup: Lookup<'_>,
         epoch: Epoch,
     ) -> Vec<Chunk> {
-        let chunk = |(first, entry): (&Bytes, &mut Entry)| {
-            entry.merges = entry.merges.saturating_add(1);
+        let chunk = |(first, entry): (&Bytes, &Entry)| {
+            if !entry.is_idle() {
+                entry.merges.fetch_add(1, Ordering::Relaxed);
+            }
             let mut cached = entry.snapshot(lookup.columns);
             if first < start || *end < entry.end {
                 let row = |key: &Bytes| entry.base.keys.search(key).unwrap_or_else(|row| row);
@@ -457,7 +469,7 @@ impl ColumnCache {
             let end = (&entry.end).min(end).clone();
             Chunk { end, is_hit: true, rows: Rows::default(), cached: Some(cached) }
         };
-        let mut state = self.state();
+        let state = self.state();
         let run = state.run((start, end), lookup);
         run.take_while(|(_, entry)| entry.epoch == epoch).map(chunk).collect()
     }
@@ -494,7 +506,7 @@ impl ColumnCache {
         epoch: Epoch,
     ) {
         let Lookup { read_ts, max_rows, columns } = lookup;
-        if let Some(entry) = self.state().by_start.get_mut(start)
+        if let Some(entry) = self.state_mut().by_start.get_mut(start)
             && (&entry.end, entry.epoch, entry.max_rows) == (&chunk.end, epoch, max_rows)
         {
             // Otherwise the base has rows that this reader does not see.
@@ -512,7 +524,7 @@ impl ColumnCache {
             return;
         }
         let observed = if self.is_observed { chunk.rows.clone() } else { Rows::default() };
-        let mut state = self.state();
+        let mut state = self.state_mut();
         state.remove_overlapping(start, Excluded(&chunk.end));
         // Copy the bounds, which may share a large message buffer.
         let entry = Entry {
@@ -526,7 +538,7 @@ impl ColumnCache {
             columns: Columns::default(),
             patches,
             decoded: None,
-            merges: 0,
+            merges: AtomicU32::new(0),
         };
         chunk.cached = Some(entry.snapshot(columns));
         state.insert(Bytes::copy_from_slice(start), entry);
@@ -535,7 +547,7 @@ impl ColumnCache {
 
     /// Changes a chunk, unless it has been removed or folded.
     fn update(&self, id: ChunkId, change: impl FnOnce(&mut Entry)) {
-        let state = &mut *self.state();
+        let state = &mut *self.state_mut();
         if let Some(entry) = state.starts.get(&id).and_then(|start| state.by_start.get_mut(start)) {
             state.bytes -= entry.bytes();
             change(entry);
@@ -559,20 +571,23 @@ impl ColumnCache {
 
     /// Replaces the base with the ID `old`. Returns the new ID.
     fn install(&self, old: ChunkId, fold: Fold) -> Option<ChunkId> {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let start = state.starts.get(&old)?.clone();
         let (mut entry, id) = (state.remove(&start)?, state.new_id());
         entry.patches.rebase(&fold.serials, &fold.base.keys);
         entry.valid_from = entry.valid_from.max(fold.valid_from);
         entry.is_small &= 2 * fold.base.keys.len() < entry.max_rows;
         let Fold { base, columns, .. } = fold;
-        state.insert(start, Entry { id, base, columns, decoded: None, merges: 0, ..entry });
+        state.insert(
+            start,
+            Entry { id, base, columns, decoded: None, merges: AtomicU32::new(0), ..entry },
+        );
         state.evict_to(self.capacity);
         Some(id)
     }
 
     fn retire(&self, id: ChunkId) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         if let Some(start) = state.starts.get(&id).cloned() {
             state.retire(&start);
         }
@@ -586,10 +601,16 @@ impl ColumnCache {
         };
         let mut keys = Vec::new();
         for first in (0..ops.len()).step_by(OPS_PER_LOCK) {
-            let mut state = self.state();
+            let (state, some) = (self.state(), &ops[first..ops.len().min(first + OPS_PER_LOCK)]);
             if state.by_start.is_empty() {
                 break;
             }
+            // The batch's latches keep scans from registering a chunk over its keys.
+            if !some.iter().any(|op| is_write(op) && state.start_of(&op.key).is_some()) {
+                continue;
+            }
+            drop(state);
+            let mut state = self.state_mut();
             for (at, op) in ops.iter().enumerate().skip(first).take(OPS_PER_LOCK) {
                 if is_write(op) && state.patch(op, &ops[at..]) {
                     keys.push(op.key.clone());
@@ -609,13 +630,13 @@ impl ColumnCache {
             | RangeEvent::Merged { merged: descriptor, .. } => {
                 self.invalidate_span(&descriptor.start, &descriptor.end);
             }
-            RangeEvent::Split { left, right } => self.state().split(left, right),
+            RangeEvent::Split { left, right } => self.state_mut().split(left, right),
         }
     }
 
     /// Removes the chunks that overlap a half-open span.
     pub(super) fn invalidate_span(&self, start: &Bytes, end: &Bytes) {
-        self.state().remove_overlapping(start, Excluded(end));
+        self.state_mut().remove_overlapping(start, Excluded(end));
     }
 }
 

@@ -64,6 +64,15 @@ impl<T> Mutex<T> {
         let held = self.0.lock();
         held.map(MutexGuard).map_err(|held| PoisonError::new(MutexGuard(held.into_inner())))
     }
+
+    /// Lets it stand in for a reader-writer lock, whose readers could not overlap here anyway.
+    pub(crate) fn read(&self) -> LockResult<MutexGuard<'_, T>> {
+        self.lock()
+    }
+
+    pub(crate) fn write(&self) -> LockResult<MutexGuard<'_, T>> {
+        self.lock()
+    }
 }
 
 impl<T> Deref for MutexGuard<'_, T> {
