@@ -21,7 +21,7 @@ use super::setup::SetupError;
 use super::staging::IDENTITY_FILE;
 use super::{machine, object_stores, temp_files};
 use crate::node::Node;
-use crate::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
+use crate::sessions::{Memory, Sessions};
 
 /// Bytes buffered in each direction of a connection.
 const STREAM_BYTES: usize = 256 << 10;
@@ -188,7 +188,7 @@ impl Host {
     async fn serve(self, store: &Path, is_in_memory: bool) -> Result<(), EmbeddedError> {
         let sessions = |node: &Node, locked: &PinnedPath| {
             let temp = temp_files::open(locked, temp_files::DEFAULT_QUOTA);
-            Sessions::new(node, Memory::with_temp(DEFAULT_NODE_BYTES, temp))
+            Sessions::new(node, Memory::with_temp(machine::guest_sql_memory(), temp))
                 .with_object_stores(object_stores())
         };
         let mut process = Box::pin(Process::start(options(store, is_in_memory)?, sessions)).await?;

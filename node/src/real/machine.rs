@@ -32,7 +32,17 @@ pub(super) fn guest_engine_options() -> FjallOptions {
 
 /// Returns the default memory limit for all statements of a node.
 pub fn sql_memory() -> usize {
-    sql_memory_within(memory().unwrap_or(FALLBACK_MEMORY))
+    default_sql_memory(memory().unwrap_or(FALLBACK_MEMORY), swap())
+}
+
+/// Returns that limit for a node inside another program.
+pub(super) fn guest_sql_memory() -> usize {
+    sql_memory().min(DEFAULT_NODE_BYTES)
+}
+
+fn default_sql_memory(memory: u64, swap: u64) -> usize {
+    // A limit above what the machine can hold would let the kernel kill the node instead.
+    sql_memory_within(memory).min(usize::try_from(memory + swap).unwrap_or(usize::MAX))
 }
 
 fn sql_memory_within(memory: u64) -> usize {
@@ -55,6 +65,11 @@ pub(super) fn cores() -> usize {
 pub fn memory() -> Option<u64> {
     memory_bytes(|path| fs::read_to_string(path).ok())
         .or_else(|| sysctl("hw.memsize")?.parse().ok())
+}
+
+/// Returns the swap space that the process may use.
+fn swap() -> u64 {
+    swap_bytes(|path| fs::read_to_string(path).ok()).unwrap_or(0)
 }
 
 /// Returns the machine's name.
@@ -82,15 +97,28 @@ fn sysctl(_name: &str) -> Option<String> {
 }
 
 fn memory_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    limited_bytes(read, "MemTotal:", ["memory.max", "memory/memory.limit_in_bytes"])
+}
+
+fn swap_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    // The limit of version 1 includes the memory, so it is only an upper bound.
+    limited_bytes(read, "SwapTotal:", ["memory.swap.max", "memory/memory.memsw.limit_in_bytes"])
+}
+
+/// Returns a total of the machine, within the limits in these files of the control groups.
+fn limited_bytes(
+    read: impl Fn(&Path) -> Option<String>,
+    total: &str,
+    [version_2, version_1]: [&str; 2],
+) -> Option<u64> {
     let meminfo = read(Path::new("/proc/meminfo"))?;
-    let kib =
-        meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
+    let kib = meminfo.lines().find_map(|line| line.strip_prefix(total)?.strip_suffix("kB"))?;
     let physical = kib.trim().parse::<u64>().ok()? << 10;
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let group = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
     let root = Path::new("/sys/fs/cgroup");
-    let version_2 = Path::new(group).ancestors().map(|group| root.join(group).join("memory.max"));
-    let files = version_2.chain([root.join("memory/memory.limit_in_bytes")]);
+    let files = Path::new(group).ancestors().map(|group| root.join(group).join(version_2));
+    let files = files.chain([root.join(version_1)]);
     Some(files.filter_map(|file| read(&file)?.trim().parse().ok()).fold(physical, u64::min))
 }
 
@@ -102,10 +130,11 @@ mod tests {
     fn caches_and_sql_memory_follow_the_memory() {
         let mib = |memory: u64| {
             let CacheBudget { blocks, rows, columns } = caches_within(memory << 20);
-            [blocks, rows, columns as u64, sql_memory_within(memory << 20) as u64]
+            [blocks, rows, columns as u64, default_sql_memory(memory << 20, 0) as u64]
                 .map(|it| it >> 20)
         };
-        assert_eq!(mib(512), [32, 8, 64, 1_024]);
+        assert_eq!(mib(512), [32, 8, 64, 512]);
+        assert_eq!(default_sql_memory(512 << 20, 2 << 30), 1 << 30, "swap space counts");
         assert_eq!(mib(4_096), [256, 64, 256, 1_024]);
         assert_eq!(mib(256 << 10), [16 << 10, 4 << 10, 16 << 10, 64 << 10]);
         assert_eq!(CacheBudget::of_guest(1 << 40).blocks, 1 << 30);
