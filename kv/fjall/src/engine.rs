@@ -144,6 +144,8 @@ pub struct FjallEngine {
     progress: AtomicU64,
     /// The calls of [`Engine::progress`] that found writes behind a running compaction.
     excuses: AtomicU64,
+    /// The number of tables at the last sync. Counting them waits for a pause to end.
+    tables: AtomicU64,
     suspects: Arc<Suspects>,
     repairs: Repairs,
     fixed_files: FixedFiles,
@@ -215,6 +217,7 @@ impl FjallEngine {
             applying,
             progress: AtomicU64::new(0),
             excuses: AtomicU64::new(0),
+            tables: AtomicU64::new(0),
             suspects,
             repairs: Repairs::default(),
             rows,
@@ -390,6 +393,7 @@ impl FjallEngine {
     /// Makes all applied batches durable. `fsync` runs without any of fjall's locks.
     fn sync_with(&self, fsync: impl FnOnce(&File) -> io::Result<()>) -> Result<(), EngineError> {
         self.release_snapshot();
+        self.tables.store(self.space.table_count() as u64, Ordering::Relaxed);
         let write_out =
             || self.db.persist(PersistMode::Buffer).map_err(|error| self.explain(error));
         write_out()?;
@@ -507,6 +511,12 @@ impl Engine for FjallEngine {
             self.excuses.fetch_add(1, Ordering::Relaxed);
         }
         self.progress.load(Ordering::Relaxed) + self.excuses.load(Ordering::Relaxed)
+    }
+
+    fn may_pause(&self) -> bool {
+        // A compaction's last step locks the tree for a time that is quadratic in the tables (`levels`).
+        const PAUSING_TABLES: u64 = 8_192;
+        self.tables.load(Ordering::Relaxed) > PAUSING_TABLES && self.compactor.is_advancing()
     }
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {

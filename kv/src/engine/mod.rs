@@ -215,6 +215,12 @@ pub trait Engine: Send + Sync {
         0
     }
 
+    /// Returns true while a compaction may block writes and syncs for long although the disk works. It
+    /// must not block.
+    fn may_pause(&self) -> bool {
+        false
+    }
+
     /// A view of all batches applied so far.
     fn snapshot(&self) -> Arc<dyn EngineSnapshot>;
     /// Makes durable all batches that were applied before the call.

@@ -272,6 +272,10 @@ impl Engine for FailStopEngine {
         self.engine.progress()
     }
 
+    fn may_pause(&self) -> bool {
+        self.engine.may_pause()
+    }
+
     fn stats(&self) -> EngineStats {
         self.engine.stats()
     }

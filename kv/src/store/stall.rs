@@ -12,6 +12,8 @@
 //! - STALL-4. An engine write's age counts from the last [progress](Engine::progress) of a bulk
 //!   load, or of a compaction that it waits for. Both take long on a busy machine. Progress excuses
 //!   neither a log write nor a sync, so these still reveal a disk that hangs.
+//! - STALL-5. While the engine [may pause](Engine::may_pause), its operations can be suspected, but do
+//!   not fail the store. It would only meet the same pause after its restart.
 //!
 //! HAZARD: after SIGSTOP, every operation would appear old by the clock. The watchdog therefore
 //! counts its own checks, which pause with the process.
@@ -51,6 +53,14 @@ impl StallDetector {
         }
     }
 
+    /// Keeps the engine's operations from aging beyond a suspicion (STALL-5).
+    fn note_pause(&mut self) {
+        for work in [DiskOperation::Apply, DiskOperation::Sync] {
+            let (_, looks) = &mut self.periods[work as usize];
+            *looks = SUSPECTED_LOOKS.min(*looks);
+        }
+    }
+
     /// Returns the longest-running operation and its age in checks.
     fn look(&mut self, disk: &Disk) -> (&'static str, u32) {
         let mut oldest = ("", 0);
@@ -73,6 +83,9 @@ pub(crate) async fn watch_loop(env: Env, engine: Arc<dyn Engine>, shared: Shared
     while shared.failure.get().is_none() {
         env.clock.pace(LOOK).await;
         looks.note_progress(engine.progress());
+        if engine.may_pause() {
+            looks.note_pause();
+        }
         let (work, count) = looks.look(&shared.disk);
         let suspected = count >= SUSPECTED_LOOKS;
         if suspected && !shared.disk.is_suspected() {
@@ -135,6 +148,20 @@ mod tests {
         {
             let _stalled = disk.begin(work);
             assert_eq!(progress.map(&mut age), [0, 1, 2]);
+        }
+    }
+
+    #[test]
+    fn a_pause_of_the_engine_is_suspected_but_only_the_log_can_fail_the_store() {
+        for (work, name) in DiskOperation::ALL {
+            let (disk, mut looks) = (Disk::default(), StallDetector::default());
+            let _stalled = disk.begin(work);
+            for _ in 0..2 * ENDED_LOOKS {
+                looks.note_pause();
+                looks.look(&disk);
+            }
+            let (age, is_log) = (looks.look(&disk).1, matches!(work, DiskOperation::Log));
+            assert_eq!((age >= SUSPECTED_LOOKS, age >= ENDED_LOOKS), (true, is_log), "{name}");
         }
     }
 
