@@ -48,10 +48,11 @@ mod together;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
@@ -109,8 +110,19 @@ struct State {
     released: Vec<(TableId, Timestamp)>,
     /// The `keep` task is running.
     is_polling: bool,
-    /// The latest timestamp at which a local transaction relied on a lease (SCHEMA-LEASE-10).
-    relied_until: Timestamp,
+    /// The latest timestamp at which a local transaction relied on a lease (SCHEMA-LEASE-10). Readers
+    /// raise it under their lock, which a withdrawal excludes.
+    relied_until: AtomicU64,
+}
+
+impl State {
+    fn rely_on(&self, at: Timestamp) {
+        self.relied_until.fetch_max(at.raw(), Ordering::SeqCst);
+    }
+
+    fn relied_until(&self) -> Timestamp {
+        Timestamp::from_raw(self.relied_until.load(Ordering::SeqCst))
+    }
 }
 
 /// A node's unused leases on a table, which it no longer shares.
@@ -166,7 +178,7 @@ pub struct Leases {
     survey: Survey,
     transaction_ids: TransactionIds,
     warm: WarmLeases,
-    state: Mutex<State>,
+    state: ShardedLock<State>,
     /// See [`Held::withdrawals`].
     withdrawals: Arc<AtomicU64>,
     /// Signals that a table is no longer `busy`.
@@ -203,7 +215,7 @@ impl Leases {
             ids,
             sweep,
             withdrawals: state.held.withdrawals.clone(),
-            state: Mutex::new(state),
+            state: ShardedLock::new(state),
             settled,
             acquisitions: Meter::default(),
             decoded,
@@ -247,9 +259,14 @@ impl Leases {
         &self.claims.env
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> ShardedLockWriteGuard<'_, State> {
         // Poisoning is harmless: every update leaves the state consistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes only this thread's shard of the lock, because every statement comes here.
+    fn read_state(&self) -> ShardedLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The table of this name, if a cached lease shows that it had the name at `read_ts`.
@@ -260,7 +277,7 @@ impl Leases {
         name: &str,
         read_ts: Timestamp,
     ) -> Option<TableId> {
-        let held = &self.state().held;
+        let held = &self.read_state().held;
         let id = held.names.get(&(database, schema.to_owned(), name.to_owned()))?;
         let Taken { table, start, end, .. } = held.cached.get(id)?;
         let has_name = table.schema == schema && table.name == name;
@@ -274,7 +291,7 @@ impl Leases {
 
     /// Returns a leased descriptor without using its lease. It may be outdated at any time.
     pub fn peek(&self, table: QualifiedTableId) -> Option<Descriptor> {
-        self.state().held.shared(table).map(|taken| taken.table.clone())
+        self.read_state().held.shared(table).map(|taken| taken.table.clone())
     }
 
     /// As [`Leases::by_id`]. Also returns whether the same call would succeed at `Privileges`, in
@@ -285,7 +302,7 @@ impl Leases {
         level: Level,
     ) -> Option<(Lease, bool)> {
         let (lease, has_privileges) = {
-            let held = &self.state().held;
+            let held = &self.read_state().held;
             let cached =
                 held.cached.get(&table.id).filter(|cached| cached.shared >= Some(level))?;
             if cached.table.database != table.database && table.id != ROLES {
@@ -329,7 +346,7 @@ impl Leases {
         now: Timestamp,
     ) -> Option<(Descriptor, Period)> {
         self.warm.note_use(self.env(), table, now);
-        let held = &self.state().held;
+        let held = &self.read_state().held;
         let shared = held.shared(table)?;
         Some((shared.table.clone(), self.period_of(shared, now)?))
     }
@@ -342,7 +359,7 @@ impl Leases {
         now: Timestamp,
     ) -> Option<(Lease, Option<Lease>, Period)> {
         self.warm.note_use(self.env(), table, now);
-        let held = &self.state().held;
+        let held = &self.read_state().held;
         let shared = held.shared(table)?;
         let period = self.period_of(shared, now)?;
         let wider = match level {
@@ -355,8 +372,8 @@ impl Leases {
     /// Returns whether a finished read at `at` may rely on the leases of a period
     /// (SCHEMA-LEASE-12).
     pub(crate) fn confirm(&self, period: Period, at: Timestamp) -> bool {
-        let mut state = self.state();
-        state.relied_until = state.relied_until.max(at);
+        let state = self.read_state();
+        state.rely_on(at);
         period.start <= at && period.lasts(self.withdrawals(), at)
     }
 
@@ -391,7 +408,7 @@ impl Leases {
 
     /// The latest end of a lease on this version.
     fn end_of(&self, lease: &Lease) -> Option<Timestamp> {
-        self.state().held.uses.get(&epoch_of(&lease.table, lease.level)).map(|uses| uses.end)
+        self.read_state().held.uses.get(&epoch_of(&lease.table, lease.level)).map(|uses| uses.end)
     }
 
     /// Takes or renews a lease in the background, unless that is under way.
@@ -664,11 +681,13 @@ impl Leases {
     /// Stops sharing the leases that block a change at this level, and returns the unused ones.
     pub(crate) fn withdraw(&self, table: TableId, change: Level) -> Option<Release> {
         let now = self.env().clock.now();
-        let State { held, relied_until, released, .. } = &mut *self.state();
+        let mut state = self.state();
+        let relied_until = state.relied_until();
+        let State { held, released, .. } = &mut *state;
         held.withdraw(table, change);
         let ends =
             Level::ALL.map(|level| held.unused(table, level, now).filter(|_| level >= change));
-        let release = Release { table, holder: self.holder, ends, relied_until: *relied_until };
+        let release = Release { table, holder: self.holder, ends, relied_until };
         let latest = ends.into_iter().flatten().max()?;
         released.retain(|(id, end)| now < *end && (*id != table || latest < *end));
         released.push((table, latest));
@@ -686,14 +705,13 @@ impl Leases {
     /// Records that a transaction relied on its leases at `at`, usually its commit timestamp. Call
     /// this before dropping the leases.
     pub fn relied_on_at(&self, at: Timestamp) {
-        let mut state = self.state();
-        state.relied_until = state.relied_until.max(at);
+        self.read_state().rely_on(at);
     }
 
     /// Returns the earliest timestamp at which a lease or presence row may be deleted
     /// (SCHEMA-LEASE-10).
     pub(crate) fn relied_until(&self) -> Timestamp {
-        self.state().relied_until
+        self.read_state().relied_until()
     }
 
     /// Records that an ambiguous commit may still apply until `lease` expires.
