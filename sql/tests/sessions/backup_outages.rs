@@ -81,6 +81,22 @@ async fn a_wrong_address_or_key_fails_soon_and_a_busy_store_at_last() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_backup_waits_for_an_unreachable_store_that_has_taken_one_before() {
+    let store = MemoryStore::default();
+    let (_engine, mut root) = new_cluster(&store);
+    ok(&mut root, "backup into '/b'").await;
+    for (text, waits) in [
+        ("backup into '/b'", true),
+        ("backup into latest in '/b'", true),
+        ("backup into '/other/b'", false),
+    ] {
+        let outage = ("", no_answer());
+        let (result, seconds) = during_outage((&store, &mut root), outage, 20, text).await;
+        assert_eq!((result.is_ok(), seconds >= 20), (waits, waits), "{text}: {result:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_schedule_that_has_succeeded_waits_for_an_unreachable_store() {
     let store = MemoryStore::default();
     let (engine, mut root) = new_cluster(&store);

@@ -21,12 +21,12 @@ use txn::version::Gate;
 
 pub use crate::dependents::OutsideKey;
 use crate::errors::{invalid, refused, warning};
-use crate::maintenance;
 use crate::manifest::{Header, Manifest, manifest_path};
 pub use crate::recomputation::Recomputations;
 use crate::repository::Repository;
 use crate::retries::Retries;
 use crate::state::{Access, JobState, Plan};
+use crate::{location, maintenance};
 pub use restore::start_copy;
 pub use undo::{Undo, list as list_dropped};
 
@@ -105,7 +105,9 @@ impl<'c> Execution<'c> {
         }
         let engine = cx.session.engine;
         check_gate(engine)?;
-        let retries = if has_succeeded { Retries::Long } else { Retries::LongOnceReached };
+        let is_backup = matches!(command.action, BackupAction::Full | BackupAction::Incremental);
+        let is_known = has_succeeded || is_backup && has_backed_up(engine, command).await?;
+        let retries = if is_known { Retries::Long } else { Retries::LongOnceReached };
         let repository = Repository::open(engine, &command.location.0, retries)?;
         let mut execution = Execution { command, repository, job: None, notices: Vec::new() };
         match command.action {
@@ -179,6 +181,13 @@ impl<'c> Execution<'c> {
         };
         Ok(manifests.iter().map(describe).collect())
     }
+}
+
+/// Returns whether the jobs' history has a successful backup into the command's location.
+async fn has_backed_up(engine: &SqlEngine, command: &BackupCommand) -> SqlResult<bool> {
+    let into = format!(" INTO {}", location::display(&location::parse(&command.location.0)?));
+    let is_there = |job: &Job| job.completed_backup().is_some() && job.description.ends_with(&into);
+    Ok(jobs::all(&engine.db).await?.iter().any(is_there))
 }
 
 fn check_gate(engine: &SqlEngine) -> SqlResult<()> {
