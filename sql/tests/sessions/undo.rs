@@ -7,7 +7,7 @@ use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
 use super::{
-    Transcript, engine, first, new_session, ok, pause, rows, session, state, text,
+    Transcript, engine, first, new_session, ok, outcome, pause, rows, session, state, text,
     unfinalized_session,
 };
 
@@ -71,6 +71,24 @@ async fn a_dropped_table_returns_whole_and_names_its_dependents() {
     assert_eq!(first(root, "insert into orders default values returning id > 2").await, "t");
     ok(root, "delete from customers where id = 1").await;
     assert_eq!(rows(root, "select id from orders where amount > 0").await, ["2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_table_gets_its_foreign_keys_although_its_session_ends() {
+    let node = engine(&LocalCluster::new());
+    let [mut root, mut client, mut writer] = [(); 3].map(|()| session(&node));
+    ok(&mut root, SHOP).await;
+    ok(&mut root, "drop table orders").await;
+    // The key must wait for this transaction.
+    ok(&mut writer, "begin; insert into customers values (3)").await;
+    assert_eq!(outcome(&mut client, "restore table orders", 1_000).await, "waits");
+    drop(client);
+    let keys = "select count(*) from pg_constraint where contype = 'f' and convalidated";
+    assert_eq!(orders(&mut root, "orders").await, ORDERS);
+    assert_eq!(first(&mut root, keys).await, "0");
+    ok(&mut writer, "commit").await;
+    pause(10_000).await;
+    assert_eq!(first(&mut root, keys).await, "1");
 }
 
 #[tokio::test(start_paused = true)]
