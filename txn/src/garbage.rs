@@ -27,11 +27,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join;
 use kv::api::{HeldRange, Ranges};
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::RangeId;
+use kv::range::bootstrap::SYSTEM_PREFIX;
 
 use crate::db::Db;
 use crate::mvcc::erased_spans::erased_by;
@@ -100,13 +102,22 @@ impl Collector {
         self.ranges.zone_configs().map_or(age, |rules| rules.garbage_age_min(age))
     }
 
+    /// Returns the GC age at the start of the system's keys. Notifications, at their end, have a shorter one.
+    fn system_age(&self) -> Duration {
+        let (start, end) =
+            (Bytes::from_static(&[SYSTEM_PREFIX]), Bytes::from_static(&[SYSTEM_PREFIX, 0]));
+        let age = self.config.age;
+        self.ranges.zone_configs().map_or(age, |rules| rules.garbage_age(&start, &end, age))
+    }
+
     async fn protect_loop(&self) {
         let mut protections = GatewayProtections::default();
         loop {
             self.env.clock.sleep(interval(self.shortest_age())).await;
             // A transaction may read the range with the shortest GC age.
             let age = self.shortest_age();
-            let before = self.env.clock.now().saturating_sub(age / 4);
+            let now = self.env.clock.now();
+            let before = (now.saturating_sub(age / 4), now.saturating_sub(self.system_age() / 4));
             protections.update(&self.db, before, age / 4 + 2 * interval(age)).await;
         }
     }

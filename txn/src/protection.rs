@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kv::clock::Timestamp;
-use kv::range::bootstrap::SYSTEM_PREFIX;
+use kv::range::bootstrap::{DATA_PREFIX, SYSTEM_PREFIX};
 use kv::range::descriptor::RangeDescriptor;
 use kv::version::Gate;
 
@@ -188,8 +188,13 @@ pub(crate) struct GatewayProtections {
 
 impl GatewayProtections {
     /// Creates, renews or removes records, so that the transactions which began before `before` are
-    /// protected for at least half of `lasts`.
-    pub(crate) async fn update(&mut self, db: &Db, before: Timestamp, lasts: Duration) {
+    /// protected for at least half of `lasts`. Only those before `system_before` split the system's range.
+    pub(crate) async fn update(
+        &mut self,
+        db: &Db,
+        (before, system_before): (Timestamp, Timestamp),
+        lasts: Duration,
+    ) {
         let mut running = db.sender().running.oldest(before);
         if !db.version().is_active(Gate::SpanProtections) {
             running = Vec::from_iter(running.iter().map(|(_, ts)| *ts).min().map(|ts| (None, ts)));
@@ -209,7 +214,7 @@ impl GatewayProtections {
         }
         self.is_in_doubt = replace_gateway_records(db, &wanted).await.is_err();
         if !self.is_in_doubt {
-            split_at_bounds(db, &wanted);
+            split_at_bounds(db, &wanted, system_before);
             self.stored = wanted;
         }
     }
@@ -231,13 +236,16 @@ async fn replace_gateway_records(db: &Db, new: &[(Bytes, Protection)]) -> Result
 }
 
 /// Runs in the background, so that an unavailable range delays no renewal. Each renewal tries again.
-fn split_at_bounds(db: &Db, records: &[(Bytes, Protection)]) {
-    let spans = records.iter().flat_map(|(_, protection)| protection.spans.iter().flatten());
-    let bounds = spans.flat_map(|span| [span.start.clone(), span.end.clone()]);
-    // The bounds of the key space are no keys, and the system's ranges have their own boundaries.
-    let is_inner =
-        |key: &Bytes| key.first().is_some_and(|it| (SYSTEM_PREFIX + 1..0xff).contains(it));
-    let bounds: BTreeSet<Bytes> = bounds.filter(is_inner).collect();
+fn split_at_bounds(db: &Db, records: &[(Bytes, Protection)], system_before: Timestamp) {
+    let mut bounds = BTreeSet::new();
+    for (_, Protection { ts, spans, .. }) in records {
+        // Splits of the system's range slow schema changes, so they wait until they can free something.
+        let first = if *ts < system_before { SYSTEM_PREFIX } else { DATA_PREFIX };
+        // The bounds of the key space are no keys.
+        let is_inner = |key: &&Bytes| key.first().is_some_and(|it| (first..0xff).contains(it));
+        let all = spans.iter().flatten().flat_map(|span| [&span.start, &span.end]);
+        bounds.extend(all.filter(is_inner).cloned());
+    }
     let Some((_, Protection { until, .. })) = records.first().filter(|_| !bounds.is_empty()) else {
         return;
     };

@@ -8,6 +8,7 @@ use sql_parse::{CommitAction, Name, PersistenceSpec};
 use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::shares::Tenant;
 
 use crate::catalog::Catalog;
 use crate::errors::{invalid_table, no_schema};
@@ -55,6 +56,11 @@ pub(crate) async fn place_of(
     requested: PersistenceSpec,
 ) -> SqlResult<(String, Persistence)> {
     name.within(cx.session.database)?;
+    let engine = cx.session.engine;
+    if engine.limits.checks_objects() {
+        let tenants = [Tenant::Database(engine.database.0), Tenant::Role(cx.current_role.role)];
+        engine.limits.check_objects(&tenants, cx.open.catalog.new_objects()).await?;
+    }
     let present = cx.session.settings.present();
     let schema = name.schema.as_deref().map(|schema| present.resolve_temporary(schema));
     let is_own = match schema {

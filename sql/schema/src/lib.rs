@@ -55,6 +55,7 @@ pub mod sequence;
 pub mod sequence_queue;
 
 pub mod nearby;
+pub mod scope;
 
 pub mod claim;
 pub mod survey;

@@ -53,6 +53,7 @@ use sql_catalog::descriptor::{
 };
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::{Memory, Reservation};
 use sql_values::types::DatabaseLocale;
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
@@ -250,6 +251,10 @@ pub struct TxnCatalog {
     locked: BTreeSet<TableId>,
     /// All descriptors have been browsed, outside the read set.
     is_whole: bool,
+    /// See [`TxnCatalog::charge_browsing`].
+    budget: Option<(Memory, usize)>,
+    /// What the last whole browse has taken from it.
+    browsed: Option<Reservation>,
     /// The names and IDs that were browsed one by one, whether or not they exist.
     browsed_keys: BTreeSet<Missing>,
     searches: Searches,
@@ -311,6 +316,8 @@ impl TxnCatalog {
             created: BTreeSet::new(),
             locked: BTreeSet::new(),
             is_whole: false,
+            budget: None,
+            browsed: None,
             browsed_keys: BTreeSet::new(),
             statement: Statement::default(),
             change_level: Level::Structure,
@@ -339,6 +346,11 @@ impl TxnCatalog {
         let mut catalog = TxnCatalog::new(leases, database);
         catalog.presence = presence;
         catalog
+    }
+
+    /// Returns the number of objects that the transaction has created and not dropped.
+    pub fn new_objects(&self) -> usize {
+        self.created.iter().filter(|id| self.used.contains_key(id)).count()
     }
 
     /// Returns the database ID.

@@ -12,7 +12,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::buffer::Buffer;
 use super::portal::{Description, Portal, Prepared, parameters};
-use super::reply::{unknown_cursor, unknown_statement};
+use super::reply::unknown_cursor;
 use super::retry::Attempts;
 use super::row_buffer::RowBuffer;
 use super::{Mode, ResultSink, Session, Step, TxnStatus, admission, as_of, procedure};
@@ -142,7 +142,7 @@ impl Session {
     }
 
     async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
-        let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
+        let prepared = self.statements.named(name)?;
         self.begin_bind((portal, name), &prepared, values, true)?;
         if let Some(parsed) = prepared.parsed.as_ref().filter(|_| self.lacks_schema_of_user()) {
             Box::pin(self.find_schema_for(parsed)).await?;
@@ -176,10 +176,8 @@ impl Session {
 
     /// Describes a prepared statement.
     pub fn describe_statement(&mut self, name: &str) -> SqlResult<Description> {
-        match self.statements.get(name) {
-            Some(prepared) => Ok(prepared.description()),
-            None => Err(self.failed(unknown_statement(name))),
-        }
+        let found = self.statements.named(name);
+        found.map(|prepared| prepared.description()).map_err(|error| self.failed(error))
     }
 
     /// Returns a portal's columns, or `None` if it returns no rows.

@@ -30,9 +30,10 @@ use sql_statement::sinks::{Collected, send_row};
 use sql_system::settings::ParsedSettings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
+use sql_values::shares::Holding;
 use sql_values::types::{Datum, SqlType};
 
-use super::reply::{unknown_cursor, unknown_statement};
+use super::reply::unknown_cursor;
 use super::retry::Attempts;
 use super::row_buffer::{MAX_KEPT_BYTES, RowBuffer, Scroll};
 use super::{Mode, ResultSink, Session, as_of, control};
@@ -55,8 +56,10 @@ pub struct Description {
 
 /// A prepared statement.
 pub(super) struct Prepared {
-    /// `None` for an empty query.
+    /// `None` for an empty query, and while `dropped_tree` is set.
     pub(super) parsed: Option<Parsed>,
+    /// Set only in the copy that [`statements::Statements`] keeps to itself.
+    dropped_tree: Option<Box<statements::DroppedTree>>,
     /// Parameter types, as resolved by the binder.
     pub(super) types: Vec<SqlType>,
     pub(super) columns: Option<Vec<OutputColumn>>,
@@ -78,7 +81,9 @@ pub(super) struct Prepared {
     read_under: Mutex<LiteralContext>,
     plan: Mutex<Option<OwnPlan>>,
     /// Its memory, if the session keeps it.
-    held: Option<Reservation>,
+    held: Option<Arc<Reservation>>,
+    /// The memory of its tree beyond that (MEMORY-10).
+    tree_held: Option<Holding>,
     /// Owns the types of the parameters and columns.
     _types: sql_values::types::Held,
 }
@@ -119,6 +124,7 @@ impl Prepared {
         let owned = sql_values::types::Held::of(types.iter().copied().chain(shown));
         let mut prepared = Prepared {
             parsed,
+            dropped_tree: None,
             ignores_time: parameters::ignore_time(&types),
             has_user_types: types.iter().any(|ty| parameters::contains_domain(*ty)),
             types,
@@ -131,6 +137,7 @@ impl Prepared {
             read_under: Mutex::default(),
             plan,
             held: None,
+            tree_held: None,
             _types: owned,
         };
         prepared.has_user_types |= !prepared.user_types().is_empty();
@@ -647,7 +654,7 @@ impl Session {
         name: &str,
         arguments: &[Expression],
     ) -> SqlResult<(Arc<Prepared>, CallArguments)> {
-        let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
+        let prepared = self.statements.named(name)?;
         let prepared = parameters::refreshed(self, name, prepared).await?;
         let types = &prepared.types;
         let bound = bind_arguments(&mut self.statement_context()?, name, arguments, types).await?;

@@ -22,7 +22,7 @@ use crate::size_limits::{KnownQuotas, SizeLimits};
 
 /// The temporary relations of a node's sessions. Every catalog query reads their descriptors.
 const TEMPORARY_TABLES: u64 = 100_000;
-/// A tenant's write buffers may use its `memory_limit` divided by this number.
+/// A tenant's write buffers, and its syntax trees, may each use its `memory_limit` divided by this number.
 const BUFFER_PART: u64 = 4;
 
 /// The shares of one role in one database, apart from those of [`Memory`].
@@ -36,6 +36,7 @@ pub struct SessionLimits {
     /// The running statement locks rows, so it must not wait for the tenant's other queries.
     pub(crate) is_locking: AtomicBool,
     quotas: KnownQuotas,
+    object_quotas: KnownQuotas,
 }
 
 struct NodeLimits {
@@ -43,20 +44,28 @@ struct NodeLimits {
     version: AtomicU64,
     adopting: Mutex<()>,
     sizes: Arc<SizeLimits>,
+    objects: Arc<SizeLimits>,
 }
 
 impl SessionLimits {
     /// Creates the pools, and returns the shares of the bootstrap role and the node's own work.
     pub(crate) fn new(db: &Db, env: &Env, memory: &Memory) -> Arc<Self> {
-        let sizes = Arc::new(SizeLimits::new(db.clone(), env.clone()));
+        let [sizes, objects] = [Limit::Size, Limit::Objects]
+            .map(|kind| Arc::new(SizeLimits::new(kind, db.clone(), env.clone())));
         Arc::new(SessionLimits {
-            node: Arc::new(NodeLimits { version: 0.into(), adopting: Mutex::default(), sizes }),
+            node: Arc::new(NodeLimits {
+                version: 0.into(),
+                adopting: Mutex::default(),
+                sizes,
+                objects,
+            }),
             role: BOOTSTRAP_ROLE,
             memory: memory.clone(),
             temporary_tables: Share::new(TEMPORARY_TABLES),
             long_queries: Share::new(UNLIMITED),
             is_locking: false.into(),
             quotas: KnownQuotas::default(),
+            object_quotas: KnownQuotas::default(),
         })
     }
 
@@ -71,6 +80,7 @@ impl SessionLimits {
             long_queries: self.long_queries.of(role, database),
             is_locking: false.into(),
             quotas: KnownQuotas::default(),
+            object_quotas: KnownQuotas::default(),
         };
         (Arc::new(limits), memory)
     }
@@ -93,10 +103,12 @@ impl SessionLimits {
         let mut buffers = stored_limits(roles, Limit::Memory);
         self.memory.statements().set_limits(buffers.clone());
         buffers.values.values_mut().for_each(|bytes| *bytes /= BUFFER_PART);
+        self.memory.trees().set_limits(buffers.clone());
         self.memory.write_buffers().set_limits(buffers);
         self.memory.temp().share().set_limits(stored_limits(roles, Limit::TempStorage));
         self.long_queries.set_limits(stored_limits(roles, Limit::LongQueries));
         self.node.sizes.set(stored_limits(roles, Limit::Size).values);
+        self.node.objects.set(stored_limits(roles, Limit::Objects).values);
         self.node.version.store(version, Relaxed);
     }
 
@@ -110,6 +122,21 @@ impl SessionLimits {
     pub async fn check_size(&self, tenants: &[Tenant], is_trigger: bool) -> SqlResult<()> {
         for tenant in tenants {
             self.node.sizes.check(&self.quotas, *tenant, is_trigger).await?;
+        }
+        Ok(())
+    }
+
+    /// True if the session must call [`Self::check_objects`] before it creates one.
+    pub fn checks_objects(&self) -> bool {
+        self.node.objects.has_any() && !self.long_queries.is_superuser()
+    }
+
+    /// Fails with 53400 if one of the tenants has reached its `object_limit`, counting `own` objects
+    /// that the session has not committed.
+    #[txn::boxed]
+    pub async fn check_objects(&self, tenants: &[Tenant], own: usize) -> SqlResult<()> {
+        for tenant in tenants {
+            self.node.objects.check_count(&self.object_quotas, *tenant, own as u64).await?;
         }
         Ok(())
     }

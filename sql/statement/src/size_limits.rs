@@ -1,6 +1,6 @@
-//! Enforces `size_limit`, which bounds a database, or the tables that a role owns.
+//! Enforces `size_limit` and `object_limit`, which bound a database, or what a role owns.
 //!
-//! - SIZE-LIMITS-1. Each node measures for itself, and only when a statement is about to add rows. An
+//! - SIZE-LIMITS-1. Each node measures for itself, and only when a statement is about to add to it. An
 //!   unlimited or idle tenant thus costs nothing.
 //! - SIZE-LIMITS-2. A node runs one measurement at a time, and then pauses for a multiple of its
 //!   duration.
@@ -22,7 +22,7 @@ use sql_values::error::SqlResult;
 use sql_values::shares::{Limit, Tenant};
 use tokio::sync::oneshot;
 use txn::Env;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Db, Txn, TxnOptions};
 
 /// A measurement reads this far in the past, where it disturbs no writer.
 const SNAPSHOT_AGE: Duration = Duration::from_secs(4);
@@ -35,8 +35,10 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 /// The least growth that triggers are allowed (SIZE-LIMITS-3).
 const MIN_GRACE_BYTES: u64 = 1 << 20;
 
-/// A node's knowledge of all size limits.
+/// A node's knowledge of all limits of one kind.
 pub(crate) struct SizeLimits {
+    /// [`Limit::Size`] or [`Limit::Objects`].
+    kind: Limit,
     db: Db,
     env: Env,
     has_any: AtomicBool,
@@ -78,9 +80,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl SizeLimits {
-    pub(crate) fn new(db: Db, env: Env) -> Self {
+    pub(crate) fn new(kind: Limit, db: Db, env: Env) -> Self {
         let (has_any, revision) = (false.into(), 0.into());
-        SizeLimits { db, env, has_any, revision, quotas: Mutex::default(), measuring: ().into() }
+        SizeLimits {
+            kind,
+            db,
+            env,
+            has_any,
+            revision,
+            quotas: Mutex::default(),
+            measuring: ().into(),
+        }
     }
 
     pub(crate) fn has_any(&self) -> bool {
@@ -121,10 +131,7 @@ impl SizeLimits {
         tenant: Tenant,
         is_trigger: bool,
     ) -> SqlResult<()> {
-        let Some(quota) = self.quota(known, tenant) else { return Ok(()) };
-        if let Some(measured) = self.start_if_due(&quota) {
-            self.env.clock.timeout(MAX_WAIT, measured).await;
-        }
+        let Some(quota) = self.measured(known, tenant).await else { return Ok(()) };
         let state = lock(&quota.state);
         if state.grace.is_none_or(|grace| is_trigger && state.size <= grace) {
             return Ok(());
@@ -135,6 +142,30 @@ impl SizeLimits {
         };
         let error = Limit::Size.reached(tenant, quota.limit);
         Err(error.detail(format!("{what} DELETE, TRUNCATE and DROP still work.")))
+    }
+
+    /// Fails with 53400 if the tenant may not have another object, after `own` uncommitted ones.
+    pub(crate) async fn check_count(
+        self: &Arc<Self>,
+        known: &KnownQuotas,
+        tenant: Tenant,
+        own: u64,
+    ) -> SqlResult<()> {
+        match self.measured(known, tenant).await {
+            Some(quota) if lock(&quota.state).size + own >= quota.limit => {
+                Err(Limit::Objects.reached(tenant, quota.limit))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns a tenant's quota, after a short wait if its measurement is due.
+    async fn measured(self: &Arc<Self>, known: &KnownQuotas, tenant: Tenant) -> Option<Arc<Quota>> {
+        let quota = self.quota(known, tenant)?;
+        if let Some(measured) = self.start_if_due(&quota) {
+            self.env.clock.timeout(MAX_WAIT, measured).await;
+        }
+        Some(quota)
     }
 
     /// Starts a measurement if one is due. Returns its end if the statement should wait for it.
@@ -179,10 +210,14 @@ impl SizeLimits {
         state.due = now + (now.saturating_sub(began) * factor).clamp(MIN_PAUSE, MAX_PAUSE);
     }
 
-    /// Returns `pg_database_size`, or the sum of `pg_total_relation_size` over a role's tables.
+    /// Returns `pg_database_size`, or the sum of `pg_total_relation_size` over a role's tables, or the
+    /// number of objects.
     async fn measure(&self, quota: &Quota) -> SqlResult<u64> {
         let as_of = Some(self.env.clock.now().saturating_sub(SNAPSHOT_AGE));
         let mut txn = self.db.begin(TxnOptions { as_of, ..TxnOptions::default() });
+        if self.kind == Limit::Objects {
+            return count_objects(&mut txn, quota.tenant).await;
+        }
         let role = match quota.tenant {
             Tenant::Role(role) => role,
             Tenant::Database(id) => {
@@ -202,4 +237,24 @@ impl SizeLimits {
         }
         Ok(size)
     }
+}
+
+/// Counts a database's descriptors, or those of a role in all databases.
+async fn count_objects(txn: &mut Txn, tenant: Tenant) -> SqlResult<u64> {
+    let is_counted = |object: &&Descriptor| match tenant {
+        Tenant::Database(_) => object.roles().is_none(),
+        // The functions of one name share a descriptor, and each has an owner of its own.
+        Tenant::Role(role) => {
+            let mut overloads =
+                object.rights.parts.values().filter(|_| object.relation().is_none());
+            object.rights.own.owner == role || overloads.any(|it| it.owner == role)
+        }
+    };
+    let mut count = 0;
+    for database in databases::all(txn).await? {
+        if matches!(tenant, Tenant::Role(_)) || tenant == Tenant::Database(database.id.0) {
+            count += descriptors_of(txn, database.id).await?.iter().filter(is_counted).count();
+        }
+    }
+    Ok(count as u64)
 }

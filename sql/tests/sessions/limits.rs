@@ -7,6 +7,7 @@ use futures::future::join_all;
 use sql::memory::Memory;
 use sql::object_store::MemoryStore;
 use sql::session::{Host, Session, SqlEngine, login};
+use sql_schema::store::TxnCatalog;
 use tokio::time::Instant;
 use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
@@ -143,12 +144,101 @@ async fn temporary_tables_stop_their_creator_and_no_other_role() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_object_limit_stops_the_creator_and_no_other_role() {
+    let (node, mut root) = node(256 * MIB).await;
+    ok(&mut root, "alter role all set object_limit = 4").await;
+    let (mut ann, mut bob) = (user(&node, "ann").await, user(&node, "bob").await);
+    let many =
+        "do $$ begin for n in 1..9 loop execute format('create table t%s ()', n); end loop; end $$";
+    assert_eq!(state(&mut ann, many).await, "53400", "a transaction's own objects count");
+    ok(&mut ann, &many.replace("t%s ()', n);", "t ()'); drop table t;")).await;
+    ok(&mut ann, "create table t (); create view v as select; create type e as enum ()").await;
+    ok(&mut ann, "create function f() returns int return 1").await;
+    pause(7_000).await;
+    for create in ["table u ()", "temp table u ()", "sequence u", "domain u int"] {
+        assert_eq!(state(&mut ann, &format!("create {create}")).await, "53400", "{create}");
+    }
+    ok(&mut ann, "alter table t add a int; insert into t values (1); drop view v").await;
+    ok(&mut bob, "create table b ()").await;
+    pause(7_000).await;
+    ok(&mut ann, "create table u ()").await;
+
+    ok(&mut root, "alter database defaultdb set object_limit = 5").await;
+    pause(7_000).await;
+    let error = run(&mut bob, "create table c ()").await.unwrap_err();
+    assert_eq!(error.message, "the database has reached its object_limit of 5");
+    ok(&mut root, "create table r ()").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_catalog_query_reserves_memory_for_a_large_catalog() {
+    let (node, mut root) = node(256 * MIB).await;
+    ok(&mut root, &String::from_iter((0..70).map(|n| format!("create sequence s{n};")))).await;
+    for (limit, free, expected) in
+        [(4 * MIB, 10, Ok(true)), (MIB / 4, 10, Err("53200")), (MIB / 4, 100, Ok(false))]
+    {
+        let (memory, mut txn) = (Memory::new(limit), node.db.begin(Default::default()));
+        let mut catalog = TxnCatalog::of_session(node.leases.clone(), None);
+        catalog.charge_browsing(memory.clone(), free);
+        let browsed = catalog.browse(&mut txn).await.map_err(|error| code_of(error.state));
+        assert_eq!(browsed.map(|()| memory.used() > 0), expected, "{limit} {free}");
+        drop(catalog);
+        assert_eq!(memory.used(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn prepared_statements_keep_only_their_text_when_the_pool_of_trees_is_full() {
+    let (node, mut root) = node(32 * MIB).await;
+    ok(&mut root, "create table t (a int); grant all on t to public").await;
+    let (trees, mut ann) = (node.memory.trees(), user(&node, "ann").await);
+    trees.set_capacity(0);
+    let instant =
+        "select '2020-01-01 12:00'::timestamptz = '2020-01-01 12:00+00', 'now'::timestamptz";
+    ok(&mut ann, &format!("set timezone = 'UTC'; prepare instant as {instant}")).await;
+    ann.parse("put", "/* first */ insert into t values ($1);", &[]).await.unwrap();
+    ann.parse("alter", "alter table t add b int", &[]).await.unwrap();
+    ann.parse("empty", "", &[]).await.unwrap();
+    ann.sync().await.unwrap();
+    let then = first(&mut ann, "execute instant").await;
+    assert!(then.starts_with('t'), "{then}");
+    pause(1_000).await;
+    ok(&mut ann, "set timezone = 'Asia/Tokyo'").await;
+    assert!(first(&mut ann, "execute instant").await.starts_with('t'));
+    ok(&mut ann, "set timezone = 'UTC'").await;
+    assert_eq!(first(&mut ann, "execute instant").await, then);
+    assert_eq!(ann.describe_statement("put").unwrap().parameters.len(), 1);
+    assert_eq!(ok(&mut ann, "execute put(1)").await, ["INSERT 0 1"]);
+    ok(&mut ann, "do $$ begin execute 'execute put(2)'; end $$").await;
+    let listed = "select statement from pg_prepared_statements where name = 'alter'";
+    assert_eq!(first(&mut ann, listed).await, "alter table t add b int");
+    assert_eq!(trees.used(), 0);
+
+    // A statement takes its tree back once there is room.
+    trees.set_capacity(MIB as u64);
+    ok(&mut ann, "execute put(3)").await;
+    assert!(trees.used() > 0);
+    assert_eq!(first(&mut root, "select sum(a) from t").await, "6");
+    for number in 0..100 {
+        ok(&mut ann, &format!("prepare p{number} as select a from t where a = {number}")).await;
+    }
+    let used = trees.used();
+    assert!((MIB as u64 * 9 / 10..=MIB as u64).contains(&used));
+    let mut bob = user(&node, "bob").await;
+    ok(&mut bob, "prepare own as select 1").await;
+    assert!(trees.used() > used, "another role has a reserve");
+    drop((ann, bob));
+    assert_eq!(trees.used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_superuser_changes_limits() {
     let (node, mut root) = node(256 * MIB).await;
     ok(&mut root, "alter role bob createrole").await;
     ok(&mut root, "create database own owner ann").await;
     let (mut ann, mut bob) = (user(&node, "ann").await, user(&node, "bob").await);
-    let limits = ["memory_limit", "temp_storage_limit", "long_query_limit", "Size_Limit"];
+    let limits =
+        ["memory_limit", "temp_storage_limit", "long_query_limit", "Size_Limit", "object_limit"];
     for (scope, name) in ["role ann", "database own"].iter().flat_map(|it| limits.map(|n| (it, n)))
     {
         ok(&mut root, &format!("alter {scope} set {name} = 100000")).await;
@@ -163,7 +253,7 @@ async fn only_a_superuser_changes_limits() {
     }
     ok(&mut ann, "alter role ann reset all; alter database own reset all").await;
     let stored = "select sum(cardinality(setconfig)) from pg_db_role_setting";
-    assert_eq!(first(&mut root, stored).await, "8");
+    assert_eq!(first(&mut root, stored).await, "10");
     assert_eq!(state(&mut root, "alter role ann set memory_limit = '1MB'").await, "22023");
     let pair = "alter role ann in database own set size_limit = '5TB'";
     assert_eq!(state(&mut root, pair).await, "0A000");

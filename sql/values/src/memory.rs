@@ -27,6 +27,9 @@
 //!   budget.
 //! - MEMORY-9. The budget is a pool with a [share](crate::shares) for each role. Transactions' write
 //!   buffers have a second one, of a quarter of its size.
+//! - MEMORY-10. A prepared statement's syntax tree is larger than its charge, which cannot rise
+//!   without refusing what earlier releases accept. The rest has a pool of half the budget's size.
+//!   Beyond it, a statement keeps only its text.
 //!
 //! Not counted: allocator overhead, cached plans and regular expressions (which have their own
 //! limits), and connection buffers.
@@ -69,6 +72,8 @@ const GRANT_BYTES: usize = 1 << 20;
 const BUFFER_PART: usize = 4;
 /// The least memory for write buffers. One transaction alone never needs more.
 const LEAST_BUFFER_BYTES: usize = 64 << 20;
+/// Syntax trees may exceed their charges by the node's budget divided by this number (MEMORY-10).
+const TREE_PART: usize = 2;
 /// Smaller values are not accounted for individually.
 pub const SMALL_BYTES: usize = 1 << 10;
 
@@ -81,6 +86,7 @@ type ResizeCache = Mutex<Box<dyn Fn(usize) + Send>>;
 struct Shares {
     statements: Share,
     write_buffers: Share,
+    trees: Share,
     temp: TempSpace,
     resize_cache: Arc<ResizeCache>,
 }
@@ -100,6 +106,7 @@ impl Memory {
         Memory(Arc::new(Shares {
             statements: Share::new(limit as u64),
             write_buffers: Share::new(buffer_capacity(limit)),
+            trees: Share::new((limit / TREE_PART) as u64),
             temp,
             resize_cache: Arc::new(Mutex::new(Box::new(|_| {}))),
         }))
@@ -110,6 +117,7 @@ impl Memory {
         Memory(Arc::new(Shares {
             statements: self.0.statements.of(role, database),
             write_buffers: self.0.write_buffers.of(role, database),
+            trees: self.0.trees.of(role, database),
             temp: self.0.temp.of(role, database),
             resize_cache: self.0.resize_cache.clone(),
         }))
@@ -123,6 +131,11 @@ impl Memory {
     /// Returns the share that transactions' write buffers use.
     pub fn write_buffers(&self) -> &Share {
         &self.0.write_buffers
+    }
+
+    /// Returns the share that the syntax trees of prepared statements use (MEMORY-10).
+    pub fn trees(&self) -> &Share {
+        &self.0.trees
     }
 
     /// Returns the node's budget, or the limit of the role or the database if that is lower.
@@ -156,6 +169,7 @@ impl Memory {
     pub fn set_limit(&self, bytes: usize) {
         self.0.statements.set_capacity(bytes as u64);
         self.0.write_buffers.set_capacity(buffer_capacity(bytes));
+        self.0.trees.set_capacity((bytes / TREE_PART) as u64);
         self.adjust_cache(usize::MAX);
     }
 
@@ -263,6 +277,11 @@ impl Pool {
 
     fn make(work_mem: usize, share: usize, node: Option<Memory>) -> Self {
         Pool(Arc::new(Statement::new(work_mem, share, node)))
+    }
+
+    /// Returns the budget that the pool draws on, if it has one.
+    pub fn node(&self) -> Option<&Memory> {
+        self.0.node.as_ref()
     }
 
     /// Returns the bytes that the pool holds without having charged the node (MEMORY-3).

@@ -41,6 +41,8 @@ pub enum Limit {
     LongQueries,
     /// Bytes of tables and indexes.
     Size,
+    /// Tables, views, sequences, types, functions and other objects in schemas.
+    Objects,
 }
 
 impl Limit {
@@ -51,12 +53,14 @@ impl Limit {
             Limit::TempStorage => "temp_storage_limit",
             Limit::LongQueries => "long_query_limit",
             Limit::Size => "size_limit",
+            Limit::Objects => "object_limit",
         }
     }
 
     /// Looks up a limit by its name, in any case.
     pub fn named(name: &str) -> Option<Limit> {
-        let all = [Limit::Memory, Limit::TempStorage, Limit::LongQueries, Limit::Size];
+        let all =
+            [Limit::Memory, Limit::TempStorage, Limit::LongQueries, Limit::Size, Limit::Objects];
         all.into_iter().find(|limit| limit.name().eq_ignore_ascii_case(name))
     }
 
@@ -68,7 +72,7 @@ impl Limit {
         };
         let (state, unit) = match self {
             Limit::Memory => (SqlState::OUT_OF_MEMORY, " bytes"),
-            Limit::LongQueries => (SqlState::CONFIGURATION_LIMIT_EXCEEDED, ""),
+            Limit::LongQueries | Limit::Objects => (SqlState::CONFIGURATION_LIMIT_EXCEEDED, ""),
             Limit::TempStorage | Limit::Size => (SqlState::CONFIGURATION_LIMIT_EXCEEDED, " bytes"),
         };
         let name = self.name();

@@ -89,6 +89,9 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
             rows(&mut writer, "CREATE TABLE t AS SELECT 'old' AS v").await;
             writers.push(writer);
         }
+        let mut first = WireClient::open(&cluster, a).await.unwrap();
+        rows(&mut first, "CREATE TABLE t AS SELECT 'old' AS v").await;
+        writers.push(first);
         let mut idle = open(b, "idle").await;
         rows(&mut idle, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t").await;
         sleep(Duration::from_secs(1)).await;
@@ -97,17 +100,28 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
         for writer in &mut writers {
             rows(writer, "UPDATE t SET v = 'new'").await;
             rows(writer, "CREATE TABLE later ()").await;
+            rows(writer, "CREATE TABLE gone (a text, b text); NOTIFY c").await;
+            rows(writer, "DROP TABLE gone").await;
         }
         sleep(Duration::from_secs(25)).await;
         let mut states = Vec::new();
         for writer in &mut writers {
-            let past = writer.query(&format!("SELECT v FROM t AS OF SYSTEM TIME '{time}'")).await;
-            states.push(past.unwrap().error.map(|(state, _)| state).unwrap_or_default());
+            for from in ["t", "pg_tables"] {
+                let past =
+                    writer.query(&format!("SELECT FROM {from} AS OF SYSTEM TIME '{time}'")).await;
+                states.push(past.unwrap().error.map(|(state, _)| state).unwrap_or_default());
+            }
         }
-        assert_eq!(states, ["72000", "", "72000"]);
+        assert_eq!(states, ["72000", "72000", "", "", "72000", "72000", "72000", "72000"]);
         let query = "SELECT v, (SELECT count(*) FROM pg_tables WHERE tablename = 'later'),
             pg_database_size('after') > 0 FROM t";
         assert_eq!(rows(&mut idle, query).await, "old 0 t");
+        let shared = "SELECT count(shobj_description(oid, 'pg_database')) FROM pg_database;
+            SELECT count(*) FROM pg_roles WHERE rolname = 'later'";
+        rows(&mut idle, shared).await;
+        rows(&mut idle, "INSERT INTO t VALUES ('own'); CREATE TABLE own (a serial); NOTIFY c")
+            .await;
+        rows(&mut idle, "COMMIT").await;
         cluster.stop().await;
     })
     .await;

@@ -11,6 +11,7 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Memory;
 use txn::db::{Isolation, Txn};
 
 use super::TxnCatalog;
@@ -18,11 +19,15 @@ use crate::comments::{Comment, Place, range_of};
 use crate::descriptor_cache::DescriptorCache;
 use crate::{ALL_ROWS, codec, databases, keys};
 
-/// The most descriptors that a catalog query reads. It exceeds the temporary tables that a node
-/// allows (TEMPORARY-3), and bounds the query's memory, which is about 5 kB for each.
-const MAX_BROWSED: usize = 250_000;
+/// The memory that a catalog query needs for each descriptor.
+const BROWSED_BYTES: usize = 5_000;
 
 impl TxnCatalog {
+    /// Makes a whole browse reserve `memory` for the descriptors beyond the first `free`.
+    pub fn charge_browsing(&mut self, memory: Memory, free: usize) {
+        self.budget = Some((memory, free));
+    }
+
     /// Browses as much as a statement may ask for.
     #[txn::boxed]
     pub async fn load(&mut self, txn: &mut Txn, what: CatalogPreload) -> SqlResult<()> {
@@ -138,20 +143,36 @@ impl TxnCatalog {
 
     /// Reads all descriptors and schemas at one timestamp: the read timestamp on return.
     pub(super) async fn peek_descriptors(&mut self, txn: &mut Txn) -> SqlResult<Vec<Descriptor>> {
+        self.browsed = None;
+        let fitting = |(memory, free): &(Memory, usize)| free + memory.limit() / BROWSED_BYTES;
+        // Rows beyond those that fit only have to show that they exist.
+        let most = self.budget.as_ref().map_or(ALL_ROWS, |it| ALL_ROWS.min(fitting(it) + 1));
         // The timestamp advances only within the uncertainty interval, so this loop ends.
         let rows = loop {
             let read_ts = txn.read_ts();
             self.schemas = None;
             self.load_schemas(txn).await?;
             let span = keys::descriptors(self.database);
-            let rows = txn.peek_span(span, MAX_BROWSED + 1).await.or_sql()?;
+            let rows = txn.peek_span(span, most).await.or_sql()?;
             if txn.read_ts() == read_ts {
                 break rows.to_vec();
             }
         };
-        if rows.len() > MAX_BROWSED {
-            let text = format!("the catalog has more than {MAX_BROWSED} tables");
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        if let Some((memory, free)) = self.budget.as_ref().filter(|(_, free)| rows.len() > *free) {
+            let (bytes, mut held) =
+                ((rows.len() - free) * BROWSED_BYTES, memory.statement(0).reserve());
+            // Check the number too, because the budget may have risen since the scan was cut short.
+            if rows.len() == most || held.grow(bytes).is_err() {
+                return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+                    .detail(format!(
+                        "Reading the database's {} or more objects needs {bytes} bytes.",
+                        rows.len()
+                    ))
+                    .hint(
+                        "Raise --sql-memory or the memory_limit. An object_limit prevents this.",
+                    ));
+            }
+            self.browsed = Some(held);
         }
         self.descriptor_cache().tables(&rows, self.leases.db().version())
     }

@@ -32,6 +32,8 @@ impl TxnCatalog {
             created: self.created.clone(),
             locked: self.locked.clone(),
             is_whole: self.is_whole,
+            budget: self.budget.clone(),
+            browsed: None,
             browsed_keys: BTreeSet::new(),
             statement: self.statement,
             change_level: Level::Structure,
@@ -100,6 +102,7 @@ impl TxnCatalog {
         swap(&mut fork.creator, &mut self.creator);
         (fork.statement, fork.change_level) = (self.statement, self.change_level);
         fork.lock_timeout = self.lock_timeout;
+        fork.browsed = fork.browsed.take().or(self.browsed.take());
         swap(self, fork);
     }
 }

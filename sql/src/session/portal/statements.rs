@@ -2,12 +2,15 @@
 //!
 //! Prepared statements are not transactional. The session still undoes the changes of a statement's
 //! functions before it retries that statement, or their PREPARE would find its own name taken.
+//!
+//! When the pool for syntax trees is full, a statement keeps only its text, and each use parses that
+//! again until there is room (MEMORY-10).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
-use sql_parse::{Parsed, Prepare, Query, Statement};
+use sql_parse::{Parsed, Prepare, Query, Script, Statement};
 use sql_plan::Plan;
 use sql_statement::clock_literals;
 use sql_statement::context::StatementContext;
@@ -15,7 +18,8 @@ use sql_statement::context::prepared::{PreparedStatement, SessionStatements, typ
 use sql_system::session_objects::PreparedInfo;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
-use sql_values::types::SqlType;
+use sql_values::shares::Holding;
+use sql_values::types::{SqlType, TextStyle};
 
 use super::{LiteralContext, Prepared, check_same, parameters, plan_of, signature};
 use crate::session::Session;
@@ -23,6 +27,39 @@ use crate::session::reply::unknown_statement;
 
 /// Maximum prepared statements per session.
 const MAX_STATEMENTS: usize = 10_000;
+
+/// A tree exceeds its charge by up to about this multiple of it.
+const UNCHARGED_TREES: usize = 2;
+
+/// What a statement keeps in place of its syntax tree.
+pub(super) struct DroppedTree {
+    text: String,
+    literal_format: Option<(Arc<str>, TextStyle)>,
+    literal_time: Option<i64>,
+}
+
+impl DroppedTree {
+    fn of(parsed: &Parsed) -> DroppedTree {
+        let (literal_format, literal_time) = match &parsed.statement {
+            Statement::Query(query) => {
+                (query.source_map.literal_format.clone(), query.source_map.literal_time)
+            }
+            _ => (None, None),
+        };
+        DroppedTree { text: parsed.text.clone(), literal_format, literal_time }
+    }
+
+    fn parse(&self, pool: &Pool) -> SqlResult<Parsed> {
+        let first = Script::read(&self.text, pool)?.next();
+        let mut parsed = first.ok_or_else(|| SqlError::internal("the text has no statement"))??;
+        if let Statement::Query(query) = &mut parsed.statement {
+            let map = Arc::make_mut(&mut query.source_map);
+            (map.literal_format, map.literal_time) =
+                (self.literal_format.clone(), self.literal_time);
+        }
+        Ok(parsed)
+    }
+}
 
 type ByName = BTreeMap<String, Arc<Prepared>>;
 
@@ -47,13 +84,36 @@ impl Statements {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Like [`Statements::named`], for a caller that leaves the error to the statement's execution.
     pub(in crate::session) fn get(&self, name: &str) -> Option<Arc<Prepared>> {
-        self.lock().current.get(name).cloned()
+        self.named(name).ok()
+    }
+
+    /// Returns a statement with its syntax tree. Fails with 26000 if there is none.
+    pub(in crate::session) fn named(&self, name: &str) -> SqlResult<Arc<Prepared>> {
+        let kept = self.lock().current.get(name).cloned().ok_or_else(|| unknown_statement(name))?;
+        let (Some(dropped), Some(node)) = (&kept.dropped_tree, self.memory.node()) else {
+            return Ok(kept);
+        };
+        let parsed = Some(dropped.parse(&node.statement(usize::MAX))?);
+        let (held, tree_held) = (kept.held.clone(), self.hold_tree(&dropped.text));
+        let whole = Arc::new(Prepared { parsed, held, tree_held, ..kept.with_types(&[]) });
+        if whole.tree_held.is_some() {
+            self.lock().current.insert(name.to_owned(), whole.clone());
+        }
+        Ok(whole)
+    }
+
+    /// Takes the part of a tree's memory that its statement is not charged for, if there is room.
+    fn hold_tree(&self, text: &str) -> Option<Holding> {
+        let mut holding = self.memory.node()?.trees().holding();
+        holding.set((UNCHARGED_TREES * Script::tree_bytes(text)) as u64).ok()?;
+        Some(holding)
     }
 
     /// Fails with 42P05 if the name is taken. The unnamed statement may be replaced.
     pub(in crate::session) fn check_free(&self, name: &str) -> SqlResult<()> {
-        if name.is_empty() || self.get(name).is_none() {
+        if name.is_empty() || !self.lock().current.contains_key(name) {
             return Ok(());
         }
         let text = format!("prepared statement \"{name}\" already exists");
@@ -72,11 +132,24 @@ impl Statements {
         }
         // A session has only one unnamed statement, and a large tree has its own reservation.
         if !name.is_empty() {
-            let bytes = name.len() + prepared.bytes();
-            prepared.held.insert(self.memory.reserve()).grow(bytes)?;
+            let mut held = self.memory.reserve();
+            held.grow(name.len() + prepared.bytes())?;
+            prepared.held = Some(Arc::new(held));
+            prepared.tree_held = self.hold_tree(prepared.text());
         }
         let prepared = Arc::new(prepared);
-        current.insert(name.to_owned(), prepared.clone());
+        let lacks_room =
+            !name.is_empty() && prepared.tree_held.is_none() && self.memory.node().is_some();
+        let kept = match prepared.parsed.as_ref().filter(|_| lacks_room) {
+            Some(parsed) => Arc::new(Prepared {
+                parsed: None,
+                dropped_tree: Some(Box::new(DroppedTree::of(parsed))),
+                held: prepared.held.clone(),
+                ..prepared.with_types(&[])
+            }),
+            None => prepared.clone(),
+        };
+        current.insert(name.to_owned(), kept);
         Ok(prepared)
     }
 
@@ -182,7 +255,7 @@ impl SessionStatements for Statements {
         name: &'f str,
     ) -> BoxFuture<'f, SqlResult<Arc<dyn PreparedStatement>>> {
         Box::pin(async move {
-            let mut prepared = self.get(name).ok_or_else(|| unknown_statement(name))?;
+            let mut prepared = self.named(name)?;
             if let Some(current) = parameters::reread_literals(cx, &prepared).await? {
                 prepared = self.keep(name, current)?;
             }
@@ -204,7 +277,10 @@ impl SessionStatements for Statements {
         let named = kept.current.iter().filter(|(name, _)| !name.is_empty());
         let info = named.map(|(name, prepared)| PreparedInfo {
             name: name.clone(),
-            text: prepared.written.as_deref().unwrap_or(prepared.text()).to_owned(),
+            text: (prepared.written.as_deref())
+                .or(prepared.dropped_tree.as_ref().map(|dropped| dropped.text.as_str()))
+                .unwrap_or(prepared.text())
+                .to_owned(),
             since: prepared.since,
             types: prepared.types.clone(),
             from_sql: prepared.written.is_some(),

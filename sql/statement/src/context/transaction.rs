@@ -11,18 +11,15 @@
 //!   validated.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Descriptor, OnCommit, Persistence, TableId};
 use sql_exec::BufferedWrites;
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
-use sql_rows::{OrSql, row};
+use sql_rows::OrSql;
 use sql_schema::jobs::JobKey;
 use sql_schema::statistics::TxnStatistics;
 use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
@@ -31,7 +28,7 @@ use sql_system::settings::{Assignment, Assignments, Modes, Saved};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
-use txn::db::{Isolation, KeyScope, Savepoint, Txn, TxnError, TxnOptions};
+use txn::db::{Isolation, Savepoint, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use super::SessionContext;
@@ -60,13 +57,9 @@ pub(super) fn runs_code(catalog: &TxnCatalog, id: TableId) -> bool {
     })
 }
 
-/// Returns the keys that a transaction in a database uses: its rows, and the system's keys, which
-/// include the roles and all catalogs.
-fn spans_of_database(id: u32) -> Vec<Range<Bytes>> {
-    let system = Bytes::new()..Bytes::from_static(&[row::DATA_PREFIX]);
-    vec![system, row::prefix_span(&row::database_prefix(DatabaseId(id)))]
-}
-
+/// The descriptors that a catalog query reads without charge. Release 0.2.0 reads as many with any
+/// memory limit.
+const FREE_DESCRIPTORS: usize = 50_000;
 /// Savepoints that a transaction may have at a time.
 const MAX_SAVEPOINTS: usize = 1_000;
 /// Bytes of settings that a transaction's savepoints keep.
@@ -237,11 +230,12 @@ impl OpenTxn {
         time: i64,
         restarts: u32,
     ) -> Box<OpenTxn> {
-        let catalog = TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone());
+        let mut catalog = TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone());
+        catalog.charge_browsing(engine.memory.clone(), FREE_DESCRIPTORS);
         let options = TxnOptions {
             priority: restarts,
             isolation: of_txn(modes.isolation),
-            scope: Some(KeyScope { id: engine.database.0, spans: spans_of_database }),
+            scope: Some(sql_schema::scope::of_database(engine.database)),
             ..TxnOptions::default()
         };
         let mut txn = engine.db.begin(options);

@@ -40,7 +40,9 @@ impl Settings {
         let (parsed, expected) = match limit {
             Limit::Memory => (bytes().filter(|it| *it >= MIN_MEMORY_LIMIT), "at least '8MB'"),
             Limit::TempStorage | Limit::Size => (bytes(), "a size such as '10GB'"),
-            Limit::LongQueries => (text.parse().ok().filter(|it| *it > 0), "a positive integer"),
+            Limit::LongQueries | Limit::Objects => {
+                (text.parse().ok().filter(|it| *it > 0), "a positive integer")
+            }
         };
         parsed.ok_or_else(|| {
             let text = format!("invalid value for parameter \"{}\": \"{text}\"", limit.name());
