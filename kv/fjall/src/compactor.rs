@@ -5,7 +5,7 @@
 //! compactions would poison the database. Here it only delays compactions until it is repaired.
 //!
 //! Each ingestion adds two tables that overlap most of level 1. During a bulk load, the threads
-//! therefore wait for three times as many tables, and merge them into a level of their own if they
+//! therefore wait for four times as many tables, and merge them into a level of their own if they
 //! can (`tiers`).
 //!
 //! HAZARD: with debug assertions, lsm-tree 3.1.10 panics if its leveled strategy picks a level above
@@ -40,7 +40,7 @@ const L0_RUNS_CONGESTED: usize = 21;
 const BULK_PAUSE: Duration = Duration::from_secs(2);
 /// How often an idle thread looks for work.
 const POLL: Duration = Duration::from_millis(500);
-/// Runs in level 0 up to which a step on the tiers waits for other compactions to end.
+/// Runs in level 0 up to which a fold or a new top level waits for other compactions to end.
 const L0_RUNS_PATIENT: usize = 18;
 /// Level 0 waits while a deep level that is being compacted has this multiple of its capacity. That
 /// slows the writers (`pressure`).
@@ -68,8 +68,11 @@ struct Shared {
     last_ingestion: Mutex<Option<Instant>>,
     /// The sequence number after the last ingestion of a run.
     load_end: AtomicU64,
-    /// Shared by compactions. A step on the tiers holds it exclusively (FJALL-TIERS-1).
+    /// Shared by leveled compactions. A fold holds it exclusively (FJALL-TIERS-1).
     turn: RwLock<()>,
+    /// Shared by the leveled compactions that may take level 0. A merge into a new top level holds it
+    /// exclusively (FJALL-TIERS-2).
+    top: RwLock<()>,
     /// Held by a leveled compaction, if lsm-tree has debug assertions.
     serial: Option<Mutex<()>>,
     running: AtomicUsize,
@@ -102,6 +105,7 @@ impl Compactor {
             last_ingestion: Mutex::default(),
             load_end: AtomicU64::new(0),
             turn: RwLock::default(),
+            top: RwLock::default(),
             serial: has_assertions.then(Mutex::default),
             running: AtomicUsize::new(0),
             threads: threads.max(1) + 1,
@@ -130,9 +134,9 @@ impl Compactor {
         self.threads.iter().for_each(|handle| handle.thread().unpark());
     }
 
-    /// Lets the caller run compactions of its own while it holds the guard.
-    pub(crate) fn share_turn(&self) -> RwLockReadGuard<'_, ()> {
-        self.shared.turn.read().expect("lock poisoned")
+    /// Lets the caller run compactions of its own while it holds the guards.
+    pub(crate) fn share_turn(&self) -> [RwLockReadGuard<'_, ()>; 2] {
+        [&self.shared.turn, &self.shared.top].map(|lock| lock.read().expect("lock poisoned"))
     }
 
     /// Runs at most one leveled compaction of the caller, which shares the turn.
@@ -225,15 +229,22 @@ impl Shared {
     fn compact(&self) -> fjall::Result<bool> {
         let last = *self.last_ingestion.lock().expect("lock poisoned");
         let is_bulk = last.is_some_and(|last| last.elapsed() < BULK_PAUSE);
-        let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
+        let tables = if is_bulk { 4 * L0_TABLES } else { L0_TABLES };
         let tree = &self.space.tree;
         let before = tree.current_version().id();
-        // Level 0 must not wait for the end of a long compaction, or writes would stall.
-        let is_left_to_tiers = self.step(tables).is_some()
-            && (self.step_tiers(tables)? || tree.l0_run_count() < L0_RUNS_PATIENT);
-        // If the turn is taken, another thread works on the tiers, and compacts afterwards.
-        if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
-            self.leveled(|| self.compact_due(tables))?;
+        if !self.add_top(tables)? {
+            // Level 0 must not wait for the end of a long compaction, or writes would stall.
+            let is_patient = tree.l0_run_count() < L0_RUNS_PATIENT;
+            let is_left_to_tiers = self.shape().fold(tables, is_bulk).is_some()
+                && (self.fold(tables, is_bulk)? || is_patient);
+            // A compaction of the top level would keep level 0 from a new one. Once that exists,
+            // the same compaction counts as deep.
+            let awaits_top = self.new_top(tables).is_some() && is_patient;
+            let leaves_top = awaits_top || is_bulk && self.shape().expects_tier(tables);
+            // If the turn is taken, another thread folds tiers, and compacts afterwards.
+            if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
+                self.leveled(|| self.compact_due(tables, leaves_top))?;
+            }
         }
         self.rewrite_crowded()?;
         delete_obsolete(&self.db, &self.space)?;
@@ -241,14 +252,19 @@ impl Shared {
     }
 
     /// Runs the most urgent compaction whose tables no other thread uses.
-    fn compact_due(&self, tables: u8) -> fjall::Result<()> {
+    fn compact_due(&self, tables: u8, leaves_top: bool) -> fjall::Result<()> {
         let (tree, levels) = (&self.space.tree, self.levels());
         let before = tree.current_version().id();
         for (due, fullness) in levels.due(tables) {
             let strategy = Arc::new(levels.strategy(due, tables));
             let run = || Ok(tree.compact(strategy, self.db.visible_seqno())?);
             let is_backlog = match due {
-                Due::Top | Due::Level0 => run().map(|()| false)?,
+                Due::Top | Due::Level0 => {
+                    if !leaves_top && let Ok(_shared) = self.top.try_read() {
+                        run()?;
+                    }
+                    false
+                }
                 Due::Deep(_) => {
                     self.in_deep_thread(run)?;
                     fullness > BACKLOG && self.deep.load(Ordering::SeqCst) > 0
@@ -309,18 +325,35 @@ impl Shared {
         run()
     }
 
-    /// Returns the merge of whole levels that level 0 waits for.
-    fn step(&self, tables: u8) -> Option<PullDown> {
-        let shape = Shape::of(&self.space, self.load_end.load(Ordering::SeqCst));
-        self.levels().new_top(tables).or_else(|| shape.step(tables))
+    fn shape(&self) -> Shape {
+        Shape::of(&self.space, self.load_end.load(Ordering::SeqCst))
     }
 
-    /// Runs the step on the tiers that is due. Returns false if another compaction is running.
-    fn step_tiers(&self, tables: u8) -> fjall::Result<bool> {
+    /// Returns the merge into an empty level that level 0 waits for.
+    fn new_top(&self, tables: u8) -> Option<PullDown> {
+        self.levels().new_top(tables).or_else(|| self.shape().new_tier(tables))
+    }
+
+    /// Runs that merge. Returns false if none is due, or if another compaction may have level 0.
+    fn add_top(&self, tables: u8) -> fjall::Result<bool> {
+        if self.new_top(tables).is_none() {
+            return Ok(false);
+        }
+        let Ok(_alone) = self.top.try_write() else { return Ok(false) };
+        // With assertions, a leveled compaction must not find a gap below the new level.
+        let _serial = self.serial.as_ref().map(|serial| serial.lock().expect("lock poisoned"));
+        // The levels may have changed before the locks were taken.
+        let Some(step) = self.new_top(tables) else { return Ok(false) };
+        self.space.tree.compact(Arc::new(step), self.db.visible_seqno())?;
+        Ok(true)
+    }
+
+    /// Runs the fold that is due. Returns false if a leveled compaction or another fold is running.
+    fn fold(&self, tables: u8, is_bulk: bool) -> fjall::Result<bool> {
         let Ok(_alone) = self.turn.try_write() else { return Ok(false) };
         // The levels may have changed before the turn was taken.
-        if let Some(step) = self.step(tables) {
-            self.space.tree.compact(Arc::new(step), self.db.visible_seqno())?;
+        if let Some(fold) = self.shape().fold(tables, is_bulk) {
+            fold.run(&self.space, self.db.visible_seqno())?;
         }
         Ok(true)
     }

@@ -22,6 +22,8 @@ use lsm_tree::compaction::PullDown;
 
 /// The size of level 1. Each further level is ten times as large.
 pub(crate) const L1_BYTES: u64 = 64 << 20;
+/// A tier (`tiers`) below the top one may be this many times as large as level 1.
+pub(crate) const TIER_FACTOR: u64 = 4;
 /// The number of the last level.
 const LAST: u8 = 6;
 /// The tables of a full level 1.
@@ -40,6 +42,14 @@ const UPPER_TABLES_MAX: u64 = 2_048;
 const WINDOW_COST_MAX: u64 = 1 << 29;
 /// A rewrite makes tables of 64 MB, so it would not help a level whose tables are larger than this.
 const REWRITTEN_TABLE_BYTES_MAX: u64 = 32_000_000;
+
+/// Returns the level that serves as level 1, given the number and size of the lowest used one. The tree
+/// needs a further level whenever the last one has grown tenfold.
+pub(crate) fn base_level(l1_bytes: u64, lowest: Option<(u8, u64)>) -> u8 {
+    let last = lowest.filter(|(number, _)| *number == LAST).map_or(0, |(_, bytes)| bytes);
+    let is_exceeded = |depth: &u8| l1_bytes * 10_u64.pow((*depth).into()) < last;
+    LAST - (0..LAST - 1).take_while(is_exceeded).count() as u8
+}
 
 /// A level other than level 0 that has tables.
 #[derive(Clone, Copy, Debug)]
@@ -124,14 +134,15 @@ impl Levels {
         self.l1_bytes / L1_TABLES * TABLE_FACTOR_MAX
     }
 
-    /// The bytes above which a level is compacted. They grow tenfold from the top. If levels are
-    /// missing there, as after a reclamation, the size of the last level decides.
+    /// The bytes above which a level is compacted. They grow tenfold from the base, so that a load's
+    /// tiers do not halt the compactions below them.
     fn capacity(&self, number: u8) -> u64 {
-        let last = self.used.last().filter(|level| level.number == LAST).map_or(0, |it| it.bytes);
-        let size = |depth: u8| self.l1_bytes * 10_u64.pow(depth.into());
-        let needed = (0..LAST - 1).take_while(|depth| size(*depth) < last).count() as u8;
-        let top = self.used.first().map_or(number, |level| level.number);
-        size((number - top).max((needed + number).saturating_sub(LAST)))
+        let lowest = self.used.last().map(|level| (level.number, level.bytes));
+        match number.checked_sub(base_level(self.l1_bytes, lowest)) {
+            Some(depth) => self.l1_bytes * 10_u64.pow(depth.into()),
+            None if number == self.used[0].number => self.l1_bytes,
+            None => TIER_FACTOR * self.l1_bytes,
+        }
     }
 
     /// Returns true if a compaction out of this level would meet a crowded one.
@@ -145,7 +156,7 @@ impl Levels {
     }
 
     /// Returns the merge of level 0 into a new top level, if level 0 has `due_tables` and the present
-    /// top level cannot take it cheaply. See FJALL-TIERS-1 for the caller's duty.
+    /// top level cannot take it cheaply. See FJALL-TIERS-2 for the caller's duty.
     pub(crate) fn new_top(&self, due_tables: u8) -> Option<PullDown> {
         let top = self.used.first().filter(|top| top.number > 1)?;
         // The leveled strategy itself adds a level above the only one.

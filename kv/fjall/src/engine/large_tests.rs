@@ -5,7 +5,9 @@
 use std::time::Instant;
 
 use fjall::compaction::Leveled;
+use kv::engine::{BulkOp, RunBuilder};
 use kv::keys::Space;
+use lsm_tree::compaction::PullDown;
 
 use super::*;
 
@@ -146,22 +148,69 @@ fn ingested_tables_have_partitioned_filters_in_new_and_in_older_stores() {
     }
 }
 
+fn is_compacting(engine: &FjallEngine) -> bool {
+    match &engine.space.tree {
+        lsm_tree::AnyTree::Standard(tree) => tree.is_compacting(),
+        lsm_tree::AnyTree::Blob(_) => false,
+    }
+}
+
+#[test]
+fn a_load_leaves_level_0_during_a_long_fold() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(dir.path()).unwrap();
+    for (round, level) in [(0, 6), (1, 5)] {
+        let _turn = engine.compactor.share_turn();
+        load(&engine, round);
+        engine.space.tree.compact(Arc::new(PullDown(0, level)), 0).unwrap();
+    }
+    drop(engine);
+    let compaction_pause = Duration::from_millis(60);
+    let options = FjallOptions { compaction_pause, ingest_bytes_min: 0, ..Default::default() };
+    let engine = FjallEngine::open_with(dir.path(), &options).unwrap();
+    // Ordinary writes start the fold, which takes half a minute.
+    for round in 2..6 {
+        let mut batch = EngineBatch::default();
+        batch.put(key(7), value(7, round));
+        engine.apply(batch).unwrap();
+        engine.space.rotate_memtable_and_wait().unwrap();
+    }
+    wait_until("the fold begins", || is_compacting(&engine));
+    let tables = |level| engine.space.tree.level_table_count(level).unwrap();
+    let user_key = 1_u64 << 40;
+    for round in 0..16 {
+        let (mut run, mut batch) = (RunBuilder::default(), EngineBatch::default());
+        run.push(&user_key.to_be_bytes(), &value(0, round));
+        batch.push_bulk(BulkOp::Ingest { run: run.finish().unwrap(), value_prefix: Bytes::new() });
+        engine.apply(batch).unwrap();
+    }
+    wait_until("level 0 is compacted", || tables(0) < 16);
+    assert!(tables(4) > 0 && tables(5) > 0 && is_compacting(&engine));
+    let check = |engine: &FjallEngine| {
+        let loaded = kv::keys::engine_span(Space::Data, &user_key.to_be_bytes(), &[0xff]);
+        let snapshot = engine.snapshot();
+        assert_eq!(snapshot.scan(loaded).next().unwrap().unwrap().1, value(0, 15));
+        assert_eq!(snapshot.get(&key(7)).unwrap(), Some(value(7, 5)));
+        assert_eq!(snapshot.get(&key(8)).unwrap(), Some(value(8, 1)));
+    };
+    check(&engine);
+    drop(engine);
+    check(&FjallEngine::open(dir.path()).unwrap());
+}
+
 #[test]
 fn closing_ends_a_long_compaction_and_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let options =
         FjallOptions { compaction_pause: Duration::from_millis(12), ..Default::default() };
     let engine = FjallEngine::open_with(dir.path(), &options).unwrap();
-    (0..12).for_each(|round| load(&engine, round));
-    wait_until("a compaction begins", || match &engine.space.tree {
-        lsm_tree::AnyTree::Standard(tree) => tree.is_compacting(),
-        lsm_tree::AnyTree::Blob(_) => false,
-    });
+    (0..16).for_each(|round| load(&engine, round));
+    wait_until("a compaction begins", || is_compacting(&engine));
     let tables = engine.stats().tables;
     drop(engine);
     let engine = FjallEngine::open_with(dir.path(), &options).unwrap();
     assert_eq!(engine.stats().tables, tables);
-    assert_eq!(engine.present().read(&key(7)).unwrap().unwrap()[..], value(7, 11));
+    assert_eq!(engine.present().read(&key(7)).unwrap().unwrap()[..], value(7, 15));
 }
 
 #[test]

@@ -36,6 +36,15 @@ fn the_fullest_level_is_compacted_first() {
 }
 
 #[test]
+fn tiers_do_not_halt_the_compactions_below_them() {
+    let store =
+        |tier, base| due(&levels(0, &[(3, 1, 20), (4, 4, tier), (5, 4, base), (6, 30, 500)]));
+    assert_eq!(store(200, 60), []);
+    assert_eq!(store(200, 200), [Due::Deep(5)]);
+    assert_eq!(store(300, 60), [Due::Deep(4)]);
+}
+
+#[test]
 fn a_large_last_level_gets_all_its_upper_levels_before_it_is_merged_into() {
     let store = |l0, top| levels(l0, &[(5, 4, top), (6, 2_000, 1 << 20)]);
     let new_top = |levels: Levels| levels.new_top(4).map(|step| (step.0, step.1));

@@ -193,16 +193,16 @@ fn compacted_loads_hide_older_versions_after_a_restart_and_a_reclamation() {
     let engine = open(dir.path());
     apply(&engine, |batch| ingest(batch, &mut model, 0..1_000, &rng));
     reclaim(&engine);
-    for round in 0..12 {
+    for round in 0..16 {
         apply(&engine, |batch| put(batch, &mut model, 40 + round, &rng));
         apply(&engine, |batch| match round % 2 {
             0 => ingest(batch, &mut model, round..round + 20, &rng),
             _ => clear(batch, &mut model, 10 + round..45),
         });
-        // Twelve tables start a compaction even during a load.
+        // Sixteen tables start a compaction even during a load.
         let is_compacted = |_| {
             std::thread::sleep(Duration::from_millis(2));
-            engine.stats().level0_runs < 12
+            engine.stats().level0_runs < 16
         };
         assert!((0..60_000).any(is_compacted), "level 0 is never compacted");
         assert!(contents(&*engine.snapshot()) == model, "round {round}");
