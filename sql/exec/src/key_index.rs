@@ -69,6 +69,12 @@ impl KeyIndex {
         self.held.bytes()
     }
 
+    /// Makes room for further keys. The next [`KeyIndex::number`] charges the memory.
+    pub(crate) fn reserve(&mut self, keys: usize) {
+        let is_encoded = self.encoded.is_some();
+        self.table.reserve(keys, |entry| if is_encoded { entry.0 } else { mix(entry.0) });
+    }
+
     /// Encodes a batch that consists of the key columns.
     pub(crate) fn encode(&self, keys: &Batch, ctx: &EvalContext<'_>) -> SqlResult<Keys> {
         Ok(match (&self.encoded, keys.column(0)) {

@@ -10,13 +10,20 @@ use sql_values::types::SqlType;
 
 use super::aggregation::{Aggregation, Call};
 use crate::accumulators::{GroupStates, group_states};
-use crate::batch::{Batch, BatchBuilder, RowBuffer};
+use crate::batch::{Batch, BatchBuilder, MAX_ROWS, RowBuffer};
 use crate::eval::Evaluator;
 use crate::key_index::KeyIndex;
+
+/// A first batch with this many rows and no repeated key suggests that few later keys repeat.
+const DISTINCT_PROOF: usize = 256;
+/// The batches that usually follow the first one in a task.
+const FURTHER_BATCHES: usize = 15;
 
 pub(super) struct PartialGroups<'a> {
     aggregation: &'a Aggregation,
     index: KeyIndex,
+    /// The keys that the index should make room for before the next batch.
+    expected: usize,
     keys: RowBuffer,
     states: Vec<Box<dyn GroupStates>>,
     held: Reservation,
@@ -29,6 +36,7 @@ impl<'a> PartialGroups<'a> {
         Ok(PartialGroups {
             aggregation,
             index: KeyIndex::new(&types, pool)?,
+            expected: 0,
             keys: RowBuffer::new(&types, pool),
             states: aggregation.calls.iter().map(states).collect::<SqlResult<_>>()?,
             held: pool.reserve(),
@@ -56,11 +64,16 @@ impl<'a> PartialGroups<'a> {
 
     /// Returns the group of each key, and keeps the keys of new groups.
     fn groups(&mut self, keys: Batch, ctx: &EvalContext<'_>) -> SqlResult<Vec<u32>> {
+        // Growing in steps would hash each key twice.
+        self.index.reserve(std::mem::take(&mut self.expected));
         let groups = match keys.types().is_empty() {
             true => vec![0; keys.len()],
             false => self.index.number(&self.index.encode(&keys, ctx)?, usize::MAX)?,
         };
         let mut next = self.keys.len() as u32;
+        if next == 0 && keys.len() >= DISTINCT_PROOF && self.index.len() == keys.len() {
+            self.expected = FURTHER_BATCHES * keys.len();
+        }
         let is_first = |row: usize| {
             let is_first = groups[row] == next;
             next += u32::from(is_first);
@@ -80,7 +93,8 @@ impl<'a> PartialGroups<'a> {
         let types: Vec<SqlType> = self.aggregation.calls.iter().map(|call| call.ty).collect();
         let (mut batches, mut row, mut done) = (Vec::new(), Vec::new(), 0);
         while done < keys.len() {
-            let (start, mut results) = (done, BatchBuilder::new(&types, ctx.memory));
+            let (start, rows) = (done, MAX_ROWS.min(keys.len() - done));
+            let mut results = BatchBuilder::with_capacity(&types, rows, ctx.memory);
             while done < keys.len() && !results.is_full() {
                 row.clear();
                 for states in &mut self.states {
