@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
-use sql_exec::bulk::{BulkWriter, KeyColumns};
+use sql_exec::bulk::{BulkWriter, KeyColumns, KeyPage};
 use sql_plan::Expr;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, row};
@@ -16,8 +16,6 @@ use sql_schema::store::concurrent_change;
 use sql_statement::context::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::SqlResult;
-use sql_values::types::Datum;
-use txn::rows::Rows;
 
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
@@ -61,7 +59,7 @@ pub(crate) async fn stage(
 pub(crate) fn add_page(
     writer: &mut BulkWriter,
     columns: &KeyColumns,
-    page: (&Rows, Option<Vec<Datum>>),
+    page: KeyPage,
     first: u64,
 ) -> SqlResult<()> {
     let null = columns.add(writer, page, first)?;
@@ -116,8 +114,9 @@ pub(crate) async fn try_backfill(
     let columns = KeyColumns::new(&staging.table, &staging.staged, old.primary_id());
     pages = pages.loading(columns.loader.clone());
     while let Some(page) = pages.next(&mut cx.open.txn).await? {
-        add_page(&mut writer, &columns, (&page, None), count)?;
-        count += page.len() as u64;
+        let rows = page.len() as u64;
+        add_page(&mut writer, &columns, page.into(), count)?;
+        count += rows;
         writer.make_room(cx.session.interrupt).await?;
         cx.session.interrupt.give_way().await?;
     }

@@ -85,8 +85,9 @@ impl<'a, 'c> Builder<'a, 'c> {
         for span in &part.spans {
             let mut pages = Pages::new(span.range()).loading(columns.loader.clone());
             while let Some(page) = pages.next(&mut txn).await? {
-                ingestion::add_page(&mut writer, &columns, (&page, None), count)?;
-                count += page.len() as u64;
+                let rows = page.len() as u64;
+                ingestion::add_page(&mut writer, &columns, page.into(), count)?;
+                count += rows;
                 writer.make_room(interrupt).await?;
                 engine.env.pace().await;
             }

@@ -26,10 +26,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::channel::mpsc::{self, UnboundedReceiver};
+use futures::channel::mpsc::{self, Receiver};
+use futures::{SinkExt, StreamExt};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
-use sql_exec::bulk::{self, BulkWriter, KeyColumns};
+use sql_exec::bulk::{self, BulkWriter, KeyColumns, KeyPage};
 use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, Row, pages, row};
@@ -43,7 +43,6 @@ use sql_values::types::Datum;
 use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Txn, TxnOptions};
 use txn::feed::FeedOptions;
-use txn::rows::Rows;
 use txn::version::Gate;
 use txn::{Mutant, Timestamp};
 
@@ -57,8 +56,12 @@ use crate::{definition, index_values, ingestion, level, rows};
 const MAX_ATTEMPTS: u32 = 3;
 /// Failed steps of a divided scan after which the build is abandoned.
 const MAX_DIVIDED_FAILURES: u32 = 3;
-/// Pages that are scanned between two progress reports.
+/// Pages that are scanned between two progress reports, and that may wait in memory.
 const STEP_PAGES: usize = 32;
+/// A quick step goes on for this long, up to `STEP_PAGES_MAX`. Each report drains the pipeline, and
+/// costs the engine a flush before the next ingestion.
+const STEP_TIME: Duration = Duration::from_millis(500);
+const STEP_PAGES_MAX: usize = 8 * STEP_PAGES;
 /// The job takes the schema lock after a round with at most this many rows, or after `MAX_ROUNDS`.
 const FEW_CHANGES: usize = 1_000;
 const MAX_ROUNDS: u32 = 10;
@@ -304,7 +307,7 @@ impl Build {
         let early = (is_plain && columns.are_compact()).then(|| columns.clone());
         let mut ahead =
             read_ahead(cx.session.engine, pages.clone().loading(loader), txn.read_ts(), early);
-        while let Some((page, decoded, position)) = ahead.next().await {
+        while let Some((page, position)) = ahead.next().await {
             let page = page?;
             *pages = position;
             self.is_intact = false;
@@ -316,17 +319,19 @@ impl Build {
                 (self.scan, self.is_intact) = (None, true);
                 return Ok(());
             };
+            let count = page.rows as u64;
             if is_plain {
-                ingestion::add_page(writer, &columns, (&page, decoded), self.rows)?;
+                ingestion::add_page(writer, &columns, page, self.rows)?;
             } else {
                 let rows: SqlResult<_> = page
+                    .stored()
                     .iter()
                     .map(|(_, value)| crate::xmin::decode_row(&cx.open.txn, table, value))
                     .collect();
                 let rows = convert(cx, table, &self.recipe, rows?).await?;
                 (self.rows..).zip(&rows).try_for_each(|(number, row)| writer.add(row, number))?;
             }
-            self.rows += page.len() as u64;
+            self.rows += count;
             writer.make_room(interrupt).await?;
             self.is_intact = true;
             interrupt.give_way().await?;
@@ -451,8 +456,8 @@ impl Build {
     }
 }
 
-/// A result of [`Pages::next`], perhaps its decoded columns, and the position after it.
-type Page = (SqlResult<Option<Rows>>, Option<Vec<Datum>>, Pages);
+/// A result of [`Pages::next`], and the position after it.
+type Page = (SqlResult<Option<KeyPage>>, Pages);
 
 /// Reads the pages of one step and decodes their `columns` in a task of its own, while the caller
 /// encodes earlier ones.
@@ -461,20 +466,24 @@ fn read_ahead(
     mut pages: Pages,
     ts: Timestamp,
     columns: Option<Arc<KeyColumns>>,
-) -> UnboundedReceiver<Page> {
-    let (sender, receiver) = mpsc::unbounded();
+) -> Receiver<Page> {
+    let (mut sender, receiver) = mpsc::channel(STEP_PAGES);
     let (mut txn, env) = (pages::snapshot(&engine.db, ts), engine.env.clone());
     let read = async move {
-        for _ in 0..STEP_PAGES {
+        let deadline = env.clock.monotonic() + STEP_TIME;
+        for number in 0..STEP_PAGES_MAX {
+            if number >= STEP_PAGES && env.clock.monotonic() >= deadline {
+                return;
+            }
             let page = pages.next(&mut txn).await;
             // A page with a huge value ends the step, because the pages wait in memory.
             let is_last = !matches!(&page, Ok(Some(page)) if page.bytes() <= MAX_VALUE_BYTES);
-            let decoded = match (&page, &columns) {
-                // The caller meets an error again, in the order of the rows.
-                (Ok(Some(page)), Some(columns)) => columns.decode(page).ok(),
-                _ => None,
+            let decode = |page| match &columns {
+                Some(columns) => columns.decode(page),
+                None => KeyPage::from(page),
             };
-            if sender.unbounded_send((page, decoded, pages.clone())).is_err() || is_last {
+            let page = page.map(|page| page.map(decode));
+            if sender.send((page, pages.clone())).await.is_err() || is_last {
                 return;
             }
             // A yield would let the caller take turns with this task on one thread.

@@ -143,16 +143,22 @@ impl IndexWriter {
         interrupt.spend_bytes(self.sorter.bytes().saturating_mul(SCANS_PER_SORT))
     }
 
-    /// Empties the buffer into the temporary file or, if that is full, by a pass.
+    /// Empties the buffer into the temporary file or, if that is full, by a pass. Its memory may stay
+    /// allocated until [`IndexWriter::release`].
     pub(super) async fn spill(&mut self, pool: &Pool, interrupt: &Interrupt) -> SqlResult<()> {
         if self.sorter.runs() < MAX_RUNS {
             self.announce_sort(interrupt)?;
-            match self.sorter.spill(pool) {
+            match self.sorter.spill_in_place(pool) {
                 Err(error) if error.state == SqlState::CONFIGURATION_LIMIT_EXCEEDED => {}
                 spilled => return spilled,
             }
         }
         self.pass(interrupt).await
+    }
+
+    /// Frees the memory of an empty buffer.
+    pub(super) fn release(&mut self) {
+        self.sorter.release();
     }
 
     /// Hands all remaining entries to the ingester.

@@ -11,6 +11,29 @@ use txn::rows::Rows;
 
 use super::writer::BulkWriter;
 
+/// A page of stored rows on its way to [`KeyColumns::add`].
+pub struct KeyPage {
+    /// Empty if `values` has all that the indexes need.
+    stored: Rows,
+    /// The columns of all rows, row by row, or none.
+    values: Vec<Datum>,
+    /// The number of rows.
+    pub rows: usize,
+}
+
+impl KeyPage {
+    /// Returns the stored rows of a page that has not passed [`KeyColumns::decode`].
+    pub fn stored(&self) -> &Rows {
+        &self.stored
+    }
+}
+
+impl From<Rows> for KeyPage {
+    fn from(stored: Rows) -> Self {
+        KeyPage { rows: stored.len(), stored, values: Vec::new() }
+    }
+}
+
 /// The columns that the staged keys and new NOT NULL constraints need.
 pub struct KeyColumns {
     /// The table with its staged indexes. It keeps the columns' types loaded.
@@ -18,6 +41,8 @@ pub struct KeyColumns {
     /// Each column's position, and whether it must not be NULL.
     places: Vec<(usize, bool)>,
     decoder: RowDecoder,
+    /// A staged index has whole rows.
+    copies_rows: bool,
     /// Loads the large values that a page needs before it is added.
     pub loader: Loader,
 }
@@ -46,6 +71,7 @@ impl KeyColumns {
             table: table.clone(),
             places,
             loader,
+            copies_rows,
             decoder: RowDecoder::new(table, &wanted),
         }
     }
@@ -56,28 +82,35 @@ impl KeyColumns {
         !self.places.iter().map(form).any(|form| matches!(form, Form::Array | Form::Record))
     }
 
-    /// Returns the values of all rows of a page, row by row.
-    pub fn decode(&self, page: &Rows) -> SqlResult<Vec<Datum>> {
+    /// Decodes a page in advance. That frees its rows, unless an index needs them.
+    pub fn decode(&self, page: Rows) -> KeyPage {
         let mut values = Vec::with_capacity(page.len() * self.places.len());
-        page.iter().try_for_each(|(_, stored)| self.decoder.append(stored, &mut values))?;
-        Ok(values)
+        let decoded =
+            page.iter().try_for_each(|(_, stored)| self.decoder.append(stored, &mut values));
+        // `add` meets the error again, in the order of the rows.
+        if decoded.is_err() || values.is_empty() {
+            return page.into();
+        }
+        let rows = page.len();
+        KeyPage { stored: if self.copies_rows { page } else { Rows::default() }, values, rows }
     }
 
-    /// Adds a page, with the result of [`KeyColumns::decode`] if that is known. `first` is the number
-    /// of its first row. Stops at a forbidden NULL, and returns the name of its column.
+    /// Adds a page. `first` is the number of its first row. Stops at a forbidden NULL, and returns
+    /// the name of its column.
     pub fn add(
         &self,
         writer: &mut BulkWriter,
-        (page, decoded): (&Rows, Option<Vec<Datum>>),
+        KeyPage { stored, mut values, rows }: KeyPage,
         first: u64,
     ) -> SqlResult<Option<&str>> {
         let mut row = vec![Datum::Null; self.table.columns.len()];
-        let (mut values, mut next) = (decoded.unwrap_or_default(), 0);
-        for (number, (_, stored)) in (first..).zip(page.iter()) {
+        let (mut unread, mut next) = (stored.iter(), 0);
+        for number in first..first + rows as u64 {
+            let stored = unread.next().map(|(_, stored)| stored);
             if next == values.len() {
                 values.clear();
                 next = 0;
-                self.decoder.append(stored, &mut values)?;
+                self.decoder.append(stored.unwrap_or_default(), &mut values)?;
             }
             for &(at, is_required) in &self.places {
                 std::mem::swap(&mut row[at], &mut values[next]);
@@ -86,7 +119,7 @@ impl KeyColumns {
                     return Ok(Some(&self.table.columns[at].name));
                 }
             }
-            writer.add_stored(&row, Some(stored), number)?;
+            writer.add_stored(&row, stored, number)?;
         }
         Ok(None)
     }

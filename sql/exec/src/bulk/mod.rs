@@ -20,7 +20,7 @@ mod writer;
 
 pub use copier::copy_staged;
 pub use inserter::Inserter;
-pub use key_columns::KeyColumns;
+pub use key_columns::{KeyColumns, KeyPage};
 pub use load::{Load, Phase, Stager};
 pub(crate) use sorted_writer::SortedWriter;
 pub use sorter::{EntrySorter, Merge, Record};

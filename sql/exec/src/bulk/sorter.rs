@@ -61,6 +61,19 @@ struct Slot {
     offset: usize,
 }
 
+/// Call before reading each of the `unread` slots. It touches several records at once, which overlaps
+/// their cache misses.
+#[inline]
+fn touch(packed: &[u8], unread: &[Slot]) {
+    if unread.len().is_multiple_of(TOUCHED) {
+        // Even a short record often continues in the next cache line.
+        let ahead = unread.iter().take(TOUCHED);
+        let lines = ahead.flat_map(|slot| [slot.offset, slot.offset + 3 * HEADER_BYTES]);
+        let bytes = lines.filter_map(|at| packed.get(at));
+        std::hint::black_box(bytes.fold(0, |all, byte| all ^ byte));
+    }
+}
+
 /// The offset and length of a block in the temporary file.
 type Block = (u64, usize);
 
@@ -113,6 +126,20 @@ impl EntrySorter {
     /// Moves the buffered records to a run in the temporary file. After an error they are still
     /// buffered, and only [`EntrySorter::take_sorted`] may follow.
     pub fn spill(&mut self, pool: &Pool) -> SqlResult<()> {
+        self.spill_in_place(pool)?;
+        self.release();
+        Ok(())
+    }
+
+    /// Frees the memory of an empty buffer.
+    pub(super) fn release(&mut self) {
+        if self.slots.is_empty() {
+            (self.buffer, self.slots) = (Vec::new(), Vec::new());
+        }
+    }
+
+    /// Like [`EntrySorter::spill`], but keeps the memory for the next run.
+    pub(super) fn spill_in_place(&mut self, pool: &Pool) -> SqlResult<()> {
         self.sort();
         let file = match &mut self.file {
             Some(file) => file,
@@ -120,6 +147,7 @@ impl EntrySorter {
         };
         let (mut run, mut block) = (Vec::new(), Vec::new());
         for (at, slot) in self.slots.iter().enumerate() {
+            touch(&self.buffer, &self.slots[at..]);
             Record::read(&self.buffer[slot.offset..]).write(&mut block);
             if block.len() >= BLOCK_BYTES || at + 1 == self.slots.len() {
                 run.push((file.append(&block)?, block.len()));
@@ -128,7 +156,8 @@ impl EntrySorter {
             }
         }
         self.runs.push(run);
-        (self.buffer, self.slots) = (Vec::new(), Vec::new());
+        self.buffer.clear();
+        self.slots.clear();
         Ok(())
     }
 
@@ -170,15 +199,7 @@ impl Cursor {
     fn advance(&mut self, file: Option<&TempFile>) -> SqlResult<bool> {
         match &mut self.source {
             Source::Memory(slots) => {
-                // Touching several records at once overlaps their cache misses.
-                if slots.len().is_multiple_of(TOUCHED) {
-                    let ahead = slots.as_slice().iter().take(TOUCHED);
-                    // Even a short record often continues in the next cache line.
-                    let lines =
-                        ahead.flat_map(|slot| [slot.offset, slot.offset + 3 * HEADER_BYTES]);
-                    let bytes = lines.filter_map(|at| self.packed.get(at));
-                    std::hint::black_box(bytes.fold(0, |all, byte| all ^ byte));
-                }
+                touch(&self.packed, slots.as_slice());
                 let Some(slot) = slots.next() else { return Ok(false) };
                 self.offset = slot.offset;
             }

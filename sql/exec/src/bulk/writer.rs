@@ -90,6 +90,8 @@ pub struct BulkWriter {
     value: Vec<u8>,
     pool: Pool,
     held: Reservation,
+    /// The size of a spilled buffer that is being filled again.
+    kept: usize,
 }
 
 impl BulkWriter {
@@ -103,7 +105,8 @@ impl BulkWriter {
             keys.push((prefix, prefix_len));
         }
         let (db, value) = (db.clone(), Vec::new());
-        BulkWriter { db, table, indexes, keys, fence: None, value, held: pool.reserve(), pool }
+        let held = pool.reserve();
+        BulkWriter { db, table, indexes, keys, fence: None, value, pool, held, kept: 0 }
     }
 
     /// Prepares a new writer for some of the rows, whose entries another attempt may also write. A
@@ -213,12 +216,21 @@ impl BulkWriter {
         }
         loop {
             let bytes = self.indexes.iter().map(|(_, writer)| writer.buffered_bytes()).sum();
-            if !self.pool.should_spill(bytes) && self.held.set(bytes).is_ok() {
+            if !self.pool.should_spill(bytes) && self.held.set(self.kept.max(bytes)).is_ok() {
                 return Ok(());
             }
+            // The only buffer would grow to the same size again, with a fault for each page. It stays
+            // charged, and is freed by the first spill that a shortage causes.
+            let keeps = self.indexes.len() == 1
+                && !self.pool.must_spill(bytes)
+                && self.held.set(self.kept.max(bytes)).is_ok();
+            self.kept = if keeps { self.kept.max(bytes) } else { 0 };
             let largest = self.indexes.iter_mut().max_by_key(|(_, writer)| writer.buffered_bytes());
             let Some((_, writer)) = largest.filter(|_| bytes > 0) else { return Ok(()) };
             writer.spill(&self.pool, interrupt).await?;
+            if !keeps {
+                self.indexes.iter_mut().for_each(|(_, writer)| writer.release());
+            }
         }
     }
 
@@ -235,6 +247,7 @@ impl BulkWriter {
             writer.pass(interrupt).await?;
         }
         self.held.clear();
+        self.kept = 0;
         let mut ts = source.read_ts();
         for (index, writer) in &mut self.indexes {
             let ingested = writer.flush().await?;

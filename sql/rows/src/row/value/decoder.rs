@@ -4,7 +4,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TypeId};
 
-use super::{Encoded, INT4, INT8, Projection, decode_datum, missing};
+use super::{Encoded, INT4, INT8, Projection, TIMESTAMP, TIMESTAMPTZ, decode_datum, missing};
 
 /// Some columns of a table.
 pub struct RowDecoder {
@@ -44,6 +44,8 @@ fn common(value: Encoded<'_>) -> Option<Datum> {
     match *value.0.first()? {
         INT4 => value.integer()?.try_into().ok().map(Datum::Int4),
         INT8 => value.integer().map(Datum::Int8),
+        TIMESTAMP => value.integer().map(Datum::Timestamp),
+        TIMESTAMPTZ => value.integer().map(Datum::TimestampTz),
         _ => value.text().map(Datum::text),
     }
 }
