@@ -84,6 +84,15 @@ fn timed(server: &Server, statement: &str) -> Result<(f64, String)> {
     }
 }
 
+/// Waits for both servers' background work, so that neither disturbs the next measurement. The engine
+/// puts off some compactions until a load has paused for two seconds.
+fn settle(target: &Server, peer: &Server) -> Result<()> {
+    wait_until_idle(target, peer)?;
+    std::thread::sleep(Duration::from_secs(3));
+    // One wait is bounded, and shorter than the compactions after a large load.
+    (0..3).try_for_each(|_| wait_until_idle(target, peer))
+}
+
 /// Returns `NAME/SERVER` in seconds, the rates as `mix/SERVER`, and the target's `first write`.
 pub(super) fn five_million(options: &Options, directory: &Path) -> Result<Measurements> {
     let scale = options.scaled(FIVE_MILLION_SCALE);
@@ -96,7 +105,7 @@ pub(super) fn five_million(options: &Options, directory: &Path) -> Result<Measur
         let mut both = [0.0; 2];
         for (at, (label, server)) in [("target", &target), ("peer", &peer)].into_iter().enumerate()
         {
-            wait_until_idle(&target, &peer)?;
+            settle(&target, &peer)?;
             both[at] = seconds(server)?;
             measured.set(format!("{name}/{label}"), both[at]);
         }
@@ -124,7 +133,7 @@ pub(super) fn five_million(options: &Options, directory: &Path) -> Result<Measur
     }
     compare("CPU time of a COPY", &mut |server| copy_among(options, server, directory))?;
 
-    wait_until_idle(&target, &peer)?;
+    settle(&target, &peer)?;
     let ((line, seconds), threads) = (mix(options, 6), ThreadTimes::of(&target)?);
     let rates = report::parse(&workload(options, &line, &target, Some(&peer))?)?;
     measured.nest("threads", threads.report(&target, rates.get("target")? * f64::from(seconds))?);
@@ -151,7 +160,7 @@ fn copy_among(options: &Options, server: &Server, directory: &Path) -> Result<f6
         "INSERT INTO among SELECT 2 * n, n % 1000, 'customer ' || n FROM generate_series(1, {rows}) n"
     ))?;
     server.root.sql("ANALYZE among")?;
-    wait_until_idle(server, server)?;
+    settle(server, server)?;
     let before = server.cpu_seconds()?;
     server.root.sql(&format!("\\copy among FROM '{}'", file.display()))?;
     wait_until_idle(server, server)?;
