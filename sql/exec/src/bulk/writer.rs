@@ -215,15 +215,15 @@ impl BulkWriter {
         }
         loop {
             let bytes = self.indexes.iter().map(|(_, writer)| writer.buffered_bytes()).sum();
-            if !self.pool.should_spill(bytes) && self.held.set(self.kept.max(bytes)).is_ok() {
+            let is_alone = self.indexes.len() == 1;
+            let charged = if is_alone { self.kept.max(bytes) } else { self.kept + bytes };
+            if !self.pool.should_spill(bytes) && self.held.set(charged).is_ok() {
                 return Ok(());
             }
             // The only buffer would grow to the same size again, with a fault for each page. It stays
             // charged, and is freed by the first spill that a shortage causes.
-            let keeps = self.indexes.len() == 1
-                && !self.pool.must_spill(bytes)
-                && self.held.set(self.kept.max(bytes)).is_ok();
-            self.kept = if keeps { self.kept.max(bytes) } else { 0 };
+            let keeps = is_alone && !self.pool.must_spill(bytes) && self.held.set(charged).is_ok();
+            self.kept = if keeps { charged } else { 0 };
             let largest = self.indexes.iter_mut().max_by_key(|(_, writer)| writer.buffered_bytes());
             let Some((_, writer)) = largest.filter(|_| bytes > 0) else { return Ok(()) };
             writer.spill(&self.pool, interrupt).await?;
