@@ -16,7 +16,6 @@ use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Db, TxnError};
 use txn::ingest::{Checksum, Existing, IngestError, IngestOptions, Ingested, Ingester, RunSource};
 
-use super::read_back::Cuts;
 use super::sorter::{EntrySorter, Record};
 
 /// Maximum runs in one merge.
@@ -54,7 +53,6 @@ pub(super) struct IndexWriter {
     is_exclusive: bool,
     /// The count and checksum of all entries, taken before they are sorted.
     pub(super) totals: (u64, Checksum),
-    pub(super) cuts: Cuts,
     /// The entry of the earliest row that is known to repeat a key. Repeats are not ingested.
     pub(super) duplicate: Option<RowEntry>,
 }
@@ -77,7 +75,6 @@ impl IndexWriter {
             highest: Vec::new(),
             is_exclusive: false,
             totals: Default::default(),
-            cuts: Cuts::default(),
             duplicate: None,
         }
     }
@@ -109,7 +106,6 @@ impl IndexWriter {
         self.is_exclusive |= exclusive;
         self.totals.0 += 1;
         self.totals.1.add(key, value);
-        self.cuts.note(key, self.totals.0);
         let ascends = self.ascending.as_ref().is_some_and(|last| &last[..] < key);
         // Once a pass has sent the first ascending keys, the following ones skip the sorter.
         if ascends && !self.highest.is_empty() {
@@ -143,16 +139,22 @@ impl IndexWriter {
         interrupt.spend_bytes(self.sorter.bytes().saturating_mul(SCANS_PER_SORT))
     }
 
-    /// Empties the buffer into the temporary file or, if that is full, by a pass.
+    /// Empties the buffer into the temporary file or, if that is full, by a pass. Its memory may stay
+    /// allocated until [`IndexWriter::release`].
     pub(super) async fn spill(&mut self, pool: &Pool, interrupt: &Interrupt) -> SqlResult<()> {
         if self.sorter.runs() < MAX_RUNS {
             self.announce_sort(interrupt)?;
-            match self.sorter.spill(pool) {
+            match self.sorter.spill_in_place(pool) {
                 Err(error) if error.state == SqlState::CONFIGURATION_LIMIT_EXCEEDED => {}
                 spilled => return spilled,
             }
         }
         self.pass(interrupt).await
+    }
+
+    /// Frees the memory of an empty buffer.
+    pub(super) fn release(&mut self) {
+        self.sorter.release();
     }
 
     /// Hands all remaining entries to the ingester.

@@ -13,14 +13,13 @@ mod index_writer;
 mod inserter;
 mod key_columns;
 mod load;
-mod read_back;
 mod sorted_writer;
 mod sorter;
 mod writer;
 
 pub use copier::copy_staged;
 pub use inserter::Inserter;
-pub use key_columns::KeyColumns;
+pub use key_columns::{KeyColumns, KeyPage};
 pub use load::{Load, Phase, Stager};
 pub(crate) use sorted_writer::SortedWriter;
 pub use sorter::{EntrySorter, Merge, Record};

@@ -1,4 +1,4 @@
-//! Turns rows into the entries of staged indexes, and validates what was stored.
+//! Turns rows into the entries of staged indexes, and validates what was acknowledged.
 
 use std::sync::Arc;
 
@@ -11,13 +11,12 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::Datum;
+use txn::Timestamp;
 use txn::db::{Db, Txn};
 use txn::ingest::{Checksum, RunSource};
 use txn::version::NodeVersion;
-use txn::{Env, Timestamp};
 
 use super::index_writer::IndexWriter;
-use super::read_back;
 use crate::store::{self, Entry};
 
 /// Returns a row's entries in an index. Bulk work accepts any number, with distinct keys.
@@ -90,6 +89,8 @@ pub struct BulkWriter {
     value: Vec<u8>,
     pool: Pool,
     held: Reservation,
+    /// The size of a spilled buffer that is being filled again.
+    kept: usize,
 }
 
 impl BulkWriter {
@@ -103,7 +104,8 @@ impl BulkWriter {
             keys.push((prefix, prefix_len));
         }
         let (db, value) = (db.clone(), Vec::new());
-        BulkWriter { db, table, indexes, keys, fence: None, value, held: pool.reserve(), pool }
+        let held = pool.reserve();
+        BulkWriter { db, table, indexes, keys, fence: None, value, pool, held, kept: 0 }
     }
 
     /// Prepares a new writer for some of the rows, whose entries another attempt may also write. A
@@ -213,12 +215,21 @@ impl BulkWriter {
         }
         loop {
             let bytes = self.indexes.iter().map(|(_, writer)| writer.buffered_bytes()).sum();
-            if !self.pool.should_spill(bytes) && self.held.set(bytes).is_ok() {
+            let is_alone = self.indexes.len() == 1;
+            let charged = if is_alone { self.kept.max(bytes) } else { self.kept + bytes };
+            if !self.pool.should_spill(bytes) && self.held.set(charged).is_ok() {
                 return Ok(());
             }
+            // The only buffer would grow to the same size again, with a fault for each page. It stays
+            // charged, and is freed by the first spill that a shortage causes.
+            let keeps = is_alone && !self.pool.must_spill(bytes) && self.held.set(charged).is_ok();
+            self.kept = if keeps { charged } else { 0 };
             let largest = self.indexes.iter_mut().max_by_key(|(_, writer)| writer.buffered_bytes());
             let Some((_, writer)) = largest.filter(|_| bytes > 0) else { return Ok(()) };
             writer.spill(&self.pool, interrupt).await?;
+            if !keeps {
+                self.indexes.iter_mut().for_each(|(_, writer)| writer.release());
+            }
         }
     }
 
@@ -235,6 +246,7 @@ impl BulkWriter {
             writer.pass(interrupt).await?;
         }
         self.held.clear();
+        self.kept = 0;
         let mut ts = source.read_ts();
         for (index, writer) in &mut self.indexes {
             let ingested = writer.flush().await?;
@@ -253,26 +265,6 @@ impl BulkWriter {
         let txn = if has_rows { &mut staged } else { source };
         let row = row_of_entry(&self.table, &index, (&entry.key, &entry.value), txn).await?;
         Ok(Err(Box::new(Duplicate { index, row, number: entry.row })))
-    }
-
-    /// Reads the finished secondary indexes at `ts` and compares them with the rows that were
-    /// added. The rows themselves are much larger, and are checked only as acknowledged (BULK-2).
-    #[txn::boxed]
-    pub async fn verify(
-        &mut self,
-        env: &Env,
-        ts: Timestamp,
-        interrupt: &Interrupt,
-    ) -> SqlResult<()> {
-        for (index, writer) in &mut self.indexes {
-            if self.table.holds_rows(index) {
-                continue;
-            }
-            let parts = writer.cuts.divide(row::index_span(self.table.place(), index.id));
-            let stored = read_back::totals((env, &self.db), parts, ts, interrupt).await?;
-            check_totals(index, writer.totals, stored)?;
-        }
-        Ok(())
     }
 }
 
