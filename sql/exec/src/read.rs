@@ -94,6 +94,13 @@ impl ReadMode {
     pub(crate) fn of_entries(self, table: &TableDescriptor, index: &IndexDescriptor) -> Self {
         match self {
             ReadMode::Locked(_) if !table.holds_rows(index) => ReadMode::Plain,
+            // An update that deletes an entry may admit FOR KEY SHARE, so only the row can tell.
+            ReadMode::Looking(lock)
+                if !table.holds_rows(index)
+                    && lock.strength == sql_plan::LockStrength::KeyShare =>
+            {
+                ReadMode::Looking(RowLock { policy: WaitPolicy::Block, ..lock })
+            }
             how => how,
         }
     }

@@ -615,3 +615,26 @@ async fn a_locking_query_sees_all_or_none_of_a_commit_before_it_sends_rows() {
     let has = |id: &str| output.lines.iter().any(|line| line == id);
     assert_eq!(has("2"), has("5000"), "{:?}", output.lines);
 }
+
+#[tokio::test(start_paused = true)]
+async fn for_key_share_skips_no_row_whose_index_entry_a_stored_update_has_moved() {
+    let config = Config { flush_keys: 0, flush_locks: 0, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let [writer, reader] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(writer, "create table t (id int primary key, n int, m int); create index on t (n)").await;
+    ok(writer, "insert into t values (1, 0, 0), (2, 0, 0)").await;
+    ok(writer, "begin isolation level read committed; update t set n = 1 where id = 1").await;
+    ok(writer, "delete from t where id = 2").await;
+    pause(100).await;
+    ok(reader, "set default_transaction_isolation = 'read committed'").await;
+    for query in [
+        "select id from t where n = 0",
+        "select id from t where n = 0 order by id + m limit 1",
+        "select id from t, lateral (select n + m) s where n = 0",
+    ] {
+        for (strength, found) in [("key share", &["1"][..]), ("share", &[])] {
+            let text = format!("{query} for {strength} of t skip locked");
+            assert_eq!(rows(reader, &text).await, found, "{text}");
+        }
+    }
+}
