@@ -24,6 +24,8 @@
 //!   whose rows the next attempt may not select.
 //! - MOVES-8. A statement that may have been held up since its snapshot does not wait for the key
 //!   of a row that is already deleted or replaced.
+//! - MOVES-9. The wait for one key of a batch holds up the others. A batch therefore looks for such a
+//!   deletion after its first round of waiting for each key, which spares the short waits for busy rows.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -179,6 +181,11 @@ pub(crate) fn may_be_stale(lock: RowLock, run: &Run<'_>) -> bool {
     lock.policy != WaitPolicy::Skip
         && skips_replaced(lock, run)
         && (run.shared.is_paused || run.txn.is_snapshot_behind() || run.shared.pace.may_wait())
+}
+
+/// True if MOVES-9 applies to a batch.
+pub(crate) fn may_go_stale(keys: &[Bytes], lock: RowLock, run: &Run<'_>) -> bool {
+    keys.len() > 1 && lock.policy == WaitPolicy::Block && skips_replaced(lock, run)
 }
 
 /// Returns unlocked keys whose rows were certainly deleted or replaced after the snapshot (MOVES-8).

@@ -354,3 +354,49 @@ async fn a_fetch_waits_for_a_transaction_that_has_just_stored_a_replacement() {
         ok(reader, "commit").await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_does_not_wait_for_a_row_that_was_replaced_during_its_wait_for_another() {
+    let engine = engine(&LocalCluster::new());
+    let [holder, writer, waiter] = &mut *Box::new([(); 3].map(|()| session(&engine)));
+    let cursor = "declare c cursor for select id from t for update; fetch all c";
+    for statement in ["update t set n = 1 returning id", "delete from t where n = 0", cursor] {
+        refill(writer).await;
+        ok(waiter, &format!("set lock_timeout = '3s'; {BEGIN}")).await;
+        ok(holder, &format!("{BEGIN}; select from t where id = 1 for update")).await;
+        let others = async {
+            pause(500).await;
+            ok(writer, "delete from t where id = 3; insert into t values (3, 0)").await;
+            ok(writer, &format!("{BEGIN}; update t set n = 5 where id = 3")).await;
+            ok(holder, "commit").await
+        };
+        let output = tokio::join!(Box::pin(ok(waiter, statement)), Box::pin(others)).0;
+        assert!(output.last().unwrap().ends_with(" 2"), "{statement}: {output:?}");
+        ok(waiter, "commit").await;
+        ok(writer, "commit").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_keeps_its_place_in_the_queue_and_its_lock_timeout() {
+    let engine = engine(&LocalCluster::new());
+    let [holder, first, second] = &mut *Box::new([(); 3].map(|()| session(&engine)));
+    refill(holder).await;
+    ok(holder, &format!("{BEGIN}; select from t where id = 1 for update")).await;
+    ok(first, &format!("{BEGIN}; set local lock_timeout = '400ms'")).await;
+    let began = tokio::time::Instant::now();
+    assert_eq!(state(first, "update t set n = 1").await, "55P03");
+    assert!((400..500).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+    ok(first, "rollback").await;
+    let late = async {
+        pause(100).await;
+        ok(second, &format!("{BEGIN}; update t set n = n * 10 where id = 1; commit")).await
+    };
+    let commit = async {
+        pause(550).await;
+        ok(holder, "commit").await
+    };
+    let early = format!("{BEGIN}; update t set n = n + 1; commit");
+    tokio::join!(Box::pin(ok(first, &early)), Box::pin(late), Box::pin(commit));
+    assert_eq!(rows(holder, "select n from t where id = 1").await, ["10"]);
+}

@@ -132,8 +132,8 @@ pub use snapshot::{SnapshotScope, StatementSnapshot};
 pub use sorted::TakenKey;
 pub(crate) use state::new_id;
 pub use tentative::TentativeLocks;
-pub use wait::LockWaitObserver;
 pub(crate) use wait::report_wait;
+pub use wait::{LockWaitObserver, SuspendedWait};
 
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadSeries, Row, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
@@ -787,6 +787,7 @@ impl Txn {
     /// Fails the transaction if `result` requires a restart (TXN-4).
     fn settle<T>(&mut self, result: Result<T, TxnError>) -> Result<T, TxnError> {
         self.deselect_snapshot();
+        self.waits.resumed = None;
         let operation = std::mem::take(&mut self.operation);
         if let Err(error) = &result
             && error.is_retry()

@@ -684,6 +684,9 @@ impl Txn {
             }
             if wait.note(&answer.response, self.sender.env.clock.monotonic()) {
                 wait.turn();
+                if lock.is_some() && self.waits.suspends(&wait) {
+                    return Err(TxnError::Locked);
+                }
                 self.enter_wait_graph(&mut wait);
                 // The operation timeout detects a range that does not answer. This one has
                 // answered, so a lock wait must not use it up.

@@ -14,6 +14,8 @@
 //!   that finds the stand-in aborted therefore says nothing about the transaction's later writes.
 //! - TXN-WAIT-4. A transaction that waits for a separate one of its session has an edge to it,
 //!   because the waiters of its own locks depend on that one too.
+//! - TXN-WAIT-5. A read that is *suspended*, so that its caller can reconsider a key, keeps its place
+//!   in the queue and the start of its wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +26,12 @@ use kv::mutant::Mutant;
 
 use super::Txn;
 use super::error::TxnError;
+use super::row_lock::RowLock;
 use super::sender::{Sender, request};
 use super::state::new_id;
-use crate::api::{BatchRequest, BatchResponse, ErrorKind, RequestKind, Ticket, TxnMeta, Wait};
+use crate::api::{
+    BatchRequest, BatchResponse, ErrorKind, RequestKind, Ticket, TxnMeta, Wait, WaitPolicy,
+};
 
 /// Lets a layer with waits of its own take part in deadlock detection.
 pub trait LockWaitObserver: Send + Sync {
@@ -49,11 +54,32 @@ pub(super) struct WaitOptions {
     pub(super) is_victim: bool,
     /// The wait that the statement began on another node, and its start.
     pub(super) inherited: Option<Box<(Ticket, Duration)>>,
+    /// The wait that [`Txn::get_many_or_suspend`] resumes. `Txn::settle` resets it.
+    pub(super) resumed: Option<SuspendedWait>,
     /// See [`Txn::stop_waiting_when`].
     is_cancelled: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
+/// The place of a locking read in a key's queue (TXN-WAIT-5). The default has none.
+#[derive(Default)]
+pub struct SuspendedWait(BTreeMap<Bytes, (u64, Duration)>);
+
+impl SuspendedWait {
+    /// Returns the awaited key.
+    pub fn key(&self) -> Option<&Bytes> {
+        self.0.keys().next()
+    }
+}
+
 impl WaitOptions {
+    /// Returns whether a locking read must be suspended, because it waits for a new key.
+    pub(super) fn suspends(&mut self, wait: &LockWait) -> bool {
+        let is_new = |it: &&mut SuspendedWait| !it.0.keys().eq(wait.last.keys());
+        let Some(resumed) = self.resumed.as_mut().filter(is_new) else { return false };
+        resumed.0.clone_from(&wait.last);
+        true
+    }
+
     /// Returns whether `error` is a deadlock that fails only the statement.
     pub(super) fn survives(&mut self, error: &TxnError) -> bool {
         self.is_victim = self.survives_deadlocks && matches!(error, TxnError::Deadlock { .. });
@@ -69,6 +95,7 @@ impl WaitOptions {
             survives_deadlocks: false,
             is_victim: false,
             inherited: None,
+            resumed: None,
             is_cancelled: None,
         }
     }
@@ -88,7 +115,8 @@ pub(super) struct LockWait {
 impl LockWait {
     /// Begins an operation that keeps the statement's place in a queue, if it meets the same lock.
     pub(super) fn resuming(options: &WaitOptions) -> Self {
-        LockWait { inherited: options.inherited.clone(), ..LockWait::default() }
+        let last = options.resumed.as_ref().map(|it| it.0.clone()).unwrap_or_default();
+        LockWait { last, inherited: options.inherited.clone(), ..LockWait::default() }
     }
 
     /// Records a response. Returns true if it is `Waiting`.
@@ -210,6 +238,27 @@ impl Txn {
             && !self.mutation(Mutant::ReaderOutsideWaitGraph)
         {
             wait.stand_in = Some((new_id(&self.sender.env), key));
+        }
+    }
+
+    /// Like [`Txn::get_many_locked`], but returns `None` once it has waited a round for another key
+    /// than that of `wait`, which then names the new one. Some keys may stay locked.
+    #[kv::boxed]
+    pub async fn get_many_or_suspend(
+        &mut self,
+        keys: &[Bytes],
+        lock: RowLock,
+        wait: &mut SuspendedWait,
+    ) -> Result<Option<Vec<Option<Bytes>>>, TxnError> {
+        self.ensure_writes()?;
+        keys.iter().try_for_each(|key| self.ready(key))?;
+        self.set_visible_sequence(self.statement.pinned);
+        self.waits.resumed = Some(std::mem::take(wait));
+        let read = self.read_keys(keys, Some(lock), None).await;
+        *wait = self.waits.resumed.take().unwrap_or_default();
+        match self.settle(read) {
+            Err(TxnError::Locked) if lock.policy == WaitPolicy::Block => Ok(None),
+            read => read.map(|read| Some(read.values)),
         }
     }
 

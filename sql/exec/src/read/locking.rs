@@ -4,13 +4,14 @@
 //! that it writes. The statement would then see all the writes of a transaction that it has waited
 //! for. It therefore first tries without waiting, and reads the rows at its snapshot if that fails.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use sql_plan::{LockStrength, RowLock};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
-use txn::db::{self, LockBatch, TxnError, WaitPolicy};
+use txn::db::{self, LockBatch, SuspendedWait, TxnError, WaitPolicy};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -127,7 +128,7 @@ async fn lock_wanted(
     let reads = source.needs_read(lock) && without_wait(wanted, run).is_some();
     let may_be_stale = moves::may_be_stale(lock, run);
     if !reads && !may_be_stale {
-        return lock_except(keys, &skipped, wanted, run).await.or_sql();
+        return await_locks(keys, skipped, lock, run).await;
     }
     let at_once = db::RowLock { policy: WaitPolicy::Error, ..wanted };
     match lock_except(keys, &skipped, at_once, run).await {
@@ -146,7 +147,7 @@ async fn lock_wanted(
         deleted = Box::pin(moves::find_deleted(keys, run)).await?;
         skipped.extend(deleted.iter().cloned());
     }
-    let values = lock_except(keys, &skipped, wanted, run).await.or_sql()?;
+    let values = await_locks(keys, skipped, lock, run).await?;
     if let Some(batch) = batch {
         // The first request may have locked them.
         run.txn.release_keys(batch, deleted.into_iter().collect()).await;
@@ -157,6 +158,32 @@ async fn lock_wanted(
     Ok(values)
 }
 
+/// Like [`lock_except`], and also skips the keys that lose their rows meanwhile (MOVES-9).
+async fn await_locks(
+    keys: &[Bytes],
+    mut skipped: BTreeSet<Bytes>,
+    lock: RowLock,
+    run: &mut Run<'_>,
+) -> SqlResult<Vec<Option<Bytes>>> {
+    let (wanted, mut wait) = (store::txn_lock(lock), SuspendedWait::default());
+    if !moves::may_go_stale(keys, lock, run) {
+        return lock_except(keys, &skipped, wanted, run).await.or_sql();
+    }
+    loop {
+        let rest = except(keys, &skipped);
+        let values = run.txn.get_many_or_suspend(&rest, wanted, &mut wait).await.or_sql()?;
+        if let Some(values) = values {
+            return Ok(with_absent(keys, &skipped, values));
+        }
+        let awaited = Vec::from_iter(wait.key().cloned());
+        let deleted = Box::pin(moves::find_deleted(&awaited, run)).await?;
+        if !deleted.is_empty() {
+            skipped.extend(deleted);
+            wait = SuspendedWait::default();
+        }
+    }
+}
+
 /// Locks and reads keys. The `skipped` ones count as absent.
 async fn lock_except(
     keys: &[Bytes],
@@ -164,13 +191,29 @@ async fn lock_except(
     lock: db::RowLock,
     run: &mut Run<'_>,
 ) -> Result<Vec<Option<Bytes>>, TxnError> {
-    if skipped.is_empty() {
-        return run.txn.get_many_locked(keys, lock).await;
+    let values = run.txn.get_many_locked(&except(keys, skipped), lock).await?;
+    Ok(with_absent(keys, skipped, values))
+}
+
+fn except<'k>(keys: &'k [Bytes], skipped: &BTreeSet<Bytes>) -> Cow<'k, [Bytes]> {
+    match skipped.is_empty() {
+        true => Cow::Borrowed(keys),
+        false => keys.iter().filter(|key| !skipped.contains(*key)).cloned().collect(),
     }
-    let rest: Vec<Bytes> = keys.iter().filter(|key| !skipped.contains(*key)).cloned().collect();
-    let mut values = run.txn.get_many_locked(&rest, lock).await?.into_iter();
+}
+
+/// Returns a value for each key, given the values of those that are not `skipped`.
+fn with_absent(
+    keys: &[Bytes],
+    skipped: &BTreeSet<Bytes>,
+    values: Vec<Option<Bytes>>,
+) -> Vec<Option<Bytes>> {
+    if skipped.is_empty() {
+        return values;
+    }
+    let mut values = values.into_iter();
     let value = |key: &Bytes| if skipped.contains(key) { None } else { values.next().flatten() };
-    Ok(keys.iter().map(value).collect())
+    keys.iter().map(value).collect()
 }
 
 /// Locks and reads the first `limit` rows of a span. Also returns the last key that it has examined,
