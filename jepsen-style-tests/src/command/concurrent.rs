@@ -28,6 +28,9 @@ pub(crate) struct Concurrent {
     /// The size of the clusters. By default one and three in turn, or three with --faults.
     #[arg(long, value_parser = value_parser!(u64).range(1..=5))]
     nodes: Option<u64>,
+    /// The number of sessions in each schedule. By default two to four.
+    #[arg(long, value_parser = value_parser!(u8).range(2..=4))]
+    sessions: Option<u8>,
     /// A superuser's URL for PostgreSQL 15. The run creates a temporary database and the role
     /// harness_tenant there. Without it, only constraints, indexes, locks and errors are checked.
     #[arg(long, value_name = "URL")]
@@ -51,7 +54,7 @@ pub(crate) struct Concurrent {
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Run these scripts instead of random ones.
-    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "first", "schedules", "seconds", "nodes", "faults", "out"])]
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "first", "schedules", "seconds", "nodes", "sessions", "faults", "out"])]
     replay: Vec<PathBuf>,
     /// Switch on a deliberate bug, to see whether the checks find it.
     #[arg(long, value_parser = super::sim::parse_mutant)]
@@ -119,7 +122,8 @@ fn replay(args: &Concurrent, tester: &mut Tester, counts: &mut Counts) -> Result
 
 fn search(args: &Concurrent, tester: &mut Tester, counts: &mut Counts) -> Result<usize> {
     let Concurrent { seed, first, nodes, faults: has_faults, seconds, .. } = *args;
-    let series = Series { seed, nodes, compares: args.postgres.is_some(), has_faults };
+    let sessions = args.sessions.map(usize::from);
+    let series = Series { seed, nodes, sessions, compares: args.postgres.is_some(), has_faults };
     let schedules = args.schedules.unwrap_or(if seconds.is_some() { u64::MAX } else { 1_000 });
     let (began, end) = (Instant::now(), first.saturating_add(schedules));
     let (mut groups, mut examples) = (BTreeMap::<String, Vec<u64>>::new(), Vec::new());

@@ -5,6 +5,7 @@
 
 use anyhow::Result;
 
+use super::schema::ROWS;
 use super::script::{DECLARE, Definition, Script, transactions};
 use super::trace::{Failure, Outcome, Problem, Trace};
 use super::verdict::{KEY_COLUMNS, Verdict};
@@ -21,12 +22,14 @@ pub(super) type Comparison<'a> = &'a mut dyn FnMut(&Script) -> Result<(Verdict, 
 type Variants = fn(&Difference<'_>) -> Vec<Script>;
 
 /// All the choices that PostgreSQL is free to make in another way.
-const CHOICES: [(&str, Variants); 5] = [
+const CHOICES: [(&str, Variants); 7] = [
     ("a slower statement", slower_statements),
     ("the version under FOR KEY SHARE", key_share_versions),
     ("locks on rows that are not returned", fewer_locks),
+    ("the order of a join's locks", join_orders),
     ("a lock behind a security barrier", without_barrier),
     ("the order of rows", row_orders),
+    ("a repeated foreign key check", without_repeated_checks),
 ];
 
 /// The name of a choice that explains a difference.
@@ -34,7 +37,7 @@ const CHOICES: [(&str, Variants); 5] = [
 pub(super) enum Accident {
     /// PostgreSQL runs the whole variant alike.
     Alike(&'static str),
-    /// It agrees up to the step at this position.
+    /// It agrees up to the step at this position, or has no defined result there.
     UpTo(usize, &'static str),
 }
 
@@ -50,6 +53,7 @@ pub(super) struct Difference<'a> {
 impl Difference<'_> {
     /// Looks for a variant that PostgreSQL runs like Meridian.
     pub(super) fn explain(&self, compare: Comparison<'_>) -> Result<Option<Accident>> {
+        let mut undefined = None;
         for (name, variants) in CHOICES {
             for variant in variants(self) {
                 let (verdict, theirs) = compare(&variant)?;
@@ -59,9 +63,15 @@ impl Difference<'_> {
                 if let Some(at) = self.problem.step.filter(|at| self.agrees(&theirs, *at)) {
                     return Ok(Some(Accident::UpTo(at, name)));
                 }
+                // The difference remains without a later step, and is then judged again.
+                if let Verdict::Undefined(step) = verdict
+                    && self.step().is_some_and(|(_, own, _)| step > own.ended)
+                {
+                    undefined = Some(Accident::UpTo(step, "an undefined result in a variant"));
+                }
             }
         }
-        self.meets_repeated_check(compare)
+        Ok(undefined)
     }
 
     /// Returns true if a run has Meridian's answers and waits for the steps up to `last`.
@@ -76,6 +86,13 @@ impl Difference<'_> {
         self.problem.step.map(|at| (at, &self.ours.outcomes[at], &self.theirs.outcomes[at]))
     }
 
+    /// Returns the steps whose rows may differ. Those of a loop show only in the tables at the end.
+    fn suspects(&self) -> Vec<usize> {
+        let steps = &self.script.schedule.steps;
+        let loops = || (0..steps.len()).filter(|at| steps[*at].verb() == "DO").collect();
+        self.problem.step.map_or_else(loops, |at| vec![at])
+    }
+
     fn sql(&self, at: usize) -> &str {
         &self.script.schedule.steps[at].sql
     }
@@ -84,32 +101,6 @@ impl Difference<'_> {
         let mut variant = self.script.clone();
         variant.schedule.steps[at].sql = sql;
         variant
-    }
-
-    /// PostgreSQL checks a foreign key again if a transaction updates a row twice, which locks the
-    /// parent. A step may skip or refuse that lock. PostgreSQL must then answer it like Meridian
-    /// without either one of two updates by another session.
-    fn meets_repeated_check(&self, compare: Comparison<'_>) -> Result<Option<Accident>> {
-        let steps = &self.script.schedule.steps;
-        let is_refused =
-            |at: &usize| steps[*at].avoids_waits() && steps[*at].sql.contains("FOR UPDATE");
-        let Some(at) = self.problem.step.filter(is_refused) else { return Ok(None) };
-        let mut sessions = Vec::new();
-        for (update, step) in steps[..at].iter().enumerate() {
-            // A deletion can update rows through a referential action.
-            let may_update = step.sql.contains(" SET ") || step.sql.contains("DELETE");
-            if step.session == steps[at].session || !may_update {
-                continue;
-            }
-            let (_, theirs) = compare(&self.with_step(update, "SELECT".into()))?;
-            if theirs.outcomes[at].answer == self.ours.outcomes[at].answer {
-                if sessions.contains(&step.session) {
-                    return Ok(Some(Accident::UpTo(at, "a repeated foreign key check")));
-                }
-                sessions.push(step.session);
-            }
-        }
-        Ok(None)
     }
 }
 
@@ -151,25 +142,50 @@ fn slower_statements(it: &Difference<'_>) -> Vec<Script> {
 /// FOR KEY SHARE of an updated row returns the snapshot's version, unless the updater had locked it
 /// FOR UPDATE. It then acts like FOR SHARE, which also sees the writes of its own transaction.
 fn key_share_versions(it: &Difference<'_>) -> Vec<Script> {
-    let steps = &it.script.schedule.steps;
-    let Some((at, ..)) = it.step().filter(|(at, own, other)| {
-        let is_share = it.sql(*at).contains(KEY_SHARE) && !steps[*at].avoids_waits();
-        is_share && own.ended == other.ended && own.answer.is_ok() && other.answer.is_ok()
-    }) else {
-        return Vec::new();
+    let is_share = |at: &usize| {
+        let (own, other) = (&it.ours.outcomes[*at], &it.theirs.outcomes[*at]);
+        it.sql(*at).contains(KEY_SHARE)
+            && !it.script.schedule.steps[*at].avoids_waits()
+            && own.ended == other.ended
+            && own.answer.is_ok()
+            && other.answer.is_ok()
     };
+    it.suspects().into_iter().filter(is_share).flat_map(|at| versions_of(it, at)).collect()
+}
+
+/// Returns variants in which the step at `at` uses the newest versions of all, none or some of its
+/// rows.
+fn versions_of(it: &Difference<'_>, at: usize) -> Vec<Script> {
+    let steps = &it.script.schedule.steps;
     let is_own = |step: &usize| steps[*step].session == steps[at].session;
     let declare = (0..at).filter(is_own).rfind(|step| it.sql(*step).starts_with(DECLARE));
     let query = declare.filter(|_| steps[at].verb() == "FETCH").unwrap_or(at);
     let newest = it.with_step(query, it.sql(query).replace(KEY_SHARE, " FOR SHARE"));
     let mut oldest = it.script.clone();
-    for step in &mut oldest.schedule.steps[..at] {
+    for step in &mut oldest.schedule.steps[..it.ours.outcomes[at].ended] {
         step.sql = step.sql.replace(" FOR UPDATE", " FOR NO KEY UPDATE");
         for key in KEY_COLUMNS {
             step.sql = step.sql.replace(&format!("SET {key} = t.{key}, "), "SET ");
         }
     }
-    vec![newest, oldest]
+    let mut variants = vec![newest, oldest.clone()];
+    for rows in it.script.schedule.rows.chunk_by(|a, b| a.0 == b.0) {
+        let table = &rows[0].0;
+        // Each bit stands for a row.
+        for subset in 1..1_usize << rows.len().min(ROWS as usize) {
+            let chosen = (0..ROWS as usize).filter(|bit| (subset >> bit) & 1 == 1);
+            let rids = chosen.filter_map(|at| rows[at].1.split(['(', ',', ')']).nth(1));
+            let lock = format!(
+                "IF old.rid IN ({}) THEN PERFORM FROM {table} WHERE rid = old.rid FOR UPDATE; \
+                 END IF; RETURN coalesce(new, old);",
+                rids.collect::<Vec<_>>().join(", ")
+            );
+            let mut variant = oldest.clone();
+            add_trigger(&mut variant, "lock_some", &format!("ON {table} FOR EACH ROW"), &lock);
+            variants.push(variant);
+        }
+    }
+    variants
 }
 
 /// PostgreSQL keeps the lock of a row that a statement then drops, for instance because it skips the
@@ -197,11 +213,30 @@ fn fewer_locks(it: &Difference<'_>) -> Vec<Script> {
     earlier.filter(is_others).filter(has_no_rows).map(undone).collect()
 }
 
+/// The order in which a join locks its tables decides which locks it has when it skips a row or
+/// waits. PostgreSQL locks tables before views, and subqueries from left to right.
+fn join_orders(it: &Difference<'_>) -> Vec<Script> {
+    let mut variants = Vec::new();
+    for at in 0..it.script.schedule.steps.len() {
+        let orders = with_ordered_locks(it.sql(at)).into_iter().flatten();
+        variants.extend(orders.map(|sql| it.with_step(at, sql)));
+    }
+    variants
+}
+
+/// Rewrites a generated join that locks both its tables, once for each table to lock first.
+fn with_ordered_locks(sql: &str) -> Option<[String; 2]> {
+    let (before, after) = sql.split_once(" t JOIN ").filter(|_| !sql.contains(" OF t"))?;
+    let ((head, left), (right, tail)) = (before.rsplit_once(' ')?, after.split_once(" s ON ")?);
+    let (left, right) = (format!("(SELECT * FROM {left}) t"), format!("(SELECT * FROM {right}) s"));
+    Some([(&left, &right), (&right, &left)].map(|(a, b)| format!("{head} {a} JOIN {b} ON {tail}")))
+}
+
 /// PostgreSQL locks the rows of a view with a security barrier before a join drops them.
 fn without_barrier(it: &Difference<'_>) -> Vec<Script> {
     let mut variant = it.script.clone();
     variant.setup.definitions.iter_mut().for_each(|it| it.sql = it.sql.replace(BARRIER, ""));
-    let meets = it.problem.step.is_some_and(|at| {
+    let meets = it.suspects().into_iter().any(|at| {
         it.script.schedule.steps[at].avoids_waits() && it.sql(at).contains("_view t JOIN")
     });
     Vec::from_iter((meets && variant != *it.script).then_some(variant))
@@ -244,6 +279,29 @@ fn row_orders(it: &Difference<'_>) -> Vec<Script> {
         }
     }
     variants
+}
+
+/// PostgreSQL checks an unchanged foreign key again if a transaction updates a row that it has written,
+/// which locks the parent. The variant checks only changed keys. A deferred check stays, because it
+/// replaces that of the earlier write.
+fn without_repeated_checks(it: &Difference<'_>) -> Vec<Script> {
+    // The internal trigger takes the condition of a temporary one.
+    const SQL: &str = "DO $$ DECLARE r record; BEGIN FOR r IN \
+        SELECT g.oid, tgrelid::regclass AS child, \
+            string_agg(format('old.%1$I IS DISTINCT FROM new.%1$I', attname), ' OR ') AS changed \
+        FROM pg_trigger g JOIN pg_constraint c ON c.oid = tgconstraint \
+            JOIN pg_attribute ON attrelid = tgrelid AND attnum = ANY (conkey) \
+        WHERE tgfoid = '\"RI_FKey_check_upd\"'::regproc AND NOT tginitdeferred GROUP BY 1, 2 LOOP \
+        EXECUTE format('CREATE TRIGGER model AFTER UPDATE ON %s FOR EACH ROW WHEN (%s) \
+            EXECUTE FUNCTION suppress_redundant_updates_trigger()', r.child, r.changed); \
+        UPDATE pg_trigger SET tgqual = (SELECT tgqual FROM pg_trigger \
+            WHERE tgname = 'model' AND tgrelid = r.child) WHERE oid = r.oid; \
+        EXECUTE format('DROP TRIGGER model ON %s', r.child); END LOOP; END $$";
+    let mut variant = it.script.clone();
+    let definition = Definition { sql: SQL.into(), is_shared: true, rules: Vec::new() };
+    variant.setup.definitions.push(definition);
+    let has_references = it.script.setup.definitions.iter().any(|it| it.sql.contains("REFERENCES"));
+    Vec::from_iter(has_references.then_some(variant))
 }
 
 /// Swaps the first two rows of a generated statement's VALUES.

@@ -49,6 +49,8 @@ pub struct Series {
     pub seed: u64,
     /// By default, rounds alternate between one node and three.
     pub nodes: Option<u64>,
+    /// By default, a schedule has two to four sessions.
+    pub sessions: Option<usize>,
     /// Most schedules are fit for a comparison with PostgreSQL.
     pub compares: bool,
     /// The clusters suffer faults.
@@ -70,7 +72,7 @@ impl Series {
             true => Mode::Compared,
             false => Mode::Mixed,
         };
-        let schedule = statements::generate(&rng, &schema, mode);
+        let schedule = statements::generate(&rng, &schema, mode, self.sessions);
         Script { setup: Setup { layout, definitions: schema.definitions }, schedule }
     }
 }

@@ -24,7 +24,12 @@ pub(super) enum Mode {
     Faults,
 }
 
-pub(super) fn generate(rng: &SeedRng, schema: &Schema, mode: Mode) -> Schedule {
+pub(super) fn generate(
+    rng: &SeedRng,
+    schema: &Schema,
+    mode: Mode,
+    count: Option<usize>,
+) -> Schedule {
     let generator = Generator {
         rng,
         schema,
@@ -41,7 +46,7 @@ pub(super) fn generate(rng: &SeedRng, schema: &Schema, mode: Mode) -> Schedule {
         shifts: Cell::new(0),
         may_pause: Cell::new(rng.percent(20)),
     };
-    let count = *rng.pick(&[2, 2, 2, 3, 3, 4]);
+    let count = count.unwrap_or_else(|| *rng.pick(&[2, 2, 2, 3, 3, 4]));
     let mut sessions: Vec<_> = (0..count).map(|at| (at, generator.session(count))).collect();
     let mut steps = Vec::new();
     while !sessions.is_empty() {

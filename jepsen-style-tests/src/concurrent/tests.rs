@@ -98,6 +98,30 @@ fn a_restart_needs_a_replay_with_the_same_result_and_a_reason_to_wait() {
 }
 
 #[test]
+fn restarts_combine_in_any_order() {
+    let ours = beside("UPDATE -> A+2 2; C: DELETE -> A+1 23514");
+    let theirs = beside("UPDATE -> A+2 1; C: DELETE -> 23514");
+    let later = |result| {
+        format!("A: BEGIN; A: UPDATE -> 1; A: COMMIT; C: DELETE -> 23514; B: UPDATE -> {result}")
+    };
+    let only_c = "A: BEGIN; A: UPDATE -> 1; B: UPDATE -> A+1 1; A: COMMIT; C: DELETE -> 3";
+    let judge = |result| verdict(&ours, &[&theirs, only_c, &later(result)]);
+    assert_eq!(judge(2), Verdict::Alike([Allowance::Restart].into()));
+    assert!(matches!(judge(3), Verdict::Differs(_)));
+}
+
+#[test]
+fn only_the_reads_of_an_undone_transaction_need_no_serial_order() {
+    let judge = |end: &str| {
+        let ours = format!("{} -> {end}", beside("INSERT -> 2 @5"));
+        let serial = format!("B: INSERT -> 2 @5; A: BEGIN; A: UPDATE -> 9; A: COMMIT -> {end}");
+        verdict(&ours, &[&beside("INSERT -> A+1 23505"), &serial])
+    };
+    assert_eq!(judge("23505"), Verdict::Alike([Allowance::SerialOrder].into()));
+    assert_eq!(kind(judge("")), "missing wait");
+}
+
+#[test]
 fn an_early_refusal_must_hold_however_the_other_transaction_ends() {
     let (ours, stand_in) = (beside("INSERT -> 23505"), beside("SELECT 1 / 0 -> 22012"));
     let judge = |after_commit, after_rollback| {
@@ -172,7 +196,8 @@ fn a_success_in_place_of_a_violation_needs_a_serial_order() {
 /// `mark`.
 fn accident(ours: &str, theirs: &str, mark: &str) -> Option<&'static str> {
     let ((steps, ours), theirs) = (run(ours), run(theirs).1);
-    let mut script: Script = "setup: CREATE TABLE t (rid int)\nA: SELECT".parse().unwrap();
+    let text = "setup: CREATE TABLE t (rid int REFERENCES p)\nrow: t (7)\nrow: t (8)\nA: SELECT";
+    let mut script: Script = text.parse().unwrap();
     script.schedule.steps = steps;
     let problem = Problem::new("", Some(2), String::new());
     let compare = &mut |variant: &Script| {
@@ -198,6 +223,13 @@ fn a_variant_must_have_meridians_outcome_and_excuses_no_longer_wait() {
             ["A+1 2", "1"],
             "the version under FOR KEY SHARE",
         ),
+        (
+            "SELECT FOR KEY SHARE",
+            "old.rid IN (8)",
+            ["2", "1"],
+            ["A+1 2", "1"],
+            "the version under FOR KEY SHARE",
+        ),
         ("DELETE", "skip_first", ["23502", "23503"], ["23502", "1"], "the order of rows"),
     ] {
         let script = |result| beside(&format!("{statement} -> {result}"));
@@ -217,6 +249,26 @@ fn only_a_statement_without_rows_may_keep_fewer_locks() {
     assert_eq!(explain("SELECT FOR UPDATE"), Some("locks on rows that are not returned"));
     assert_eq!(explain("SELECT FOR UPDATE -> 1"), None);
     assert_eq!(explain("INSERT ON CONFLICT DO UPDATE"), None);
+}
+
+#[test]
+fn a_refused_lock_may_be_that_of_a_repeated_check() {
+    let [ours, theirs] = ["1", "55P03"].map(|it| beside(&format!("SELECT NOWAIT -> {it}")));
+    assert_eq!(accident(&ours, &theirs, "tgqual"), Some("a repeated foreign key check"));
+    assert_eq!(accident(&ours, &theirs, "no variant"), None);
+}
+
+#[test]
+fn a_join_may_lock_either_table_first() {
+    let explain = |clause: &str, mark| {
+        let join = format!("SELECT * FROM v t JOIN p s ON true FOR UPDATE {clause}");
+        let script = |wait| format!("A: BEGIN; A: {join}; B: DELETE -> {wait} 1; A: COMMIT");
+        accident(&script("A+1"), &script(""), mark)
+    };
+    for order in ["FROM (SELECT * FROM v) t JOIN", "FROM (SELECT * FROM p) s JOIN"] {
+        assert_eq!(explain("SKIP LOCKED", order), Some("the order of a join's locks"));
+        assert_eq!(explain("OF t SKIP LOCKED", order), None);
+    }
 }
 
 #[test]
@@ -288,7 +340,7 @@ fn a_session_behind_a_cycle_is_not_part_of_it() {
 
 #[test]
 fn generated_scripts_survive_their_text_form() {
-    let series = Series { seed: 1, nodes: None, compares: true, has_faults: false };
+    let series = Series { seed: 1, nodes: None, sessions: None, compares: true, has_faults: false };
     for script in (0..300).map(|round| series.script(round * ROUND)) {
         let text = script.annotated(|_| vec!["a note".into()]);
         assert_eq!(text.parse::<Script>().unwrap(), script);

@@ -4,7 +4,8 @@
 //! turn with the same answer, and the tables must be equal at the end. At the first difference, the
 //! judge amends PostgreSQL's schedule as an [`Allowance`] permits, and runs it again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 
 use anyhow::Result;
 
@@ -12,7 +13,9 @@ use super::script::{ONE_ROW, PAUSER, SESSIONS, Step, transactions};
 use super::trace::{DEADLOCK, Failure, Outcome, Problem, Trace};
 
 /// The most serial orders that are tried.
-const MAX_ORDERS: usize = 60;
+const MAX_ORDERS: usize = 360;
+/// The most combinations of restarts that are tried for one difference.
+const MAX_RESTARTS: usize = 400;
 /// The columns that a generated schema may use in keys.
 pub(super) const KEY_COLUMNS: [&str; 4] = ["id", "grp", "u", "ref"];
 /// Stands in for a statement that failed.
@@ -27,8 +30,9 @@ pub(super) enum Allowance {
     /// A statement ends sooner. PostgreSQL must give the same answer whether the other open
     /// transactions commit or roll back at that moment.
     ShorterWait,
-    /// Meridian waited less or succeeded where PostgreSQL aborted, and all its results are those of
-    /// the transactions in some serial order.
+    /// Meridian waited less or succeeded where PostgreSQL aborted, and its results are those of the
+    /// transactions in some serial order. A transaction that does not commit may instead have
+    /// PostgreSQL's results up to that difference.
     SerialOrder,
     /// An update that assigns a key its own value is compatible with FOR KEY SHARE. PostgreSQL must
     /// run the whole schedule alike without that assignment.
@@ -50,12 +54,27 @@ pub(super) type Reference<'a> = &'a mut dyn FnMut(Vec<Step>, &[usize]) -> Result
 /// Changes to PostgreSQL's schedule.
 #[derive(Clone, Default)]
 struct Amendments {
-    /// Steps that are sent at the end of a later turn.
-    delays: BTreeMap<usize, usize>,
+    /// Steps that are sent at the end of a later turn, each with that turn. Those of one turn are
+    /// sent in this order.
+    delays: Vec<(usize, usize)>,
     /// Those of them that failed at once without the delay, and with Meridian's error.
     failed: BTreeSet<usize>,
     /// Steps without effect whose answers are already verified.
     verified: BTreeSet<usize>,
+}
+
+impl Amendments {
+    /// Returns the turn in which a step is sent.
+    fn turn_of(&self, at: usize) -> usize {
+        self.delays.iter().find(|(step, _)| *step == at).map_or(at, |(_, turn)| *turn)
+    }
+
+    /// Sends a step last in a turn.
+    fn delay(&mut self, at: usize, turn: usize) {
+        self.delays.retain(|(step, _)| *step != at);
+        self.delays.push((at, turn));
+        self.delays.sort_by_key(|(_, turn)| *turn);
+    }
 }
 
 pub(super) struct Judge<'a> {
@@ -72,6 +91,7 @@ impl Judge<'_> {
     pub(super) fn judge(&mut self) -> Result<(Verdict, Trace)> {
         let (mut amendments, mut used) = (Amendments::default(), BTreeSet::new());
         let mut theirs = self.replay(&amendments, None)?;
+        let mut searched = BTreeSet::new();
         let verdict = loop {
             if let Some(step) = theirs.race {
                 break Verdict::Undefined(step);
@@ -91,8 +111,13 @@ impl Judge<'_> {
                 if let Some(at) = loops.find(|at| self.skips_across_pause(*at)) {
                     break Verdict::Undefined(at);
                 }
-                if let Some(all) = self.keeps_key(&theirs, turn, None)? {
-                    break Verdict::Alike(all);
+                if let Some(verdict) = self.keeps_key(&theirs, turn, None)? {
+                    break verdict;
+                }
+                if let Some(better) = self.search_restarts(&amendments, turn, &mut searched)? {
+                    (amendments, theirs) = better;
+                    used.insert(Allowance::Restart);
+                    continue;
                 }
                 let detail = "the tables differ at the end".to_owned();
                 break Verdict::Differs(Problem::new("other contents", None, detail));
@@ -106,7 +131,7 @@ impl Judge<'_> {
                 || own.answer.is_ok() && !self.steps[at].sql.contains("DO NOTHING");
             if needs_no_wait && !has_effect {
                 amendments.verified.insert(at);
-                amendments.delays.insert(at, own.ended);
+                amendments.delay(at, own.ended);
                 theirs = self.replay(&amendments, None)?;
                 used.insert(Allowance::ShorterWait);
                 continue;
@@ -133,12 +158,12 @@ impl Judge<'_> {
                     && other.failure().is_some_and(|it| {
                         it.is_abort() || it.is_violation() && own.ended == other.ended
                     });
-            if may_be_serial && self.is_serial()? {
+            if may_be_serial && self.is_serial(turn)? {
                 used.insert(Allowance::SerialOrder);
                 break Verdict::Alike(used);
             }
-            if let Some(all) = self.keeps_key(&theirs, turn, needs_no_wait.then_some(at))? {
-                break Verdict::Alike(all);
+            if let Some(verdict) = self.keeps_key(&theirs, turn, needs_no_wait.then_some(at))? {
+                break verdict;
             }
             // The session has gone on while PostgreSQL's still waits. The early step itself stays,
             // so the next run still has to justify it.
@@ -153,7 +178,11 @@ impl Judge<'_> {
             if needs_no_wait && let Some(next) = sent_early.rfind(is_query).or(skips) {
                 break Verdict::Undefined(next);
             }
-            break Verdict::Differs(describe(at, own, other));
+            let Some(better) = self.search_restarts(&amendments, turn, &mut searched)? else {
+                break Verdict::Differs(describe(at, own, other));
+            };
+            (amendments, theirs) = better;
+            used.insert(Allowance::Restart);
         };
         Ok((verdict, theirs))
     }
@@ -185,9 +214,10 @@ impl Judge<'_> {
     /// Runs the amended schedule, and returns its trace in Meridian's positions and turns. With a
     /// `cut`, all sessions get that statement after that turn, in place of their remaining steps.
     fn replay(&mut self, amendments: &Amendments, cut: Option<(usize, &str)>) -> Result<Trace> {
-        let turn_of = |at: usize| amendments.delays.get(&at).copied().unwrap_or(at);
+        let turn_of = |at: usize| amendments.turn_of(at);
+        let rank = |at: usize| amendments.delays.iter().position(|(step, _)| *step == at);
         let mut order: Vec<usize> = (0..cut.map_or(self.steps.len(), |cut| cut.0 + 1)).collect();
-        order.sort_by_key(|at| (turn_of(*at), turn_of(*at) != *at));
+        order.sort_by_key(|at| (turn_of(*at), rank(*at)));
         let ends = cut.iter().flat_map(|cut| (0..SESSIONS.len()).map(|it| Step::new(it, cut.1)));
         let mut trace = self.run(&order, &amendments.verified, ends.collect())?;
         let turn = |theirs: usize| order.get(theirs).map_or(order.len(), |at| turn_of(*at));
@@ -227,6 +257,38 @@ impl Judge<'_> {
         Ok(Trace { outcomes: outcomes.into_values().collect(), contents: trace.contents, race })
     }
 
+    /// Returns the later turns in which an [`Allowance::Restart`] may send a step, given
+    /// PostgreSQL's run with these amendments.
+    fn restart_turns(
+        &self,
+        amendments: &Amendments,
+        theirs: &Trace,
+        at: usize,
+    ) -> RangeInclusive<usize> {
+        let (ours, theirs) = (&self.ours.outcomes[at], &theirs.outcomes[at]);
+        let has_failed = theirs.failure().is_some_and(|it| it.is_abort() || it.is_violation());
+        let last = if has_failed { ours.ended } else { ours.ended.min(theirs.ended) };
+        amendments.turn_of(at) + 1..=last
+    }
+
+    /// Adds delays to the amendments with which PostgreSQL ran as `theirs`.
+    fn delayed(
+        &self,
+        amendments: &Amendments,
+        theirs: &Trace,
+        delays: &[(usize, usize)],
+    ) -> Amendments {
+        let mut amended = amendments.clone();
+        for &(at, turn) in delays {
+            let other = &theirs.outcomes[at];
+            if other.ended == at && other.answer == self.ours.outcomes[at].answer {
+                amended.failed.insert(at);
+            }
+            amended.delay(at, turn);
+        }
+        amended
+    }
+
     /// Looks for an [`Allowance::Restart`] that removes a difference in `turn`.
     fn try_restarts(
         &mut self,
@@ -235,10 +297,8 @@ impl Judge<'_> {
         turn: usize,
     ) -> Result<Option<(Amendments, Trace)>> {
         let (mut choices, mut all) = (Vec::new(), Vec::new());
-        for (at, (ours, theirs)) in self.pairs(theirs).enumerate().take(turn + 1) {
-            let has_failed = theirs.failure().is_some_and(|it| it.is_abort() || it.is_violation());
-            let last = if has_failed { ours.ended } else { ours.ended.min(theirs.ended) };
-            let turns = amendments.delays.get(&at).unwrap_or(&at) + 1..=last;
+        for at in (0..self.steps.len()).take(turn + 1) {
+            let turns = self.restart_turns(amendments, theirs, at);
             all.extend(turns.clone().next_back().map(|last| (at, last)));
             choices.extend(turns.rev().map(|later| vec![(at, later)]));
         }
@@ -249,12 +309,7 @@ impl Judge<'_> {
         };
         let (mut best, mut most, mut undecided) = (None, progress(self, theirs), None);
         for delays in choices {
-            let mut amended = amendments.clone();
-            amended.failed.extend(delays.iter().map(|(at, _)| *at).filter(|at| {
-                let other = &theirs.outcomes[*at];
-                other.ended == *at && other.answer == self.ours.outcomes[*at].answer
-            }));
-            amended.delays.extend(delays);
+            let amended = self.delayed(amendments, theirs, &delays);
             let trace = self.replay(&amended, None)?;
             // A replay cannot show who met the locks that a delayed statement held while it waited.
             let hides_locks = self.first_difference(&trace).is_some_and(|(first, steps)| {
@@ -271,6 +326,39 @@ impl Judge<'_> {
             }
         }
         Ok(best.or(undecided))
+    }
+
+    /// Looks for any combination of restarts with which PostgreSQL agrees beyond `turn`. The best
+    /// single restart can be a dead end, and one restart can be the reason for another's wait.
+    fn search_restarts(
+        &mut self,
+        amendments: &Amendments,
+        turn: usize,
+        searched: &mut BTreeSet<usize>,
+    ) -> Result<Option<(Amendments, Trace)>> {
+        // The search takes delays back, so the judge could otherwise go round in circles.
+        if !searched.insert(turn) {
+            return Ok(None);
+        }
+        let mut first =
+            Amendments { verified: amendments.verified.clone(), ..Amendments::default() };
+        first.verified.clone().into_iter().for_each(|at| first.delay(at, amendments.turn_of(at)));
+        let (mut known, mut queue) = (BTreeSet::new(), VecDeque::from([first]));
+        while let Some(amended) = queue.pop_front() {
+            let trace = self.replay(&amended, None)?;
+            if trace.race.is_none() && self.first_difference(&trace).is_none_or(|it| it.0 > turn) {
+                return Ok(Some((amended, trace)));
+            }
+            for at in (0..self.steps.len()).take(turn + 1) {
+                for later in self.restart_turns(&amended, &trace, at).rev() {
+                    let next = self.delayed(&amended, &trace, &[(at, later)]);
+                    if known.len() < MAX_RESTARTS && known.insert(next.delays.clone()) {
+                        queue.push_back(next);
+                    }
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Verifies an [`Allowance::ShorterWait`].
@@ -293,7 +381,7 @@ impl Judge<'_> {
         theirs: &Trace,
         turn: usize,
         early: Option<usize>,
-    ) -> Result<Option<BTreeSet<Allowance>>> {
+    ) -> Result<Option<Verdict>> {
         let (ours, defers_checks) = (self.ours, self.defers_checks);
         let blocks = transactions(self.steps).unwrap_or_default();
         for (update, step) in self.steps.iter().enumerate().take(turn + 1) {
@@ -312,16 +400,23 @@ impl Judge<'_> {
             steps[update].sql = sql;
             let mut judge =
                 Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
-            if let (Verdict::Alike(mut all), _) = judge.judge()? {
-                all.insert(Allowance::UnchangedKey);
-                return Ok(Some(all));
+            match judge.judge()?.0 {
+                Verdict::Alike(mut all) => {
+                    all.insert(Allowance::UnchangedKey);
+                    return Ok(Some(Verdict::Alike(all)));
+                }
+                // The difference remains without a later step, and is then judged again.
+                Verdict::Undefined(step) if step > turn => {
+                    return Ok(Some(Verdict::Undefined(step)));
+                }
+                _ => {}
             }
         }
         Ok(None)
     }
 
-    /// Verifies an [`Allowance::SerialOrder`].
-    fn is_serial(&mut self) -> Result<bool> {
+    /// Verifies an [`Allowance::SerialOrder`]. PostgreSQL's concurrent run agrees before `turn`.
+    fn is_serial(&mut self, turn: usize) -> Result<bool> {
         let ours = &self.ours.outcomes;
         let mut all = transactions(self.steps).unwrap_or_default();
         let end = |steps: &[usize]| ours[steps[steps.len() - 1]].ended;
@@ -338,8 +433,23 @@ impl Judge<'_> {
             longer.truncate(MAX_ORDERS);
             orders = longer;
         }
+        let is_undone = |steps: &&Vec<usize>| {
+            let mut last = steps.iter().rev().map(|at| (&self.steps[*at].sql, &ours[*at].answer));
+            let end = last.find(|(sql, answer)| answer.is_err() || sql.starts_with("ROLLBACK"));
+            end.is_some_and(|(sql, answer)| answer.is_err() || sql == "ROLLBACK")
+        };
+        // READ COMMITTED need not serialize these steps. They have no effect, and PostgreSQL has
+        // confirmed their answers.
+        let undone = all.iter().filter(is_undone).flatten().copied();
+        let (confirmed, failed): (BTreeSet<usize>, BTreeSet<usize>) =
+            undone.filter(|at| ours[*at].ended < turn).partition(|at| ours[*at].answer.is_ok());
         for order in orders {
-            let theirs = self.run(&order, &BTreeSet::new(), Vec::new())?;
+            let mut theirs = self.run(&order, &failed, Vec::new())?;
+            for at in &confirmed {
+                if theirs.outcomes[*at].answer.is_ok() {
+                    theirs.outcomes[*at].answer = ours[*at].answer.clone();
+                }
+            }
             if self.has_same_results(&theirs) {
                 return Ok(true);
             }
@@ -370,7 +480,7 @@ impl Judge<'_> {
                 let ended = ours[at].ended.max(theirs.outcomes[at].ended);
                 let is_unfinished = ended >= turn && ended > at;
                 is_unfinished && !self.steps[at].sql.ends_with(ONE_ROW)
-                    || amendments.delays.get(&at).is_some_and(|later| *later > at) && is_open(at)
+                    || amendments.turn_of(at) > at && is_open(at)
             })
         };
         if self.steps[turn].ends_block() && !self.defers_checks && differing.contains(&turn) {
