@@ -74,11 +74,13 @@ impl Difference<'_> {
         Ok(undefined)
     }
 
-    /// Returns true if a run has Meridian's answers and waits for the steps up to `last`.
+    /// Returns true if a run has Meridian's answers for the steps up to `last`, and that step's wait.
+    /// The script itself has to explain the other waits.
     fn agrees(&self, theirs: &Trace, last: usize) -> bool {
         let mut pairs = self.ours.outcomes.iter().zip(&theirs.outcomes).take(last + 1);
         theirs.race.is_none()
-            && pairs.all(|(own, other)| own.answer == other.answer && own.ended == other.ended)
+            && self.ours.outcomes[last].ended == theirs.outcomes[last].ended
+            && pairs.all(|(own, other)| own.answer == other.answer)
     }
 
     /// Returns the position of the step that shows the problem, with both of its outcomes.
