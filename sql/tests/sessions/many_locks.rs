@@ -638,3 +638,33 @@ async fn for_key_share_skips_no_row_whose_index_entry_a_stored_update_has_moved(
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_check_waits_only_for_a_parent_that_is_still_referenced() {
+    let engine = engine(&LocalCluster::new());
+    let [holder, writer] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(holder, "create table p (id int primary key, u int unique)").await;
+    ok(holder, "insert into p values (1, 1), (2, 2)").await;
+    ok(writer, "set lock_timeout = '1s'").await;
+    for key in ["id", "u"] {
+        let table =
+            format!("create table c (p int references p ({key}) initially deferred, n int)");
+        ok(writer, &table).await;
+        ok(holder, "begin isolation level read committed; delete from p where id = 1").await;
+        for (change, failure) in [
+            ("delete from c where p = 1", None),
+            ("update c set p = 2", None),
+            ("update c set n = 1", Some("55P03")),
+            ("update c set p = 3 where p = 1", Some("23503")),
+        ] {
+            ok(writer, "begin isolation level read committed; insert into c values (1), (2)").await;
+            ok(writer, change).await;
+            match failure {
+                None => drop(ok(writer, "commit").await),
+                Some(code) => assert_eq!(state(writer, "commit").await, code, "{key}: {change}"),
+            }
+        }
+        ok(holder, "rollback").await;
+        ok(writer, "drop table c").await;
+    }
+}

@@ -23,6 +23,7 @@
 
 mod actions;
 pub(super) mod queue;
+mod stale;
 
 use std::sync::Arc;
 
@@ -528,7 +529,8 @@ impl StatementContext<'_> {
         holds: bool,
     ) -> SqlResult<()> {
         let sides = (&*link.referring.table, &link.key, &*link.referred.table);
-        if holds && super::parents::lock(self, sides, keys).await? {
+        let may_be_stale = holds && self.may_be_stale(link, keys.len());
+        if holds && super::parents::lock(self, sides, keys, !may_be_stale).await? {
             return Ok(());
         }
         let types = link.referring.types();
@@ -555,6 +557,9 @@ impl StatementContext<'_> {
             false => " for key share",
         };
         let one = format!("select 1 from {referred} where {}{lock}", link.referred.equal(1));
+        if may_be_stale && !lock.is_empty() {
+            distinct = Box::pin(self.without_stale(link, (&one, &types), distinct)).await?;
+        }
         if distinct.len() > 1 && types.len() > 1 {
             let most = self.open.txn.page_rows(most_listed(&link.referred));
             let mut doubted: Vec<usize> = Vec::new();

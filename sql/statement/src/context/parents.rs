@@ -11,7 +11,7 @@ use sql_plan::{Effects, Node, Plan};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Mutant;
-use txn::db::{LockStrength, RowLock};
+use txn::db::{LockStrength, RowLock, TxnError, WaitPolicy};
 
 use super::StatementContext;
 use super::constraint_keys::Key;
@@ -22,11 +22,12 @@ const MAX_KEYS: usize = 32;
 const KEY_SHARE: RowLock = RowLock { strength: LockStrength::KeyShare, ..RowLock::UPDATE };
 
 /// Returns true after protecting the rows that all `references` name (CONSTRAINTS-2). Otherwise a
-/// query must decide.
+/// query must decide, as it does for a locked row unless the check `waits`.
 pub(super) async fn lock(
     cx: &mut StatementContext<'_>,
     (table, key, parent): (&TableDescriptor, &ForeignKeyDescriptor, &TableDescriptor),
     references: &[&Key],
+    waits: bool,
 ) -> SqlResult<bool> {
     let (engine, open) = (cx.session.engine, &mut *cx.open);
     if !(1..=MAX_KEYS).contains(&references.len())
@@ -53,14 +54,16 @@ pub(super) async fn lock(
     open.note_locality(engine, &tables);
     open.show_unwritten_in(&tables, false)?;
     let may_repeat = open.alone && open.restarts == 0;
-    let are_found = match &keys[..] {
+    let lock = if waits { KEY_SHARE } else { RowLock { policy: WaitPolicy::Error, ..KEY_SHARE } };
+    let found = match &keys[..] {
         [only] if may_repeat && open.txn.get_unlocked(only).or_sql()?.flatten().is_some() => {
             open.txn.keep_unlocked(only.clone());
-            true
+            Ok(true)
         }
-        [only] => open.txn.get_locked(only.clone(), KEY_SHARE).await.or_sql()?.is_some(),
-        all => open.txn.get_many_locked(all, KEY_SHARE).await.or_sql()?.iter().all(Option::is_some),
+        [only] => open.txn.get_locked(only.clone(), lock).await.map(|row| row.is_some()),
+        all => open.txn.get_many_locked(all, lock).await.map(|it| it.iter().all(Option::is_some)),
     };
+    let are_found = !matches!(found, Err(TxnError::Locked)) && found.or_sql()?;
     if are_found {
         let index = AccessKey { table: parent.id, index: key.target_index };
         let access = Access { scans: 1, rows_read: keys.len() as u64, ..Access::default() };
