@@ -216,12 +216,25 @@ fn fewer_locks(it: &Difference<'_>) -> Vec<Script> {
 }
 
 /// The order in which a join locks its tables decides which locks it has when it skips a row or
-/// waits. PostgreSQL locks tables before views, and subqueries from left to right.
+/// waits. PostgreSQL locks subqueries from left to right, if either all or none of their tables have
+/// children.
 fn join_orders(it: &Difference<'_>) -> Vec<Script> {
     let mut variants = Vec::new();
     for at in 0..it.script.schedule.steps.len() {
         let orders = with_ordered_locks(it.sql(at)).into_iter().flatten();
         variants.extend(orders.map(|sql| it.with_step(at, sql)));
+    }
+    let setup = &it.script.setup;
+    let is_partitioned = |table: &&str| {
+        setup.definitions.iter().any(|it| it.sql.contains(&format!("PARTITION OF {table} ")))
+    };
+    let (partitioned, plain): (Vec<_>, Vec<_>) =
+        setup.tables().into_iter().partition(is_partitioned);
+    for table in plain.iter().filter(|_| !partitioned.is_empty()) {
+        // UNLOGGED keeps the empty child out of `Setup::tables`.
+        let sql = format!("CREATE UNLOGGED TABLE {table}_child () INHERITS ({table})");
+        let child = Definition { sql, is_shared: true, rules: Vec::new() };
+        variants.iter_mut().for_each(|it| it.setup.definitions.push(child.clone()));
     }
     variants
 }
