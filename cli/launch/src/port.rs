@@ -23,6 +23,15 @@ impl SparePort {
     ///
     /// Fails if no port is free.
     pub fn claim() -> io::Result<SparePort> {
+        SparePort::claim_among(SPARE)
+    }
+
+    /// As [`SparePort::claim`], for the lowest such port of `ports`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if none of them is free.
+    pub fn claim_among(ports: Range<u16>) -> io::Result<SparePort> {
         let claim = |port| {
             let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
             let claim = UdpSocket::bind(address).ok()?;
@@ -30,8 +39,8 @@ impl SparePort {
             // listener.
             TcpStream::connect(address).is_err().then_some(SparePort { address, _claim: claim })
         };
-        let none = || io::Error::other(format!("no free port in {SPARE:?}"));
-        SPARE.into_iter().find_map(claim).ok_or_else(none)
+        let none = || io::Error::other(format!("no free port in {ports:?}"));
+        ports.clone().find_map(claim).ok_or_else(none)
     }
 
     /// Where the node is to listen.

@@ -2,15 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 
 pub(crate) use launch::Service;
-use launch::append_to;
+use launch::{SparePort, append_to};
 
 /// A result whose error is only printed.
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -74,9 +72,20 @@ pub(crate) fn unprivileged(mut command: Command, directory: &Path) -> Command {
 /// Returns an unused loopback port, counting from `XTASK_FIRST_PORT`. The default lies below the
 /// ephemeral ports, so that no outgoing connection takes the port before its server starts.
 pub(crate) fn free_port() -> Result<u16> {
-    static USED: AtomicU16 = AtomicU16::new(0);
     let first: u16 = std::env::var("XTASK_FIRST_PORT").map_or(Ok(25900), |text| text.parse())?;
-    std::iter::from_fn(|| first.checked_add(USED.fetch_add(1, Ordering::Relaxed)))
-        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
-        .ok_or_else(|| "no port is free".into())
+    // The claim lasts as long as the task, because its server may start late or restart.
+    let claim = Box::leak(Box::new(SparePort::claim_among(first..u16::MAX)?));
+    Ok(claim.address().port())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_task_cannot_take_a_port_before_its_server_listens() {
+        let port = free_port().unwrap();
+        assert!(SparePort::claim_among(port..port + 1).is_err());
+        assert_ne!(free_port().unwrap(), port);
+    }
 }
