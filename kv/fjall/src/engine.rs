@@ -52,6 +52,7 @@ use kv::engine::{
     EngineStats, FileCheck, FileChoice, RecordLoss,
 };
 use kv::pinned::PinnedPath;
+use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::check::Repairs;
@@ -73,6 +74,7 @@ use crate::snapshot::FjallSnapshot;
 use crate::spans::SpanCache;
 use crate::suspects::Suspects;
 use crate::trim::trim_journals;
+use crate::unflushed::UnflushedKeys;
 use crate::view::{KnownMemtables, View};
 use crate::{checkpoint, ingest};
 
@@ -147,6 +149,7 @@ pub struct FjallEngine {
     suspects: Arc<Suspects>,
     repairs: Repairs,
     fixed_files: FixedFiles,
+    unflushed: Arc<UnflushedKeys>,
     rows: Arc<RowCache>,
     spans: Arc<SpanCache>,
     /// Each reader locks only its thread's shard.
@@ -198,6 +201,7 @@ impl FjallEngine {
         let (applying, visible) =
             (Mutex::new(LastBatch::recovered(sequence)), ShardedLock::default());
         let rows = Arc::new(RowCache::new(options.caches.rows / 4 * 3));
+        let unflushed = UnflushedKeys::new(options.caches.rows / 64, &space.tree.active_memtable());
         let pressure =
             Pressure::new(&db, options.memtable_bytes, options.journal_bytes).map_err(failure)?;
         let journal = JournalSync::default();
@@ -217,6 +221,7 @@ impl FjallEngine {
             excuses: AtomicU64::new(0),
             suspects,
             repairs: Repairs::default(),
+            unflushed: Arc::new(unflushed),
             rows,
             spans: Arc::new(SpanCache::new(options.caches.rows / 4)),
             visible,
@@ -240,7 +245,7 @@ impl FjallEngine {
         self.applying.lock().expect("lock poisoned")
     }
 
-    fn journal_batch(&self, ops: &[EngineOp]) -> fjall::OwnedWriteBatch {
+    fn journal_batch<'o>(&self, ops: &'o [EngineOp]) -> (fjall::OwnedWriteBatch, &'o [EngineOp]) {
         let mut writes = fjall::OwnedWriteBatch::with_capacity(self.db.clone(), ops.len() + 1);
         for op in ops {
             match op {
@@ -248,21 +253,25 @@ impl FjallEngine {
                 EngineOp::Delete(key) => writes.remove(&self.space, &key[..]),
             }
         }
-        writes
+        (writes, ops)
     }
 
     /// Appends a batch to the journal, with the link to its predecessor if that needs one.
     fn commit(
         &self,
-        mut writes: fjall::OwnedWriteBatch,
+        (mut writes, ops): (fjall::OwnedWriteBatch, &[EngineOp]),
         last: &mut LastBatch,
     ) -> Result<(), EngineError> {
         let next = self.db.seqno();
-        if writes.is_empty() || last.needs_link(next) {
+        let has_link = writes.is_empty() || last.needs_link(next);
+        if has_link {
             let link = last.sequence.map(u64::to_le_bytes);
             writes.insert(&self.space, LINK_KEY, link.as_ref().map_or(&[][..], |link| &link[..]));
         }
         writes.commit().map_err(|error| self.explain(error))?;
+        // FJALL-UNFLUSHED-1.
+        let keys = ops.iter().map(|op| &op.key()[..]).chain(has_link.then_some(LINK_KEY));
+        self.unflushed.note(self.space.tree.active_memtable().id(), keys.map(Bloom::get_hash));
         // fjall does not return the number. If a flush or a compaction has taken one too, the
         // batch's is the highest in the tree, since there is no other writer.
         let tree = &self.space.tree;
@@ -303,6 +312,7 @@ impl FjallEngine {
                 ),
                 batches: *batches,
                 hot: self.hot.clone(),
+                unflushed: self.unflushed.clone(),
                 rows: self.rows.clone(),
                 spans: self.spans.clone(),
                 pool: self.pool.clone(),

@@ -31,6 +31,8 @@ mod load;
 
 mod hot;
 mod rows;
+mod unflushed;
+
 mod scan;
 mod spans;
 mod view;

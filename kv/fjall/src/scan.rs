@@ -28,12 +28,13 @@ use lsm_tree::{Error, InternalValue, Memtable, SeqNo, Slice, Table, TreeId};
 
 use crate::block::BlockCursor;
 use crate::read_pool::{ReadPool, pooled};
+use crate::unflushed::UnflushedKeys;
 
 /// Returns the tables of each sorted run that overlap a span, the last one first.
 type Runs = dyn Fn(&Range<Bytes>) -> Vec<Vec<Table>> + Send + Sync;
 
-/// Returns the newest entry of a key in the tables.
-type Lookup = dyn Fn(&[u8]) -> Result<Option<InternalValue>, Error> + Send + Sync;
+/// Returns the newest entry of a key in the tables, given the hash for their filters.
+type Lookup = dyn Fn(&[u8], u64) -> Result<Option<InternalValue>, Error> + Send + Sync;
 
 /// The memtables and the tables of a snapshot.
 pub(crate) struct Sources {
@@ -63,8 +64,8 @@ impl Sources {
             let runs = version.iter_levels().flat_map(|level| level.iter());
             runs.map(|run| overlapping(run, span)).filter(|tables| !tables.is_empty()).collect()
         };
-        let lookup = move |key: &[u8]| {
-            let (runs, hash) = (same.iter_levels().flat_map(|it| it.iter()), Bloom::get_hash(key));
+        let lookup = move |key: &[u8], hash: u64| {
+            let runs = same.iter_levels().flat_map(|it| it.iter());
             let mut tables = runs.filter_map(|run| run.get_for_key(key));
             tables.find_map(|table| table.get(key, seqno, hash).transpose()).transpose()
         };
@@ -74,9 +75,16 @@ impl Sources {
     }
 
     /// Returns the entry of a key that counts, which may be a tombstone.
-    pub(crate) fn newest(&self, key: &[u8]) -> Result<Option<InternalValue>, Error> {
-        match self.memtables.iter().find_map(|memtable| memtable.get(key, self.seqno)) {
-            None => (self.lookup)(key),
+    pub(crate) fn newest(
+        &self,
+        key: &[u8],
+        unflushed: Option<&UnflushedKeys>,
+    ) -> Result<Option<InternalValue>, Error> {
+        let hash = Bloom::get_hash(key);
+        let may_be_in = |id| unflushed.is_none_or(|keys| keys.may_be_in(id, hash));
+        let mut memtables = self.memtables.iter().filter(|memtable| may_be_in(memtable.id()));
+        match memtables.find_map(|memtable| memtable.get(key, self.seqno)) {
+            None => (self.lookup)(key, hash),
             found => Ok(found),
         }
     }

@@ -15,6 +15,7 @@ use crate::read_pool::{ReadPool, pooled, pooled_scan};
 use crate::rows::RowCache;
 use crate::spans::SpanCache;
 use crate::suspects::Suspects;
+use crate::unflushed::UnflushedKeys;
 use crate::view::View;
 
 /// Shorter values are copied, which is cheaper than reference counting and releases their block.
@@ -30,6 +31,7 @@ pub(crate) struct FjallSnapshot {
     /// The number of batches that the engine had applied.
     pub(crate) batches: u64,
     pub(crate) hot: Arc<HotKeys>,
+    pub(crate) unflushed: Arc<UnflushedKeys>,
     pub(crate) rows: Arc<RowCache>,
     pub(crate) spans: Arc<SpanCache>,
     pub(crate) pool: Option<Arc<dyn ReadPool>>,
@@ -42,7 +44,7 @@ type Entry = Result<(Bytes, Bytes), EngineError>;
 
 impl FjallSnapshot {
     pub(crate) fn read(&self, key: &[u8]) -> Result<Option<Slice>, EngineError> {
-        let found = pooled(self.pool.as_deref(), || self.view.get(key));
+        let found = pooled(self.pool.as_deref(), || self.view.get(key, Some(&self.unflushed)));
         found.map_err(|error| self.suspects.read_failed(error.into(), key, key))
     }
 

@@ -16,6 +16,7 @@ use lsm_tree::{Memtable, MemtableId, SeqNo, Slice};
 
 use crate::scan::Sources;
 use crate::state::{Entries, LatestState, State};
+use crate::unflushed::UnflushedKeys;
 
 /// More memtables than fjall lets wait for a flush, and the active one.
 const MEMTABLES_KNOWN: usize = 8;
@@ -70,9 +71,15 @@ impl View {
         View { sources, state: latest.get(space), seqno }
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> lsm_tree::Result<Option<Slice>> {
+    pub(crate) fn get(
+        &self,
+        key: &[u8],
+        unflushed: Option<&UnflushedKeys>,
+    ) -> lsm_tree::Result<Option<Slice>> {
         let found = match &self.sources {
-            Some(sources) => sources.newest(key)?.filter(|entry| !entry.key.is_tombstone()),
+            Some(sources) => {
+                sources.newest(key, unflushed)?.filter(|entry| !entry.key.is_tombstone())
+            }
             None => {
                 let only = Bound::Included(Slice::from(key));
                 (self.state)((only.clone(), only), self.seqno).next().transpose()?

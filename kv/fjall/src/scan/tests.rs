@@ -24,7 +24,7 @@ fn value(rng: &Seeded) -> Vec<u8> {
 /// Compares random scans, and returns the number of their entries.
 fn compare(space: &Keyspace, (view, own): &(Snapshot, View), rng: &Seeded) -> usize {
     for key in (0..30).map(|_| key(rng.below(KEYS))) {
-        assert_eq!(own.get(&key).unwrap(), view.get(space, &key).unwrap(), "{key:?}");
+        assert_eq!(own.get(&key, None).unwrap(), view.get(space, &key).unwrap(), "{key:?}");
     }
     let mut count = 0;
     for _ in 0..6 {
