@@ -206,6 +206,7 @@ fn the_hot_row_drill_passes_and_finds_a_revealed_or_kept_lost_value() {
     for (mutant, rule) in [
         (Mutant::UpdateRevealsProvisional, "TXN-PROVISIONAL-1"),
         (Mutant::LostVersionUnchecked, "SERVER-PROVISIONAL-4"),
+        (Mutant::WriteIgnoresProvisional, "mvcc::read"),
     ] {
         let found = violations(Some(mutant));
         assert!(found.starts_with(rule), "{mutant:?}: {found}");

@@ -21,6 +21,7 @@ use sql::catalog::descriptor::database::DatabaseId;
 use sql::catalog::descriptor::{FIRST_INDEX, TableId};
 use sql::row::index_prefix;
 use tokio::time::{sleep, timeout};
+use txn::db::TxnOptions;
 
 use super::fixture::{Fixture, RIGHT, key};
 use crate::observer::Path;
@@ -351,6 +352,35 @@ async fn propose_outdated(fixture: &Fixture) -> Result<()> {
     {
         bail!("CERTAIN-2: {} applied a dependent of an earlier term", range.id());
     }
+    Ok(())
+}
+
+/// Writes a key without reading it, while its last version is provisional. That version must reach
+/// the history. The probes cannot show its loss, because each commit checks the version that it read.
+pub(super) async fn overwrite(fixture: &Fixture) -> Result<()> {
+    let (holder, row) = (fixture.range(RIGHT).1, || key(RIGHT, "overwritten"));
+    let write = |value: &'static str| {
+        fixture.start(holder, |node| async move {
+            let mut txn = node.db().begin(TxnOptions::default());
+            txn.put(row(), value.into())?;
+            txn.commit().await
+        })
+    };
+    fixture.others(holder).into_iter().for_each(|follower| fixture.cut(holder, follower));
+    let first = write("first");
+    sleep(STAGGER).await;
+    let second = write("second");
+    sleep(STAGGER).await;
+    fixture.cluster.network.heal_all();
+    let (Ok(Ok(ts)), _) = tokio::join!(first, second) else { return Ok(()) };
+    let read = fixture.start(holder, |node| async move {
+        node.db().begin(TxnOptions { as_of: Some(ts), ..TxnOptions::default() }).get(row()).await
+    });
+    let found = read.await??;
+    ensure!(
+        found == Some("first".into()),
+        "SERVER-PROVISIONAL-3: a read at a commit's timestamp returned {found:?}"
+    );
     Ok(())
 }
 

@@ -46,6 +46,7 @@ enum Drill {
     Calls,
     Contention,
     HotRows(&'static [hot_rows::Fate]),
+    Overwrite,
     LostLocks,
     Runs,
     LateRecord,
@@ -97,7 +98,7 @@ pub(super) async fn run(
         Selection::All => {}
         Selection::Scans => drills = vec![Scans],
         Selection::Commits => drills = vec![Calls, Contention, Runs, LateRecord],
-        Selection::HotRows => drills = vec![HotRows(&hot_rows::FATES)],
+        Selection::HotRows => drills = vec![HotRows(&hot_rows::FATES), Overwrite],
         Selection::Locks => drills = vec![LostLocks],
     }
     if fixture.rng.percent(50) {
@@ -130,6 +131,10 @@ pub(super) async fn run(
                 Calls => Box::pin(calls::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
                 HotRows(fates) => {
                     let drill = Box::pin(hot_rows::run(&fixture, fates));
+                    drill.await.map_err(|why| format!("{why:#}"))?
+                }
+                Overwrite => {
+                    let drill = Box::pin(hot_rows::overwrite(&fixture));
                     drill.await.map_err(|why| format!("{why:#}"))?
                 }
                 LostLocks => {
