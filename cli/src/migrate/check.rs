@@ -235,7 +235,7 @@ async fn count_large_rows(source: &mut Connection, table: &Table) -> anyhow::Res
         };
         format!(" + coalesce(octet_length({value}), 0)")
     };
-    let size: String = table.all_columns().map(size).collect();
+    let size: String = table.stored_columns().map(size).collect();
     let sql =
         format!("SELECT count(*) FROM ONLY {} WHERE 0::bigint{size} > {MAX_ROW_BYTES}", table.name);
     search_path::enter(source, table.source_path.as_deref()).await?;

@@ -83,7 +83,7 @@ pub(super) async fn check(
     check_code(source, tables, as_superuser, findings).await?;
     for table in tables.iter().filter(|table| table.is_logged && table.key.is_empty()) {
         // A subscriber finds such rows by comparing all their columns.
-        let columns = names(table.all_columns());
+        let columns = names(table.stored_columns());
         // Planning the query could run the owner's code.
         let probe = format!(
             "PREPARE probe AS SELECT FROM {} GROUP BY ({columns}); DEALLOCATE probe",

@@ -59,6 +59,8 @@ impl Job<'_> {
             outcome.context(
                 "cannot restrict the source's code: the target needs release 0.3 or later",
             )?;
+            // The source may have rows for which a virtual column's expression fails.
+            target.run("SET virtual_on_read = on").await?;
         }
         Ok(target)
     }

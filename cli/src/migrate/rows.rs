@@ -132,7 +132,7 @@ pub(super) fn compared_columns(table: &Table, is_by_key: bool) -> Vec<&Column> {
     // role's function if that owner has all of the migration's.
     match !is_by_key && table.has_planned_code && !table.has_plain_owner {
         true => table.columns.iter().collect(),
-        false => table.all_columns().collect(),
+        false => table.stored_columns().collect(),
     }
 }
 

@@ -81,8 +81,9 @@ impl Table {
         shown(&self.name)
     }
 
-    pub(super) fn all_columns(&self) -> impl Iterator<Item = &Column> {
-        self.columns.iter().chain(&self.generated)
+    /// Leaves out virtual columns, since reading one may fail.
+    pub(super) fn stored_columns(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().chain(self.generated.iter().filter(|column| !column.is_virtual))
     }
 
     pub(super) fn copy_from_client(&self) -> String {

@@ -339,6 +339,7 @@ impl Rewriter {
             hidden: _,
             generated,
             is_virtual: _,
+            is_computed_on_read: _,
             not_null_name: _,
             identity: _,
             inherited: _,

@@ -43,6 +43,7 @@ pub(crate) fn plain_spec(name: &str, ty: SqlType) -> ColumnSpec {
         generated: Vec::new(),
         computed: None,
         is_virtual: false,
+        is_computed_on_read: None,
         tuning: Vec::new(),
     }
 }

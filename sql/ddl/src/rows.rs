@@ -304,7 +304,7 @@ pub(crate) fn check_no_index_build(table: &TableDescriptor) -> SqlResult<()> {
 /// Fails with 23502 if an existing row violates NOT NULL.
 pub(crate) fn check_not_null(table: &TableDescriptor, row: &Row) -> SqlResult<()> {
     for (column, value) in table.columns.iter().zip(row) {
-        if column.not_null && value.is_null() {
+        if column.requires_stored_value() && value.is_null() {
             return Err(contains_null(table, &column.name));
         }
     }

@@ -1,5 +1,7 @@
-//! PostgreSQL's restrictions on virtual generated columns. Meridian stores their values, but keeps
-//! the restrictions so that a schema stays portable.
+//! PostgreSQL's restrictions on virtual generated columns. They also apply to those that are
+//! computed on write and stored, so that a schema stays portable.
+
+use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, map_references};
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
@@ -30,7 +32,12 @@ pub(crate) fn check_uses(table: &TableDescriptor) -> SqlResult<()> {
         let reads = |id: &ColumnId| {
             let computed = table.position(*id).map(|at| &table.columns[at]).filter(|it| it.hidden);
             let text = computed.and_then(|computed| computed.generated.as_deref());
-            *id == column.id || text.is_some_and(|text| sql_parse::mentions_column(text, name))
+            let mentions = |name| text.is_some_and(|text| sql_parse::mentions_column(text, name));
+            // SET EXPRESSION rewrites no rows, and so would outdate an index over the whole row.
+            let reads_row = column.is_computed_on_read
+                && table.columns.iter().all(|other| other.name != table.name)
+                && mentions(&table.name);
+            *id == column.id || mentions(name) || reads_row
         };
         let index = table
             .maintained()
@@ -45,6 +52,33 @@ pub(crate) fn check_uses(table: &TableDescriptor) -> SqlResult<()> {
             None => continue,
         };
         return Err(refused(format!("{what} on virtual generated columns are not supported")));
+    }
+    Ok(())
+}
+
+/// Returns a table over which references to virtual columns are not expanded, to find the columns
+/// that a definition names.
+pub(crate) fn unexpanded(table: &TableDescriptor) -> Arc<TableDescriptor> {
+    let mut table = table.clone();
+    table.columns.iter_mut().for_each(|column| column.is_computed_on_read = false);
+    Arc::new(table)
+}
+
+/// Fails with 42804 unless a child computes the same columns on read as its parent, whose queries
+/// would otherwise find no stored value.
+pub(crate) fn check_child(parent: &TableDescriptor, child: &TableDescriptor) -> SqlResult<()> {
+    for above in &parent.columns {
+        let Some(own) = child.counterpart(above).map(|at| &child.columns[at]) else { continue };
+        if own.is_computed_on_read != above.is_computed_on_read {
+            let (on_read, stored) =
+                if own.is_computed_on_read { (child, parent) } else { (parent, child) };
+            let text = format!(
+                "column \"{}\" is computed on read in \"{}\", but stored in \"{}\"",
+                own.name, on_read.name, stored.name
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+                .hint("Declare both columns VIRTUAL, under the same value of virtual_on_read."));
+        }
     }
     Ok(())
 }
@@ -66,11 +100,12 @@ pub(crate) fn check_expression(column: &ColumnDescriptor, expr: &Expr) -> SqlRes
     Err(refused(format!("generation expression uses user-defined {what}")))
 }
 
-/// Fails with 0A000 if a virtual column's value would depend on its reader's settings.
+/// Fails with 0A000 if a virtual column's stored value would have to follow its reader's settings.
 pub(crate) fn check_conversion(column: &ColumnDescriptor, value: &Expr) -> SqlResult<()> {
-    if !column.is_virtual || value.is_immutable() {
+    if !column.is_virtual || column.is_computed_on_read || value.is_immutable() {
         return Ok(());
     }
     let what = "a virtual column whose conversion to its type is not immutable";
-    Err(SqlError::unsupported(what).hint("Declare the column STORED."))
+    Err(SqlError::unsupported(what)
+        .hint("Declare the column STORED, or SET virtual_on_read = on first."))
 }

@@ -14,6 +14,9 @@ pub struct WriteRules {
     pub generated: Vec<(usize, Expr)>,
     /// Checks, with the constraints' names.
     pub checks: Vec<(String, Expr)>,
+    /// How many of the first `checks` are NOT NULL constraints of columns that are computed on read.
+    /// They have their columns' names.
+    pub not_null_checks: usize,
     /// The partition constraint, for a direct write to a partition.
     pub partition: Option<Expr>,
     /// The ancestors whose default partition is written, each with the generation of its children. A

@@ -341,6 +341,9 @@ struct Column {
     /// Since version 22.
     #[prost(bool, tag = "310")]
     is_virtual: bool,
+    /// Since version 23.
+    #[prost(bool, tag = "311")]
+    is_computed_on_read: bool,
     /// Since version 22.
     #[prost(string, optional, tag = "411")]
     not_null_name: Option<String>,
@@ -515,6 +518,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         },
         generated: column.generated.clone(),
         is_virtual: column.is_virtual,
+        is_computed_on_read: column.is_computed_on_read,
         not_null_name: column.not_null_name.clone(),
         storage: column.tuning.storage.map(u32::from),
         compression: column.tuning.compression.map(u32::from),
@@ -848,6 +852,7 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
             },
             generated: column.generated,
             is_virtual: column.is_virtual,
+            is_computed_on_read: column.is_computed_on_read,
             not_null_name: column.not_null_name,
             tuning: sql_catalog::descriptor::ColumnTuning {
                 storage: column.storage.and_then(char::from_u32),

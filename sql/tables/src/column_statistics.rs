@@ -30,7 +30,7 @@ pub(super) fn rows(
                 !restricts(&table, role)
                     && role.may_with_columns(&table, Privileges::SELECT, &[column.id].into())
             });
-            if column.hidden || !may_read {
+            if column.hidden || column.is_computed_on_read || !may_read {
                 continue;
             }
             let mut values = distribution(&statistics, &details, ctx)?;

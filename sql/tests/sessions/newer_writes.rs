@@ -49,6 +49,38 @@ async fn a_virtual_column_survives_a_restore() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_column_that_is_computed_on_read_needs_version_4() {
+    let (mut root, version) = unfinalized_session(ClusterVersion(3));
+    ok(&mut root, "set virtual_on_read = on; create table t (a int)").await;
+    let gated = [
+        "create table u (a int, b int generated always as (a))",
+        "alter table t add b int generated always as (a)",
+    ];
+    for text in gated {
+        assert!(run(&mut root, text).await.unwrap_err().message.contains("finalize-upgrade"));
+    }
+    version.activate(ClusterVersion::NEWEST);
+    for text in gated {
+        ok(&mut root, text).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_column_is_still_computed_on_read() {
+    let (engine, mut root) = new_cluster(&MemoryStore::default());
+    ok(&mut root, "create database shop").await;
+    let table = "set virtual_on_read = on; create table t (a int, r int generated always as (6 / a));
+        insert into t values (0), (2)";
+    ok(&mut session_in(&engine, "shop").await, table).await;
+    ok(&mut root, "backup database shop into '/shop'").await;
+    ok(&mut root, "restore from '/shop' with new_db_name = store").await;
+    let mut restored = session_in(&engine, "store").await;
+    assert_eq!(first(&mut restored, "select r from t where a = 2").await, "3");
+    ok(&mut restored, "insert into t values (0)").await;
+    assert_eq!(run(&mut restored, "table t").await.unwrap_err().state.as_str(), "22012");
+}
+
+#[tokio::test(start_paused = true)]
 async fn objects_from_before_version_4_hide_newer_ones_of_the_same_name() {
     let (mut root, _) = unfinalized_session(ClusterVersion(3));
     ok(&mut root, "create collation unicode (locale = 'C')").await;

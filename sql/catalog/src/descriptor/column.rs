@@ -25,9 +25,11 @@ pub struct ColumnDescriptor {
     pub hidden: bool,
     /// The expression of a generated column.
     pub generated: Option<String>,
-    /// The generated column is VIRTUAL. Rows store its value all the same, so reads need no special
-    /// case.
+    /// The generated column is VIRTUAL.
     pub is_virtual: bool,
+    /// Rows hold NULL for this virtual column, and the binder expands each reference to it. Other
+    /// virtual columns are computed on write and stored.
+    pub is_computed_on_read: bool,
     /// Set for an identity column, whose default is its sequence's next value.
     pub identity: Option<Identity>,
     /// True if the column is only inherited, not declared locally.
@@ -99,6 +101,11 @@ impl ColumnDescriptor {
         self.hidden && self.generated.is_none() && self.id != layout::XMIN
     }
 
+    /// Returns whether every stored row must have a value for the column.
+    pub fn requires_stored_value(&self) -> bool {
+        self.not_null && !self.is_computed_on_read
+    }
+
     /// Creates a column without constraints.
     pub fn new(id: ColumnId, name: impl Into<String>, ty: SqlType) -> Self {
         ColumnDescriptor {
@@ -111,6 +118,7 @@ impl ColumnDescriptor {
             hidden: false,
             generated: None,
             is_virtual: false,
+            is_computed_on_read: false,
             not_null_name: None,
             identity: None,
             inherited: false,

@@ -420,6 +420,10 @@ impl TableDescriptor {
     /// evaluates its expressions only where its predicate holds, as they may fail on other rows.
     pub fn generation<'t>(&'t self, column: &'t ColumnDescriptor) -> Option<Cow<'t, str>> {
         let text = column.generated.as_deref()?;
+        if column.is_computed_on_read {
+            // This also discards a value that a trigger has assigned.
+            return Some(Cow::Borrowed("NULL"));
+        }
         let predicate = self.partial_index_of(column.id).and_then(|index| self.predicate(index));
         Some(predicate.map_or(Cow::Borrowed(text), |predicate| guarded(predicate, text).into()))
     }

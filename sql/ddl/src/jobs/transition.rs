@@ -24,7 +24,8 @@
 //!
 //! These cases run in the statement's transaction instead: tables with children or an index build,
 //! conversions that depend on session state beyond the time zone, new values for a referenced
-//! column, and foreign keys to a key added by the same statement.
+//! column, foreign keys to a key added by the same statement, and changes of a column that is
+//! computed on read.
 
 use std::sync::Arc;
 

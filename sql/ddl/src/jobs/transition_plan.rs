@@ -63,6 +63,12 @@ pub(super) fn plan(
     mark: i64,
     (time_zone, time): (&str, Option<i64>),
 ) -> SqlResult<Strategy> {
+    // Such a column has no stored values for a job to convert or to validate.
+    let [had, mut has] =
+        [before, after].map(|it| it.columns.iter().filter(|it| it.is_computed_on_read));
+    if has.any(|column| !had.clone().any(|known| known == column)) {
+        return Ok(Strategy::Alone);
+    }
     let during = TableDescriptor {
         next_column: after.next_column,
         next_index: after.next_index,

@@ -391,6 +391,11 @@ impl Alter for DataEditor<'_> {
         let id = ColumnId(old.next_column);
         let prepared =
             change::dry_run(self.open, old.id).and_then(|notes| notes.prepared(id)).cloned();
+        if let (Some(shadow), Some(column)) = (&prepared, table.columns.last_mut()) {
+            // The job may finish under other settings than the statement had.
+            column.is_computed_on_read = shadow.is_computed_on_read;
+        }
+        let is_computed_on_read = table.columns.last().is_some_and(|it| it.is_computed_on_read);
         match (&prepared, table.columns.last_mut()) {
             // The sequence was created when the job started.
             (Some(shadow), Some(column)) if !spec.generated.is_empty() => {
@@ -410,6 +415,7 @@ impl Alter for DataEditor<'_> {
         let is_domain = matches!(spec.ty.uncollated(), SqlType::Domain(_))
             && rows::has_more_rows_than(&mut self.open.txn, old, 0).await?;
         let constant = match () {
+            () if is_computed_on_read => Some(Datum::Null),
             () if spec.computed.is_some() => None,
             () if spec.default.is_some() || is_generated || is_domain => {
                 match constant_default(self, &table).await {
@@ -433,7 +439,7 @@ impl Alter for DataEditor<'_> {
             .filter(|_| column.generated.is_none());
         let column = ColumnDescriptor { default, ..column.clone() };
         if let Some(dry_run) = change::dry_run(self.open, old.id) {
-            if spec.not_null && constant == Some(Datum::Null) {
+            if spec.not_null && constant == Some(Datum::Null) && !is_computed_on_read {
                 // The table is known to have rows, so fail without a job.
                 return Err(contains_null(old, &spec.name));
             }

@@ -13,7 +13,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quote;
 use sql_statement::dry_run::{Origin, Value};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Form, SqlType, TextStyle};
+use sql_values::types::{Datum, Form, SqlType, TextStyle};
 use txn::version::Gate;
 
 use super::generated::{check_identity_type, sequence_in};
@@ -289,7 +289,12 @@ async fn convert_table(
             // A bare NULL means no default, and must not become one under the new type.
             table.columns[at].default.take_if(|default| default.as_str() == "NULL");
         }
-        if !matches!(origin, Origin::Same) {
+        if found.is_computed_on_read {
+            checked.push(found.id);
+            // No stored value changes.
+            values[at] = Expr::Const(Datum::Null, ty);
+            continue;
+        } else if !matches!(origin, Origin::Same) {
             table.columns[at].missing = None;
             rewritten.push(found.id);
             checked.push(found.id);
@@ -323,6 +328,11 @@ async fn convert_table(
     Catalog::of(cx).update(old, table)?;
     let now = cx.begin_change(old.id).await?;
     change::check_expressions(cx, &now).await?;
+    for column in now.columns.iter().filter(|column| checked.contains(&column.id)) {
+        if column.is_computed_on_read && column.not_null {
+            rows::check_no_nulls(cx, &now, &column.name).await?;
+        }
+    }
     for check in now.checks.iter().filter(|check| check.validated) {
         if check.columns.iter().any(|id| checked.contains(id)) {
             rows::check_rows(cx, &now, check).await?;
@@ -565,8 +575,8 @@ pub(super) async fn check_generated(
         return Ok(());
     }
     let is_usual_style = has_usual_style(cx);
-    let table = Arc::new(table.clone());
-    for column in &table.columns {
+    let (columns, table) = (&table.columns, virtual_column::unexpanded(table));
+    for column in columns {
         let Some(text) = &column.generated else { continue };
         let expr = rows::generated_value(cx, &table, text, &column.name, column.ty).await?;
         let read = columns_in(&expr, &table);

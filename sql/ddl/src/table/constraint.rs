@@ -154,7 +154,8 @@ pub(super) async fn add_constraint(
             }
             let scope = Arc::new(table.clone());
             let expr = definition::expression(cx, expr, Usage::Check(&scope)).await?;
-            let condition = cx.bind_condition(&expr, &scope).await?;
+            let condition =
+                cx.bind_condition(&expr, &crate::virtual_column::unexpanded(table)).await?;
             let mut columns = columns_in(&condition, table);
             let mut ignored = definition::named_columns(cx, &expr, Usage::Check(&scope)).await?;
             ignored.retain(|id| !columns.contains(id));

@@ -139,6 +139,7 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
         }
     }
     for parent in parents {
+        crate::virtual_column::check_child(&parent, &table)?;
         inherit::enter_child(cx, parent.id, id).await?;
     }
     if let Some((parent, bound)) = partition {
@@ -189,6 +190,7 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
         default: spec.default.clone(),
         generated: spec.computed.clone(),
         is_virtual: spec.is_virtual,
+        is_computed_on_read: spec.is_computed_on_read == Some(true),
         not_null_name: spec.not_null_name.clone(),
         ..ColumnDescriptor::new(ColumnId(table.next_column), &spec.name, spec.ty)
     });

@@ -77,6 +77,7 @@ fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
         default: column.default.clone().filter(|_| column.identity.is_none()),
         computed: column.generated.clone(),
         is_virtual: column.is_virtual,
+        is_computed_on_read: column.generated.as_ref().map(|_| column.is_computed_on_read),
         tuning: super::column_tuning::copied(column, true, true),
         ..plain_spec(&column.name, column.ty)
     }
@@ -129,6 +130,7 @@ pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> S
             return Err(type_mismatch(other_kind(name)));
         }
     }
+    crate::virtual_column::check_child(parent, child)?;
     for check in parent.checks.iter().filter(|check| !check.no_inherit) {
         let Some(own) = child.checks.iter().find(|own| own.name == check.name) else {
             return Err(type_mismatch(format!(
@@ -301,6 +303,7 @@ pub(super) fn merge_column(known: &mut ColumnSpec, own: ColumnSpec) -> SqlResult
     }
     *known = ColumnSpec {
         is_virtual: own.is_virtual || known.is_virtual,
+        is_computed_on_read: known.is_computed_on_read.or(own.is_computed_on_read),
         not_null: own.not_null || known.not_null,
         not_null_name: own.not_null_name.or(known.not_null_name.take()),
         default: own.default.or(known.default.take()),
@@ -619,6 +622,7 @@ async fn change_below(
                     );
                     return Err(type_mismatch(text));
                 }
+                crate::virtual_column::check_child(&now, &old)?;
                 let text = format!(
                     "merging definition of column \"{}\" for child \"{}\"",
                     own.name, old.name

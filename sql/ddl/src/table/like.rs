@@ -138,6 +138,7 @@ async fn column_like(
         default,
         generated,
         is_virtual: column.is_virtual && computed.is_some(),
+        is_computed_on_read: computed.as_ref().map(|_| column.is_computed_on_read),
         computed,
         tuning: super::column_tuning::copied(
             column,

@@ -302,8 +302,9 @@ async fn create_trigger(cx: &mut DataEditor<'_>, create: &CreateTrigger) -> SqlR
     let condition = match &create.condition {
         Some(text) => {
             let text = definition::expression(cx, text, bind::Usage::Trigger(&table)).await?;
+            let named = crate::virtual_column::unexpanded(&table);
             let bind = |environment: &Environment<'_>| {
-                bind::bind_trigger_condition(&table, &text, environment)
+                bind::bind_trigger_condition(&named, &text, environment)
             };
             check_condition(&table, create, &cx.bind_with(&[], bind).await?)?;
             Some(text)

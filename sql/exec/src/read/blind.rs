@@ -120,7 +120,11 @@ fn succeeds(update: &node::Update, stored: &[u8], value: Evaluate<'_>) -> Option
     let mut demands = policies.map(|it| &it.condition).chain(rules.demands.iter().map(|it| &it.1));
     Some(
         row_bytes(&new) < row::LARGE_BYTES
-            && !table.columns.iter().zip(&new).any(|(column, it)| column.not_null && it.is_null())
+            && !table
+                .columns
+                .iter()
+                .zip(&new)
+                .any(|(of, it)| of.requires_stored_value() && it.is_null())
             && returning.iter().flatten().all(|it| value(it, &new).is_some())
             && checks.all(|it| matches!(value(it, &new), Some(Datum::Bool(true) | Datum::Null)))
             && demands.all(|it| value(it, &new) == Some(Datum::Bool(true))),

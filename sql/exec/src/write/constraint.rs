@@ -19,7 +19,7 @@ fn explain(table: &TableDescriptor, at: usize, error: SqlError) -> SqlError {
     match table.columns.get(at).filter(|column| column.is_virtual && is_of_data) {
         Some(ColumnDescriptor { name, .. }) => error.hint(format!(
             "Meridian computes the virtual column \"{name}\" when a row is written. To store this \
-             row, make the expression give NULL for it, with NULLIF or CASE."
+             row, add the column again after SET virtual_on_read = on."
         )),
         None => error,
     }
@@ -91,23 +91,18 @@ impl Run<'_> {
             |id| table.layout.transition.as_ref().is_some_and(|next| next.not_null.contains(id));
         for (column, value) in table.columns.iter().zip(row) {
             if value.is_null()
-                && (column.not_null || will_refuse(&column.id))
+                && (column.requires_stored_value() || will_refuse(&column.id))
                 && !unread.contains(&column.id)
             {
-                let (name, table_name) = (table.display_name(column), &table.name);
-                let message = format!(
-                    "null value in column \"{name}\" of relation \"{table_name}\" violates not-null constraint"
-                );
-                let mut object = object(table);
-                object.column = Some(name.into_owned());
-                return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
-                    .detail(self.failing(table, row)?)
-                    .about(object));
+                return Err(self.null_violation(table, &table.display_name(column), row)?);
             }
         }
-        for (name, check) in &rules.checks {
+        for (at, (name, check)) in rules.checks.iter().enumerate() {
             // NULL satisfies a check.
             if truth(&self.eval(check, row).await?)? == Some(false) {
+                if at < rules.not_null_checks {
+                    return Err(self.null_violation(table, name, row)?);
+                }
                 let table_name = &table.name;
                 let message = format!(
                     "new row for relation \"{table_name}\" violates check constraint \"{name}\""
@@ -120,6 +115,22 @@ impl Run<'_> {
             }
         }
         self.check_partition(table, row, rules).await
+    }
+
+    /// Builds the NOT NULL violation (23502).
+    fn null_violation(
+        &self,
+        table: &TableDescriptor,
+        column: &str,
+        row: &[Datum],
+    ) -> SqlResult<SqlError> {
+        let message = format!(
+            "null value in column \"{column}\" of relation \"{}\" violates not-null constraint",
+            table.name
+        );
+        let object = ErrorObject { column: Some(column.to_owned()), ..object(table) };
+        let error = SqlError::new(SqlState::NOT_NULL_VIOLATION, message);
+        Ok(error.detail(self.failing(table, row)?).about(object))
     }
 
     /// Checks the partition constraint.
@@ -172,7 +183,7 @@ impl Run<'_> {
                 continue;
             }
             if value.is_null() {
-                shown.push("null".to_owned());
+                shown.push(if column.is_computed_on_read { "virtual" } else { "null" }.to_owned());
                 continue;
             }
             let mut text = output(self.ctx, value, column.ty)?;

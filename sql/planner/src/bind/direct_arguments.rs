@@ -79,6 +79,8 @@ pub(super) fn compute(
     };
     let mut values = Vec::with_capacity(used.len());
     for argument in used.into_iter().map(|at| &level.direct[at]) {
+        let mut argument = argument.clone();
+        level.scope.virtual_values.expand(&mut argument);
         values.push(call(
             ANY_VALUE,
             vec![argument.clone()],
@@ -90,7 +92,8 @@ pub(super) fn compute(
     let keys = parts.groups.iter().enumerate();
     let keys = keys
         .filter(|(at, key)| !key.is_volatile() && parts.sets.iter().all(|set| set.contains(at)));
-    let partition = keys.map(|(_, key)| key.clone()).collect();
+    let mut partition: Vec<Expr> = keys.map(|(_, key)| key.clone()).collect();
+    partition.iter_mut().for_each(|key| level.scope.virtual_values.expand(key));
     let window = Window { partition, order: Vec::new(), frame: Frame::DEFAULT };
     if !window.partition.is_empty() {
         let keys = window.sort_keys();

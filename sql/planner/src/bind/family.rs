@@ -224,6 +224,7 @@ impl Binder<'_> {
                     .is_some_and(|at| leaf.columns[at].generated != column.generated)
             };
             if column.is_virtual
+                && !column.is_computed_on_read
                 && !column.hidden
                 && let Some(text) = &column.generated
                 && members.iter().flat_map(Family::leaves).any(differs)

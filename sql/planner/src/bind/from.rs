@@ -19,6 +19,7 @@ use super::function_columns::{populated_domain, reads_rows};
 use super::join::{Source, move_outer, pair, reads_row};
 use super::level::{Clause, Level};
 use super::lock::with_boundary;
+use super::policy::RowUse;
 use super::scope::{Item, Scope};
 use super::udf::Callee;
 use super::view::relation_columns;
@@ -129,6 +130,12 @@ impl Binder<'_> {
                 let source = self.named_table(name);
                 self.access.policies.view_use = outer_use;
                 let mut source = source?;
+                // A write through a view needs the view's columns as plain slots.
+                if row_use != RowUse::Write
+                    && let Some(Item { table: Some(table), oid, .. }) = source.scope.items.first()
+                {
+                    source.scope.virtual_values = self.virtual_values(table, oid.is_some())?;
+                }
                 rename(&mut source.scope, alias.as_ref())?;
                 self.record_table_alias(&mut source.scope, name, alias.as_ref())?;
                 let named = source.scope.items.first().map(|item| item.name.as_str());

@@ -299,7 +299,7 @@ pub(super) fn add_aggregation(
     let mut exprs = parts.over_rows(level);
     exprs.extend(&mut direct);
     let written = keys.len();
-    let keys = super::aggregate::over_groups(keys, &common, exprs, &scope, &reads, reaches_in)?;
+    let mut keys = super::aggregate::over_groups(keys, &common, exprs, &scope, &reads, reaches_in)?;
     origin.record_determined(&keys[written..], &scope);
     for (output, key) in parts.output_keys.take().unwrap_or_default() {
         parts.outputs[output].expr = Expr::Slot(key, keys[key].ty());
@@ -315,7 +315,12 @@ pub(super) fn add_aggregation(
         // The added keys depend on keys common to all sets.
         set.extend(written..keys.len());
     }
-    let aggregates = std::mem::take(&mut level.aggregates);
+    let mut aggregates = std::mem::take(&mut level.aggregates);
+    let inputs = aggregates.iter_mut().flat_map(|call| {
+        let order = call.order.iter_mut().map(|key| &mut key.expr);
+        call.args.iter_mut().chain(&mut call.filter).chain(order)
+    });
+    inputs.chain(&mut keys).for_each(|expr| scope.virtual_values.expand(expr));
     level.aggregate_hashes.clear();
     let number = Expr::Slot(keys.len() + aggregates.len(), SqlType::Int4);
     for expr in parts.over_rows(level) {

@@ -56,6 +56,19 @@ impl Binder<'_> {
         };
         let left = if may_lack(JoinSyntax::Right) { with_presence_markers(left) } else { left };
         let right = if may_lack(JoinSyntax::Left) { with_presence_markers(right) } else { right };
+        // The condition sees only rows that exist, so its virtual columns need no test for that.
+        let mut padded = Scope::default();
+        for (side, scope) in [(JoinSyntax::Right, &left.scope), (JoinSyntax::Left, &right.scope)] {
+            let mut values = scope.virtual_values.clone();
+            if [side, JoinSyntax::Full].contains(&written) {
+                values.allow_absence();
+            }
+            padded.append(Scope {
+                virtual_values: values,
+                width: scope.width,
+                ..Scope::default()
+            })?;
+        }
         // Only USING and NATURAL need the two scopes separately.
         let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
         let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
@@ -97,6 +110,7 @@ impl Binder<'_> {
                 self.merge_columns(&names, written, &left_scope, &right_scope, &mut scope)?
             }
         };
+        scope.virtual_values = padded.virtual_values;
         let lateral = left.lateral;
         let node = match written {
             JoinSyntax::Inner => {
@@ -137,7 +151,9 @@ impl Binder<'_> {
             self.require_column(other.source);
             let operands =
                 vec![(self.budget.copy(&one.expr)?, None), (self.budget.copy(&other.expr)?, None)];
-            conditions.push(self.operator("=", operands, None)?);
+            let mut equal = self.operator("=", operands, None)?;
+            scope.virtual_values.expand(&mut equal);
+            conditions.push(equal);
             let types = [(one.expr.ty(), None), (other.expr.ty(), None)];
             let ty = self.resolver.common_type(&types, "JOIN/USING")?;
             // The values are equal, so prefer the side that needs no cast, as PostgreSQL does.

@@ -122,6 +122,8 @@ pub(crate) struct Level {
     pub(crate) closed: bool,
     /// The scope holds the FROM items preceding a join, visible only to LATERAL items.
     pub(crate) is_before: bool,
+    /// The clauses of a SELECT, which expands its virtual columns after it has checked the grouping.
+    pub(crate) may_group: bool,
 }
 
 /// The queries that are being bound, with the innermost last.
@@ -202,6 +204,7 @@ impl Level {
             reads: Vec::new(),
             closed: false,
             is_before: false,
+            may_group: false,
         }
     }
 }

@@ -253,8 +253,9 @@ impl Binder<'_> {
                 }
             }
         }
-        for entry in entries {
+        for mut entry in entries {
             self.require_column(entry.source);
+            self.expand_reference(0, &mut entry.expr)?;
             outputs.push(Output {
                 expr: entry.expr,
                 name: entry.name,

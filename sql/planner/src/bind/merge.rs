@@ -106,6 +106,7 @@ impl Binder<'_> {
             has_source = Some(Expr::Slot(width + source.scope.width, SqlType::Bool));
             source = with_presence_markers(source);
             source.scope.items.iter_mut().for_each(|item| item.nullable = true);
+            source.scope.virtual_values.allow_absence();
         }
         let source_width = source.scope.width;
         let mut only_source = unreadable(&target.scope);

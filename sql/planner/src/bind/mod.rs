@@ -86,6 +86,7 @@ mod user_aggregate;
 mod user_cast;
 mod user_operator;
 mod view;
+mod virtual_column;
 mod window;
 mod with;
 mod write_policy;
@@ -593,7 +594,9 @@ impl<'a> Binder<'a> {
             binder.assign(expr, column, ty, None)
         });
         self.origin.source_map = source_map;
-        Ok(result?.0)
+        let mut value = result?.0;
+        self.expand_stored(&mut value, table, 0, false)?;
+        Ok(value)
     }
 
     /// Binds a stored check or default.
@@ -620,7 +623,11 @@ impl<'a> Binder<'a> {
             }
         });
         (self.origin.source_map, self.origin.default_type) = (source_map, outer);
-        Ok(result?.0)
+        let mut expr = result?.0;
+        if let Some(table) = table {
+            self.expand_stored(&mut expr, table, 0, false)?;
+        }
+        Ok(expr)
     }
 
     /// Returns the version of an enum that a table's stored expression means: the table's own copy,

@@ -174,7 +174,9 @@ impl ProtectedTable {
         (binder.levels, binder.subplans.withs, binder.parameters.arguments) = names;
         let required = replace(&mut binder.access.required_privileges, required);
         merge_privileges(&mut binder.access.required_privileges, required);
-        bound.map(|(expr, _)| Some(expr)).map_err(|error| SqlError { position: None, ..error })
+        let (mut condition, _) = bound.map_err(|error| SqlError { position: None, ..error })?;
+        binder.expand_stored(&mut condition, &self.table, 0, self.has_family)?;
+        Ok(Some(condition))
     }
 }
 

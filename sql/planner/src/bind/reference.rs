@@ -60,11 +60,11 @@ impl Binder<'_> {
             }
             self.require_column(source);
             qualify_column(&mut self.origin, position, table);
-            return Ok(self.levels.read(level, expr, name, position));
+            return self.read(level, expr, name, position);
         }
         if let Some((level, expr)) = self.levels.table_oid(name, position)? {
             self.hidden_columns.reads_table = true;
-            return Ok(self.levels.read(level, expr, name.to_owned(), position));
+            return self.read(level, expr, name.to_owned(), position);
         }
         if let Some((level, item)) = self.levels.table_named(name) {
             self.check_unique_table(level, name, position)?;
@@ -98,6 +98,18 @@ impl Binder<'_> {
                 Err(error)
             }
         }
+    }
+
+    /// Reads a column of the query that is `level` levels out.
+    fn read(
+        &mut self,
+        level: usize,
+        mut expr: Expr,
+        name: String,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        self.expand_reference(level, &mut expr)?;
+        Ok(self.levels.read(level, expr, name, position))
     }
 
     /// Returns the scopes in which a name found `level` levels out must be unique. A LATERAL item
@@ -147,7 +159,7 @@ impl Binder<'_> {
             }
             value = unless_absent(scope, item, value);
         }
-        Ok(self.levels.read(level, value, name.to_owned(), position))
+        self.read(level, value, name.to_owned(), position)
     }
 
     /// `table.*` as a value.
@@ -252,7 +264,7 @@ impl Binder<'_> {
                 false => self.require_column(source),
             }
         }
-        Ok(self.levels.read(level, row, name, position))
+        self.read(level, row, name, position)
     }
 
     /// Binds `table.name` as a call of function `name` on the table's row.
@@ -322,7 +334,7 @@ impl Binder<'_> {
         match found {
             Some((level, expr, source)) => {
                 self.require_column(source);
-                Ok(self.levels.read(level, expr, format!("{table}.{name}"), position))
+                self.read(level, expr, format!("{table}.{name}"), position)
             }
             None => {
                 if let Some(argument) = self.resolve_argument(Some(table), name, position)? {

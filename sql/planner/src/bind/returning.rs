@@ -210,6 +210,7 @@ fn row_version(target: &Target, name: &str) -> Scope {
             entry.expr = Expr::Case { branches, otherwise: None, ty };
         }
     }
+    scope.virtual_values.require(exists);
     scope.shadow_columns.clear();
     scope
 }

@@ -61,6 +61,21 @@ pub(crate) enum PresenceMarkers {
     Made,
 }
 
+/// A column that is computed on read.
+#[derive(Clone, Debug)]
+pub(crate) struct VirtualValue {
+    /// The slot that references bind to.
+    pub(crate) slot: usize,
+    /// Its expression over the scope's row.
+    pub(crate) value: Expr,
+    /// A slot that no row of its table has NULL in, until `value` tests that.
+    pub(crate) witness: Option<(usize, SqlType)>,
+}
+
+/// The columns of a scope that are computed on read (`virtual_column`).
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VirtualValues(pub(crate) Vec<VirtualValue>);
+
 /// The names visible in a query.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scope {
@@ -68,6 +83,7 @@ pub(crate) struct Scope {
     pub(crate) entries: Vec<Entry>,
     /// Shadow columns, which can be named but are not part of the whole row. See [`CARRIER_SIGN`].
     pub(crate) shadow_columns: Vec<Entry>,
+    pub(crate) virtual_values: VirtualValues,
     /// The indexes of the entries that `*` expands to.
     pub(crate) star: Vec<usize>,
     /// The value of `xmax` in the RETURNING list of an upsert.
@@ -144,6 +160,12 @@ impl Scope {
             entry.table = entry.table.map(|table| table + tables);
             entry.expr.shift(self.width);
         }
+        for column in &mut other.virtual_values.0 {
+            column.slot += self.width;
+            column.value.shift(self.width);
+            column.witness = column.witness.map(|(slot, ty)| (slot + self.width, ty));
+        }
+        self.virtual_values.0.append(&mut other.virtual_values.0);
         self.entries.append(&mut other.entries);
         self.shadow_columns.append(&mut other.shadow_columns);
         self.star.extend(other.star.into_iter().map(|index| index + entries));

@@ -31,10 +31,11 @@ impl Binder<'_> {
         self.locking = outer_lock;
         let (mut node, scope) = from?;
         check_locks(&mut self.origin, tail.locks, &select.from, &scope)?;
-        let level = Level::new(scope, Clause::Select);
+        let level = Level { may_group: true, ..Level::new(scope, Clause::Select) };
         let (mut parts, mut level) =
             self.within(level, |binder| binder.bind_select_clauses(select, tail.order, wanted))?;
-        if let Some(predicate) = parts.filter.take() {
+        if let Some(mut predicate) = parts.filter.take() {
+            level.scope.virtual_values.expand(&mut predicate);
             node = Node::Filter(node::Filter { input: Box::new(node), predicate });
         }
         let grouped = parts.is_grouped
@@ -54,6 +55,9 @@ impl Binder<'_> {
             node = set_returning::expand_grouped(node, &mut parts, &mut level);
             node = direct_arguments::compute(self.resolver.functions, node, &parts, &mut level)?;
             node = add_aggregation(&mut self.origin, node, &mut parts, &mut level)?;
+        } else {
+            let values = std::mem::take(&mut level.scope.virtual_values);
+            parts.over_rows(&mut level).into_iter().for_each(|expr| values.expand(expr));
         }
         if !tail.locks.is_empty() && !level.windows.is_empty() {
             return Err(not_lockable(&self.origin.source_map, tail.locks, "window functions"));

@@ -109,6 +109,7 @@ pub(crate) fn expand(mut node: Node, level: &mut Level, wanted: &dyn Fn(usize) -
             }
             let mut args = set.args.clone();
             for arg in &mut args {
+                level.scope.virtual_values.expand(arg);
                 arg.map_slots(&mut |slot, ty| {
                     Expr::Slot(set_of(slot).and_then(|set| places[set]).unwrap_or(slot), ty)
                 });

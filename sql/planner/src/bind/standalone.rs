@@ -70,7 +70,13 @@ fn bind_over(
     scope.add(Item::of(table), table::columns(table));
     guarded(Some(expression), environment, |binder| {
         binder.resolver.adopt_locale(table);
-        Ok(binder.within(Level::new(scope, clause), |binder| binder.expr(&expression.ast))?.0)
+        let (mut expr, _) =
+            binder.within(Level::new(scope, clause), |binder| binder.expr(&expression.ast))?;
+        // The caller refuses a partition key that reads a generated column.
+        if clause != Clause::PartitionKey {
+            binder.expand_stored(&mut expr, table, 0, false)?;
+        }
+        Ok(expr)
     })
 }
 

@@ -20,7 +20,7 @@ use sqlparser::ast::{self, GroupByExpr, SetExpr, TableFactor};
 
 use super::family::Family;
 use super::policy::RowUse;
-use super::scope::{Entry, Item, Scope};
+use super::scope::{Entry, Item, Scope, VirtualValues};
 use super::view::behind_barrier;
 use super::{Binder, Environment, table};
 
@@ -49,6 +49,8 @@ pub(crate) struct Target {
     view: Option<ViewMapping>,
     /// The partitions or inheritance children, if any.
     family: Option<Family>,
+    /// The table's columns that are computed on read.
+    virtual_values: VirtualValues,
     /// The rows of a view with an INSTEAD OF trigger.
     of_view: Option<Node>,
     /// Each underlying relation, with the view whose owner needs privileges on it.
@@ -90,7 +92,15 @@ impl Deref for Target {
 impl Target {
     /// Creates a plain table target.
     pub(crate) fn of(table: Arc<TableDescriptor>) -> Target {
-        Target { table, view: None, family: None, of_view: None, through: Vec::new() }
+        let virtual_values = VirtualValues::default();
+        Target {
+            table,
+            view: None,
+            family: None,
+            virtual_values,
+            of_view: None,
+            through: Vec::new(),
+        }
     }
 
     /// Returns the partitions or inheritance children, if any.
@@ -181,7 +191,7 @@ impl Target {
 
     /// The names of its columns, over a row of the table.
     pub(crate) fn scope(&self, item: Item) -> Scope {
-        let mut scope = Scope::default();
+        let mut scope = Scope { virtual_values: self.virtual_values.clone(), ..Scope::default() };
         let Some(seen) = &self.view else {
             scope.add(item, table::columns(&self.table));
             if self.family.is_some() {
@@ -413,18 +423,20 @@ fn only_relation(select: &ast::Select) -> Result<&ast::ObjectName, Reason> {
 }
 
 impl Binder<'_> {
-    /// Returns the descendants of a table that a write reaches.
-    fn written_family(
+    /// Returns a table as a target, with the descendants that the write reaches.
+    fn table_target(
         &mut self,
-        table: &Arc<TableDescriptor>,
+        table: Arc<TableDescriptor>,
         write: Write,
         is_only: bool,
-    ) -> SqlResult<Option<Family>> {
-        match write {
-            Write::Insert => self.expand_for_insert(table),
-            _ if is_only => Ok(None),
-            _ => self.expand_hierarchy(table),
-        }
+    ) -> SqlResult<Target> {
+        let family = match write {
+            Write::Insert => self.expand_for_insert(&table)?,
+            _ if is_only => None,
+            _ => self.expand_hierarchy(&table)?,
+        };
+        let virtual_values = self.virtual_values(&table, family.is_some())?;
+        Ok(Target { family, virtual_values, ..Target::of(table) })
     }
 
     /// Resolves a DML target.
@@ -449,9 +461,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         }
         if kind != ObjectKind::View {
-            let family =
-                self.written_family(&table, write, self.origin.source_map.is_only(written))?;
-            return Ok(Target { family, ..Target::of(table) });
+            return self.table_target(table, write, self.origin.source_map.is_only(written));
         }
         let event = match write {
             Write::Insert => Event::Insert,
@@ -528,10 +538,7 @@ impl Binder<'_> {
         };
         let named = (behind.clone(), (!definition.is_invokers()).then_some(view.id));
         let inner = match behind.object_kind() {
-            ObjectKind::Table if behind.is_stored() => Target {
-                family: self.written_family(&behind, write, is_only)?,
-                ..Target::of(behind)
-            },
+            ObjectKind::Table if behind.is_stored() => self.table_target(behind, write, is_only)?,
             ObjectKind::View if behind.triggers.iter().any(|t| t.timing == Timing::InsteadOf) => {
                 return Ok(Err(BEHIND));
             }
@@ -546,10 +553,11 @@ impl Binder<'_> {
         let outer_use = std::mem::replace(&mut self.access.policies.view_use, RowUse::Write);
         let rows = self.expand_view(view);
         self.access.policies.view_use = outer_use;
-        let (columns, all) = match over_table(rows?, &inner.table) {
+        let (columns, mut all) = match over_table(rows?, &inner.table) {
             Ok(found) => found,
             Err(reason) => return Ok(Err(reason)),
         };
+        all.iter_mut().for_each(|condition| inner.virtual_values.expand(condition));
         let mut inner_columns = Vec::new();
         if let Some(seen) = &inner.view {
             let own = seen.view.columns.iter().zip(&seen.columns).filter_map(|(column, expr)| {
@@ -581,8 +589,8 @@ impl Binder<'_> {
         let seen = ViewMapping { view, columns, conditions, checks, defaults, inner_columns };
         let mut through = inner.through;
         through.push(named);
-        let (table, family) = (inner.table, inner.family);
-        Ok(Ok(Target { table, view: Some(seen), family, of_view: None, through }))
+        let (table, family, virtual_values) = (inner.table, inner.family, inner.virtual_values);
+        Ok(Ok(Target { table, view: Some(seen), family, virtual_values, of_view: None, through }))
     }
 }
 

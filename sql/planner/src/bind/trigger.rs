@@ -135,7 +135,11 @@ impl Binder<'_> {
             binder.boolean(expr, "WHEN", None)
         });
         self.origin.source_map = source_map;
-        Ok(result?.0)
+        let mut condition = result?.0;
+        for first in [0, table.columns.len()] {
+            self.expand_stored(&mut condition, table, first, false)?;
+        }
+        Ok(condition)
     }
 }
 

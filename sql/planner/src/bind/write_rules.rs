@@ -131,8 +131,17 @@ impl Binder<'_> {
         }
         // As in PostgreSQL, the first violated check in name order is reported.
         checks.sort_by(|(a, _), (b, _)| a.cmp(b));
+        let mut required = Vec::new();
+        for (at, column) in table.columns.iter().enumerate() {
+            if column.not_null && column.is_computed_on_read {
+                let is_null = Expr::IsNull(Box::new(self.virtual_value(table, at, false)?));
+                required.push((column.name.clone(), Expr::Not(Box::new(is_null))));
+            }
+        }
+        let not_null_checks = required.len();
+        checks.splice(0..0, required);
         let fires = self.bind_triggers(table, writes, true)?;
         let shows = transition_layout(named, table, writes);
-        Ok(WriteRules { generated, checks, fires, shows, ..WriteRules::default() })
+        Ok(WriteRules { generated, checks, not_null_checks, fires, shows, ..WriteRules::default() })
     }
 }

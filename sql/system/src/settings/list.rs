@@ -353,6 +353,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("vacuum_cost_page_miss", "2", Kind::Integer(0, 10_000)),
     known("vacuum_freeze_min_age", "50000000", Kind::Integer(0, 1_000_000_000)),
     known("vacuum_freeze_table_age", "150000000", Kind::Integer(0, 2_000_000_000)),
+    // Meridian-specific: new virtual columns are computed on read, and not stored.
+    known("virtual_on_read", "off", Kind::Bool),
     known("wal_compression", "off", Kind::Switch(&["pglz", "lz4", "zstd"])),
     known("wal_level", "logical", Kind::Internal),
     known("wal_segment_size", "16MB", Kind::Internal),

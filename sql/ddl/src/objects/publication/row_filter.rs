@@ -57,7 +57,8 @@ pub(super) async fn bind(
         return Err(invalid("System columns are not allowed."));
     }
     let bound = definition::bind_new(cx, &text, Usage::Check(table)).await.map_err(reworded)?;
-    let expr = cx.bind_condition(&bound.text, table).await.map_err(reworded)?;
+    let named = crate::virtual_column::unexpanded(table);
+    let expr = cx.bind_condition(&bound.text, &named).await.map_err(reworded)?;
 
     let mut columns = columns_in(&expr, table);
     columns.extend(bound.columns.iter().filter(|it| it.0 == table.id).map(|it| it.1));

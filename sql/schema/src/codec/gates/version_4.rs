@@ -15,6 +15,7 @@ const TYPES: [SqlType; 2] = [SqlType::Cid, SqlType::EventTrigger];
 pub(super) fn are_in(object: &Descriptor) -> bool {
     object.event_trigger().is_some()
         || object.is_operator_group()
+        || object.columns().iter().any(|column| column.is_computed_on_read)
         || installed_by(object).is_some_and(Extension::is_of_version_4)
         || types_in(object).any(|ty| TYPES.iter().any(|added| ty.holds(added.oid())))
         || object.relation().is_some_and(|it| it.maintained().any(|index| is_added(it, index)))
