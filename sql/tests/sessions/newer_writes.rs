@@ -69,7 +69,8 @@ async fn a_column_that_is_computed_on_read_needs_version_4() {
 async fn a_restored_column_is_still_computed_on_read() {
     let (engine, mut root) = new_cluster(&MemoryStore::default());
     ok(&mut root, "create database shop").await;
-    let table = "set virtual_on_read = on; create table t (a int, r int generated always as (6 / a));
+    let table =
+        "set virtual_on_read = on; create table t (a int, r int generated always as (6 / a));
         insert into t values (0), (2)";
     ok(&mut session_in(&engine, "shop").await, table).await;
     ok(&mut root, "backup database shop into '/shop'").await;
