@@ -406,6 +406,12 @@ pub(super) fn in_collation(
     mut args: Vec<Expr>,
 ) -> SqlResult<(FunctionRef, Vec<Expr>)> {
     let (ty, name) = match (args.as_slice(), &*function.name, &function.body) {
+        ([_, _], "text_larger" | "array_larger", Body::Scalar(_)) => {
+            return further_in_collation(resolver, function, "greatest", args);
+        }
+        ([_, _], "text_smaller" | "array_smaller", Body::Scalar(_)) => {
+            return further_in_collation(resolver, function, "least", args);
+        }
         ([only], name @ ("min" | "max"), Body::Aggregate(_)) => (only.ty(), name),
         _ => return Ok((function, args)),
     };
@@ -417,6 +423,24 @@ pub(super) fn in_collation(
     }
     args.push(constant(resolver.locale.pattern(ty)));
     Ok((internal_function(resolver, &format!("collated_{name}"))?.into(), args))
+}
+
+/// Binds a transition function of `max` or `min` as a strict form of GREATEST or LEAST.
+fn further_in_collation(
+    resolver: &Resolver<'_>,
+    written: FunctionRef,
+    name: &str,
+    mut args: Vec<Expr>,
+) -> SqlResult<(FunctionRef, Vec<Expr>)> {
+    let derivation = together(args.iter().map(|arg| (derivation_of(arg), None)))?;
+    let ty = args[0].ty().collated(derivation)?;
+    let Some(Expr::Call { function, args, .. }) = collated_min_max(resolver, name, &mut args, ty)?
+    else {
+        return Ok((written, args));
+    };
+    let (oid, name) = (written.oid, written.name.clone());
+    let strict = || Function { oid, name, strict: true, ..Function::clone(&function) };
+    Ok((FunctionRef::define(("collated", oid), strict)?, args))
 }
 
 /// GREATEST or LEAST of values of one type, if its collation matters.

@@ -8,6 +8,7 @@ use sql_plan::{Expr, Fold};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
+use super::collate::in_collation;
 use super::{Binder, LocatedExpr, Resolver};
 
 impl Binder<'_> {
@@ -79,6 +80,7 @@ impl Binder<'_> {
                 return Ok(inlined);
             }
         }
+        let (function, args) = in_collation(&self.resolver, function, args)?;
         Ok(Expr::Call { function, args, ty })
     }
 }
