@@ -37,9 +37,9 @@ pub enum Resolution {
     Field(String),
     /// The star of `(row).*` stands for these fields.
     Fields(Vec<String>),
-    /// These user-defined operators, each a symbol, its qualifier and whether it is infix, are here
-    /// or just before. The last in the text comes first.
-    Operators(Vec<(String, String, bool)>),
+    /// These user-defined operators are here or just before. Each has its symbol, its qualifier and,
+    /// unless it is infix, the number of equal symbols that its operand begins with.
+    Operators(Vec<(String, String, Option<usize>)>),
 }
 
 /// The alias of a function in FROM, with one name for each of its columns.
@@ -192,14 +192,14 @@ fn bound_operators(
         if end > 0 && name_of(tokens.get(end - 1)).is_some_and(|word| word == "operator") {
             end = tokens.len().min(end + 4);
         }
-        for (symbol, qualifier, is_infix) in operators {
+        for (symbol, qualifier, skipped) in operators {
             let is_it = |at: &usize| {
                 is_operator(&tokens[*at].token)
                     && tokens[*at].token.to_string() == *symbol
                     // In `a - -1`, the sign lies nearer to the position.
-                    && !(*is_infix && begins_operand(tokens, *at))
+                    && !(skipped.is_none() && begins_operand(tokens, *at))
             };
-            let at = (0..end).rfind(is_it).ok_or_else(|| {
+            let at = (0..end).rev().filter(is_it).nth(skipped.unwrap_or(0)).ok_or_else(|| {
                 SqlError::unsupported(format!(
                     "operator {symbol} at this place in a stored definition"
                 ))
@@ -217,7 +217,6 @@ fn bound_operators(
                 None => (at, " operator", at),
             };
             found.insert(first, (format!("{keyword}({qualifier}.{symbol})"), last));
-            end = first;
         }
     }
     Ok(found)

@@ -367,9 +367,27 @@ impl SourceMap {
 /// Returns an expression's start by walking its left edge. `span()` traverses the whole expression,
 /// so calling it on every subexpression would be quadratic.
 fn start(expr: &ast::Expr) -> Location {
+    walk_left_edge(expr, &mut |_| {})
+}
+
+/// Counts the prefix operators with this symbol that precede an expression's position.
+pub fn leading_operators(expr: &ast::Expr, symbol: &str) -> usize {
+    let mut count = 0;
+    walk_left_edge(expr, &mut |part| {
+        count += usize::from(match part {
+            ast::Expr::UnaryOp { op, .. } => op.to_string() == symbol,
+            ast::Expr::Prefixed { prefix, .. } => prefix.value.rsplit('.').next() == Some(symbol),
+            _ => false,
+        });
+    });
+    count
+}
+
+fn walk_left_edge(expr: &ast::Expr, visit: &mut dyn FnMut(&ast::Expr)) -> Location {
     use ast::Expr as E;
     let mut expr = expr;
     loop {
+        visit(expr);
         expr = match expr {
             E::BinaryOp { left, .. } | E::AnyOp { left, .. } | E::AllOp { left, .. } => left,
             E::IsDistinctFrom(left, _) | E::IsNotDistinctFrom(left, _) => left,

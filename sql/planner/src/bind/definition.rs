@@ -577,7 +577,7 @@ impl Origin {
         &mut self,
         position: Option<u32>,
         symbol: &str,
-        is_infix: bool,
+        prefixed: Option<&ast::Expr>,
         operator: ObjectRef,
     ) -> SqlResult<()> {
         let Some(recorder) = self.recorder() else { return Ok(()) };
@@ -587,7 +587,8 @@ impl Origin {
             let what = format!("operator {symbol} at this place in a stored definition");
             return Err(SqlError::unsupported(what));
         };
-        let new = (symbol.to_owned(), operator.qualifier(), is_infix);
+        let skipped = prefixed.map(|it| sql_parse::source_map::leading_operators(it, symbol));
+        let new = (symbol.to_owned(), operator.qualifier(), skipped);
         // The binder may bind one expression several times.
         if !all.contains(&new) {
             all.push(new);

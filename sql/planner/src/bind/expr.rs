@@ -187,7 +187,8 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let types = [left.0.ty(), right.0.ty()];
         if !matches!((&left.0, &right.0), (Expr::Row(_, None), Expr::Row(_, None)))
-            && let Some(operator) = self.find_user_operator(&written_name(op), &types, position)?
+            && let Some(operator) =
+                self.find_user_operator(&written_name(op), &types, None, position)?
         {
             return self.user_operation(&operator, vec![left, right], position);
         }
@@ -244,7 +245,7 @@ impl Binder<'_> {
             UnaryOperator::PGCubeRoot => "||/",
             other => return Err(SqlError::unsupported(other).at_if(position)),
         };
-        self.written_prefix(name, (expr, place), position)
+        self.written_prefix(name, (operand, (expr, place)), position)
     }
 
     fn written_cast(

@@ -178,8 +178,8 @@ impl Binder<'_> {
             // A prefix operator without its own AST variant.
             E::Prefixed { prefix, value } => {
                 let position = self.origin.source_map.operator_before(value);
-                let value = self.located(value)?;
-                self.written_prefix(&prefix.value, value, position)
+                let operand = self.located(value)?;
+                self.written_prefix(&prefix.value, (value, operand), position)
             }
             // A row as a value.
             E::QualifiedWildcard(table, _) => {
@@ -251,7 +251,7 @@ impl Binder<'_> {
         }
         let (array, wanted) = (self.located(right)?, input.0.ty().base().array());
         let types = [input.0.ty(), array.0.ty().element().unwrap_or(SqlType::Unknown)];
-        if self.find_user_operator(&written_name(op), &types, position)?.is_some() {
+        if self.find_user_operator(&written_name(op), &types, None, position)?.is_some() {
             return Err(SqlError::unsupported("a user-defined operator with ANY or ALL")
                 .hint("Use EXISTS with unnest.")
                 .at_if(position));

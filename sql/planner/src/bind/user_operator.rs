@@ -15,7 +15,7 @@ use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::SqlType;
-use sqlparser::ast::BinaryOperator;
+use sqlparser::ast::{self, BinaryOperator};
 
 use super::candidates::{Choice, declared};
 use super::resolve::{operator_name, params_of};
@@ -207,11 +207,13 @@ impl Resolver<'_> {
 }
 
 impl Binder<'_> {
-    /// Returns the user's operator that the current text means by a name, if any.
+    /// Returns the user's operator that the current text means by a name, if any. `prefixed` is the
+    /// operand of a prefix operator.
     pub(super) fn find_user_operator(
         &mut self,
         name: &str,
         types: &[SqlType],
+        prefixed: Option<&ast::Expr>,
         position: Option<u32>,
     ) -> SqlResult<Option<UserOperator>> {
         let bound = self.resolver.bound_operator(name)?;
@@ -229,7 +231,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported(what).hint(hint).at_if(position));
         }
         let object = ObjectRef { descriptor: found.group.id, routine: Some(found.routine.oid) };
-        self.origin.record_user_operator(position, split(name).1, types.len() == 2, object)?;
+        self.origin.record_user_operator(position, split(name).1, prefixed, object)?;
         Ok(Some(found))
     }
 
@@ -251,10 +253,10 @@ impl Binder<'_> {
     pub(super) fn written_prefix(
         &mut self,
         name: &str,
-        operand: LocatedExpr,
+        (written, operand): (&ast::Expr, LocatedExpr),
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        match self.find_user_operator(name, &[operand.0.ty()], position)? {
+        match self.find_user_operator(name, &[operand.0.ty()], Some(written), position)? {
             Some(operator) => self.user_operation(&operator, vec![operand], position),
             None => self.operator(super::resolve::catalog_operator(name), vec![operand], position),
         }
