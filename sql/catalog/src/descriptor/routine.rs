@@ -155,6 +155,29 @@ pub fn group_name(function: &str) -> String {
 }
 
 impl RoutineDescriptor {
+    /// Returns the signature of an aggregate or an operator, without an OID. Its calls have the
+    /// properties of its functions.
+    pub fn without_body(parameters: Vec<Parameter>, result: ParamType) -> Self {
+        RoutineDescriptor {
+            oid: 0,
+            is_procedure: false,
+            parameters,
+            result,
+            is_set: false,
+            volatility: Volatility::Immutable,
+            strict: false,
+            options: Vec::new(),
+            settings: Vec::new(),
+            language: Language::Sql,
+            form: BodyForm::Text,
+            text: String::new(),
+            is_bound: false,
+            writes: false,
+            aggregate: None,
+            operator: None,
+        }
+    }
+
     /// Returns the parameters that a call supplies. A procedure also takes ignored values for its
     /// OUT parameters.
     pub fn inputs(&self) -> impl Iterator<Item = &Parameter> + Clone {

@@ -2,10 +2,8 @@
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::Privileges;
-use sql_catalog::descriptor::routine::{
-    AggregateDescriptor, BodyForm, Language, Parameter, RoutineDescriptor,
-};
-use sql_catalog::function::{Callable, ParamType, Volatility};
+use sql_catalog::descriptor::routine::{AggregateDescriptor, Parameter, RoutineDescriptor};
+use sql_catalog::function::{Callable, ParamType};
 use sql_parse::{CreateAggregate, Name};
 use sql_plan::RequiredPrivilege;
 use sql_planner::bind::{self, Environment};
@@ -225,21 +223,6 @@ async fn create_aggregate(cx: &mut CatalogEditor<'_>, create: &CreateAggregate) 
         cx.bind_with(&[], bind).await?;
     }
     let routine = RoutineDescriptor {
-        oid: 0,
-        is_procedure: false,
-        parameters,
-        result,
-        is_set: false,
-        volatility: Volatility::Immutable,
-        strict: false,
-        options: Vec::new(),
-        settings: Vec::new(),
-        language: Language::Sql,
-        form: BodyForm::Text,
-        is_bound: false,
-        text: String::new(),
-        writes: false,
-        operator: None,
         aggregate: Some(AggregateDescriptor {
             state,
             start: create.start.clone(),
@@ -247,6 +230,7 @@ async fn create_aggregate(cx: &mut CatalogEditor<'_>, create: &CreateAggregate) 
             end,
             end_takes_all: create.end_takes_all,
         }),
+        ..RoutineDescriptor::without_body(parameters, result)
     };
     routine::add_routine(cx, &schema, &create.name.name, create.replace, routine).await
 }

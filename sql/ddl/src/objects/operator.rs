@@ -2,12 +2,10 @@
 
 use sql_catalog::descriptor::operator::{OperatorDescriptor, PG_OPERATOR, routine_name};
 use sql_catalog::descriptor::rights::Privileges;
-use sql_catalog::descriptor::routine::{
-    BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor,
-};
+use sql_catalog::descriptor::routine::{Parameter, ParameterMode, RoutineDescriptor};
 use sql_catalog::descriptor::unscoped::Marker;
 use sql_catalog::descriptor::{Descriptor, TableId};
-use sql_catalog::function::{Body, Callable, ParamType, Volatility};
+use sql_catalog::function::{Body, Callable, ParamType};
 use sql_catalog::system::{is_temporary_schema, is_virtual_schema};
 use sql_parse::{AlterOperator, CreateOperator, DropOperator, Name, OperatorName};
 use sql_plan::RequiredPrivilege;
@@ -157,22 +155,6 @@ impl Run for CreateOperator {
         let operand =
             |ty| Parameter { name: String::new(), mode: ParameterMode::In, ty, default: None };
         let routine = RoutineDescriptor {
-            oid: 0,
-            is_procedure: false,
-            parameters: types.into_iter().map(operand).collect(),
-            result,
-            is_set: false,
-            // Calls have the properties of the function.
-            volatility: Volatility::Immutable,
-            strict: false,
-            options: Vec::new(),
-            settings: Vec::new(),
-            language: Language::Sql,
-            form: BodyForm::Text,
-            text: String::new(),
-            is_bound: false,
-            writes: false,
-            aggregate: None,
             operator: Some(OperatorDescriptor {
                 function,
                 commutator: self.commutator.clone(),
@@ -180,6 +162,7 @@ impl Run for CreateOperator {
                 hashes: self.hashes,
                 merges: self.merges,
             }),
+            ..RoutineDescriptor::without_body(types.into_iter().map(operand).collect(), result)
         };
         unscoped::mark(cx, Marker::Operators).await?;
         add_routine(cx, &schema, &routine_name(symbol), false, routine).await?;
