@@ -40,9 +40,11 @@ pub use ordered::steps;
 pub use pointer::PointerDecoder;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId, colocation};
-use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType, canonical};
+use sql_catalog::descriptor::{
+    ColumnId, IndexDescriptor, IndexId, TableDescriptor, TableId, colocation,
+};
+use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType, TextFormat, canonical};
 pub(crate) use value::large::{IN_ROW, Replacement, with_replacements};
 pub use value::large::{
     LARGE_BYTES, Reference, is_partial, references, split, with_values_of, without_large,
@@ -239,16 +241,42 @@ fn append_columns(
         encode_column(out, ty, value, descending, index.canonical_keys)?;
     }
     if out.len() > MAX_KEY_LEN {
-        return Err(SqlError::new(
-            SqlState::PROGRAM_LIMIT_EXCEEDED,
-            format!(
-                "index row size {} exceeds maximum {MAX_KEY_LEN} for index \"{}\"",
-                out.len(),
-                index.name
-            ),
-        ));
+        return Err(key_too_large(table, index, row, out.len()));
     }
     Ok(has_null)
+}
+
+/// Returns error 54000, which names the row by its primary key unless that is the index.
+#[cold]
+fn key_too_large(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+    size: usize,
+) -> SqlError {
+    const SHOWN_BYTES: usize = 64;
+    let name = &index.name;
+    let text = format!("index row size {size} exceeds maximum {MAX_KEY_LEN} for index \"{name}\"");
+    let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text);
+    let show = |(id, _): &(ColumnId, bool)| {
+        let at = table.position(*id)?;
+        let value = row.get(at).filter(|value| !value.is_null())?;
+        let mut text = value.to_text(table.columns[at].ty, &TextFormat::UTC);
+        if text.len() > SHOWN_BYTES {
+            text.truncate(text.floor_char_boundary(SHOWN_BYTES));
+            text.push_str("...");
+        }
+        Some((table.columns[at].name.as_str(), text))
+    };
+    let key = table.primary_key().filter(|_| !index.primary);
+    let shown: Option<(Vec<_>, Vec<_>)> =
+        key.and_then(|it| it.declared().iter().map(show).collect());
+    let Some((names, values)) = shown else { return error };
+    // The table's name lets the statement remove the key for a role that may not read it.
+    let (schema, table) = (Some(table.schema.clone()), Some(table.name.clone()));
+    error
+        .detail(format!("The row has the key ({})=({}).", names.join(", "), values.join(", ")))
+        .about(ErrorObject { schema, table, ..ErrorObject::default() })
 }
 
 fn primary<'t>(table: &'t TableDescriptor, of: &IndexDescriptor) -> SqlResult<&'t IndexDescriptor> {

@@ -82,6 +82,19 @@ fn the_plain_indexes_of_a_table_with_several_chunks_are_built_after_the_copy() {
     assert_eq!(psql(&servers.target, found), "10");
 }
 
+#[test]
+fn a_late_index_names_the_row_whose_entry_is_too_large() {
+    let servers = Servers::start();
+    // PostgreSQL compresses the long value.
+    servers.in_source(
+        "CREATE TABLE big (id int PRIMARY KEY, v text); CREATE INDEX ON big (v); INSERT INTO big \
+         SELECT n, repeat('a', CASE n WHEN 250 THEN 9000 ELSE 1 END) FROM generate_series(1, 300) n; \
+         ANALYZE",
+    );
+    let output = servers.migrate(&["--chunk-rows=100", "--exit-when-ready"]).exits_with(1);
+    assert_has(&output, &["cannot run CREATE INDEX", "The row has the key (id)=(250)."]);
+}
+
 /// `kind` fails unless it runs as its owner in Meridian.
 const PARTITIONED: &str = "CREATE ROLE bob; GRANT CREATE ON SCHEMA public TO bob; SET ROLE bob; \
     CREATE TABLE account (id int PRIMARY KEY); INSERT INTO account VALUES (1); \

@@ -31,6 +31,7 @@ impl StatementContext<'_> {
                 | SqlState::CHECK_VIOLATION
                 | SqlState::WITH_CHECK_OPTION_VIOLATION
                 | SqlState::NOT_NULL_VIOLATION
+                | SqlState::PROGRAM_LIMIT_EXCEEDED
         );
         let (Some(detail), true) = (&error.detail, is_about_rows) else { return error };
         let Some(about) = error.object.as_deref() else { return error };
