@@ -119,6 +119,7 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
         let shared = "SELECT count(shobj_description(oid, 'pg_database')) FROM pg_database;
             SELECT count(*) FROM pg_roles WHERE rolname = 'later'";
         rows(&mut idle, shared).await;
+        rows(&mut idle, "SHOW RANGES FROM DATABASE after").await;
         rows(&mut idle, "INSERT INTO t VALUES ('own'); CREATE TABLE own (a serial); NOTIFY c")
             .await;
         rows(&mut idle, "COMMIT").await;

@@ -45,7 +45,11 @@ impl Run for ShowRanges {
         if zone.table.is_none() {
             for database in sql_ddl::all_databases(&mut cx.editor()).await? {
                 if zone.span.contains(&bytes::Bytes::from(row::database_prefix(database.id))) {
-                    all.extend(descriptors_of(&mut cx.open.txn, database.id).await?);
+                    // An old transaction protects only its own catalog from garbage collection.
+                    let mut present = Box::new(cx.session.engine.db.begin(Default::default()));
+                    let is_own = database.id == cx.session.engine.database;
+                    let txn = if is_own { &mut cx.open.txn } else { &mut *present };
+                    all.extend(descriptors_of(txn, database.id).await?);
                 }
             }
         }

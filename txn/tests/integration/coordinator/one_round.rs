@@ -7,7 +7,7 @@ use kv::api::RangeService;
 use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::sleep;
-use txn::api::ErrorKind;
+use txn::api::{ErrorKind, Request, RequestKind};
 use txn::db::{Db, Isolation, RowLock, Txn, TxnError, TxnOptions};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
@@ -206,8 +206,10 @@ async fn a_commit_that_is_lost_after_a_lease_transfer_succeeds_once() {
             assert_eq!(commit(txn, &["c"]).await, Ok(()), "{isolation:?} {has_record}");
             assert!(is_clean(&cluster).await);
             // The first delivery may still arrive.
+            let commits =
+                |it: &Request| matches!(&it.kind, Some(RequestKind::EndTxn(end)) if end.one_phase);
             let mut sent = cluster.sent().into_iter();
-            let first = sent.rfind(|batch| !batch.checks.is_empty()).unwrap();
+            let first = sent.rfind(|batch| batch.requests.iter().any(commits)).unwrap();
             assert_eq!(get(&db, "c").await, 2);
             set(&db, "c", Some(3)).await;
             cluster.server().execute(cluster.range_of(b"c").id(), Arc::new(first)).await.unwrap();
