@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{FutureExt, join_all};
 use kv::api::{Access, ProposalCallbacks, ProposalOutcome, Ranges, WriteBatch};
 use kv::engine::Engine;
 use kv::ids::NodeId;
@@ -20,6 +20,7 @@ use node::node::Node;
 use sql::catalog::descriptor::database::DatabaseId;
 use sql::catalog::descriptor::{FIRST_INDEX, TableId};
 use sql::row::index_prefix;
+use tokio::sync::Barrier;
 use tokio::time::{sleep, timeout};
 use txn::db::TxnOptions;
 
@@ -42,6 +43,8 @@ const CUT_OFF: Duration = Duration::from_millis(700);
 const FAILOVER: Duration = Duration::from_secs(8);
 /// Exceeds the longest heartbeat interval, after which an open transaction has a record.
 const FIRST_HEARTBEAT: Duration = Duration::from_millis(2_200);
+/// How long a probe keeps its transaction open for the others. Exceeds a failover.
+const MAX_IDLE: Duration = Duration::from_secs(30);
 /// Exceeds a statement's operation timeouts and retries.
 const MAX_WAIT: Duration = Duration::from_secs(300);
 
@@ -297,16 +300,18 @@ async fn round(fixture: &Fixture, prefix: &[u8], apart: usize, fate: Fate) -> Re
     let probing = async {
         // In seeds with small buffers the predecessor has intents, and the probes wait for those.
         let _ = timeout(CUT_OFF / 4, evaluated).await;
+        let all = &Barrier::new(PROBES.len() + 1);
         let probes =
             sessions.iter_mut().zip(&PROBES).zip(1..).map(|((session, probe), at)| async move {
                 sleep(STAGGER * at).await;
-                session.run(probe.during).await
+                let probed = session.run(probe.during).await;
+                // A predecessor that is sent again waits for the locks of this transaction, and
+                // another probe may wait for that predecessor.
+                let _ = timeout(MAX_IDLE, all.wait()).await;
+                probed.and(session.run(probe.after).await)
             });
-        let (probed, ()) = tokio::join!(join_all(probes), decide(fixture, holder, fate));
-        // A predecessor that is sent again waits for the locks of these transactions.
-        let ends =
-            sessions.iter_mut().zip(&PROBES).map(|(session, probe)| session.run(probe.after));
-        probed.into_iter().chain(join_all(ends).await).collect::<Result<()>>()
+        let decided = decide(fixture, holder, fate).then(|()| all.wait());
+        tokio::join!(join_all(probes), decided).0.into_iter().collect::<Result<()>>()
     };
     let (committed, probed) = tokio::join!(predecessor.run(&["COMMIT"]), probing);
     probed.and(committed)?;
