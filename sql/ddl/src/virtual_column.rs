@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, map_references};
+use sql_catalog::descriptor::statistics_object::StatisticsObject;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -52,6 +53,19 @@ pub(crate) fn check_uses(table: &TableDescriptor) -> SqlResult<()> {
             None => continue,
         };
         return Err(refused(format!("{what} on virtual generated columns are not supported")));
+    }
+    Ok(())
+}
+
+/// Fails with 0A000 for statistics on a column that is computed on read, which no sample holds.
+pub(crate) fn check_statistics(table: &TableDescriptor, of: &StatisticsObject) -> SqlResult<()> {
+    let is_read = |column: &ColumnDescriptor| {
+        of.columns.contains(&column.name)
+            || of.expressions.iter().any(|text| sql_parse::mentions_column(text, &column.name))
+    };
+    if table.columns.iter().any(|column| column.is_computed_on_read && is_read(column)) {
+        let text = "statistics creation on virtual generated columns is not supported";
+        return Err(refused(text.to_owned()));
     }
     Ok(())
 }

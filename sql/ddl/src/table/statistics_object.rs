@@ -71,6 +71,7 @@ pub(crate) async fn create(
     (schema, name): (&str, Option<&str>),
     object: StatisticsObject,
 ) -> SqlResult<()> {
+    crate::virtual_column::check_statistics(table, &object)?;
     let parts = object.columns.iter().map(String::as_str);
     let parts: Vec<_> = parts.chain(object.expressions.iter().map(|_| "expr")).collect();
     let (mut stored, mut number) = (name.map(descriptor_name), 0);
