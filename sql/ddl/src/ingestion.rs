@@ -77,6 +77,7 @@ async fn publish(
     let (open, interrupt) = (&mut *cx.open, cx.session.interrupt);
     let written = writer.finish(&mut open.txn, interrupt).await?;
     let ts = written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
+    writer.verify(&cx.session.engine.env, ts, interrupt).await?;
     if !open.txn.try_catch_up().await.or_sql()? {
         return Ok(false);
     }

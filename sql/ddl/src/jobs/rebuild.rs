@@ -315,6 +315,7 @@ impl Build {
                 let written = writer.finish(&mut txn, interrupt).await?;
                 self.written =
                     written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
+                writer.verify(&cx.session.engine.env, self.written, interrupt).await?;
                 (self.scan, self.is_intact) = (None, true);
                 return Ok(());
             };

@@ -16,6 +16,7 @@ use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Db, TxnError};
 use txn::ingest::{Checksum, Existing, IngestError, IngestOptions, Ingested, Ingester, RunSource};
 
+use super::read_back::Cuts;
 use super::sorter::{EntrySorter, Record};
 
 /// Maximum runs in one merge.
@@ -53,6 +54,7 @@ pub(super) struct IndexWriter {
     is_exclusive: bool,
     /// The count and checksum of all entries, taken before they are sorted.
     pub(super) totals: (u64, Checksum),
+    pub(super) cuts: Cuts,
     /// The entry of the earliest row that is known to repeat a key. Repeats are not ingested.
     pub(super) duplicate: Option<RowEntry>,
 }
@@ -75,6 +77,7 @@ impl IndexWriter {
             highest: Vec::new(),
             is_exclusive: false,
             totals: Default::default(),
+            cuts: Cuts::default(),
             duplicate: None,
         }
     }
@@ -106,6 +109,7 @@ impl IndexWriter {
         self.is_exclusive |= exclusive;
         self.totals.0 += 1;
         self.totals.1.add(key, value);
+        self.cuts.note(key, self.totals.0);
         let ascends = self.ascending.as_ref().is_some_and(|last| &last[..] < key);
         // Once a pass has sent the first ascending keys, the following ones skip the sorter.
         if ascends && !self.highest.is_empty() {

@@ -13,6 +13,7 @@ mod index_writer;
 mod inserter;
 mod key_columns;
 mod load;
+mod read_back;
 mod sorted_writer;
 mod sorter;
 mod writer;

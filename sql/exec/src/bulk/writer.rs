@@ -1,4 +1,4 @@
-//! Turns rows into the entries of staged indexes, and validates what was acknowledged.
+//! Turns rows into the entries of staged indexes, and validates what was stored.
 
 use std::sync::Arc;
 
@@ -11,12 +11,13 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::Datum;
-use txn::Timestamp;
 use txn::db::{Db, Txn};
 use txn::ingest::{Checksum, RunSource};
 use txn::version::NodeVersion;
+use txn::{Env, Timestamp};
 
 use super::index_writer::IndexWriter;
+use super::read_back;
 use crate::store::{self, Entry};
 
 /// Returns a row's entries in an index. Bulk work accepts any number, with distinct keys.
@@ -265,6 +266,26 @@ impl BulkWriter {
         let txn = if has_rows { &mut staged } else { source };
         let row = row_of_entry(&self.table, &index, (&entry.key, &entry.value), txn).await?;
         Ok(Err(Box::new(Duplicate { index, row, number: entry.row })))
+    }
+
+    /// Reads the finished secondary indexes at `ts` and compares them with the rows that were
+    /// added. The rows themselves are much larger, and are checked only as acknowledged (BULK-2).
+    #[txn::boxed]
+    pub async fn verify(
+        &mut self,
+        env: &Env,
+        ts: Timestamp,
+        interrupt: &Interrupt,
+    ) -> SqlResult<()> {
+        for (index, writer) in &mut self.indexes {
+            if self.table.holds_rows(index) {
+                continue;
+            }
+            let parts = writer.cuts.divide(row::index_span(self.table.place(), index.id));
+            let stored = read_back::totals((env, &self.db), parts, ts, interrupt).await?;
+            check_totals(index, writer.totals, stored)?;
+        }
+        Ok(())
     }
 }
 
