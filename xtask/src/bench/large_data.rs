@@ -163,7 +163,7 @@ fn copy_among(options: &Options, server: &Server, directory: &Path) -> Result<f6
     settle(server, server)?;
     let before = server.cpu_seconds()?;
     server.root.sql(&format!("\\copy among FROM '{}'", file.display()))?;
-    wait_until_idle(server, server)?;
+    settle(server, server)?;
     let seconds = server.cpu_seconds()? - before;
     let (count, expected) =
         (server.root.sql("SELECT count(*) FROM among")?, rows + lines.len() as u64);
