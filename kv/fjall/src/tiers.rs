@@ -39,7 +39,8 @@ const BASE_BYTES_MAX: u64 = L1_BYTES / 2 * 3;
 /// The most bytes of one fold. Larger levels are left to the leveled strategy, which works in steps.
 const FOLD_BYTES_MAX: u64 = 2 * TIERS_BYTES;
 /// Tiers of this size are folded once the load has ended, so that the next one finds empty levels.
-const IDLE_BYTES_MIN: u64 = L1_BYTES / 2;
+/// For smaller ones, most of that work would be the rewrite of the base.
+const IDLE_BYTES_MIN: u64 = L1_BYTES / 4 * 3;
 /// Includes the base. Each tier adds a seek to a scan.
 const TIERS_MAX: usize = 4;
 
@@ -268,8 +269,8 @@ mod tests {
 
         let idle = |levels: &[(u8, u64)]| shape(1, levels).fold(5, false);
         assert_eq!(idle(&[(3, 10), (4, 10), (5, 60), (6, 500)]), None);
-        assert_eq!(idle(&[(3, 20), (4, 20), (5, 5), (6, 500)]), Some(Merge(3, 4)));
-        assert_eq!(idle(&[(4, 40), (5, 5), (6, 500)]), Some(Merge(4, 5)));
+        assert_eq!(idle(&[(3, 25), (4, 25), (5, 5), (6, 500)]), Some(Merge(3, 4)));
+        assert_eq!(idle(&[(4, 50), (5, 5), (6, 500)]), Some(Merge(4, 5)));
     }
 
     /// Follows the steps for a load of equal batches, and returns the MiB that it writes.
