@@ -73,6 +73,8 @@ struct Shared {
     /// Shared by the leveled compactions that may take level 0. A merge into a new top level holds it
     /// exclusively (FJALL-TIERS-2).
     top: RwLock<()>,
+    /// Shared while a caller runs compactions of its own, which may hold `top` for minutes.
+    callers: RwLock<()>,
     /// Held by a leveled compaction, if lsm-tree has debug assertions.
     serial: Option<Mutex<()>>,
     running: AtomicUsize,
@@ -106,6 +108,7 @@ impl Compactor {
             load_end: AtomicU64::new(0),
             turn: RwLock::default(),
             top: RwLock::default(),
+            callers: RwLock::default(),
             serial: has_assertions.then(Mutex::default),
             running: AtomicUsize::new(0),
             threads: threads.max(1) + 1,
@@ -135,8 +138,9 @@ impl Compactor {
     }
 
     /// Lets the caller run compactions of its own while it holds the guards.
-    pub(crate) fn share_turn(&self) -> [RwLockReadGuard<'_, ()>; 2] {
-        [&self.shared.turn, &self.shared.top].map(|lock| lock.read().expect("lock poisoned"))
+    pub(crate) fn share_turn(&self) -> [RwLockReadGuard<'_, ()>; 3] {
+        let Shared { turn, top, callers, .. } = &*self.shared;
+        [turn, top, callers].map(|lock| lock.read().expect("lock poisoned"))
     }
 
     /// Runs at most one leveled compaction of the caller, which shares the turn.
@@ -239,7 +243,8 @@ impl Shared {
                 && (self.fold(tables, is_bulk)? || is_patient);
             // A compaction of the top level would keep level 0 from a new one. Once that exists,
             // the same compaction counts as deep.
-            let awaits_top = self.new_top(tables).is_some() && is_patient;
+            let awaits_top =
+                self.new_top(tables).is_some() && (is_patient || self.callers.try_write().is_ok());
             let leaves_top = awaits_top || is_bulk && self.shape().expects_tier(tables);
             // If the turn is taken, another thread folds tiers, and compacts afterwards.
             if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {

@@ -134,9 +134,12 @@ impl Shape {
         // Without a gap, any tier implies a base.
         let oldest = upper.last_chunk::<2>()?;
         let is_l0_due = self.l0_tables >= due_tables.into();
-        // Tiers that stayed would keep tombstones from reaching the last level, which drops them.
-        let is_over =
-            is_l0_due && self.loaded_bytes == 0 || !is_loading && size(tiers) >= IDLE_BYTES_MIN;
+        let is_over = match is_l0_due {
+            // Tiers that stayed would keep tombstones from reaching the last level, which drops them.
+            // A load that has paused may only be waiting for level 0.
+            true => self.loaded_bytes == 0,
+            false => !is_loading && size(tiers) >= IDLE_BYTES_MIN,
+        };
         // Without a free level, the top tier grows until it is as large as the next one.
         let needs_level = is_l0_due
             && self.next_tier().is_none()
@@ -271,6 +274,7 @@ mod tests {
         assert_eq!(idle(&[(3, 10), (4, 10), (5, 60), (6, 500)]), None);
         assert_eq!(idle(&[(3, 25), (4, 25), (5, 5), (6, 500)]), Some(Merge(3, 4)));
         assert_eq!(idle(&[(4, 50), (5, 5), (6, 500)]), Some(Merge(4, 5)));
+        assert_eq!(shape(1, &[(4, 50), (5, 5), (6, 500)]).fold(4, false), None);
     }
 
     /// Follows the steps for a load of equal batches, and returns the MiB that it writes.
