@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_parse::{AlterRegions, RegionChange};
-use sql_schema::store::descriptors_of;
+use sql_schema::store::{collected, descriptors_of};
 use sql_schema::{comments, regions};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -71,8 +71,10 @@ pub(crate) async fn set(
     new: Option<RegionConfig>,
 ) -> SqlResult<()> {
     regions::check_available(&cx.open.txn)?;
-    let nodes = regions::localities(&cx.session.engine.db).await?;
-    let homes = regions::homes(&descriptors_of(&mut cx.open.txn, database).await?);
+    let (db, txn) = (&cx.session.engine.db, &mut cx.open.txn);
+    let nodes = regions::localities(db).await?;
+    let read = descriptors_of(txn, database).await;
+    let homes = regions::homes(&collected::or_present(read, db, txn, database).await?);
     for (region, table) in &homes {
         let has = |config: &RegionConfig| config.contains(region);
         if old.as_ref().is_some_and(has) && !new.as_ref().is_some_and(has) {

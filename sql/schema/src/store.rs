@@ -16,6 +16,7 @@ mod browse;
 mod by_key;
 mod children;
 mod cold;
+pub mod collected;
 pub mod commit_mark;
 mod dependents;
 mod drafts;
