@@ -57,7 +57,9 @@ fn files_of_root(store: &Path) -> String {
 #[test]
 fn root_leaves_a_store_to_its_owner() {
     if !geteuid().is_root() {
-        eprintln!("skipped: only root can act as two users");
+        // The test runner would hide the output of `eprintln!`.
+        let notice = b"SKIPPED root_leaves_a_store_to_its_owner: only root can act as two users\n";
+        std::io::Write::write_all(&mut std::io::stderr(), notice).unwrap();
         return;
     }
     let home = Home::with_store();
