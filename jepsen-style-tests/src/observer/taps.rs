@@ -297,6 +297,10 @@ impl Engine for Tapped<dyn Engine> {
         self.inner.progress()
     }
 
+    fn may_pause(&self) -> bool {
+        self.inner.may_pause()
+    }
+
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         self.inner.backlog()
     }
