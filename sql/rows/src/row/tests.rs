@@ -346,7 +346,7 @@ fn the_formats_bytes_do_not_change() {
 
 #[test]
 fn examples_of_every_type_go_round_in_keys_and_rows() {
-    let format = sql_values::types::TextFormat::UTC;
+    let format = TextFormat::UTC;
     for ty in SqlType::all() {
         let examples = ty.def().examples.iter();
         let values: Vec<Datum> =
