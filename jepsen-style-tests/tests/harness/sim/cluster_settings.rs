@@ -92,7 +92,6 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
         let mut first = WireClient::open(&cluster, a).await.unwrap();
         rows(&mut first, "CREATE TABLE t AS SELECT 'old' AS v").await;
         writers.push(first);
-        rows(&mut admin, "CREATE ROLE unused").await;
         let mut idle = open(b, "idle").await;
         rows(&mut idle, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t").await;
         sleep(Duration::from_secs(1)).await;
@@ -121,7 +120,7 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
             SELECT count(*) FROM pg_roles WHERE rolname = 'later'";
         rows(&mut idle, shared).await;
         rows(&mut idle, "SHOW RANGES FROM DATABASE after").await;
-        rows(&mut idle, "DROP ROLE unused").await;
+        rows(&mut idle, "SECURITY LABEL FOR meridian_regions ON DATABASE after IS NULL").await;
         rows(&mut idle, "INSERT INTO t VALUES ('own'); CREATE TABLE own (a serial); NOTIFY c")
             .await;
         rows(&mut idle, "COMMIT").await;
