@@ -32,7 +32,7 @@ use txn::version::Gate;
 
 use super::acquire::Found;
 use super::role_scope::{self, Scope};
-use super::{SchemaLocks, TxnCatalog, Used, collected, concurrent_change, descriptors_of};
+use super::{SchemaLocks, TxnCatalog, Used, concurrent_change, descriptors_of};
 use crate::level::Level;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::{ALL_ROWS, codec, databases, keys};
@@ -283,12 +283,11 @@ impl TxnCatalog {
         let is_scoped = is_scoped(txn);
         let all = if is_scoped { databases::browse(txn).await } else { databases::all(txn).await };
         for database in all? {
-            let read = match database.id {
-                id if id == self.database => Ok(Vec::new()),
-                id if is_scoped => peek_descriptors_of(txn, id).await,
-                id => descriptors_of(txn, id).await,
+            let tables = match database.id {
+                id if id == self.database => Vec::new(),
+                id if is_scoped => peek_descriptors_of(txn, id).await?,
+                id => descriptors_of(txn, id).await?,
             };
-            let tables = collected::or_present(read, self.leases.db(), txn, database.id).await?;
             visit(database, tables);
         }
         Ok(())
