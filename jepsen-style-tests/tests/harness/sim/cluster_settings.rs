@@ -93,7 +93,10 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
         rows(&mut first, "CREATE TABLE t AS SELECT 'old' AS v").await;
         writers.push(first);
         let mut idle = open(b, "idle").await;
-        rows(&mut idle, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t").await;
+        let mut placer = open(b, "idle").await;
+        for session in [&mut idle, &mut placer] {
+            rows(session, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t").await;
+        }
         sleep(Duration::from_secs(1)).await;
         let time = rows(&mut admin, "SELECT now()").await;
         rows(&mut admin, "CREATE ROLE later").await;
@@ -120,10 +123,12 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
             SELECT count(*) FROM pg_roles WHERE rolname = 'later'";
         rows(&mut idle, shared).await;
         rows(&mut idle, "SHOW RANGES FROM DATABASE after").await;
-        rows(&mut idle, "SECURITY LABEL FOR meridian_regions ON DATABASE after IS NULL").await;
         rows(&mut idle, "INSERT INTO t VALUES ('own'); CREATE TABLE own (a serial); NOTIFY c")
             .await;
         rows(&mut idle, "COMMIT").await;
+        // This reads the collected catalog of the other database.
+        rows(&mut placer, "SECURITY LABEL FOR meridian_regions ON DATABASE after IS NULL").await;
+        rows(&mut placer, "COMMIT").await;
         cluster.stop().await;
     })
     .await;
