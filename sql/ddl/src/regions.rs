@@ -3,7 +3,8 @@
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_parse::{AlterRegions, RegionChange};
-use sql_schema::store::{collected, descriptors_of};
+use sql_rows::OrSql;
+use sql_schema::store::descriptors_of;
 use sql_schema::{comments, regions};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -73,8 +74,13 @@ pub(crate) async fn set(
     regions::check_available(&cx.open.txn)?;
     let (db, txn) = (&cx.session.engine.db, &mut cx.open.txn);
     let nodes = regions::localities(db).await?;
-    let read = descriptors_of(txn, database).await;
-    let homes = regions::homes(&collected::or_present(read, db, txn, database).await?);
+    let mut read = descriptors_of(txn, database).await;
+    // A transaction protects only its own database's catalog from garbage collection.
+    if read.as_ref().is_err_and(|error| error.state == SqlState::SNAPSHOT_TOO_OLD) {
+        txn.catch_up().await.or_sql()?;
+        read = descriptors_of(txn, database).await;
+    }
+    let homes = regions::homes(&read?);
     for (region, table) in &homes {
         let has = |config: &RegionConfig| config.contains(region);
         if old.as_ref().is_some_and(has) && !new.as_ref().is_some_and(has) {

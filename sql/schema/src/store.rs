@@ -16,7 +16,6 @@ mod browse;
 mod by_key;
 mod children;
 mod cold;
-pub mod collected;
 pub mod commit_mark;
 mod dependents;
 mod drafts;

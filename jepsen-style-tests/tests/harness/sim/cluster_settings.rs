@@ -94,9 +94,9 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
         writers.push(first);
         let mut idle = open(b, "idle").await;
         let mut placer = open(b, "idle").await;
-        for session in [&mut idle, &mut placer] {
-            rows(session, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t").await;
-        }
+        rows(&mut placer, "CREATE TABLE unchanged ()").await;
+        rows(&mut placer, "BEGIN; SELECT FROM unchanged").await;
+        rows(&mut idle, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t").await;
         sleep(Duration::from_secs(1)).await;
         let time = rows(&mut admin, "SELECT now()").await;
         rows(&mut admin, "CREATE ROLE later").await;
