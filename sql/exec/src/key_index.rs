@@ -1,5 +1,7 @@
 //! The hash table of joins, grouping and DISTINCT, which works on whole columns.
 
+mod integers;
+
 use arrow_array::Array;
 use arrow_buffer::{NullBuffer, ScalarBuffer};
 use arrow_row::Rows;
@@ -10,6 +12,8 @@ use sql_values::memory::{Pool, Reservation};
 use sql_values::types::SqlType;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::integers::IntegerNumbers;
+pub(crate) use self::integers::mix;
 use crate::batch::{Batch, NONE, column};
 use crate::key_encoder::KeyEncoder;
 
@@ -36,7 +40,8 @@ impl Keys {
 
 /// Numbers distinct keys from zero, in insertion order. NULL equals NULL.
 pub(crate) struct KeyIndex {
-    /// Each key's integer value, or the hash of its encoding, and its number.
+    integers: IntegerNumbers,
+    /// The hash of each encoded key, and its number.
     table: HashTable<(u64, u32)>,
     /// The encoded keys by number, unless the keys are integers.
     encoded: Option<(KeyEncoder, Rows)>,
@@ -56,8 +61,8 @@ impl KeyIndex {
             let rows = encoder.empty();
             encoded = Some((encoder, rows));
         }
-        let (table, held) = (HashTable::new(), pool.reserve());
-        Ok(KeyIndex { table, encoded, null: NONE, len: 0, key_bytes: 0, held })
+        let (integers, table, held) = (IntegerNumbers::new(), HashTable::new(), pool.reserve());
+        Ok(KeyIndex { integers, table, encoded, null: NONE, len: 0, key_bytes: 0, held })
     }
 
     /// Number of keys.
@@ -71,8 +76,10 @@ impl KeyIndex {
 
     /// Makes room for further keys. The next [`KeyIndex::number`] charges the memory.
     pub(crate) fn reserve(&mut self, keys: usize) {
-        let is_encoded = self.encoded.is_some();
-        self.table.reserve(keys, |entry| if is_encoded { entry.0 } else { mix(entry.0) });
+        match self.encoded {
+            Some(_) => self.table.reserve(keys, |entry| entry.0),
+            None => self.integers.reserve(keys),
+        }
     }
 
     /// Encodes a batch that consists of the key columns.
@@ -91,7 +98,7 @@ impl KeyIndex {
     /// Returns each row's key number, or [`NONE`] if the key is absent. Adds absent keys while the
     /// index has fewer than `capacity`.
     pub(crate) fn number(&mut self, keys: &Keys, capacity: usize) -> SqlResult<Vec<u32>> {
-        let KeyIndex { table, encoded, null, len, key_bytes, held } = self;
+        let KeyIndex { integers, table, encoded, null, len, key_bytes, held } = self;
         if let (Keys::Rows(keys), Some((_, known))) = (keys, &*encoded)
             && *len < capacity
             && *key_bytes >= LARGE_BYTES
@@ -99,6 +106,15 @@ impl KeyIndex {
             && *key_bytes + keys.size() + 2 * size_of::<usize>() * *len > known.size()
         {
             held.grow(*key_bytes)?;
+        }
+        if let Keys::Integers(values, nulls) = keys
+            && *len < capacity
+        {
+            let count = *len + values.len();
+            match nulls {
+                Some(nulls) => integers.expect(nulls.valid_indices().map(|row| values[row]), count),
+                None => integers.expect(values.iter().copied(), count),
+            }
         }
         let mut next = || {
             (*len < capacity).then(|| {
@@ -115,13 +131,7 @@ impl KeyIndex {
                         }
                         return *null;
                     }
-                    let key = *value as u64;
-                    if let Some(entry) = table.find(mix(key), |entry| entry.0 == key) {
-                        return entry.1;
-                    }
-                    let Some(number) = next() else { return NONE };
-                    table.insert_unique(mix(key), (key, number), |entry| mix(entry.0));
-                    number
+                    integers.number(*value, &mut next)
                 };
                 values.iter().enumerate().map(number).collect()
             }
@@ -143,14 +153,8 @@ impl KeyIndex {
             }
             _ => return Err(SqlError::internal("keys belong to another index")),
         };
-        held.set(table.allocation_size() + encoded.as_ref().map_or(0, |(_, known)| known.size()))?;
+        let known_bytes = encoded.as_ref().map_or(0, |(_, known)| known.size());
+        held.set(integers.bytes() + table.allocation_size() + known_bytes)?;
         Ok(numbers)
     }
-}
-
-/// Hashes by folded multiplication, so that every bit of `key` affects every bit of the result.
-#[inline]
-pub(crate) fn mix(key: u64) -> u64 {
-    let product = u128::from(key ^ 0x2d35_8dcc_aa6c_78a5) * 0x9e37_79b9_7f4a_7c15;
-    (product >> 64) as u64 ^ product as u64
 }
