@@ -25,7 +25,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys;
 
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 
 /// A span with ordinary keys takes about 128 bytes.
 const SPANS_MAX: usize = kv::engine::CacheBudget::HINTS / 128;
@@ -48,7 +48,7 @@ pub struct DeadSpan {
 
 /// A lease holder's memory of dead spans.
 #[derive(Debug, Default)]
-pub struct DeadSpans(Mutex<Spans>);
+pub struct DeadSpans(ShardedLock<Spans>);
 
 /// By start, disjoint.
 type Spans = BTreeMap<Bytes, Dead>;
@@ -66,8 +66,12 @@ struct Dead {
 }
 
 impl DeadSpans {
-    fn spans(&self) -> MutexGuard<'_, Spans> {
-        self.0.lock().expect("lock poisoned")
+    fn spans(&self) -> ShardedLockReadGuard<'_, Spans> {
+        self.0.read().expect("lock poisoned")
+    }
+
+    fn spans_mut(&self) -> ShardedLockWriteGuard<'_, Spans> {
+        self.0.write().expect("lock poisoned")
     }
 
     /// Returns the parts of a half-open span that are dead at `ts`, ascending and non-adjacent.
@@ -93,7 +97,7 @@ impl DeadSpans {
         if start >= end || start.len().max(end.len()) > KEY_BYTES_MAX {
             return;
         }
-        let mut spans = self.spans();
+        let mut spans = self.spans_mut();
         cut(&mut spans, &start, &end);
         let mut next = start.clone();
         spans.insert(start, Dead { end, ts, since: ts, cuts: 0 });
@@ -114,16 +118,26 @@ impl DeadSpans {
 
     /// Removes written keys from the dead spans.
     pub fn revive<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
-        let mut spans = self.spans();
+        let spans = self.spans();
         if spans.is_empty() {
             return;
         }
-        keys.for_each(|key| cut(&mut spans, key, &keys::successor(key)));
+        let is_dead = |key: &&Bytes| {
+            let before = spans.range::<Bytes, _>(..=*key).next_back();
+            before.is_some_and(|(_, dead)| dead.end > **key)
+        };
+        // The caller's latches keep the other keys out of new spans (DEAD-SPANS-2).
+        let dead: Vec<&Bytes> = keys.filter(is_dead).collect();
+        drop(spans);
+        if !dead.is_empty() {
+            let mut spans = self.spans_mut();
+            dead.into_iter().for_each(|key| cut(&mut spans, key, &keys::successor(key)));
+        }
     }
 
     /// Removes a half-open span from the cache.
     pub fn forget(&self, start: &[u8], end: &[u8]) {
-        cut(&mut self.spans(), start, end);
+        cut(&mut self.spans_mut(), start, end);
     }
 }
 

@@ -16,11 +16,14 @@
 //! - LATCHES-4. A request that meets another has the store apply commits at once, because a
 //!   deferred one keeps its latches (APPLY-SIGNAL-1). A read that passes only commits which it
 //!   already knows does not.
+//! - LATCHES-5. A [scan that never waits](Latches::try_scan) enters one shard of its own kind, and then
+//!   looks for writers. A writer enters its shards, and then looks for such scans. One of the two
+//!   therefore sees the other: the scan gives up, or the writer waits.
 //!
 //! Bulk loads send concurrent requests with thousands of spans each, so conflict checks walk sorted
 //! lists instead of comparing all pairs.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -49,7 +52,33 @@ pub struct Latches(Arc<Table>);
 #[derive(Debug, Default)]
 struct Table {
     shards: Shards<Vec<Arc<Request>>>,
+    /// The bits of the shards that have a request which writes. Each changes under its shard's lock.
+    written: AtomicU32,
+    /// See LATCHES-5. The hint is their number.
+    scans: Shards<Scans>,
     apply_signal: Arc<ApplySignal>,
+}
+
+#[derive(Debug, Default)]
+struct Scans {
+    running: Vec<Scan>,
+    last_id: u64,
+}
+
+#[derive(Debug)]
+struct Scan {
+    id: u64,
+    span: (Bytes, Bytes),
+    /// The writers that count it as a blocker.
+    blocked: Vec<Arc<Request>>,
+}
+
+/// The read latch of [`Latches::try_scan`]. Released on drop.
+#[derive(Debug)]
+pub(crate) struct ScanGuard<'l> {
+    scans: &'l Shards<Scans>,
+    shard: usize,
+    id: u64,
 }
 
 /// The spans of a request: two lists, each ascending and without overlaps.
@@ -82,6 +111,10 @@ impl Request {
     /// (LATCHES-3).
     fn may_pass(&self, earlier: &Request) -> bool {
         earlier.proposed.get().is_some_and(|commit| self.passes.includes(commit))
+    }
+
+    fn writes(&self) -> bool {
+        !self.spans.writes.is_empty()
     }
 
     /// Stops counting one blocker.
@@ -122,7 +155,7 @@ impl Predecessor {
 impl Latches {
     /// Creates latches that proposals may hold until the store behind the signal applies them.
     pub(crate) fn new(apply_signal: Arc<ApplySignal>, shards: usize) -> Self {
-        Latches(Arc::new(Table { shards: Shards::new(shards), apply_signal }))
+        Latches(Arc::new(Table { shards: Shards::new(shards), apply_signal, ..Table::default() }))
     }
 
     /// Waits until all conflicting requests that came before are gone.
@@ -149,7 +182,9 @@ impl Latches {
     /// `[start, end)`. It may extend beyond these bounds.
     pub(crate) fn written_within(&self, start: &[u8], end: &[u8]) -> Option<(Bytes, Bytes)> {
         let mut cover: Option<(Bytes, Bytes)> = None;
-        for requests in self.0.shards.each(self.0.shards.of_span(start, end)) {
+        let shards = self.0.shards.of_span(start, end).bits();
+        let written = ShardSet::of_bits(shards & self.0.written.load(Ordering::SeqCst));
+        for requests in self.0.shards.each(written) {
             for writes in requests.iter().map(|request| &request.spans.writes) {
                 let writes = &writes[writes.partition_point(|(_, to)| *to <= start)..];
                 let writes = &writes[..writes.partition_point(|(from, _)| *from < end)];
@@ -160,6 +195,46 @@ impl Latches {
             }
         }
         cover
+    }
+
+    /// Latches a half-open span for a read, unless a writer holds or awaits a part of it. Unlike
+    /// [`Latches::enter`], it locks only the shards that have writers, and one at a time (LATCHES-5).
+    pub(crate) fn try_scan(&self, start: &Bytes, end: &Bytes) -> Option<ScanGuard<'_>> {
+        let (scans, shard) = (&self.0.scans, self.0.scans.number_of(start));
+        let guard = {
+            let Scans { running, last_id } = &mut *scans.numbered(shard);
+            *last_id += 1;
+            let span = (start.clone(), end.clone());
+            running.push(Scan { id: *last_id, span, blocked: Vec::new() });
+            scans.set_hint(shard, running.len() as u64);
+            ScanGuard { scans, shard, id: *last_id }
+        };
+        if self.written_within(start, end).is_some() {
+            // LATCHES-4.
+            drop(self.0.apply_signal.demand());
+            return None;
+        }
+        Some(guard)
+    }
+
+    /// Makes a writer that has entered its shards wait for the scans that it overlaps (LATCHES-5).
+    /// Returns their number, and their shards, which must stay locked until the writer has counted them.
+    fn meet_scans(&self, writer: &Arc<Request>) -> (usize, Vec<MutexGuard<'_, Scans>>) {
+        self.0.written.fetch_or(writer.shards.bits(), Ordering::SeqCst);
+        let (mut blockers, mut held) = (0, Vec::new());
+        for mut scans in self.0.scans.hinted(1) {
+            let before = blockers;
+            for scan in &mut scans.running {
+                if overlap(std::slice::from_ref(&scan.span), &writer.spans.writes) {
+                    scan.blocked.push(writer.clone());
+                    blockers += 1;
+                }
+            }
+            if blockers > before {
+                held.push(scans);
+            }
+        }
+        (blockers, held)
     }
 
     pub(crate) fn enter(&self, spans: &[LatchSpan]) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
@@ -194,6 +269,9 @@ impl Latches {
             }
             requests.push(request.clone());
         }
+        let (scans, held_scans) =
+            if request.writes() { self.meet_scans(&request) } else { (0, Vec::new()) };
+        blockers += scans;
         let wait = (blockers > 0).then(|| {
             let (wake, wait) = oneshot::channel();
             request.blockers.store(blockers, Ordering::Release);
@@ -201,6 +279,7 @@ impl Latches {
             wait
         });
         // Unlock only now, or a blocker could leave before the count and the waker are set.
+        drop(held_scans);
         drop(held);
         let may_have_passed = has_met && passes != Passes::Nothing;
         let is_urgent = blockers > 0 || has_met && passes == Passes::All;
@@ -267,6 +346,9 @@ impl Drop for LatchGuard {
             let mut requests = self.latches.0.shards.numbered(shard);
             let at = self.position_in(&requests);
             requests.remove(at);
+            if self.request.writes() && !requests.iter().any(|other| other.writes()) {
+                self.latches.0.written.fetch_and(!(1 << shard), Ordering::SeqCst);
+            }
             // Only later requests can have counted this one as a blocker.
             for later in &requests[at..] {
                 if later.blockers.load(Ordering::Acquire) > 0
@@ -277,6 +359,16 @@ impl Drop for LatchGuard {
                 }
             }
         }
+    }
+}
+
+impl Drop for ScanGuard<'_> {
+    fn drop(&mut self) {
+        let running = &mut self.scans.numbered(self.shard).running;
+        let at = running.iter().position(|scan| scan.id == self.id);
+        let scan = running.swap_remove(at.expect("a scan runs as long as it has its guard"));
+        self.scans.set_hint(self.shard, running.len() as u64);
+        scan.blocked.iter().for_each(|writer| writer.unblock());
     }
 }
 
@@ -454,6 +546,63 @@ mod tests {
             }
         }
         assert!(passed > 100, "{passed}");
+    }
+
+    #[test]
+    fn a_scan_yields_to_earlier_writers_and_blocks_later_ones() {
+        let latches = Latches::default();
+        let scan =
+            |start: &'static str, end: &'static str| latches.try_scan(&start.into(), &end.into());
+        let (reader, _) = latches.enter(&span("c", "c\0", false));
+        let (one, two) = (scan("a", "d").unwrap(), scan("b", "e").unwrap());
+        assert!(latches.enter(&span("e", "f", true)).1.is_none(), "it lies beside them");
+        let (writer, wait) = latches.enter(&span("c", "c\0", true));
+        let mut wait = wait.unwrap();
+        assert!(scan("a", "d").is_none() && scan("d", "z").is_some());
+        drop((reader, one));
+        assert!(wait.try_recv().is_err());
+        drop(two);
+        assert!(wait.try_recv().is_ok());
+        // A shard counts as written until its last writer has left.
+        drop(latches.enter(&span("x", "y", true)));
+        assert!(scan("a", "d").is_none());
+        drop(writer);
+        // Without writers, a scan needs none of the shards that other requests enter.
+        let _locked: Vec<_> = latches.0.shards.each(ShardSet::ALL).collect();
+        assert!(scan("a", "d").is_some());
+    }
+
+    /// LATCHES-5.
+    #[test]
+    fn scans_and_writers_exclude_each_other_in_any_order_of_threads() {
+        use shuttle::thread::{sleep, spawn};
+        let scanned = Arc::new(AtomicUsize::new(0));
+        let all_scanned = scanned.clone();
+        crate::sync::in_orders(1_000, move || {
+            let (latches, writers) = (Latches::default(), Arc::new(AtomicUsize::new(0)));
+            let thread = |(start, end, write): (&'static str, &'static str, bool)| {
+                let (latches, writers, scanned) =
+                    (latches.clone(), writers.clone(), scanned.clone());
+                spawn(move || {
+                    if write {
+                        let _guard =
+                            shuttle::future::block_on(latches.acquire(span(start, end, true)));
+                        writers.fetch_add(1, Ordering::SeqCst);
+                        sleep(std::time::Duration::ZERO);
+                        writers.fetch_sub(1, Ordering::SeqCst);
+                    } else if let Some(_guard) = latches.try_scan(&start.into(), &end.into()) {
+                        for _ in 0..5 {
+                            assert_eq!(writers.load(Ordering::SeqCst), 0);
+                            sleep(std::time::Duration::ZERO);
+                        }
+                        scanned.fetch_add(1, Ordering::SeqCst);
+                    }
+                })
+            };
+            let all = [("a", "x", false), ("b", "y", false), ("k", "k\0", true), ("m", "p", true)];
+            all.map(thread).into_iter().for_each(|thread| thread.join().unwrap());
+        });
+        assert!(all_scanned.load(Ordering::SeqCst) > 100);
     }
 
     #[test]

@@ -2,6 +2,12 @@
 //!
 //! A key belongs to one shard, and a wider span involves all shards. Sharding is by hash because
 //! concurrent requests mostly target one range. Multiple shards must be locked in ascending order.
+//!
+//! Scans must not meet in every shard. They have shards of their own, chosen by their first key, and
+//! writers visit all of those. Each shard's *hint* lets a writer skip it without its lock. Serial
+//! threads bound the rate of writes anyway.
+
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -17,6 +23,14 @@ pub(super) struct ShardSet(u32);
 
 impl ShardSet {
     pub(super) const ALL: ShardSet = ShardSet(u32::MAX);
+
+    pub(super) fn of_bits(bits: u32) -> ShardSet {
+        ShardSet(bits)
+    }
+
+    pub(super) fn bits(self) -> u32 {
+        self.0
+    }
 
     pub(super) fn union(self, other: ShardSet) -> ShardSet {
         ShardSet(self.0 | other.0)
@@ -46,7 +60,10 @@ pub(super) struct Shards<T>(Box<[Shard<T>]>);
 /// Aligned so that shards do not share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
-struct Shard<T>(Mutex<T>);
+struct Shard<T> {
+    state: Mutex<T>,
+    hint: AtomicU64,
+}
 
 impl<T: Default> Default for Shards<T> {
     fn default() -> Self {
@@ -67,7 +84,7 @@ impl<T> Shards<T> {
         self.0.len()
     }
 
-    fn number_of(&self, key: &[u8]) -> usize {
+    pub(super) fn number_of(&self, key: &[u8]) -> usize {
         xxh3_64(key) as usize & (self.count() - 1)
     }
 
@@ -91,7 +108,19 @@ impl<T> Shards<T> {
     }
 
     pub(super) fn numbered(&self, number: usize) -> MutexGuard<'_, T> {
-        self.0[number].0.lock().expect("lock poisoned")
+        self.0[number].state.lock().expect("lock poisoned")
+    }
+
+    /// Sets a shard's hint. The caller must hold that shard's lock.
+    pub(super) fn set_hint(&self, number: usize, hint: u64) {
+        self.0[number].hint.store(hint, Ordering::SeqCst);
+    }
+
+    /// Locks the shards whose hint is at least `least`, one for each step. Skips those that have none.
+    pub(super) fn hinted(&self, least: u64) -> impl Iterator<Item = MutexGuard<'_, T>> {
+        let least = least.max(1);
+        let shards = self.0.iter().filter(move |shard| shard.hint.load(Ordering::SeqCst) >= least);
+        shards.map(|shard| shard.state.lock().expect("lock poisoned"))
     }
 }
 

@@ -5,15 +5,15 @@
 //! - TIMESTAMP-CACHE-1. A key's `max` never decreases.
 //! - TIMESTAMP-CACHE-2. An entry has an owner only if no other transaction read the key at that
 //!   timestamp. The owner may then write *at* it.
-//! - TIMESTAMP-CACHE-3. Low-water marks cover evicted entries: one per shard and one for spans.
+//! - TIMESTAMP-CACHE-3. Low-water marks cover evicted entries, one per shard.
 //!
-//! Point reads, the majority, are kept in sharded hash tables. Span reads are kept in an interval
-//! map that writers query under a shared lock. A key lookup returns the later of the two. A span
-//! lookup visits all points, but only span writes need it.
+//! Point reads, the majority, are kept in sharded hash tables. A span read is kept in the interval
+//! map of its first key's shard, so intervals of different shards may overlap. A key lookup visits
+//! the maps that have a read as late as the write. A span lookup also visits all points, but only
+//! span writes need it.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
-use std::sync::{RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 use hashbrown::HashTable;
@@ -46,8 +46,8 @@ pub struct TimestampCache {
     capacity: usize,
     /// Breaks TIMESTAMP-CACHE-3: a deliberate bug.
     is_silent: bool,
-    /// Never held together with a shard.
-    spans: RwLock<Spans>,
+    /// The hint is [`Spans::latest`]. More shards than the default would cost writers more lookups.
+    spans: Shards<Spans>,
     points: Shards<Points>,
 }
 
@@ -56,7 +56,7 @@ struct Spans {
     low_water: Timestamp,
     /// Disjoint intervals by their start.
     spans: BTreeMap<Key, Interval>,
-    /// Upper bound of their timestamps.
+    /// Upper bound of their timestamps, and of the low-water mark.
     latest: Timestamp,
 }
 
@@ -127,12 +127,12 @@ impl TimestampCache {
         TimestampCache {
             capacity,
             is_silent: false,
-            spans: RwLock::default(),
+            spans: Shards::default(),
             points: Shards::default(),
         }
     }
 
-    /// Divides an empty cache into about this many shards.
+    /// Divides the points of an empty cache into about this many shards.
     pub(crate) fn sharded(self, shards: usize) -> Self {
         TimestampCache { points: Shards::new(shards), ..self }
     }
@@ -143,22 +143,23 @@ impl TimestampCache {
         TimestampCache { is_silent, ..self }
     }
 
-    fn spans(&self) -> RwLockReadGuard<'_, Spans> {
-        self.spans.read().expect("lock poisoned")
-    }
-
     /// Records a read of the half-open span at `ts`, by `owner` if given.
     pub fn add(&self, start: &Bytes, end: &Bytes, ts: Timestamp, owner: Option<&Bytes>) {
         if is_key(start, end) {
             return self.add_key(start, ts, owner);
         }
-        let mut spans = self.spans.write().expect("lock poisoned");
+        let shard = self.spans.number_of(start);
+        let mut spans = self.spans.numbered(shard);
         // The low-water mark already covers such a read.
         if ts <= spans.low_water || start >= end {
             return;
         }
+        if ts > spans.latest {
+            spans.latest = ts;
+            self.spans.set_hint(shard, ts.raw());
+        }
         spans.add(Key::new(start), Key::new(end), Read::new(ts, owner));
-        if spans.spans.len() > self.capacity {
+        if spans.spans.len() > self.capacity / self.spans.count() {
             let older = median(spans.spans.values().map(|interval| interval.read.ts));
             spans.spans.retain(|_, interval| interval.read.ts > older);
             self.cover(&mut spans.low_water, older);
@@ -194,7 +195,12 @@ impl TimestampCache {
 
     /// The latest read of a key.
     pub fn max(&self, key: &[u8]) -> Mark {
-        self.latest_read(key, Timestamp::ZERO).mark()
+        self.max_since(key, Timestamp::ZERO)
+    }
+
+    /// Like [`TimestampCache::max`], but cheaper because it may miss reads before `since`.
+    pub fn max_since(&self, key: &[u8], since: Timestamp) -> Mark {
+        self.latest_read(key, since).mark()
     }
 
     /// Returns the lowest timestamp from `since` on at which a transaction's write of a key
@@ -216,13 +222,13 @@ impl TimestampCache {
             max.merge(&point.read);
         }
         drop(points);
-        let spans = self.spans();
-        max.merge(&Read::new(spans.low_water, None));
-        if spans.latest >= since.max(max.ts)
-            && let Some((_, interval)) = spans.spans.range(..=&key).next_back()
-            && key < interval.end
-        {
-            max.merge(&interval.read);
+        for spans in self.spans.hinted(since.max(max.ts).raw()) {
+            max.merge(&Read::new(spans.low_water, None));
+            if let Some((_, interval)) = spans.spans.range(..=&key).next_back()
+                && key < interval.end
+            {
+                max.merge(&interval.read);
+            }
         }
         max
     }
@@ -231,13 +237,14 @@ impl TimestampCache {
     /// timestamps of all others.
     pub fn of_span(&self, start: &Bytes, end: &Bytes, bytes: usize) -> (Timestamp, Vec<Marked>) {
         let (first, last) = (Key::new(start), Key::new(end));
-        let spans = self.spans();
-        let clipped = spans.within(&first, &last).map(|(from, interval)| {
-            let (from, to) = (from.to_bytes(), interval.end.to_bytes());
-            (from.max(start.clone()), to.min(end.clone()), interval.read)
-        });
-        let (mut low_water, mut found) = (spans.low_water, clipped.collect::<Vec<_>>());
-        drop(spans);
+        let (mut low_water, mut found) = (Timestamp::ZERO, Vec::new());
+        for spans in self.spans.each(ShardSet::ALL) {
+            low_water = low_water.max(spans.low_water);
+            found.extend(spans.within(&first, &last).map(|(from, interval)| {
+                let (from, to) = (from.to_bytes(), interval.end.to_bytes());
+                (from.max(start.clone()), to.min(end.clone()), interval.read)
+            }));
+        }
         for points in self.points.each(ShardSet::ALL) {
             low_water = low_water.max(points.low_water);
             found.extend(points.within(&first, &last).map(|point| {
@@ -279,16 +286,18 @@ impl TimestampCache {
         budget: usize,
     ) -> Mark {
         let (start, end) = (Key::new(start), Key::new(end));
-        let spans = self.spans();
-        let mut max = Read::new(spans.low_water, None);
-        for (visited, (_, interval)) in spans.within(&start, &end).enumerate() {
-            if visited == budget {
-                max.merge(&Read::new(spans.latest, None));
-                break;
+        let (mut max, mut visited) = (Read::default(), 0);
+        for spans in self.spans.hinted(since.raw()) {
+            max.merge(&Read::new(spans.low_water, None));
+            for (_, interval) in spans.within(&start, &end) {
+                if visited == budget {
+                    max.merge(&Read::new(spans.latest, None));
+                    break;
+                }
+                visited += 1;
+                max.merge(&interval.read);
             }
-            max.merge(&interval.read);
         }
-        drop(spans);
         for points in self.points.each(ShardSet::ALL) {
             max.merge(&Read::new(points.low_water, None));
             if points.latest < since {
@@ -330,7 +339,6 @@ impl Spans {
 
     /// Finds and trims the overlapping intervals in one descent, from the last to the first.
     fn add(&mut self, start: Key, end: Key, read: Read) {
-        self.latest = self.latest.max(read.ts);
         let (mut added, mut removed) = (Vec::new(), Vec::new());
         // The end of the part that no interval has taken yet.
         let mut until = end.clone();
@@ -471,6 +479,35 @@ mod tests {
         for (key, ts) in model {
             assert!(cache.max(&key).0 >= ts);
         }
+    }
+
+    #[test]
+    fn low_water_marks_cover_evicted_spans_of_any_shard() {
+        let (rng, cache) = (TestRng::new(7), TimestampCache::new(16));
+        let mut model = [Timestamp::ZERO; 60];
+        for round in 0..2_000 {
+            let (low, ts) = (rng.below(57), Timestamp::from_raw(1 + round + rng.below(50)));
+            let high = low + 1 + rng.below(3);
+            cache.add(&key(low), &key(high), ts, None);
+            model[low as usize..high as usize].iter_mut().for_each(|it| *it = ts.max(*it));
+            let kept = cache.spans.each(ShardSet::ALL).map(|of| of.spans.len()).sum::<usize>();
+            assert!(kept <= 2 * 16, "{kept}");
+            let asked = rng.below(60);
+            let ts = model[asked as usize];
+            assert!(cache.max_since(&key(asked), ts).0 >= ts);
+            assert!(cache.max_of_span(&key(asked), &key(asked + 1), ts).0 >= ts);
+        }
+    }
+
+    #[test]
+    fn a_locked_shard_of_spans_stops_neither_other_scans_nor_later_writes() {
+        let (cache, ts) = (TimestampCache::new(100), Timestamp::from_raw);
+        cache.add(&key(0), &key(25), ts(5), None);
+        let shard = cache.spans.number_of(&key(0));
+        let other = (1..25).find(|n| cache.spans.number_of(&key(*n)) != shard).unwrap();
+        let _locked = cache.spans.numbered(shard);
+        cache.add(&key(other), &key(25), ts(7), None);
+        assert_eq!(cache.first_write(&key(24), &"id".into(), ts(6)), ts(8));
     }
 
     #[test]

@@ -120,11 +120,15 @@ impl LocalServer for ServerState {
         {
             return None;
         }
-        let latched = self.try_latch(txn, scan.span.clone(), false, series.as_deref_mut());
+        let latch = |Span { start, end }: &Span, series: Option<&mut ReadSeries>| {
+            let latch = self.latches.try_scan(start, end)?;
+            Some((latch, self.admit_latched(txn, (start, end), series)?))
+        };
+        let latched = latch(&scan.span, series.as_deref_mut());
         let (_latch, eval) = latched.or_else(|| {
             // If the page reaches the nearest writer, the gateway asks for the rest.
             scan = self.before_writers(&scan)?;
-            self.try_latch(txn, scan.span.clone(), false, None)
+            latch(&scan.span, None)
         })?;
         let reader = self.reader(View::Leased(&eval, observed), txn);
         let (span, read_ts) = ((&scan.span.start, &scan.span.end), reader.read_ts);
@@ -154,7 +158,7 @@ impl LocalServer for ServerState {
 
     fn fast_unlock(&self, txn: &TxnMeta, key: &Bytes) -> bool {
         let span = Span { start: key.clone(), end: keys::successor(key) };
-        let Some(_latched) = self.try_latch(txn, span, true, None) else { return false };
+        let Some(_latched) = self.try_write_latch(txn, span) else { return false };
         // A drain stores locks without telling their owners.
         if self.locks.is_replicated(key, &txn.id) || self.locks.may_be_spilled(key) {
             return false;
@@ -206,7 +210,7 @@ impl ServerState {
     ) -> Option<Option<Bytes>> {
         (!self.is_served_elsewhere(key, None)).then_some(())?;
         let span = Span { start: key.clone(), end: keys::successor(key) };
-        let (_latch, eval) = self.try_latch(txn, span, true, None)?;
+        let (_latch, eval) = self.try_write_latch(txn, span)?;
         if mode.replicated
             || self.ended.has(&txn.id)
             || !self.locks.has_room(key, false)
@@ -238,20 +242,21 @@ impl ServerState {
         Some(value)
     }
 
-    fn try_latch(
+    fn try_write_latch(&self, txn: &TxnMeta, span: Span) -> Option<(LatchGuard, Leased)> {
+        let span = LatchSpan { start: span.start, end: span.end, write: true };
+        let (latch, wait) = self.latches.enter(std::slice::from_ref(&span));
+        wait.is_none().then_some(())?;
+        Some((latch, self.admit_latched(txn, (&span.start, &span.end), None)?))
+    }
+
+    fn admit_latched(
         &self,
         txn: &TxnMeta,
-        span: Span,
-        write: bool,
+        span: (&[u8], &[u8]),
         series: Option<&mut ReadSeries>,
-    ) -> Option<(LatchGuard, Leased)> {
-        let span = LatchSpan { start: span.start, end: span.end, write };
-        let (latch, wait) = self.latches.enter(std::slice::from_ref(&span));
-        if wait.is_some() || !self.env.tasks.is_running() {
-            return None;
-        }
-        let access = Access::read((&span.start, &span.end), Timestamp::from_raw(txn.read_ts));
-        Some((latch, self.admit_here(&access, series)?))
+    ) -> Option<Leased> {
+        self.env.tasks.is_running().then_some(())?;
+        self.admit_here(&Access::read(span, Timestamp::from_raw(txn.read_ts)), series)
     }
 
     /// Lets the simulator check the equivalent batch.

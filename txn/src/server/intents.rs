@@ -23,7 +23,7 @@ use kv::range::descriptor::RangeDescriptor;
 
 use super::ServerState;
 use crate::mvcc::{Order, intent};
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 
 /// Maximum backoff factor for the number of reads between scans.
 const MAX_BACKOFF_FACTOR: u64 = 1 << 10;
@@ -34,7 +34,7 @@ const FIRST_SCAN_FACTOR: u64 = 32;
 pub(super) struct Intents {
     /// The interval between scans from which the backoff starts, in reads.
     reads_min: u64,
-    state: Mutex<State>,
+    state: ShardedLock<State>,
     /// See [`Intents::findings`]. Grows under the lock.
     findings: AtomicU64,
 }
@@ -54,14 +54,14 @@ struct Known {
     /// A proposal's outcome is unknown (INTENTS-2).
     is_lost: bool,
     /// Reads until the next scan. `pause` is the current interval.
-    left: u64,
+    left: AtomicU64,
     pause: u64,
 }
 
 impl Intents {
     /// Creates a tracker whose backoff starts from `reads_min` reads.
     pub(super) fn new(reads_min: u64) -> Self {
-        Intents { reads_min, state: Mutex::default(), findings: AtomicU64::new(0) }
+        Intents { reads_min, state: ShardedLock::default(), findings: AtomicU64::new(0) }
     }
 
     /// Counts the scans that found a range free. While it is unchanged, a free range has been free
@@ -70,38 +70,42 @@ impl Intents {
         self.findings.load(Ordering::SeqCst)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("lock poisoned")
+    fn state(&self) -> ShardedLockReadGuard<'_, State> {
+        self.state.read().expect("lock poisoned")
+    }
+
+    fn state_mut(&self) -> ShardedLockWriteGuard<'_, State> {
+        self.state.write().expect("lock poisoned")
     }
 
     /// Counts a read and returns whether the range is known to be free. If a scan is due, also
     /// returns the number to pass to `learn`.
     fn is_free(&self, range: RangeId, generation: u64) -> (bool, Option<u64>) {
-        let mut state = self.state();
+        if let Some(is_free) = self.state().ranges.get(&range).and_then(|it| it.read(generation)) {
+            return (is_free, None);
+        }
+        let mut state = self.state_mut();
         let number = state.number;
         let known = state.ranges.entry(range).or_insert_with(|| Known::new(number, self.reads_min));
-        if known.free_generation == Some(generation) {
-            return (true, None);
-        }
-        known.left = known.left.saturating_sub(1);
-        if known.left > 0 || known.is_lost {
-            return (false, None);
+        // The range may be new, or another read may have begun the scan.
+        if let Some(is_free) = known.read(generation) {
+            return (is_free, None);
         }
         known.pause = (known.pause * 2).min(self.reads_min * MAX_BACKOFF_FACTOR);
-        known.left = known.pause;
+        *known.left.get_mut() = known.pause;
         (false, Some(known.number))
     }
 
     /// Counts further reads, for a request that does the work of many.
     pub(super) fn count_reads(&self, range: RangeId, count: usize) {
-        if let Some(known) = self.state().ranges.get_mut(&range) {
-            known.left = known.left.saturating_sub(count as u64);
+        if let Some(known) = self.state().ranges.get(&range) {
+            known.count(count as u64);
         }
     }
 
     /// Records that an intent was proposed or settled. `is_lost` means that the outcome is unknown.
     pub(super) fn note(&self, range: RangeId, is_lost: bool) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         state.number += 1;
         let number = state.number;
         let known = state.ranges.entry(range).or_insert_with(|| Known::new(number, self.reads_min));
@@ -111,7 +115,7 @@ impl Intents {
 
     /// Marks a range free after an empty scan, unless it has changed since `number` was issued.
     fn learn(&self, range: RangeId, generation: u64, number: u64) {
-        if let Some(known) = self.state().ranges.get_mut(&range)
+        if let Some(known) = self.state_mut().ranges.get_mut(&range)
             && known.number == number
             && !known.is_lost
         {
@@ -122,7 +126,7 @@ impl Intents {
 
     /// Forgets a range after a lease change, snapshot or merge.
     pub(super) fn forget(&self, range: RangeId) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         // Invalidate scans in progress.
         state.number += 1;
         state.ranges.remove(&range);
@@ -131,8 +135,23 @@ impl Intents {
 
 impl Known {
     fn new(number: u64, pause: u64) -> Known {
-        let left = pause / FIRST_SCAN_FACTOR;
+        let left = AtomicU64::new(pause / FIRST_SCAN_FACTOR);
         Known { number, free_generation: None, is_lost: false, left, pause }
+    }
+
+    /// Counts a read. Returns whether the range is free, or `None` if a scan is due.
+    fn read(&self, generation: u64) -> Option<bool> {
+        if self.free_generation == Some(generation) {
+            return Some(true);
+        }
+        (self.count(1) > 0 || self.is_lost).then_some(false)
+    }
+
+    /// Returns the reads that are left after these. A race loses some, which only delays the scan.
+    fn count(&self, reads: u64) -> u64 {
+        let left = self.left.load(Ordering::Relaxed).saturating_sub(reads);
+        self.left.store(left, Ordering::Relaxed);
+        left
     }
 }
 

@@ -61,7 +61,7 @@ impl Markers {
     /// Returns whether the record may be created.
     pub(super) fn creation(&self, anchor: &[u8], id: &[u8], min_ts: u64) -> Creation {
         let key = record_key(anchor, id);
-        match self.cache.max(&key) {
+        match self.cache.max_since(&key, Timestamp::from_raw(min_ts)) {
             (ts, _) if ts.raw() < min_ts => Creation::Allowed,
             (_, Some(mut owner)) if owner.len() == size_of::<u64>() => {
                 Creation::Committed(Timestamp::from_raw(owner.get_u64()))

@@ -65,7 +65,8 @@ impl Command for Amend {
         }
         // Even an equal value is written, because that refuses the late requests of others
         // (AMEND-1).
-        let read = evaluation.server.reads.max(key).0.max(evaluation.read_ts);
+        let read =
+            evaluation.server.reads.max_since(key, evaluation.read_ts).0.max(evaluation.read_ts);
         let ts = evaluation.write_ts.max(read.next()).max(evaluation.above_closed());
         (evaluation.write_ts, evaluation.batch_ts) = (ts, ts);
         let version = Version::new(ts, evaluation.written_by(), Some(self.value.clone()));

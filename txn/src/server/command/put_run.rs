@@ -180,7 +180,7 @@ impl PutRun {
             let newest = stored.newest.map_or(erased, |(ts, _)| ts.max(erased));
             let mut ts = evaluation.write_ts.max(newest.next());
             if !is_unread {
-                ts = ts.max(above(server.reads.max(&key)));
+                ts = ts.max(above(server.reads.max_since(&key, ts)));
             }
             let mut locks = ReplacedLocks::default();
             if !is_free || write.lock.is_some() {

@@ -109,7 +109,8 @@ impl Refresh {
         }
         self.lock_again(evaluation, mode)?;
         evaluation.server.locks.note_fence(key, txn, Timestamp::from_raw(self.fenced_at));
-        let read = evaluation.server.reads.max(key).0.max(evaluation.read_ts);
+        let read =
+            evaluation.server.reads.max_since(key, evaluation.read_ts).0.max(evaluation.read_ts);
         if !evaluation.server.env.mutation(Mutant::WriteUnderReads) {
             evaluation.write_ts = evaluation.write_ts.max(read.next());
         }
