@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use sql_catalog::descriptor::TableId;
 
@@ -26,7 +26,7 @@ pub struct Variants {
     pub common_tables: Option<Vec<(TableId, u64)>>,
     /// The tables whose partitions those are.
     pub parents: Vec<TableId>,
-    known: Mutex<BTreeMap<VariantKey, Variant>>,
+    known: RwLock<BTreeMap<VariantKey, Variant>>,
 }
 
 /// Identifies the values that a variant serves.
@@ -59,7 +59,7 @@ impl Variants {
 
     /// Returns what [`Self::keep`] was given for a key.
     pub fn find(&self, key: &VariantKey) -> Option<Option<Arc<Plan>>> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         known.get(key).map(|variant| variant.plan.clone())
     }
 
@@ -71,7 +71,7 @@ impl Variants {
         bytes: usize,
         total: Arc<AtomicUsize>,
     ) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         let fits = || total.load(Relaxed) + bytes <= MAX_BYTES;
         if known.len() >= MAX_VARIANTS || !fits() {
             known.clear();

@@ -1,7 +1,8 @@
 //! State shared by a node's sessions.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 
+use crossbeam_utils::sync::ShardedLock;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_monitoring::Monitor;
@@ -67,7 +68,7 @@ impl SpillFile for FeedFile {
 /// A node's sessions, and the plans that outlive them.
 struct Sessions {
     activities: Arc<Activities>,
-    plans: Arc<Mutex<Plans>>,
+    plans: Arc<ShardedLock<Plans>>,
 }
 
 impl LocalSessions for Sessions {
@@ -78,7 +79,7 @@ impl LocalSessions for Sessions {
     /// Another node may now drop the database without telling this one. The plan cache's limit does
     /// not count types, so those of thousands of dropped databases would stay loaded.
     fn have_left(&self, database: DatabaseId) {
-        let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plans = self.plans.write().unwrap_or_else(PoisonError::into_inner);
         plans.forget_all(&|key, plan| key.database == database && !plan.types.is_empty());
     }
 }
@@ -124,7 +125,7 @@ pub struct SqlEngine {
     pub row_aliases: sql_values::types::tid::aliases::RowAliases,
     /// When it was made, in microseconds since 2000.
     pub(crate) started: i64,
-    plans: Arc<Mutex<Plans>>,
+    plans: Arc<ShardedLock<Plans>>,
     pub(crate) parsed_bodies: Arc<ParseCache<Block>>,
     pub(crate) parsed_statements: Arc<ParseCache<Parsed>>,
     prepared_texts: Arc<ParseCache<OnceLock<Option<Box<Parsed>>>>>,
@@ -281,34 +282,34 @@ impl SqlEngine {
 
     /// Counts the cached plans.
     pub fn cached_plans(&self) -> usize {
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner).size().0
+        self.plans.read().unwrap_or_else(PoisonError::into_inner).size().0
     }
 
     /// Evicts the chosen plans among those that own types, so that the types can be freed.
     pub fn forget_typed_plans(&self, is_chosen: &dyn Fn(&Plan) -> bool) {
-        let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plans = self.plans.write().unwrap_or_else(PoisonError::into_inner);
         plans.forget_all(&|_, plan| !plan.types.is_empty() && is_chosen(plan));
     }
 
     /// Evicts the plans and statistics of a database that is being dropped.
     pub fn forget_database(&self, database: DatabaseId) {
         self.leases.statistics().forget_database(database);
-        let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plans = self.plans.write().unwrap_or_else(PoisonError::into_inner);
         plans.forget_all(&|key, _| key.database == database);
     }
 
     /// Looks up a cached plan.
     pub(crate) fn cached(&self, key: &PlanKey) -> Option<Arc<Plan>> {
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner).get(key)
+        self.plans.read().unwrap_or_else(PoisonError::into_inner).get(key)
     }
 
     /// Returns the count of the bytes in plans' variants.
     pub(crate) fn variant_bytes(&self) -> Arc<std::sync::atomic::AtomicUsize> {
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner).variant_bytes.clone()
+        self.plans.read().unwrap_or_else(PoisonError::into_inner).variant_bytes.clone()
     }
 
     /// Caches a plan unless it is too large.
     pub(crate) fn keep(&self, key: PlanKey, plan: Arc<Plan>) {
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner).keep(key, plan);
+        self.plans.write().unwrap_or_else(PoisonError::into_inner).keep(key, plan);
     }
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::system::PostgresVersion;
@@ -78,11 +79,13 @@ impl Shape {
     }
 }
 
-/// An LRU cache of plans.
+/// An LRU cache of plans. Lookups share it, so all uses between two insertions count as one time.
 #[derive(Default)]
 pub struct Plans {
     by_key: BTreeMap<PlanKey, CachedPlan>,
-    by_use: BTreeMap<u64, PlanKey>,
+    /// By the time of a use, and then by that of the insertion.
+    by_use: BTreeMap<(u64, u64), PlanKey>,
+    /// The number of insertions.
     clock: u64,
     bytes: usize,
     /// The bytes of all plans' variants, which their plans own.
@@ -94,9 +97,9 @@ struct CachedPlan {
     /// The result types in its key. Keys do not tell the versions of a type apart.
     results: Vec<SqlType>,
     /// The time of its last use.
-    used: u64,
+    used: AtomicU64,
     /// Its key in `by_use`. Only eviction brings it up to `used`, which keeps lookups cheap.
-    listed: u64,
+    listed: (u64, u64),
     bytes: usize,
 }
 
@@ -134,15 +137,17 @@ impl PlanKey {
 
 impl Plans {
     /// Returns a plan and marks it as used.
-    pub fn get(&mut self, key: &PlanKey) -> Option<Arc<Plan>> {
-        let kept = self.by_key.get_mut(key)?;
+    pub fn get(&self, key: &PlanKey) -> Option<Arc<Plan>> {
+        let kept = self.by_key.get(key)?;
         // The plan has the constraints and labels of its result types, but depends on no descriptor.
         let mut results = kept.results.iter().zip(key.shape.results());
         if results.any(|(old, new)| old.is_other_version_of(*new)) {
             return None;
         }
-        self.clock += 1;
-        kept.used = self.clock;
+        // A store would take the cache line from all other cores that use the plan.
+        if kept.used.load(Relaxed) <= self.clock {
+            kept.used.store(self.clock + 1, Relaxed);
+        }
         Some(kept.plan.clone())
     }
 
@@ -157,16 +162,17 @@ impl Plans {
         self.forget(&key);
         self.clock += 1;
         self.bytes += bytes;
-        self.by_use.insert(self.clock, key.clone());
-        let (results, used) = (key.shape.results().to_vec(), self.clock);
-        self.by_key.insert(key, CachedPlan { plan, results, used, listed: used, bytes });
+        let (listed, used) = ((self.clock, self.clock), AtomicU64::new(self.clock));
+        self.by_use.insert(listed, key.clone());
+        let results = key.shape.results().to_vec();
+        self.by_key.insert(key, CachedPlan { plan, results, used, listed, bytes });
         while (self.by_key.len() > MAX_PLANS || self.bytes > MAX_PLANS_BYTES)
             && let Some((_, oldest)) = self.by_use.pop_first()
         {
             match self.by_key.get_mut(&oldest) {
-                Some(kept) if kept.listed < kept.used => {
-                    kept.listed = kept.used;
-                    self.by_use.insert(kept.used, oldest);
+                Some(kept) if kept.listed.0 < kept.used.load(Relaxed) => {
+                    kept.listed.0 = kept.used.load(Relaxed);
+                    self.by_use.insert(kept.listed, oldest);
                 }
                 _ => self.forget(&oldest),
             }

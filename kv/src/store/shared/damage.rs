@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use crossbeam_utils::sync::ShardedLock;
 use tokio::sync::Notify;
 
 use crate::keys::{self, Space};
@@ -110,7 +111,8 @@ impl LossCount {
 /// A store's damage.
 #[derive(Default)]
 pub(crate) struct Damage {
-    lost: Mutex<Arc<LostSpans>>,
+    /// Every snapshot reads it.
+    lost: ShardedLock<Arc<LostSpans>>,
     /// Counts additions to the lost spans, so that a reader can tell that it raced with one.
     losses: Arc<AtomicU64>,
     /// Held from a change of the lost spans until the engine reflects it.
@@ -134,7 +136,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Damage {
     pub(crate) fn lost(&self) -> Arc<LostSpans> {
-        lock(&self.lost).clone()
+        self.lost.read().expect("lock poisoned").clone()
     }
 
     /// Returns the lost spans, and the means to tell when they no longer suffice.
@@ -154,12 +156,12 @@ impl Damage {
 
     /// Replaces the lost spans by fewer.
     pub(crate) fn shrink_to(&self, entries: SpanSet) {
-        *lock(&self.lost) = Arc::new(LostSpans::new(entries));
+        *self.lost.write().expect("lock poisoned") = Arc::new(LostSpans::new(entries));
     }
 
     /// Replaces the lost spans by more.
     pub(crate) fn grow_to(&self, entries: SpanSet) {
-        *lock(&self.lost) = Arc::new(LostSpans::new(entries));
+        *self.lost.write().expect("lock poisoned") = Arc::new(LostSpans::new(entries));
         self.losses.fetch_add(1, Ordering::SeqCst);
         self.grown.notify_one();
     }

@@ -1,9 +1,12 @@
 //! A node's cached statistics, and the changes that it has counted but not yet stored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::statistics::{RowChanges, TableStatistics};
@@ -55,7 +58,7 @@ pub(super) struct Entry {
     pub(super) next_load: Duration,
     /// The monotonic time before which the refresh task leaves the table alone.
     pub(super) next_refresh: Duration,
-    last_use: u64,
+    last_use: AtomicU64,
 }
 
 impl Entry {
@@ -127,6 +130,16 @@ impl Cache {
         self.get(id).map(|entry| entry.record.clone()).unwrap_or_default()
     }
 
+    /// Finds an entry and marks it as used, without changing the cache.
+    pub(super) fn used(&self, table: QualifiedTableId) -> Option<&Entry> {
+        let entry = self.get(table.id).filter(|entry| entry.table == table)?;
+        // A store would take the cache line from all other cores that use the table.
+        if entry.last_use.load(Relaxed) < self.uses {
+            entry.last_use.store(self.uses, Relaxed);
+        }
+        Some(entry)
+    }
+
     /// Finds or creates an entry and marks it as used.
     pub(super) fn entry(&mut self, table: QualifiedTableId) -> &mut Entry {
         if self.bytes > MAX_BYTES {
@@ -145,12 +158,12 @@ impl Cache {
                 lacks_columns: false,
                 next_load: Duration::ZERO,
                 next_refresh: Duration::ZERO,
-                last_use: 0,
+                last_use: AtomicU64::new(0),
             }
         });
         self.uses += 1;
         // A lookup by OID from another database may have created the entry.
-        (entry.table, entry.last_use) = (table, self.uses);
+        (entry.table, *entry.last_use.get_mut()) = (table, self.uses);
         entry
     }
 
@@ -189,7 +202,7 @@ impl Cache {
     /// Frees a quarter of the cache at once, so that the sort is rare.
     fn evict(&mut self) {
         let mut by_use: Vec<_> =
-            self.entries.iter().map(|(id, entry)| (entry.last_use, *id)).collect();
+            self.entries.iter().map(|(id, entry)| (entry.last_use.load(Relaxed), *id)).collect();
         by_use.sort_unstable();
         for (_, id) in by_use {
             if self.bytes <= MAX_BYTES / 4 * 3 {
@@ -202,11 +215,16 @@ impl Cache {
 
 /// The cache as sessions and background tasks share it.
 #[derive(Clone, Default)]
-pub(super) struct SharedCache(Arc<Mutex<Cache>>);
+pub(super) struct SharedCache(Arc<ShardedLock<Cache>>);
 
 impl SharedCache {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Cache> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn lock(&self) -> ShardedLockWriteGuard<'_, Cache> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes only this thread's shard of the lock, for the check that each statement makes.
+    pub(super) fn read(&self) -> ShardedLockReadGuard<'_, Cache> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

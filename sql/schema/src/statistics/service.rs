@@ -13,7 +13,7 @@ use txn::db::{Db, TxnOptions};
 
 use super::cache::{Entry, SharedCache};
 use super::objects::Compiler;
-use super::record::Record;
+use super::record::{Record, Summary};
 use super::refresh::Refresher;
 use super::sample::Sampler;
 use super::{divided, storage};
@@ -53,6 +53,18 @@ impl Statistics {
     /// Starts loading the statistics of a table that is about to be used.
     pub(crate) fn prefetch(&self, table: QualifiedTableId) {
         self.use_entry(table, |_| ());
+    }
+
+    /// Returns a table's summary, as a use of its entry.
+    pub(super) fn summary(&self, table: QualifiedTableId) -> Summary {
+        let (now, cache) = (self.env.clock.monotonic(), self.cache.read());
+        let needs_work = |entry: &Entry| {
+            self.is_started()
+                && (entry.next_load <= now || entry.is_due() && !cache.queue.contains(&table.id))
+        };
+        let summary = cache.used(table).filter(|entry| !needs_work(entry)).map(Entry::summary);
+        drop(cache);
+        summary.unwrap_or_else(|| self.use_entry(table, |entry| entry.summary()))
     }
 
     /// Calls `work` with a table's entry, then starts any load or refresh that the entry needs.

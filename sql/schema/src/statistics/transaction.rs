@@ -120,7 +120,7 @@ impl TxnStatistics {
     pub fn are_current(&self, stamps: &[StatisticsStamp]) -> bool {
         stamps.iter().all(|stamp| {
             let table = self.database.place(stamp.table);
-            let committed = self.node.use_entry(table, |entry| entry.summary());
+            let committed = self.node.summary(table);
             stamp.is_close_to(&self.stamp(stamp.table, committed))
         })
     }
