@@ -40,7 +40,7 @@ use crate::api::{HeldLock, NumberedLock, TxnMeta};
 use crate::concurrency::LatchSpan;
 use crate::mvcc::intent::ReplacedLocks;
 use crate::mvcc::{Intent, lock};
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::{ShardedLock, ShardedLockWriteGuard};
 
 /// The most locks that a new leaseholder loads for one range, whose requests wait meanwhile.
 const MAX_LOADED: usize = 10_000;
@@ -49,24 +49,24 @@ const MAX_LOADED: usize = 10_000;
 #[derive(Default)]
 pub(super) struct UnloadedRanges {
     /// Each descriptor has the bounds of the part still to load.
-    ranges: Mutex<BTreeMap<RangeId, RangeDescriptor>>,
-    /// The length of `ranges`, usually zero.
+    ranges: ShardedLock<BTreeMap<RangeId, RangeDescriptor>>,
+    /// The length of `ranges`. A leased range that nobody uses keeps it above zero.
     count: AtomicUsize,
     /// The generation at which a range was last split with unread locks. An evaluation with an
     /// older descriptor may cover keys whose locks are now listed under the right side.
-    split_at: Mutex<BTreeMap<RangeId, u64>>,
+    split_at: ShardedLock<BTreeMap<RangeId, u64>>,
 }
 
 impl UnloadedRanges {
     fn change<T>(&self, f: impl FnOnce(&mut BTreeMap<RangeId, RangeDescriptor>) -> T) -> T {
-        let mut ranges: MutexGuard<'_, _> = self.ranges.lock().expect("lock poisoned");
+        let mut ranges = self.ranges.write().expect("lock poisoned");
         let changed = f(&mut ranges);
         self.count.store(ranges.len(), Ordering::SeqCst);
         changed
     }
 
-    fn split_at(&self) -> MutexGuard<'_, BTreeMap<RangeId, u64>> {
-        self.split_at.lock().expect("lock poisoned")
+    fn split_at(&self) -> ShardedLockWriteGuard<'_, BTreeMap<RangeId, u64>> {
+        self.split_at.write().expect("lock poisoned")
     }
 
     /// Handles a new lease.
@@ -118,12 +118,14 @@ impl UnloadedRanges {
         if self.count.load(Ordering::SeqCst) == 0 {
             return None;
         }
-        self.change(|ranges| ranges.get(&range).cloned())
+        self.ranges.read().expect("lock poisoned").get(&range).cloned()
     }
 
     /// Must the range's locks be read first?
     pub(super) fn has(&self, range: &RangeDescriptor) -> bool {
-        let is_outdated = || self.split_at().get(&range.id()) > Some(&range.generation);
+        let is_outdated = || {
+            self.split_at.read().expect("lock poisoned").get(&range.id()) > Some(&range.generation)
+        };
         self.count.load(Ordering::SeqCst) > 0 && (self.find(range.id()).is_some() || is_outdated())
     }
 }
