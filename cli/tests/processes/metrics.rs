@@ -59,6 +59,13 @@ fn a_fixed_set_of_series_counts_the_work_and_feeds_all_rules_and_panels() {
     assert_eq!(growth("meridian_sql_statement_duration_seconds_count{kind=\"insert\"}"), 2.0);
     assert!(growth("meridian_raft_log_syncs_total") > 0.0);
     assert!(growth("meridian_raft_entries_applied_total") > 0.0);
+    if cfg!(target_os = "linux") {
+        // Nodes find these threads by name, so a renamed one would vanish silently.
+        for thread in ["consensus", "log", "apply", "sync", "flush"] {
+            let name = format!("meridian_thread_cpu_seconds_total{{thread=\"{thread}\"}}");
+            assert!(after.contains_key(&name), "{name}");
+        }
+    }
     let backup = after["meridian_backup_last_success_timestamp_seconds{scope=\"cluster\"}"];
     assert!((0.0..3_600.0).contains(&(backup - after["process_start_time_seconds"])));
 }
