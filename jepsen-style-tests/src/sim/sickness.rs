@@ -24,6 +24,8 @@ pub enum Sickness {
     SlowDisk(Duration),
     /// Each message to or from the node takes this long.
     SlowNetwork(Duration),
+    /// Compactions are so far behind that a writer must keep to this many bytes per second.
+    Backlog(u64),
 }
 
 /// A sickness in force.
@@ -39,6 +41,7 @@ impl Sickness {
         let mut pauses = None;
         match self {
             Sickness::Full(free) => cluster.disk(node).set_free(Some(free)),
+            Sickness::Backlog(rate) => cluster.disk(node).set_write_rate(Some(rate)),
             Sickness::Paused(period) => {
                 let (_, scope) = cluster.node(node).expect("the node runs");
                 pauses = Some(tokio::task::spawn_local(async move {
@@ -65,6 +68,7 @@ impl Inflicted {
         let Inflicted { node, sickness, pauses } = self;
         match sickness {
             Sickness::Full(_) => cluster.disk(node).set_free(None),
+            Sickness::Backlog(_) => cluster.disk(node).set_write_rate(None),
             Sickness::Paused(_) => {
                 pauses.iter().for_each(JoinHandle::abort);
                 cluster.node(node).iter().for_each(|(_, scope)| scope.resume());

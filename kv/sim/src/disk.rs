@@ -101,6 +101,8 @@ struct State {
     full: bool,
     /// Reported free space, or `None` for the full capacity.
     free: Option<u64>,
+    /// See [`SimDisk::set_write_rate`].
+    write_rate: Option<u64>,
     stall: Option<Stall>,
     syncs: u64,
 }
@@ -159,6 +161,16 @@ impl SimDisk {
     /// See [`SimDisk::set_free`].
     pub(crate) fn space(&self) -> DiskSpace {
         DiskSpace { free: self.lock().free.unwrap_or(SIZE), total: SIZE }
+    }
+
+    /// Makes the engine report a compaction backlog, with this rate for writers. Writes still succeed.
+    pub fn set_write_rate(&self, rate: Option<u64>) {
+        self.lock().write_rate = rate;
+    }
+
+    /// See [`SimDisk::set_write_rate`].
+    pub(crate) fn write_rate(&self) -> Option<u64> {
+        self.lock().write_rate
     }
 
     /// Sets whether engine reads fail their checksums.

@@ -121,6 +121,10 @@ impl Engine for SimEngine {
         self.journal.disk().stall(ENGINE_FILE)
     }
 
+    fn write_rate(&self) -> Option<u64> {
+        self.journal.disk().write_rate()
+    }
+
     fn space(&self) -> Option<DiskSpace> {
         Some(self.journal.disk().space())
     }

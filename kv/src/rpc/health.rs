@@ -5,7 +5,8 @@ use crate::range::nodes::DiskStatus;
 /// What a node tells its neighbours about itself.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct NodeHealth {
-    /// The worst recent delay of its CPU, disk or network, in percent of that resource's limit.
+    /// The worst recent delay of its CPU, disk, network or compactions, in percent of that resource's
+    /// limit.
     #[prost(uint32, tag = "1")]
     pub slowness: u32,
     /// It has lately waited for the CPU, so a round trip to it does not measure the network.
@@ -20,12 +21,20 @@ pub struct NodeHealth {
     /// It may refuse a lease for another reason: it is draining, stalled or damaged.
     #[prost(bool, tag = "5")]
     pub is_impaired: bool,
+    /// Its engine's [rate for writers](crate::engine::Engine::write_rate), or zero for none.
+    #[prost(uint64, tag = "6")]
+    pub write_rate: u64,
 }
 
 impl NodeHealth {
     /// Returns true if the node is slow or lacks disk space.
     pub fn is_sick(&self) -> bool {
         self.is_slow || self.room() != DiskStatus::Enough
+    }
+
+    /// Returns the rate at which the node paces the writers of its ranges (PACING-2).
+    pub(crate) fn pace(&self) -> Option<u64> {
+        (self.write_rate > 0 && !self.is_sick()).then_some(self.write_rate)
     }
 }
 

@@ -36,7 +36,7 @@
 //! - Peers refuse an outdated copy of a store by its [`stamps`].
 //! - The store records the cluster [`versions`] that a binary must support to open it.
 //! - A nearly full disk ([`disk_reserve`]) or [`slowness`] is a [`sickness`], which ends in the
-//!   [`shedding`] of leases.
+//!   [`shedding`] of leases. Before that, a replica's compaction backlog slows writers ([`pacing`]).
 //! - [`StoreHandle`] provides [`crate::api::Ranges`] to the transaction server, and administration
 //!   to the node.
 //!
@@ -77,6 +77,7 @@ mod merges;
 mod mirror;
 mod moves;
 mod open;
+mod pacing;
 pub(crate) mod proposal;
 mod purge;
 mod readable;

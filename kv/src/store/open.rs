@@ -311,7 +311,7 @@ impl Store {
         let incarnation = self.holder.incarnation;
         let support = support_loop(self.env.clone(), shared.clone(), incarnation, duration);
         self.env.tasks.spawn_urgent("support", Box::pin(support));
-        let slowness = slowness_loop(self.env.clone(), shared.clone());
+        let slowness = slowness_loop(self.env.clone(), self.engine.clone(), shared.clone());
         self.env.tasks.spawn_urgent("slowness", Box::pin(slowness));
         let watch = watch_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());

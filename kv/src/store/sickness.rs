@@ -22,8 +22,8 @@ use crate::rpc::NodeHealth;
 use crate::store::shared::Shared;
 
 impl Shared {
-    /// Returns what this node tells its neighbours.
-    pub(super) fn own_health(&self) -> NodeHealth {
+    /// Returns what this node tells its neighbours. `write_rate` is that of its engine.
+    pub(super) fn own_health(&self, write_rate: Option<u64>) -> NodeHealth {
         let speed = *self.health.speed();
         NodeHealth {
             slowness: speed.slowness,
@@ -33,6 +33,7 @@ impl Shared {
             is_impaired: self.draining.load(Ordering::SeqCst)
                 || self.disk.is_suspected()
                 || !self.damage.lost().keys.is_empty(),
+            write_rate: write_rate.unwrap_or(0),
         }
     }
 

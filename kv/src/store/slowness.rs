@@ -1,6 +1,6 @@
 //! Decides whether this node is slow, compared with the nodes that share its ranges.
 //!
-//! A round of one second measures three delays. The node's *slowness* is the largest, in percent of
+//! A round of one second measures four delays. The node's *slowness* is the largest, in percent of
 //! that resource's limit.
 //!
 //! | Resource | Delay |
@@ -8,6 +8,7 @@
 //! | CPU | How late a timer fires that statements do not delay |
 //! | Disk | The mean sync of the log, or else the last sync of the engine |
 //! | Network | The shortest round trip within the region, among at least two neighbours |
+//! | Compaction | The depth or the duration of the engine's backlog (PACING-3) |
 //!
 //! - SLOWNESS-1. A node becomes slow only if it exceeds a limit, and a majority of itself and its
 //!   neighbours is [`FACTOR`] times as fast. No node is slow if most are overloaded or down.
@@ -18,10 +19,13 @@
 //!   relapse, because a node may be slow only while it has leases.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crate::engine::Engine;
 use crate::env::Env;
+use crate::store::pacing::Backlog;
 use crate::store::shared::{Shared, SharedRef, Speed};
 
 const CPU_LIMIT: Duration = Duration::from_millis(25);
@@ -47,11 +51,13 @@ struct Round {
     cpu: u32,
     disk: u32,
     network: u32,
+    compaction: u32,
 }
 
 impl Round {
     fn worst(self) -> (u32, &'static str) {
-        [(self.cpu, "CPU"), (self.disk, "disk"), (self.network, "network")]
+        let Round { cpu, disk, network, compaction } = self;
+        [(cpu, "CPU"), (disk, "disk"), (network, "network"), (compaction, "compaction")]
             .into_iter()
             .max()
             .unwrap_or_default()
@@ -130,14 +136,15 @@ impl Meter {
         }
     }
 
-    /// Returns the round that ends where `next` begins.
-    fn end(&self, next: &Meter, env: &Env, shared: &Shared) -> Round {
+    /// Returns the round that ends where `next` begins. `backlog` is a multiple of its limit.
+    fn end(&self, next: &Meter, env: &Env, shared: &Shared, backlog: f64) -> Round {
         let sync = (next.sync_micros - self.sync_micros).checked_div(next.syncs - self.syncs);
         let sync = sync.unwrap_or(shared.health.engine_sync_micros.load(Ordering::Relaxed));
         Round {
             cpu: percent(self.lateness / self.timers.max(1), CPU_LIMIT),
             disk: percent(Duration::from_micros(sync), DISK_LIMIT),
             network: percent(network_delay(env, shared), NETWORK_LIMIT),
+            compaction: (backlog * f64::from(AT_LIMIT)) as u32,
         }
     }
 }
@@ -154,8 +161,8 @@ fn network_delay(env: &Env, shared: &Shared) -> Duration {
 }
 
 /// Measures and judges this node until the store stops.
-pub(super) async fn slowness_loop(env: Env, shared: SharedRef) {
-    let mut detector = Detector::default();
+pub(super) async fn slowness_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
+    let (mut detector, mut backlog) = (Detector::default(), Backlog::default());
     let mut meter = Meter::begin(&shared, env.clock.monotonic());
     for timer in TIMERS_MS.map(Duration::from_millis).into_iter().cycle() {
         if shared.failure.get().is_some() {
@@ -164,7 +171,7 @@ pub(super) async fn slowness_loop(env: Env, shared: SharedRef) {
         let neighbours = shared.supports().neighbours().len();
         if neighbours < 2 {
             // No majority can do without this node.
-            detector = Detector::default();
+            (detector, backlog) = (Detector::default(), Backlog::default());
             publish(&shared, Speed::default());
             env.clock.pace(ROUND).await;
             meter = Meter::begin(&shared, env.clock.monotonic());
@@ -176,8 +183,9 @@ pub(super) async fn slowness_loop(env: Env, shared: SharedRef) {
         meter.timers += 1;
         meter.lateness += now.saturating_sub(due);
         if now >= meter.began + ROUND {
-            let next = Meter::begin(&shared, now);
-            detector.record(meter.end(&next, &env, &shared), now - meter.began);
+            let (next, length) = (Meter::begin(&shared, now), now - meter.began);
+            let behind = backlog.record(engine.write_rate(), length);
+            detector.record(meter.end(&next, &env, &shared, behind), length);
             meter = next;
         }
         // After a long stall, the neighbours answer again only some timers later.

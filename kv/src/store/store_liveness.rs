@@ -74,7 +74,8 @@ impl StoreHandle {
             });
         }
         let number = self.env.rng.next_u64() | 1;
-        let health = self.env.version.is_active(Gate::SickNodes).then(|| self.shared.own_health());
+        let health = || self.shared.own_health(self.engine.write_rate());
+        let health = self.env.version.is_active(Gate::SickNodes).then(health);
         let mut supports = self.shared.supports();
         let Promise { number, until } =
             supports.give(from, request.incarnation, until, (now, number));

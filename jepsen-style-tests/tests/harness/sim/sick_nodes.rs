@@ -116,6 +116,7 @@ async fn check(sickness: Sickness, dead: Duration) {
         Sickness::Paused(_) => ("live, slow", ["node_slow", "node_fast"], Some("CPU")),
         Sickness::SlowDisk(_) => ("live, slow", ["node_slow", "node_fast"], Some("disk")),
         Sickness::SlowNetwork(_) => ("live, slow", ["node_slow", "node_fast"], Some("network")),
+        Sickness::Backlog(_) => ("live, slow", ["node_slow", "node_fast"], Some("compaction")),
     };
     assert_eq!(NODES.map(|id| totals(&cluster, id).slow), [resource, None, None]);
     let mut client = WireClient::open(&cluster, NODES[1]).await.unwrap();
@@ -163,6 +164,60 @@ async fn a_slow_disk_or_network_costs_no_more_than_a_dead_node() {
     check_all(&[Sickness::SlowDisk(2 * time), Sickness::SlowNetwork(time)]).await;
 }
 
+/// PACING-3.
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_engine_is_about_to_halt_costs_no_more_than_a_dead_one() {
+    check_all(&[Sickness::Backlog(4 << 10)]).await;
+}
+
+/// PACING-1 to PACING-3.
+#[tokio::test(start_paused = true)]
+async fn a_followers_backlog_paces_large_writes_until_that_node_counts_as_slow() {
+    in_the_world(async {
+        let cluster = start(3).await;
+        let (holder, follower) = (NODES[0], NODES[2]);
+        let mut client = WireClient::open(&cluster, holder).await.unwrap();
+        query(&mut client, "CREATE TABLE large (k serial PRIMARY KEY, v text)").await;
+        query(&mut client, "INSERT INTO large (v) VALUES ('')").await;
+        // 512 KiB take a quarter of a second at the follower's rate.
+        let (rate, pause) = (2 << 20, Duration::from_millis(250));
+        let mut are_paced = async || {
+            // Placement may have given the follower leases, under which it would pace by itself.
+            let store = cluster.node(follower).unwrap().0.store().clone();
+            for range in store.held_ranges() {
+                store.transfer_lease_to(range.id(), Some(holder)).await.unwrap();
+            }
+            let mut are_paced = Vec::new();
+            for bytes in [10, 512 << 10] {
+                let began = Instant::now();
+                let insert = format!("INSERT INTO large (v) VALUES (repeat('x', {bytes}))");
+                query(&mut client, &insert).await;
+                are_paced.push(began.elapsed() >= pause);
+            }
+            are_paced
+        };
+        assert_eq!(are_paced().await, [false, false]);
+
+        let inflicted = Sickness::Backlog(rate).inflict(&cluster, follower);
+        sleep(seconds(1)).await;
+        assert_eq!(are_paced().await, [false, true]);
+        inflicted.heal(&cluster);
+        sleep(seconds(1)).await;
+        assert_eq!(are_paced().await, [false, false]);
+
+        let _lasting = Sickness::Backlog(rate).inflict(&cluster, follower);
+        sleep(seconds(25)).await;
+        assert_eq!(totals(&cluster, follower).slow, None);
+        assert_eq!(are_paced().await, [false, true]);
+        sleep(REACTION).await;
+        let Totals { slow, leases, .. } = totals(&cluster, follower);
+        assert_eq!((slow, leases), (Some("compaction"), 0));
+        assert_eq!(are_paced().await, [false, false]);
+        stop(cluster).await;
+    })
+    .await;
+}
+
 /// SLOWNESS-1 and SICKNESS-1.
 #[tokio::test(start_paused = true)]
 async fn a_sick_majority_is_not_called_slow_and_keeps_serving() {
@@ -170,7 +225,9 @@ async fn a_sick_majority_is_not_called_slow_and_keeps_serving() {
         let slow_disk = Sickness::SlowDisk(Duration::from_millis(200));
         let slow_network = Sickness::SlowNetwork(Duration::from_millis(80));
         let paused = Sickness::Paused(Duration::from_millis(100));
-        for (sickness, count) in [(slow_disk, 2), (paused, 2), (paused, 3), (slow_network, 3)] {
+        let backlog = Sickness::Backlog(256 << 10);
+        let cases = [(slow_disk, 2), (paused, 2), (paused, 3), (slow_network, 3), (backlog, 2)];
+        for (sickness, count) in cases {
             let cluster = start(3).await;
             let all: Vec<_> =
                 NODES[..count].iter().map(|id| sickness.inflict(&cluster, *id)).collect();

@@ -34,9 +34,7 @@ const OP_OVERHEAD: usize = 64;
 /// than their checksums and lookups cost.
 const WHOLE_BYTES_MAX: usize = 2 << 10;
 
-/// Returns how long the proposer of `bytes` must pause to keep to [`Engine::write_rate`].
-///
-/// [`Engine::write_rate`]: crate::engine::Engine::write_rate
+/// Returns how long the proposer of `bytes` must pause to keep to a rate (`store::pacing`).
 fn pause(bytes: usize, rate: u64) -> Option<Duration> {
     let pause = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
     (pause >= PAUSE_MIN).then_some(pause.min(PAUSE_MAX))
@@ -61,7 +59,8 @@ impl StoreHandle {
         &self,
         parts: Vec<JointPart>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
-        let pause = self.engine.write_rate().and_then(|rate| {
+        let ranges = parts.iter().map(|part| &*part.eval.descriptor);
+        let pause = self.shared.write_rate(self.engine.write_rate(), ranges).and_then(|rate| {
             let size = |batch: &WriteBatch| batch.bytes() + OP_OVERHEAD * batch.ops.len();
             pause(parts.iter().map(|part| size(&part.batch)).sum(), rate)
         });

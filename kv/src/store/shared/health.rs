@@ -36,6 +36,8 @@ pub(crate) struct Health {
     peers: Mutex<BTreeMap<NodeId, PeerHealth>>,
     /// One of them lacks disk space. It spares each write the lock.
     has_short_peer: AtomicBool,
+    /// Likewise, one of them paces writers.
+    has_pacing_peer: AtomicBool,
     speed: Mutex<Speed>,
     /// The node has become slow, or its disk full.
     pub(crate) fell_sick: Notify,
@@ -63,10 +65,16 @@ impl Health {
         change(&mut peers);
         let is_short = peers.values().any(|peer| peer.report.room() != DiskStatus::Enough);
         self.has_short_peer.store(is_short, Ordering::Relaxed);
+        let is_pacing = peers.values().any(|peer| peer.report.pace().is_some());
+        self.has_pacing_peer.store(is_pacing, Ordering::Relaxed);
     }
 
     pub(crate) fn has_short_peer(&self) -> bool {
         self.has_short_peer.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_pacing_peer(&self) -> bool {
+        self.has_pacing_peer.load(Ordering::Relaxed)
     }
 
     pub(crate) fn speed(&self) -> MutexGuard<'_, Speed> {
