@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Runs PostgreSQL 15's own tests of isolation against a server, and prints the share of permutations that end as there.
 
-    isolation.py [--source DIR] [--out DIR] [--only NAME,...] [--tester FILE] [--markdown] CONNECTION
+    isolation.py [--source DIR] [--out DIR] [--only NAME,...] [--tester FILE] [--markdown]
+                 [--min-alike COUNT] [--check-read-committed] CONNECTION
 
 CONNECTION is a connection string of a superuser and a database of his own, whose schema public is made anew for each test. The tests come from Debian's source package, as for
 regress.py, and are run by PostgreSQL's isolationtester, which the package postgresql-15 has.
@@ -9,6 +10,9 @@ regress.py, and are run by PostgreSQL's isolationtester, which the package postg
 A test has sessions with steps, and permutations of these. What is shown of one is every answer, and which steps had to wait. A permutation is
 the same when every byte is, in any of the files of what PostgreSQL expects; it is alike when the same steps succeed with the same rows and the
 same steps fail, whoever had to wait for whom, and by whatever words. What differs is left in --out: NAME.out and NAME.diff.
+
+--check-read-committed fails if a permutation that names no higher isolation level returns other rows, or fails in a step that succeeds in
+PostgreSQL. It needs READ COMMITTED as the default level.
 """
 import argparse
 import glob
@@ -48,6 +52,12 @@ def outcome(shown):
     return sorted(re.sub(r"\s+", " ", step).strip() for step in steps)
 
 
+def is_read_committed(spec: str, wanted: str) -> bool:
+    """Whether neither the permutation's steps nor the spec's setup blocks ask for a higher level."""
+    setups = re.findall(r"^\s*setup\s*\{.*?\}", spec, flags=re.M | re.S)
+    return not re.search("REPEATABLE READ|SERIALIZABLE", " ".join([wanted, *setups]), flags=re.I)
+
+
 def run(tester, connection, spec):
     """All that isolationtester shows, in a schema that has nothing."""
     anew = "DROP SCHEMA public CASCADE; CREATE SCHEMA public"
@@ -72,6 +82,8 @@ def main():
     parser.add_argument("--only", default="")
     parser.add_argument("--tester", default="")
     parser.add_argument("--markdown", action="store_true")
+    parser.add_argument("--min-alike", type=int, default=0, help="fail if fewer permutations are alike")
+    parser.add_argument("--check-read-committed", action="store_true")
     options = parser.parse_args()
     found = [options.tester] if options.tester else glob.glob("/usr/lib/postgresql/15/lib/pgxs/src/test/isolation/isolationtester")
     if not found:
@@ -83,6 +95,7 @@ def main():
     if options.markdown:
         print("|---|---|---|---|")
     total, same, alike = 0, 0, 0
+    problems: list[str] = []
     for name in options.only.split(",") if options.only else FILES:
         output = run(found[0], options.connection, f"{suite}/specs/{name}.spec")
         with open(f"{options.out}/{name}.out", "w", encoding="utf-8") as file:
@@ -99,12 +112,18 @@ def main():
                 is_same = got in wanted
                 is_alike = is_same or outcome(got) in [outcome(one) for one in wanted]
                 counts = [counts[0] + is_same, counts[1] + is_alike]
+                if options.check_read_committed and not is_alike and is_read_committed(read(f"{suite}/specs/{name}.spec"), wanted[0]):
+                    problems.append(f"{name}: permutation {key} differs at READ COMMITTED")
                 if not is_same:
                     file.write(f"permutation {key}{' (alike)' * is_alike}\n---- expected\n{wanted[0]}\n---- found\n{got}\n\n")
         print(row.format(name, len(steps), *counts), flush=True)
         total, same, alike = total + len(steps), same + counts[0], alike + counts[1]
     print(row.format("all", total, same, alike))
     print(f"{100 * same / max(total, 1):.0f} % the same, {100 * alike / max(total, 1):.0f} % alike")
+    if alike < options.min_alike:
+        problems.append(f"fewer than {options.min_alike} permutations are alike")
+    if problems:
+        sys.exit("\n".join(problems))
 
 
 if __name__ == "__main__":

@@ -88,7 +88,9 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
             }
             bench::run(&options)
         }
+        "check-install" => release::readme::check_install(root),
         "check-packages" => package_tests::check_installed(root, args, prepare),
+        "check-readme" => release::readme::check_first_commands(root),
         "consumers" => {
             let options = consumers::Options::parse(args)?;
             prepare().and_then(|()| consumers::run(&options))
@@ -97,6 +99,7 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
             let options = figures::Options::parse(args)?;
             prepare().and_then(|()| figures::run(&options))
         }
+        "fixtures" => run(task, args).and_then(|()| release::fixtures::require_own(root)),
         "hot-functions" => Ok(hot_functions::write(root, args)?),
         "lint-packages" => lint::packages(root),
         "lint-scripts" => prepare().and_then(|()| lint::scripts(root)),
@@ -115,6 +118,7 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
             package::build(root, &options)
         }
         "parallel-reads" => prepare().and_then(|()| parallel_reads::run(root)),
+        "previous-tests" => release::previous_tests::run(root, args, prepare),
         "release" => release::run(root, args),
         "suites" => suites::run(args, prepare),
         "test" => test_tiers::run(root, Tier::Quick, args),
@@ -122,6 +126,7 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
         "test-packages" => prepare().and_then(|()| package_tests::test_sources(root)),
         "upgrade-release" => run(task, &[release::builds::previous(root)?.display().to_string()]),
         "with-server" => prepare().and_then(|()| with_server::run(args)),
+        "write-fixtures" => release::fixtures::write(root, prepare),
         _ => run(task, args),
     }
 }

@@ -6,7 +6,14 @@ mod checkout;
 mod steps;
 
 pub(crate) mod builds;
+pub(crate) mod fixtures;
+pub(crate) mod readme;
 mod record;
+
+pub(crate) mod previous_tests;
+
+#[cfg(test)]
+mod coverage;
 
 use std::fs;
 use std::path::Path;

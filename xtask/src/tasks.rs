@@ -37,6 +37,14 @@ macro_rules! harness {
     };
 }
 
+/// Returns the command that runs tests on the libraries of the release build. With `meridian` among
+/// the packages, the dependencies get that build's features, and are not compiled again.
+macro_rules! release_test {
+    ($args:literal) => {
+        concat!("cargo test --release --locked -p meridian ", $args)
+    };
+}
+
 #[rustfmt::skip]
 const CHECKS: &[Task] = &[
     task("style", "rustfmt, shellcheck, lint-scripts, lint-packages and lint-console", &[
@@ -104,27 +112,49 @@ const LONG_TESTS: &[Task] = &[
         BUILD_BOTH,
         "cargo xtask with-server postgres \"$HARNESS\" concurrent --postgres URL",
     ]),
+    task("concurrent-faults", "Check concurrent sessions under faults", harness!("concurrent --faults")),
     task("with-server", "Run a command against a temporary server: meridian|demo|postgres COMMAND [URL|CONNINFO|PORT|ARGUMENT...]", &[BUILD]),
     task("node", "Run a node for a script: BINARY STORE SQL_ADDR RPC_ADDR single|first|JOIN_ADDRS [FLAG...]", &[]),
     task("faults", "Three processes under every fault, with checked histories", harness!(
         "run --world processes --workload list-append,bank,register,set --nemesis all --time 4m"
     )),
-    task("processes", "All process tests on the release build, with the slow ones and those that need tools", &[
-        "NO_PROXY=127.0.0.1 cargo test --release --locked -p meridian --test processes -- --include-ignored",
+    task("processes", "The process tests on the release build, except those that need the whole machine", &[concat!(
+        "NO_PROXY=127.0.0.1 ",
+        release_test!("--test processes -- --include-ignored"),
+        " --skip every_destroyed_block --skip costs_no_more_than_a_dead_one --skip millions_of_locks",
+        " --skip large_range:: --skip a_value_of_256_mib",
+    )]),
+    task("under-load", "100 lease transfers, 30 dumps and 100 sums under load", &[concat!(
+        "MERIDIAN_LEASE_TRANSFERS=100 MERIDIAN_DUMPS=30 MERIDIAN_SUMS=100 ",
+        release_test!("--test processes under_load:: -- --nocapture --test-threads=1"),
+    )]),
+    task("pgbench", "Check pgbench's balances in all protocol modes: [single|demo]", &[BUILD, "jepsen-style-tests/pgbench.sh"]),
+    task("regress", "PostgreSQL's regression suite, which may not get worse (needs apt-get)", &[
+        "cargo xtask with-server meridian sql/conformance/regress.py --statement-timeout 20 --min-share 92.52 URL",
+    ]),
+    task("isolation", "PostgreSQL's isolation suite, which may not get worse (needs apt-get and PostgreSQL 15)", &[concat!(
+        r"PGOPTIONS='-c default_transaction_isolation=read\ committed' ",
+        "cargo xtask with-server meridian sql/conformance/isolation.py --min-alike 589 --check-read-committed URL",
+    )]),
+    task("scale", "Simulated clusters of up to 100 nodes", &[
+        release_test!("-p jepsen-style-tests --test harness sim::scale:: -- --ignored --nocapture"),
+    ]),
+    task("decoding", "More seeds of logical decoding, and a stream of a million rows", &[
+        release_test!("-p sql --test decoding -- --ignored"),
     ]),
     task("fuzz", "Malformed traffic and damaged stores", harness!("fuzz")),
     task("handshakes", "10,000 malformed or slow SQL handshakes", &[
-        "MERIDIAN_HANDSHAKES=10000 cargo test --locked -p meridian --test processes malformed_and_slow -- --nocapture",
+        concat!("MERIDIAN_HANDSHAKES=10000 ", release_test!("--test processes malformed_and_slow -- --nocapture")),
     ]),
     task("many-locks", "Lock and reference ten million rows, with bounds on memory and CPU time", &[
-        "LOCKED_ROWS=10000000 cargo test --release --locked -p meridian --test processes many_locks -- --ignored --nocapture",
+        concat!("LOCKED_ROWS=10000000 ", release_test!("--test processes many_locks -- --ignored --nocapture")),
     ]),
     task("sick-node", "Compare the p99 beside a node that is full, or paused 90% of the time, with that beside a dead one (needs unshare)", &[
-        "cargo test --release --locked -p meridian --test processes a_mostly_paused_node -- --ignored --nocapture",
-        "unshare -rm cargo test --release --locked -p meridian --test processes a_full_node -- --ignored --nocapture",
+        release_test!("--test processes a_mostly_paused_node -- --ignored --nocapture"),
+        concat!("unshare -rm ", release_test!("--test processes a_full_node -- --ignored --nocapture")),
     ]),
     task("every-block", "Destroy each block of a small store in turn, and follow the manual", &[
-        "cargo test --locked -p meridian --test processes every_destroyed_block -- --ignored --nocapture",
+        release_test!("--test processes every_destroyed_block -- --ignored --nocapture"),
     ]),
     task("terminal", "The interactive shell and the demo (needs tmux and less)", &[
         "cargo test --locked -p meridian --test processes terminal:: -- --ignored",
@@ -149,14 +179,24 @@ const LONG_TESTS: &[Task] = &[
         "cd node/console && npm run test:browser",
     ]),
     task("large-store", "A store of 65,000 table files, and three nodes with slowed compactions", &[
-        "cargo test --locked -p kv-fjall --lib 65000_tables -- --ignored --nocapture",
-        "cargo test --locked -p node --test integration slow_compactions -- --ignored --nocapture",
+        release_test!("-p kv-fjall --lib 65000_tables -- --ignored --nocapture"),
+        release_test!("-p node --test integration slow_compactions -- --ignored --nocapture"),
+    ]),
+    task("large-range", "Fail over and move a range of nearly 8 GiB, or of RANGE_MIB", &[
+        release_test!("--test processes large_range:: -- --ignored --nocapture"),
+    ]),
+    task("large-value", "Update and restore a value of 256 MiB", &[
+        release_test!("--test processes a_value_of_256_mib -- --ignored --nocapture"),
     ]),
     task("soak", "15 minutes of inserts with bounds on resources", &["cargo bench --locked -p meridian --bench soak"]),
     task("drop-space", "Disk space comes back within two minutes of the GC age", &["cargo bench --locked -p meridian --bench space"]),
     task("growth", "Add, lose and remove nodes under load", &[BUILD, "jepsen-style-tests/growth.sh"]),
     task("upgrade", "Rolling upgrade, rollback and finalization under load", &[BUILD, "jepsen-style-tests/upgrade.sh"]),
     task("upgrade-release", "The same, from the previous release's binary", &[BUILD, "jepsen-style-tests/upgrade.sh"]),
+    task("previous-tests", "The previous release's own tests on this build: sql|commands|packages", &[BUILD]),
+    task("fixtures", "Open the stores and backups of all releases, which must include this one", &[
+        release_test!("--test processes -- released_store:: released_backup:: migrate_store::"),
+    ]),
     task("online-schema", "Schema changes under load", &[BUILD, "jepsen-style-tests/online_schema.sh"]),
     task("full-disk", "A full disk (needs root)", &[BUILD, "jepsen-style-tests/full_disk.sh"]),
     task("stalled-disk", "A stalled disk (needs root)", &[BUILD, "jepsen-style-tests/stalled_engine.sh"]),
@@ -174,6 +214,9 @@ const BENCHMARKS: &[Task] = &[
 const PACKAGING: &[Task] = &[
     task("package", "Build packages: [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]", &[]),
     task("check-packages", "Install the packages and run the examples (needs psql): [STEP...] [--binary FILE] [--packages DIR]", &[BUILD]),
+    task("check-install", "The README's `cargo install --git`, from this repository's last commit", &[]),
+    task("check-readme", "The README's first two commands in a clean clone, as an ordinary user", &[]),
+    task("write-fixtures", "Write this release's stores and backup for the tests of later ones (needs faketime)", &[BUILD]),
     task("check-deploy", "Compose, Kubernetes and workflow files (needs check-jsonschema, kubernetes-validate, actionlint)", &[
         "actionlint",
         "check-jsonschema --builtin-schema vendor.compose-spec cli/packaging/compose.yaml",

@@ -10,7 +10,7 @@ use crate::external::process::{Result, run_visibly, shell};
 use crate::tasks::BUILD_BOTH;
 
 /// Release 0.2.0.
-const PREVIOUS_RELEASE: &str = "00560256";
+pub(super) const PREVIOUS_RELEASE: &str = "00560256";
 /// Makes `cli/build.rs` embed this commit instead of the checked-out one.
 const COMMIT_VARIABLE: &str = "MERIDIAN_BUILD_COMMIT";
 
@@ -46,6 +46,13 @@ impl Build {
     }
 }
 
+/// Copies files of the previous release into a directory. Spaces separate the paths.
+pub(super) fn export_previous(root: &Path, paths: &str, directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory)?;
+    let unpack = format!("git archive {PREVIOUS_RELEASE} {paths} | tar -x -C");
+    run_visibly(shell(&unpack, root).arg(directory))
+}
+
 /// Returns the previous release's binary: `MERIDIAN_PREVIOUS`, or else a build of its commit.
 pub(crate) fn previous(root: &Path) -> Result<PathBuf> {
     if let Some(binary) = std::env::var_os("MERIDIAN_PREVIOUS") {
@@ -53,9 +60,7 @@ pub(crate) fn previous(root: &Path) -> Result<PathBuf> {
     }
     let directory = cached("previous-release", PREVIOUS_RELEASE, |directory| {
         let sources = directory.join("sources");
-        fs::create_dir_all(&sources)?;
-        let unpack = format!("git archive {PREVIOUS_RELEASE} | tar -x -C");
-        run_visibly(shell(&unpack, root).arg(&sources))?;
+        export_previous(root, ".", &sources)?;
         // Optimization changes no format, and would take most of an hour.
         run_visibly(shell("cargo build --locked -p meridian", &sources).envs([
             ("CARGO_PROFILE_DEV_OPT_LEVEL", "0"),

@@ -56,9 +56,18 @@ const fn step(
     Step { name, lane, inputs, needs, commands }
 }
 
+/// All files but those that the steps themselves write.
+const EVERYTHING: Files = ". :!README.md :!docs/reference/performance.* :!.ci/*.tsv";
 const BOTH: &[Files] = &[PRODUCT, HARNESS];
 const SCRIPTS: &[Files] = &[PRODUCT, "jepsen-style-tests/*.sh"];
 const BENCHES: &[Files] = &[PRODUCT, "cli/benches/*.rs cli/tests/processes/harness.rs"];
+const PROCESSES: &[Files] = &[PRODUCT, "cli/tests cli/packaging/monitoring"];
+const CONFORMANCE: &[Files] = &[PRODUCT, "sql/conformance"];
+const PREVIOUS: Files =
+    "xtask/accepted-failures.tsv xtask/src/release/builds.rs xtask/src/release/previous_tests*";
+const LARGE_DATA: &[Files] = &[PRODUCT, "xtask/src/bench*"];
+const PROCESS_TOOLS: &str =
+    "psql haproxy localedef tmux less rclone prometheus prometheus-postgres-exporter";
 const SUITES: &[Files] = &[PRODUCT, "cli/clients/suites xtask/src/suites"];
 const PACKAGES: &[Files] = &[PRODUCT, "cli/packaging xtask/src/package* README.md"];
 
@@ -83,13 +92,20 @@ pub(super) const STEPS: &[Step] = &[
     ]),
     step("mutants", Background, BOTH, "", &["mutants"]),
     step("fuzz", Background, BOTH, "", &["fuzz --seed SEED"]),
+    step("scale", Background, &[PRODUCT, HARNESS, "jepsen-style-tests/tests"], "", &["scale"]),
+    step("decoding", Background, &[PRODUCT, "sql/tests/decoding sql/testing txn/testing"], "", &["decoding"]),
     step("upgrade", Foreground, SCRIPTS, "pgbench", &["upgrade-release"]),
+    step("previous-sql", Foreground, &[PRODUCT, PREVIOUS, "sql/testdata sql/tests/logic.rs txn/testing"], "", &["previous-tests sql"]),
+    step("previous-commands", Foreground, &[PRODUCT, PREVIOUS], PROCESS_TOOLS, &["previous-tests commands"]),
+    step("previous-packages", Foreground, &[PRODUCT, PREVIOUS, "cli/packaging"], "npm", &["previous-tests packages"]),
+    step("fixtures", Foreground, PROCESSES, "", &["fixtures"]),
     step("compare-postgres", Foreground, BOTH, "psql", &["compare-postgres --seed SEED", "compare-postgres --seed SEED --expressions"]),
     step("compare-costs", Foreground, BOTH, "psql", &["compare-postgres --costs --seed SEED --statements 2000"]),
     step("concurrent", Background, BOTH, "psql", &["concurrent --seed SEED --schedules 50000"]),
-    step("regress", Foreground, &[PRODUCT, "sql/conformance"], "psql apt-get", &[
-        "with-server meridian sql/conformance/regress.py --statement-timeout 20 --min-share 92 URL",
-    ]),
+    step("concurrent-faults", Background, BOTH, "", &["concurrent-faults --seed SEED --schedules 5000"]),
+    step("compare-streams", Foreground, BOTH, "psql", &["compare-streams --seed SEED --histories 30"]),
+    step("regress", Foreground, CONFORMANCE, "psql apt-get", &["regress"]),
+    step("isolation", Foreground, CONFORMANCE, "psql apt-get", &["isolation"]),
     step("compare-self", Foreground, BOTH, "", &[
         "compare --seed SEED --statements 3000",
         "compare --seed SEED --statements 3000 --prepared",
@@ -109,7 +125,12 @@ pub(super) const STEPS: &[Step] = &[
     step("online-schema", Foreground, SCRIPTS, "pgbench", &["online-schema 200000"]),
     step("soak", Foreground, BENCHES, "", &["soak"]),
     step("drop-space", Foreground, BENCHES, "", &["drop-space"]),
-    step("processes", Foreground, &[PRODUCT, "cli/tests cli/packaging/monitoring"], "tmux less rclone prometheus prometheus-postgres-exporter", &["processes"]),
+    step("pgbench", Foreground, SCRIPTS, "pgbench", &["pgbench single", "pgbench demo"]),
+    step("processes", Foreground, PROCESSES, PROCESS_TOOLS, &["processes"]),
+    step("handshakes", Foreground, PROCESSES, "", &["handshakes"]),
+    step("under-load", Foreground, PROCESSES, "pg_dump", &["under-load"]),
+    step("every-block", Foreground, PROCESSES, "", &["every-block"]),
+    step("large-store", Foreground, &[PRODUCT, "node/tests"], "", &["large-store"]),
     step("applications", Foreground, &[PRODUCT, "cli/clients/applications xtask/src/applications"], "micromamba npm pgbench", &["applications single cluster"]),
     step("psycopg", Foreground, SUITES, "unshare ip", &["suites psycopg"]),
     step("asyncpg", Foreground, SUITES, "unshare ip", &["suites asyncpg"]),
@@ -122,7 +143,15 @@ pub(super) const STEPS: &[Step] = &[
     step("packages", Foreground, PACKAGES, "npm dpkg-shlibdeps psql", &["check-packages tarball deb python npm tests django payments growth"]),
     step("embedding", Background, PACKAGES, "", &["check-packages rust"]),
     step("deploy", Background, &["cli/packaging/*.yaml .github"], "actionlint check-jsonschema kubernetes-validate", &["check-deploy"]),
-    step("ci", Alone, &[". :!README.md :!docs/reference/performance.* :!.ci/*.tsv"], "", &["ci"]),
+    step("ci", Alone, &[EVERYTHING], "", &["ci"]),
+    step("sick-node", Alone, PROCESSES, "unshare", &["sick-node"]),
+    step("many-locks", Alone, PROCESSES, "", &["many-locks"]),
+    step("large-value", Alone, PROCESSES, "", &["large-value"]),
+    step("large-range", Alone, PROCESSES, "", &["large-range"]),
+    step("install", Alone, &[PRODUCT, "xtask/src/release/readme.rs"], "", &["check-install"]),
+    step("readme", Alone, &[EVERYTHING], "", &["check-readme"]),
+    step("five-million", Alone, LARGE_DATA, "micromamba psql", &["bench five-million"]),
+    step("beyond-memory", Alone, LARGE_DATA, "psql", &["bench beyond-memory"]),
     step("figures", Alone, &[PRODUCT, "xtask/src/bench* xtask/src/figures* cli/benches/regions"], "micromamba psql", &["figures"]),
 ];
 
