@@ -45,11 +45,13 @@ await() {
 }
 is_known() { ask 'SHOW CLUSTER' | grep -q "^$1|"; }
 flags=(--dead-after 10s)
+# The regions of the nodes that have one.
+regions=()
 start() {
     local join=$first
     [ "$1" = 1 ] && join=first
     "$xtask" node "$meridian" "$work/$1" "127.0.0.1:$((port + $1))" "127.0.0.1:$((port + 10 + $1))" "$join" \
-        --locality "zone=z$1" "${flags[@]}" 2>"$work/$1.log" &
+        --locality "${regions[$1]:+region=${regions[$1]},}zone=z$1" "${flags[@]}" 2>"$work/$1.log" &
     pids[$1]=$!
     await is_known "$1"
 }
