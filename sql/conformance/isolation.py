@@ -20,6 +20,7 @@ import os
 import re
 import subprocess
 import sys
+from collections import Counter
 
 from regress import fetch, read
 
@@ -56,6 +57,11 @@ def is_read_committed(spec: str, wanted: str) -> bool:
     """Whether neither the permutation's steps nor the spec's setup blocks ask for a higher level."""
     setups = re.findall(r"^\s*setup\s*\{.*?\}", spec, flags=re.M | re.S)
     return not re.search("REPEATABLE READ|SERIALIZABLE", " ".join([wanted, *setups]), flags=re.I)
+
+
+def has_successes(got: str, wanted: str) -> bool:
+    """Whether each step that succeeds in PostgreSQL succeeds with the same rows."""
+    return Counter(step for step in outcome(wanted) if " ERROR" not in step) <= Counter(outcome(got))
 
 
 def run(tester, connection, spec):
@@ -112,8 +118,9 @@ def main():
                 is_same = got in wanted
                 is_alike = is_same or outcome(got) in [outcome(one) for one in wanted]
                 counts = [counts[0] + is_same, counts[1] + is_alike]
-                if options.check_read_committed and not is_alike and is_read_committed(read(f"{suite}/specs/{name}.spec"), wanted[0]):
-                    problems.append(f"{name}: permutation {key} differs at READ COMMITTED")
+                if options.check_read_committed and is_read_committed(read(f"{suite}/specs/{name}.spec"), wanted[0]):
+                    if not any(has_successes(got, one) for one in wanted):
+                        problems.append(f"{name}: permutation {key} fails or returns other rows at READ COMMITTED")
                 if not is_same:
                     file.write(f"permutation {key}{' (alike)' * is_alike}\n---- expected\n{wanted[0]}\n---- found\n{got}\n\n")
         print(row.format(name, len(steps), *counts), flush=True)
