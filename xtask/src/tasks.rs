@@ -130,7 +130,7 @@ const LONG_TESTS: &[Task] = &[
     )]),
     task("pgbench", "Check pgbench's balances in all protocol modes: [single|demo]", &[BUILD, "jepsen-style-tests/pgbench.sh"]),
     task("regress", "PostgreSQL's regression suite, which may not get worse (needs apt-get)", &[
-        "cargo xtask with-server meridian sql/conformance/regress.py --statement-timeout 20 --min-share 92.52 URL",
+        "cargo xtask with-server meridian sql/conformance/regress.py --statement-timeout 20 --min-share 92.66 URL",
     ]),
     task("isolation", "PostgreSQL's isolation suite, which may not get worse (needs apt-get and PostgreSQL 15)", &[concat!(
         r"PGOPTIONS='-c default_transaction_isolation=read\ committed' ",
