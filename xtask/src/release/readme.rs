@@ -15,7 +15,7 @@ const ANSWER: &str = "42";
 /// Gives the user of the current directory a clone, the toolchain and the downloaded crates. The
 /// caller's own may lie in a home directory that this user cannot enter.
 const FURNISH: &str = r#"set -e
-git clone --quiet --no-local "$1" meridian
+git clone --quiet --no-hardlinks "$1" meridian
 mkdir toolchain .cargo tmp
 cp -R "$2/bin" "$2/lib" toolchain
 cp -R "${CARGO_HOME:-$HOME/.cargo}/registry" .cargo

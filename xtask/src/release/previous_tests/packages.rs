@@ -52,8 +52,8 @@ fn of_pytest(log: &str) -> Result<Outcome> {
 /// Reads the output of Node's test runner.
 fn of_tap(log: &str) -> Result<Outcome> {
     let total = |name: &str| {
-        let numbers = log.lines().filter_map(|line| line.strip_prefix(name)?.parse::<usize>().ok());
-        numbers.last().ok_or(NO_SUMMARY)
+        let number = |line: &str| line.strip_prefix(name)?.parse::<usize>().ok();
+        log.lines().rev().find_map(number).ok_or(NO_SUMMARY)
     };
     let failed = log.lines().map(str::trim_start).filter_map(|line| line.strip_prefix("not ok "));
     let failed = failed.filter_map(|line| Some(line.split_once(" - ")?.1.to_owned()));
