@@ -9,7 +9,9 @@ mod reflection;
 mod replication;
 mod report;
 mod resources;
+mod rounds;
 mod scaling;
+mod spread;
 mod start;
 mod threads;
 mod web;
@@ -22,6 +24,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 pub(crate) use measurements::Measurements;
+use rounds::Lineup;
+pub(crate) use spread::Spread;
 pub(crate) use start::PGLITE;
 use threads::ThreadTimes;
 
@@ -30,7 +34,8 @@ use crate::external::servers::{Server, default_binary, isolated, postgres_bin};
 
 const USAGE: &str = "usage: cargo xtask bench [CASE[:CLIENTS,...]...] [--binary FILE] \
     [--peer FILE] [--client FILE] [--nodes 1|3] [--tls] [--isolation LEVEL] [--split RANGES] \
-    [--seconds N] [--scale FACTOR] [--rate RATES] [--gc-seconds N] [--trial]";
+    [--seconds N] [--runs N [--baseline FILE]] [--scale FACTOR] [--rate RATES|full] \
+    [--gc-seconds N] [--trial]";
 
 /// The smallest scale that `meridian workload` accepts.
 const MIN_SCALE: f64 = 0.01;
@@ -80,6 +85,7 @@ type Procedure = (&'static str, fn(&Options, &Path) -> Result<Measurements>);
 const PROCEDURES: &[Procedure] = &[
     ("start", start::compare),
     ("web", web::compare),
+    ("web-mix", web::mix),
     ("reflection", reflection::compare),
     ("split-tpcb", scaling::split_tpcb),
     ("tenants", scaling::tenants),
@@ -102,6 +108,9 @@ const PROCEDURES: &[Procedure] = &[
 const LONG_PROCEDURES: &[Procedure] =
     &[("five-million", large_data::five_million), ("beyond-memory", large_data::beyond_memory)];
 
+/// The procedures that take `--runs`.
+const REPEATABLE: [&str; 3] = ["web-mix", "five-million", "failover"];
+
 /// The name that selects all cases that begin with it.
 const GROUP: &str = "replication";
 
@@ -114,6 +123,8 @@ pub(crate) struct Options {
     pub(crate) binary: Option<PathBuf>,
     /// Another Meridian binary, in place of PostgreSQL.
     peer: Option<PathBuf>,
+    /// A Meridian binary that takes turns with the target and the peer.
+    pub(crate) baseline: Option<PathBuf>,
     /// The directory of PostgreSQL's programs, unless it is the default.
     pub(crate) postgres: Option<PathBuf>,
     /// The binary that runs `meridian workload`, unless it is the target.
@@ -123,6 +134,8 @@ pub(crate) struct Options {
     isolation: String,
     split: u32,
     seconds: u32,
+    /// How many separate runs each server gets. Without it, two servers share one run.
+    runs: Option<u32>,
     scale: f64,
     /// The statements a second on each node, for the workloads of the case `capacity`.
     rate: String,
@@ -139,6 +152,7 @@ impl Options {
             procedures: Vec::new(),
             binary: None,
             peer: None,
+            baseline: None,
             postgres: None,
             client: None,
             is_cluster: false,
@@ -146,6 +160,7 @@ impl Options {
             isolation: "read-committed".into(),
             split: 1,
             seconds: 10,
+            runs: None,
             scale: 1.0,
             rate: scaling::RATES.into(),
             gc_seconds: 10,
@@ -158,6 +173,7 @@ impl Options {
             match arg.as_str() {
                 "--binary" => options.binary = Some(path(value()?)?),
                 "--peer" => options.peer = Some(path(value()?)?),
+                "--baseline" => options.baseline = Some(path(value()?)?),
                 "--client" => options.client = Some(path(value()?)?),
                 "--nodes" => match value()?.as_str() {
                     count @ ("1" | "3") => options.is_cluster = count == "3",
@@ -167,6 +183,10 @@ impl Options {
                 "--isolation" => options.isolation = value()?.clone(),
                 "--split" => options.split = value()?.parse()?,
                 "--seconds" => options.seconds = value()?.parse()?,
+                "--runs" => match value()?.parse() {
+                    Ok(runs @ 1..=100) => options.runs = Some(runs),
+                    _ => return Err("--runs takes a number from 1 to 100".into()),
+                },
                 "--scale" => options.scale = value()?.parse()?,
                 "--rate" => options.rate = value()?.clone(),
                 "--gc-seconds" => options.gc_seconds = value()?.parse()?,
@@ -193,10 +213,26 @@ impl Options {
             options.cases = CASES.iter().map(|case| (case, case.3.to_vec())).collect();
             options.procedures = PROCEDURES.iter().collect();
         }
+        options.check_runs()?;
         if options.is_trial {
             (options.seconds, options.scale) = (1, MIN_SCALE);
+            options.runs = options.runs.and(Some(1));
         }
         Ok(options)
+    }
+
+    /// Refuses `--runs` and `--baseline` where they would have no effect, or skip a case's check.
+    fn check_runs(&self) -> Result<()> {
+        let cases = self.cases.iter().map(|(case, _)| *case);
+        let mut single = cases
+            .filter(|case| case.1 == "vector" || case.4.contains("--beside"))
+            .map(|case| case.0)
+            .chain(self.procedures.iter().map(|it| it.0).filter(|it| !REPEATABLE.contains(it)));
+        match (self.runs, single.next()) {
+            (None, _) if self.baseline.is_some() => Err("--baseline needs --runs".into()),
+            (Some(_), Some(name)) => Err(format!("the case {name} does not take --runs").into()),
+            _ => Ok(()),
+        }
     }
 
     fn target(&self) -> PathBuf {
@@ -234,6 +270,26 @@ impl Options {
             Some(peer) => self.start(peer, directory, false),
             None => Server::postgres_of(&self.postgres()?, directory, settings),
         }
+    }
+
+    /// Starts a peer that keeps as many copies of the data as the target.
+    fn start_equal_peer(&self, directory: &Path) -> Result<Server> {
+        let mut peer = self.start_peer(directory, &[])?;
+        if self.is_cluster && self.peer.is_none() {
+            peer.add_standbys(&self.postgres()?)?;
+        }
+        Ok(peer)
+    }
+
+    /// Runs `meridian workload` on all nodes of one server, or of two in alternation.
+    fn workload<'a>(
+        &self,
+        arguments: impl IntoIterator<Item = &'a str>,
+        target: &Server,
+        peer: Option<&Server>,
+    ) -> Result<String> {
+        let urls = [target.urls(), peer.map(Server::urls).unwrap_or_default()];
+        capture(self.client_of(target).arg("workload").args(arguments).args(url_flags(&urls)), &[0])
     }
 
     /// Returns the command that runs `meridian workload`, with a server's login.
@@ -297,35 +353,33 @@ fn run_group(
     let target = options.start_target(&directory.join("target"))?;
     println!("target: {}", target.root.sql("SELECT version()")?);
     let needs_peer = cases.iter().any(|(case, _)| has_peer(case.4));
-    let peer = needs_peer.then(|| options.start_peer(&directory.join("peer"), &[])).transpose()?;
+    let peer = needs_peer.then(|| options.start_equal_peer(&directory.join("peer"))).transpose()?;
     if let Some(peer) = &peer {
         println!("peer: {}", peer.root.sql("SELECT version()")?);
     }
     let &(_, name, scale, ..) = cases[0].0;
     let scale = options.scaled(scale);
-    let workload = |action: &str, peer: Option<&Server>, flags: &[String]| -> Result<String> {
-        let mut command = options.client_of(&target);
-        command.args(["workload", action, name]).args(flags);
-        command.args(url_flags(&[target.urls(), peer.map(Server::urls).unwrap_or_default()]));
-        capture(&mut command, &[0])
-    };
-    workload(
-        "init",
-        peer.as_ref(),
-        &[format!("--scale={scale}"), format!("--split={}", options.split)],
-    )?;
+    let init = format!("init {name} --scale={scale} --split={}", options.split);
+    let load = || options.workload(init.split(' '), &target, peer.as_ref());
+    let baseline = rounds::load_baseline(options, directory, &init, load)?;
     for ((case, .., flags), clients) in cases {
         let peer = peer.as_ref().filter(|_| has_peer(flags)).unwrap_or(&target);
         let flags = flags.replace("DIRECTORY", &directory.to_string_lossy());
         for clients in clients {
             let Options { isolation, seconds, .. } = options;
-            let all =
-                format!("--isolation={isolation}|--seconds={seconds}|--clients={clients}|{flags}");
-            let all: Vec<_> = all.split_terminator('|').map(String::from).collect();
+            let line = format!("run|{name}|--clients={clients}|{flags}");
+            let run: Vec<_> = line.split_terminator('|').collect();
             wait_until_idle(&target, peer)?;
             println!("\n== {case}: scale {scale}, {clients} clients, {isolation}");
+            if options.runs.is_some() {
+                let lineup = Lineup { target: &target, peer, baseline: baseline.as_ref() };
+                results.nest(&format!("{case}:{clients}"), lineup.compare(options, &run)?);
+                continue;
+            }
             let (before, threads) = (target.cpu_seconds()?, ThreadTimes::of(&target)?);
-            let report = workload("run", Some(peer), &all)?;
+            let more = format!("--isolation={isolation}|--seconds={seconds}");
+            let arguments = run.into_iter().chain(more.split('|'));
+            let report = options.workload(arguments, &target, Some(peer))?;
             let cpu = target.cpu_seconds()? - before;
             let mut measured = report::parse(&report)?;
             if let Ok(recall) = measured.get("recall/target")
@@ -369,13 +423,17 @@ fn capture(command: &mut Command, codes: &[i32]) -> Result<String> {
     }
 }
 
-/// Waits up to 20 s for the servers to finish the cleanup after earlier writes.
 fn wait_until_idle(target: &Server, peer: &Server) -> Result<()> {
-    let cpu = || -> Result<f64> { Ok(target.cpu_seconds()? + peer.cpu_seconds()?) };
+    wait_until_all_idle(&[target, peer])
+}
+
+/// Waits up to 20 s for the servers to finish the cleanup after earlier writes.
+fn wait_until_all_idle(servers: &[&Server]) -> Result<()> {
+    let cpu = || servers.iter().map(|server| server.cpu_seconds()).sum::<Result<f64>>();
     for _ in 0..40 {
         let before = cpu()?;
         std::thread::sleep(Duration::from_millis(500));
-        if cpu()? - before <= 0.06 {
+        if cpu()? - before <= 0.03 * servers.len() as f64 {
             break;
         }
     }
@@ -396,6 +454,23 @@ mod tests {
         assert_eq!(counts(&[]), Some((CASES.len(), PROCEDURES.len())));
         assert_eq!(counts(&["beyond-memory".into()]), Some((0, 1)));
         assert_eq!(counts(&["split".into()]), None);
+    }
+
+    #[test]
+    fn runs_and_a_baseline_are_refused_where_they_do_not_apply() {
+        let runs = |line: &str| {
+            let args: Vec<_> = line.split(' ').map(String::from).collect();
+            Options::parse(&args).map(|it| it.runs).map_err(|error| error.to_string())
+        };
+        assert_eq!(runs("five-million"), Ok(None));
+        assert_eq!(runs("tpch web-mix five-million --runs 5 --baseline ."), Ok(Some(5)));
+        assert_eq!(runs("tpch --runs 5 --trial"), Ok(Some(1)));
+        assert_eq!(runs("tpch --baseline ."), Err("--baseline needs --runs".into()));
+        assert_eq!(runs("tpch --runs 0"), Err("--runs takes a number from 1 to 100".into()));
+        for case in ["beside-scans", "vector", "web"] {
+            let refusal = format!("the case {case} does not take --runs");
+            assert_eq!(runs(&format!("tpch {case} --runs 5")), Err(refusal));
+        }
     }
 
     #[test]

@@ -10,10 +10,10 @@ use crate::external::servers::isolated;
 
 /// Measures the seconds without writes after a leaseholder fails.
 pub(super) fn failover(options: &Options, _: &Path) -> Result<Measurements> {
-    let rounds = if options.is_trial { "1" } else { "3" };
+    let rounds = options.runs.unwrap_or(if options.is_trial { 1 } else { 3 }).to_string();
     println!("\n== failover: {rounds} rounds");
     let mut harness = options.harness();
-    harness.args(["failover", "--ways=kill,silent,term", "--rounds", rounds, "--meridian"]);
+    harness.args(["failover", "--ways=kill,silent,term", "--rounds", &rounds, "--meridian"]);
     // Status 1 means that a pause exceeded the harness's limit. Dropping such a run would leave
     // only the good results.
     parse_failover(&capture(harness.arg(options.target()), &[0, 1])?)

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::measurements::median;
-use super::{Measurements, Options, ThreadTimes, capture, report, url_flags, wait_until_idle};
+use super::rounds::{Lineup, load_baseline};
+use super::{Measurements, Options, ThreadTimes, report, wait_until_all_idle, wait_until_idle};
 use crate::external::process::Result;
 use crate::external::servers::Server;
 
@@ -19,6 +20,9 @@ const MEMORY: [(&str, u64); 3] = [("sql-memory", 160), ("block-cache", 72), ("ro
 const OTHER_MIB: u64 = 2 << 10;
 /// The share of the first period's rate that the last one must keep.
 const KEPT_RATE_MIN: f64 = 0.9;
+
+/// Sends all requests. The timeout also covers the final check, which reads all new rows.
+const MIX: &str = "run web --clients=8 --statement-timeout=600";
 
 /// Queries whose results both servers must agree on.
 const QUERIES: [(&str, &str); 2] = [
@@ -52,24 +56,10 @@ const SCHEMA_CHANGES: [(&str, &str, &str); 4] = [
     ),
 ];
 
-/// Runs `meridian workload` on one server, or on two in alternation.
-fn workload(
-    options: &Options,
-    line: &str,
-    target: &Server,
-    peer: Option<&Server>,
-) -> Result<String> {
-    let urls = [target.urls(), peer.map(Server::urls).unwrap_or_default()];
-    let mut command = options.client_of(target);
-    capture(command.arg("workload").args(line.split(' ')).args(url_flags(&urls)), &[0])
-}
-
 /// The command that sends all requests for `factor` times `--seconds`.
 fn mix(options: &Options, factor: u32) -> (String, u32) {
     let seconds = if options.is_trial { 1 } else { factor * options.seconds };
-    let flags = format!("--isolation={} --seconds={seconds}", options.isolation);
-    // The timeout also covers the final check, which reads all new rows.
-    (format!("run web --clients=8 --statement-timeout=600 {flags}"), seconds)
+    (format!("{MIX} --isolation={} --seconds={seconds}", options.isolation), seconds)
 }
 
 /// Returns the seconds that a statement on the workload's tables takes, and its rows.
@@ -84,28 +74,35 @@ fn timed(server: &Server, statement: &str) -> Result<(f64, String)> {
     }
 }
 
-/// Waits for both servers' background work, so that neither disturbs the next measurement. The engine
-/// puts off some compactions until a load has paused for two seconds.
-fn settle(target: &Server, peer: &Server) -> Result<()> {
-    wait_until_idle(target, peer)?;
+/// Waits for the servers' background work, so that none disturbs the next measurement. The engine puts
+/// off some compactions until a load has paused for two seconds.
+fn settle(options: &Options, servers: &[&Server]) -> Result<()> {
+    if options.is_trial {
+        return Ok(());
+    }
+    wait_until_all_idle(servers)?;
     std::thread::sleep(Duration::from_secs(3));
     // One wait is bounded, and shorter than the compactions after a large load.
-    (0..3).try_for_each(|_| wait_until_idle(target, peer))
+    (0..3).try_for_each(|_| wait_until_all_idle(servers))
 }
 
-/// Returns `NAME/SERVER` in seconds, the rates as `mix/SERVER`, and the target's `first write`.
+/// Returns `NAME/SERVER` in seconds, the rates as `mix/SERVER`, `mix/threads`, and the target's
+/// `first write`. With `--runs`, `mix` has the results of [`Lineup::compare`].
 pub(super) fn five_million(options: &Options, directory: &Path) -> Result<Measurements> {
     let scale = options.scaled(FIVE_MILLION_SCALE);
     println!("\n== five-million: scale {scale}");
     let mut target = Server::single_of(&options.target(), &directory.join("target"))?;
     let peer = options.start_peer(&directory.join("peer"), &[])?;
-    workload(options, &format!("init web --scale={scale}"), &target, Some(&peer))?;
+    let init = format!("init web --scale={scale}");
+    let load = || options.workload(init.split(' '), &target, Some(&peer));
+    let baseline = load_baseline(options, directory, &init, load)?;
+    let servers: Vec<_> = [&target, &peer].into_iter().chain(&baseline).collect();
     let mut measured = Measurements::default();
     let mut compare = |name: &str, seconds: &mut dyn FnMut(&Server) -> Result<f64>| -> Result<()> {
         let mut both = [0.0; 2];
         for (at, (label, server)) in [("target", &target), ("peer", &peer)].into_iter().enumerate()
         {
-            settle(&target, &peer)?;
+            settle(options, &servers)?;
             both[at] = seconds(server)?;
             measured.set(format!("{name}/{label}"), both[at]);
         }
@@ -133,11 +130,18 @@ pub(super) fn five_million(options: &Options, directory: &Path) -> Result<Measur
     }
     compare("CPU time of a COPY", &mut |server| copy_among(options, server, directory))?;
 
-    settle(&target, &peer)?;
-    let ((line, seconds), threads) = (mix(options, 6), ThreadTimes::of(&target)?);
-    let rates = report::parse(&workload(options, &line, &target, Some(&peer))?)?;
-    measured.nest("threads", threads.report(&target, rates.get("target")? * f64::from(seconds))?);
-    measured.nest("mix", rates);
+    settle(options, &servers)?;
+    if options.runs.is_some() {
+        let lineup = Lineup { target: &target, peer: &peer, baseline: baseline.as_ref() };
+        measured.nest("mix", lineup.compare(options, &Vec::from_iter(MIX.split(' ')))?);
+        // The other servers' turns have let the target rest, and the kill must follow its writes.
+        options.workload(mix(options, 1).0.split(' '), &target, None)?;
+    } else {
+        let ((line, seconds), threads) = (mix(options, 6), ThreadTimes::of(&target)?);
+        let mut rates = report::parse(&options.workload(line.split(' '), &target, Some(&peer))?)?;
+        rates.nest("threads", threads.report(&target, rates.get("target")? * f64::from(seconds))?);
+        measured.nest("mix", rates);
+    }
 
     let began = Instant::now();
     target.kill_for(0, Duration::ZERO)?;
@@ -160,10 +164,10 @@ fn copy_among(options: &Options, server: &Server, directory: &Path) -> Result<f6
         "INSERT INTO among SELECT 2 * n, n % 1000, 'customer ' || n FROM generate_series(1, {rows}) n"
     ))?;
     server.root.sql("ANALYZE among")?;
-    settle(server, server)?;
+    settle(options, &[server])?;
     let before = server.cpu_seconds()?;
     server.root.sql(&format!("\\copy among FROM '{}'", file.display()))?;
-    settle(server, server)?;
+    settle(options, &[server])?;
     let seconds = server.cpu_seconds()? - before;
     let (count, expected) =
         (server.root.sql("SELECT count(*) FROM among")?, rows + lines.len() as u64);
@@ -174,7 +178,7 @@ fn copy_among(options: &Options, server: &Server, directory: &Path) -> Result<f6
 }
 
 /// Runs `web` for 30 minutes on data of ten times the node's memory. Returns the rates of the `first`
-/// and the `last` five, and the peak `memory` in MiB.
+/// and the `last` five, the `store` in MB, and the peak `memory` and its `bound` in MiB.
 pub(super) fn beyond_memory(options: &Options, directory: &Path) -> Result<Measurements> {
     let (scale, configured) = (options.scaled(BEYOND_MEMORY_SCALE), MEMORY.map(|it| it.1));
     let configured: u64 = configured.into_iter().sum();
@@ -182,17 +186,18 @@ pub(super) fn beyond_memory(options: &Options, directory: &Path) -> Result<Measu
     let flags = MEMORY.map(|(flag, mib)| format!("--{flag}={mib}MiB"));
     let flags = flags.each_ref().map(String::as_str);
     let server = Server::single_with(&options.target(), directory, &flags)?;
-    workload(options, &format!("init web --scale={scale}"), &server, None)?;
+    options.workload(format!("init web --scale={scale}").split(' '), &server, None)?;
     wait_until_idle(&server, &server)?;
     let times = server.megabytes() * 1e6 / (configured << 20) as f64;
     println!("the store has {:.0} MB, {times:.1} times that memory", server.megabytes());
     println!("peak memory during the load: {} MiB", server.peak_kib()? >> 10);
 
     let mut measured = Measurements::default();
+    measured.set("store", server.megabytes());
     for (period, factor) in [("first", 30), ("middle", 120), ("last", 30)] {
         let ((line, seconds), threads) = (mix(options, factor), ThreadTimes::of(&server)?);
         println!("\nthe {period} {seconds} s");
-        let rate = report::parse(&workload(options, &line, &server, None)?)?.get("target")?;
+        let rate = report::rate(&options.workload(line.split(' '), &server, None)?)?;
         threads.report(&server, rate * f64::from(seconds))?;
         measured.set(period, rate);
     }
@@ -200,6 +205,7 @@ pub(super) fn beyond_memory(options: &Options, directory: &Path) -> Result<Measu
     let (peak, bound) = (server.peak_kib()? >> 10, configured + OTHER_MIB);
     println!("rate of last / first: {kept:.2}\npeak memory: {peak} MiB of {bound} MiB");
     measured.set("memory", peak as f64);
+    measured.set("bound", bound as f64);
     if peak > bound {
         return Err(format!("the node has used {peak} MiB, more than {bound} MiB").into());
     }

@@ -1,14 +1,28 @@
-//! Reads the reports of `meridian workload run --compare`.
+//! Reads the reports of `meridian workload run`.
 
-use super::measurements::{Measurements, lines};
+use super::measurements::{Measurements, geometric_mean, lines, number};
 use crate::external::process::Result;
 
-/// Parses the report of a transaction mix or of a query suite.
+pub(super) fn is_suite(report: &str) -> bool {
+    report.starts_with("query ")
+}
+
+/// Parses the report of a transaction mix, or of a query suite on two servers.
 pub(super) fn parse(report: &str) -> Result<Measurements> {
-    match report.strip_prefix("query ").and_then(|rest| rest.split_once('\n')) {
-        Some((_, rows)) => suite(rows),
-        None => mix(report),
+    if is_suite(report) { suite(report) } else { mix(report) }
+}
+
+/// Returns the operations a second of a run on one server. For a query suite, that is the inverse of
+/// the geometric mean of its queries' median times.
+pub(super) fn rate(report: &str) -> Result<f64> {
+    if !is_suite(report) {
+        return mix(report)?.get("target");
     }
+    let millis = lines(report).skip(1).map(|line| match line[..] {
+        [_, .., _, p50, _] => number(p50),
+        _ => Err(format!("cannot read the line {line:?}").into()),
+    });
+    Ok(1e3 / geometric_mean(&millis.collect::<Result<Vec<_>>>()?))
 }
 
 /// Returns the rates as `SERVER`, and `OPERATION/p99/SERVER`, `background/SERVER` and `recall/SERVER`.
@@ -31,9 +45,9 @@ fn mix(report: &str) -> Result<Measurements> {
 
 /// Returns the median milliseconds as `QUERY/SERVER`, and the ratios of the times as `first/mean`,
 /// `first/worst`, `p50/mean` and `p50/worst`.
-fn suite(rows: &str) -> Result<Measurements> {
+fn suite(report: &str) -> Result<Measurements> {
     let mut measured = Measurements::default();
-    for line in lines(rows) {
+    for line in lines(report).skip(1) {
         match &line[..] {
             ["time", "of", .., run, "geometric", "mean", mean, "worst", worst] => {
                 let run = run.trim_end_matches(':');
@@ -69,6 +83,16 @@ mod tests {
         assert_eq!(paths.map(|path| measured.get(path).unwrap()), [604.5, 695.0, 3.0, 12.0, 0.95]);
         assert!(measured.get("recall/target").is_err());
         assert!(parse(&report.replace("695.0", "NaN")).is_err());
+    }
+
+    #[test]
+    fn one_server_has_a_rate_for_a_mix_and_for_a_suite() {
+        assert_eq!(rate("target: 604.5 ops/s, 0 retries").unwrap(), 604.5);
+        let report = "query (times in ms)  target first  p50  p95
+            q1   90.00   2.00   3.00
+            self join   70.00   8.00   9.00";
+        assert!((rate(report).unwrap() - 250.0).abs() < 1e-9);
+        assert!(rate(&format!("{report}\nsort  FAILED: timeout")).is_err());
     }
 
     #[test]

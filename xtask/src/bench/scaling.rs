@@ -10,6 +10,10 @@ use crate::external::servers::Server;
 
 /// The default of `--rate`: nearly the most that six nodes sustain on two cores.
 pub(super) const RATES: &str = "600,200,210,150";
+/// The value of `--rate` that lets the clients run without pauses.
+const FULL_LOAD: &str = "full";
+/// The highest rate that `meridian workload scale` accepts. No client waits for its turn at that rate.
+const RATE_MAX: &str = "1000000";
 /// Six nodes have two ports each.
 const PORTS: u16 = 12;
 /// Each workload's transactions per session, as in the harness's tests `sim::scale`.
@@ -45,8 +49,13 @@ pub(super) fn split_tpcb(options: &Options, directory: &Path) -> Result<Measurem
 
 /// Compares the busiest node's CPU time per transaction on 1, 3 and 6 nodes.
 pub(super) fn capacity(options: &Options, _: &Path) -> Result<Measurements> {
-    let (rate, scale) = (&options.rate, options.scaled(0.1));
-    println!("\n== capacity: {rate} statements a second on each node");
+    let (mut rate, scale) = (options.rate.as_str(), options.scaled(0.1));
+    if rate == FULL_LOAD {
+        println!("\n== capacity: full load, so no cluster reaches the requested rate");
+        rate = RATE_MAX;
+    } else {
+        println!("\n== capacity: {rate} statements a second on each node");
+    }
     run_sizes(options, &format!("--sizes=1,3,6 --rate={rate} --scale={scale}"), 24)
 }
 
@@ -72,7 +81,7 @@ fn run_sizes(options: &Options, flags: &str, ranges: u32) -> Result<Measurements
     );
     // The client starts the nodes from its own binary, so `--client` does not apply.
     let report = capture(Command::new(options.target()).args(line.split(' ')), &[0])?;
-    parse_capacity(&report, options.is_trial)
+    parse_capacity(&report, options.is_trial || options.rate == FULL_LOAD)
 }
 
 /// Returns the first of [`PORTS`] free ports.

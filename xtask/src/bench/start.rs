@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use launch::{Node, Role};
 
-use super::measurements::median;
+use super::spread::Spread;
 use super::wire::Client;
 use super::{Measurements, Options};
 use crate::external::install;
@@ -34,7 +34,7 @@ struct Samples {
 }
 
 impl Samples {
-    fn medians(self) -> [(&'static str, Option<f64>); 6] {
+    fn spreads(self) -> [(&'static str, Option<Spread>); 6] {
         let rows = [
             ("new store: first answer, ms", self.new),
             ("new store: memory, MiB", self.new_memory),
@@ -43,7 +43,7 @@ impl Samples {
             ("test database: copy and query, ms", self.copy),
             ("test database: drop, ms", self.drop),
         ];
-        rows.map(|(label, samples)| (label, median(samples)))
+        rows.map(|(label, samples)| (label, Spread::of(samples)))
     }
 }
 
@@ -212,19 +212,21 @@ pub(super) fn compare(options: &Options, directory: &Path) -> Result<Measurement
         None => System::Postgres(options.postgres()?),
     };
     let columns = [
-        target.measure(&directory.join("target"))?.medians(),
-        peer.measure(&directory.join("peer"))?.medians(),
-        measure_pglite(&directory.join("pglite"))?.medians(),
+        target.measure(&directory.join("target"))?.spreads(),
+        peer.measure(&directory.join("peer"))?.spreads(),
+        measure_pglite(&directory.join("pglite"))?.spreads(),
     ];
     println!("{:<36}{:>10}{:>10}{:>10}", "", "target", "peer", "PGlite");
     for (row, (label, _)) in columns[0].iter().enumerate() {
-        let cell = |median: Option<f64>| median.map_or(String::new(), |it| format!("{it:>10.1}"));
+        let cell = |spread: Option<Spread>| {
+            spread.map_or(String::new(), |it| format!("{:>10.1}", it.median))
+        };
         println!("{label:<36}{}", columns.map(|column| cell(column[row].1)).concat());
     }
     let mut measured = Measurements::default();
     for (system, column) in ["target", "peer", "pglite"].into_iter().zip(columns) {
-        for (label, median) in column.into_iter().filter_map(|(label, it)| Some((label, it?))) {
-            measured.set(format!("{label}/{system}"), median);
+        for (label, spread) in column.into_iter().filter_map(|(label, it)| Some((label, it?))) {
+            spread.write(&mut measured, &format!("{label}/{system}"));
         }
     }
     Ok(measured)

@@ -1,7 +1,9 @@
-//! The case `web`: an application's requests, beside a PostgreSQL with as many copies of the data.
+//! The cases `web` and `web-mix`: an application's requests, beside a PostgreSQL with as many copies of
+//! the data.
 
 use std::path::Path;
 
+use super::rounds::{Lineup, load_baseline};
 use super::{Measurements, Options, ThreadTimes, capture, report, wait_until_idle};
 use crate::external::process::Result;
 use crate::external::servers::Server;
@@ -26,6 +28,29 @@ pub(super) fn compare(options: &Options, directory: &Path) -> Result<Measurement
     Ok(measured)
 }
 
+/// Sends all requests together, through all nodes. Returns the results of [`Lineup::compare`] below
+/// `PLACEMENT`.
+pub(super) fn mix(options: &Options, directory: &Path) -> Result<Measurements> {
+    let mut measured = Measurements::default();
+    let placements = if options.is_cluster { &PLACEMENTS[1..] } else { &PLACEMENTS[..1] };
+    for &(name, ranges, _) in placements {
+        println!("\n== web-mix: {name}, {CLIENTS} clients, {}", options.isolation);
+        let (directory, init) = (&directory.join(name), init(options, ranges));
+        let target = &options.start_target(&directory.join("target"))?;
+        let peer = &options.start_equal_peer(&directory.join("peer"))?;
+        let load = || options.workload(init.split(' '), target, Some(peer));
+        let baseline = load_baseline(options, directory, &init, load)?;
+        let lineup = Lineup { target, peer, baseline: baseline.as_ref() };
+        let clients = format!("--clients={CLIENTS}");
+        measured.nest(name, lineup.compare(options, &["run", "web", &clients])?);
+    }
+    Ok(measured)
+}
+
+fn init(options: &Options, ranges: u32) -> String {
+    format!("init web --scale={} --split={ranges}", options.scaled(1.0))
+}
+
 fn run(
     options: &Options,
     directory: &Path,
@@ -33,17 +58,13 @@ fn run(
     uses_all: bool,
 ) -> Result<Vec<(&'static str, Measurements)>> {
     let target = options.start_target(&directory.join("target"))?;
-    let mut peer = options.start_peer(&directory.join("peer"), &[])?;
-    if options.is_cluster && options.peer.is_none() {
-        peer.add_standbys(&options.postgres()?)?;
-    }
+    let peer = options.start_equal_peer(&directory.join("peer"))?;
     let workload = |line: String, urls: [Vec<String>; 2]| {
         let mut command = options.client_of(&target);
         command.arg("workload").args(line.split(' ')).args(super::url_flags(&urls));
         capture(&mut command, &[0])
     };
-    let init = format!("init web --scale={} --split={ranges}", options.scaled(1.0));
-    workload(init, [target.urls(), peer.urls()])?;
+    workload(init(options, ranges), [target.urls(), peer.urls()])?;
     let Options { isolation, seconds, .. } = options;
     let (mut measured, mut means) = (Vec::new(), [("target", 1.0), ("peer", 1.0)]);
     for request in REQUESTS {

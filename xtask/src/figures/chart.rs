@@ -55,7 +55,7 @@ pub(super) fn render(bars: &[Bar], title: &str) -> String {
             let (colour, gap, anchor) =
                 if bar.speed < 1.0 { (SLOWER, -6.0, "end") } else { (FASTER, 6.0, "start") };
             let (x, width) = (end.min(one), (end - one).abs());
-            body += &text(16.0, y + 13, "start", bar.label);
+            body += &text(16.0, y + 13, "start", &bar.label.replace('`', ""));
             body +=
                 &format!("<rect x='{x}' width='{width}' fill='{colour}' y='{y}' height='16'/>\n");
             body += &text(end + gap, y + 13, anchor, &bar.figure());

@@ -1,12 +1,18 @@
 //! The tables of the page, in the order in which they are measured.
 
 use super::origin::Peer;
-use super::table::Column::{self, Ratio, Value};
+use super::table::Column::{self, Inverse, Ratio, Value};
+use super::table::Part::{Grid, Headline, Text};
 use super::table::Table;
 
-const RATIO: Column = Ratio("Ratio", "target", "peer");
-const BESIDE_POSTGRES: &[Column] =
-    &[Value("Meridian", "target"), Value("PostgreSQL", "peer"), RATIO];
+/// The label and the column of a figure that the README repeats.
+pub(super) const LARGE_DELETE: &str = "DELETE of 30%, with two secondary indexes";
+pub(super) const BULK_SPEED: &str = "Speed over PostgreSQL's";
+
+const RATES: &[Column] =
+    &[Value("Meridian", "target"), Value("PostgreSQL", "peer"), Ratio("Ratio", "target", "peer")];
+/// The measurements are times.
+const SPEED: &[Column] = &[Ratio(BULK_SPEED, "peer", "target")];
 
 pub(super) const TABLES: &[Table] = &[
     Table {
@@ -14,362 +20,448 @@ pub(super) const TABLES: &[Table] = &[
         name: "starting",
         bench: "start",
         peer: Peer::PostgresAndPglite,
-        title: "Measure",
-        columns: &[
-            Value("Meridian", "target"),
-            Value("PostgreSQL", "peer"),
-            Value("PGlite", "pglite"),
+        parts: &[
+            Grid(
+                "Times faster or smaller",
+                &[
+                    Ratio("Than PostgreSQL", "peer/median", "target/median"),
+                    Ratio("Than PGlite", "pglite/median", "target/median"),
+                ],
+                &[
+                    ("New store: first answer", "start/new store: first answer, ms"),
+                    ("New store: memory ({target/median} MiB)", "start/new store: memory, MiB"),
+                    (
+                        "Existing store: first answer ({target/median} ms)",
+                        "start/existing store: first answer, ms",
+                    ),
+                    (
+                        "Existing store: memory ({target/median} MiB)",
+                        "start/existing store: memory, MiB",
+                    ),
+                    ("Test database: copy and query", "start/test database: copy and query, ms"),
+                ],
+            ),
+            Text(
+                "A new store answers {start/new store: first answer, ms/target/median} ms \
+                 ({start/new store: first answer, ms/target/lowest} to \
+                 {start/new store: first answer, ms/target/highest}) after its process starts,\n\
+                 and a test database of 50 tables takes \
+                 {start/test database: copy and query, ms/target/median} ms \
+                 ({start/test database: copy and query, ms/target/lowest} to \
+                 {start/test database: copy and query, ms/target/highest}).",
+            ),
         ],
-        rows: &[
-            ("New store: first answer, ms", "start/new store: first answer, ms"),
-            ("New store: memory, MiB", "start/new store: memory, MiB"),
-            ("Existing store: first answer, ms", "start/existing store: first answer, ms"),
-            ("Existing store: memory, MiB", "start/existing store: memory, MiB"),
-            ("Test database: copy and query, ms", "start/test database: copy and query, ms"),
+    },
+    Table {
+        section: "applications",
+        name: "web-one-node",
+        bench: "web-mix --runs 5",
+        peer: Peer::Postgres,
+        parts: &[
+            Headline(1, &[("`web`, 100,000 posts", "web-mix/leaseholder")]),
+            Text(
+                "A request takes {web-mix/leaseholder/threads/consensus} µs of CPU time on\n\
+                 the consensus thread, {web-mix/leaseholder/threads/log} on the log thread, \
+                 {web-mix/leaseholder/threads/apply} on the apply thread,\n\
+                 {web-mix/leaseholder/threads/sync} on the sync thread and \
+                 {web-mix/leaseholder/threads/flush} on the flush thread.",
+            ),
         ],
-        note: None,
+    },
+    Table {
+        section: "applications",
+        name: "web-three-nodes",
+        bench: "web-mix --nodes 3 --runs 5",
+        peer: Peer::Postgres,
+        parts: &[
+            Headline(
+                3,
+                &[("`web`, 100,000 posts", "web-mix/all-nodes"), ("`web`, split", "web-mix/split")],
+            ),
+            Text(
+                "With one range, a request takes {web-mix/all-nodes/threads/consensus} µs of CPU time on\n\
+                 the consensus thread, {web-mix/all-nodes/threads/log} on the log thread, \
+                 {web-mix/all-nodes/threads/apply} on the apply thread,\n\
+                 {web-mix/all-nodes/threads/sync} on the sync thread and \
+                 {web-mix/all-nodes/threads/flush} on the flush thread.",
+            ),
+        ],
     },
     Table {
         section: "applications",
         name: "web",
-        bench: "web --nodes 3 --seconds 4",
+        bench: "web --nodes 3 --seconds 3",
         peer: Peer::Postgres,
-        title: "Rate over replicated PostgreSQL's",
-        columns: &[
-            Ratio("Clients on the leaseholder", "leaseholder/target", "leaseholder/peer"),
-            Ratio("On all nodes", "all-nodes/target", "all-nodes/peer"),
-            Ratio("On all nodes, split", "split/target", "split/peer"),
-        ],
-        rows: &[
-            ("Read by key", "web/read"),
-            ("Read by unique index", "web/lookup"),
-            ("Page with two joins", "web/page"),
-            ("Two levels of subqueries", "web/nested"),
-            ("Update by key", "web/update"),
-            ("Insert with generated keys, three indexes and a foreign key", "web/insert"),
-            ("Block of four statements", "web/block"),
-            ("Add a job and take one", "web/queue"),
-            ("Geometric mean", "web/mean"),
-        ],
-        note: None,
+        parts: &[Grid(
+            "Rate over replicated PostgreSQL's",
+            &[
+                Ratio("Clients on the leaseholder", "leaseholder/target", "leaseholder/peer"),
+                Ratio("On all nodes", "all-nodes/target", "all-nodes/peer"),
+                Ratio("On all nodes, split", "split/target", "split/peer"),
+            ],
+            &[
+                ("Read by key", "web/read"),
+                ("Read by unique index", "web/lookup"),
+                ("Page with two joins", "web/page"),
+                ("Two levels of subqueries", "web/nested"),
+                ("Update by key", "web/update"),
+                ("Insert with generated keys, three indexes and a foreign key", "web/insert"),
+                ("Block of four statements", "web/block"),
+                ("Add a job and take one", "web/queue"),
+                ("Geometric mean", "web/mean"),
+            ],
+        )],
     },
     Table {
         section: "applications",
         name: "patterns",
         bench: "patterns",
         peer: Peer::Postgres,
-        title: "One node, one client",
-        // The measurements are times.
-        columns: &[Ratio("Rate over PostgreSQL's", "peer", "target")],
-        rows: &[
-            ("Optional filter: `$1 IS NULL OR ...`", "patterns:1/optional-filter"),
-            ("First 20 by `row_number()`", "patterns:1/first-ranks"),
-            ("Last ten of a UNION ALL", "patterns:1/last-of-union"),
-            ("Last ten of 200 partitions", "patterns:1/last-of-partitions"),
-            ("Read in one of 200 partitions", "patterns:1/read-partition"),
-            ("Update in one of 200 partitions", "patterns:1/update-partition"),
-            ("Read beside large values", "patterns:1/list-large-rows"),
-            ("Update beside a large value", "patterns:1/update-large-row"),
-            ("Count with an unused join", "patterns:1/unused-join"),
-            ("Advisory lock", "patterns:1/advisory-lock"),
-            ("Nested `json_agg`", "patterns:1/nested-json"),
-            ("Update of 20 rows with an audit trigger", "patterns:1/audited-update"),
-            ("Recursive query", "patterns:1/ancestors"),
-            ("Insert with a serial key and a foreign key", "patterns:1/insert-child"),
-        ],
-        note: None,
+        parts: &[Grid(
+            "One node, one client",
+            SPEED,
+            &[
+                ("Optional filter: `$1 IS NULL OR ...`", "patterns:1/optional-filter"),
+                ("First 20 by `row_number()`", "patterns:1/first-ranks"),
+                ("Last ten of a UNION ALL", "patterns:1/last-of-union"),
+                ("Last ten of 200 partitions", "patterns:1/last-of-partitions"),
+                ("Read in one of 200 partitions", "patterns:1/read-partition"),
+                ("Update in one of 200 partitions", "patterns:1/update-partition"),
+                ("Read beside large values", "patterns:1/list-large-rows"),
+                ("Update beside a large value", "patterns:1/update-large-row"),
+                ("Count with an unused join", "patterns:1/unused-join"),
+                ("Advisory lock", "patterns:1/advisory-lock"),
+                ("Nested `json_agg`", "patterns:1/nested-json"),
+                ("Update of 20 rows with an audit trigger", "patterns:1/audited-update"),
+                ("Recursive query", "patterns:1/ancestors"),
+                ("Insert with a serial key and a foreign key", "patterns:1/insert-child"),
+            ],
+        )],
     },
     Table {
-        section: "applications",
-        name: "reflection",
-        bench: "reflection",
+        section: "transactions",
+        name: "benchmarks",
+        bench: "point-read:8 tpcc:8 --split 8 --runs 5",
         peer: Peer::Postgres,
-        title: "Server's CPU seconds",
-        columns: BESIDE_POSTGRES,
-        rows: &[
-            ("`pg_dump --schema-only`", "reflection/pg_dump"),
-            ("SQLAlchemy, all tables at once", "reflection/sqlalchemy"),
-            ("SQLAlchemy, table by table", "reflection/sqlalchemy-tables"),
-            ("Django", "reflection/django"),
+        parts: &[
+            Headline(
+                1,
+                &[("Point read, 8 clients", "point-read:8"), ("TPC-C, 8 clients", "tpcc:8")],
+            ),
+            Text(
+                "A TPC-C transaction takes {tpcc:8/threads/consensus} µs of CPU time on\n\
+                 the consensus thread, {tpcc:8/threads/log} on the log thread, \
+                 {tpcc:8/threads/apply} on the apply thread,\n\
+                 {tpcc:8/threads/sync} on the sync thread and \
+                 {tpcc:8/threads/flush} on the flush thread.",
+            ),
         ],
-        note: None,
     },
     Table {
         section: "transactions",
         name: "one-node",
-        bench: "constant:8 point-read range keyset join loop read-only:8 function update:1,16 \
-            tpcb:8 read-write:8 tpcc --split 8 --seconds 3",
+        bench: "constant:8 point-read:1 range keyset join loop read-only:8 function update:1,16 \
+            tpcb:8 read-write:8 tpcc:1 --split 8 --seconds 3",
         peer: Peer::Postgres,
-        title: "One node, per second",
-        columns: BESIDE_POSTGRES,
-        rows: &[
-            ("Point read, 1 client", "point-read:1"),
-            ("Point read, 8 clients", "point-read:8"),
-            ("Range of 100 rows", "range:1"),
-            ("Keyset page", "keyset:1"),
-            ("Join of three tables by key", "join:1"),
-            ("Update, 1 client", "update:1"),
-            ("Update, 16 clients", "update:16"),
-            ("TPC-B, 8 clients", "tpcb:8"),
-            ("TPC-C, 1 client", "tpcc:1"),
-            ("TPC-C, 8 clients", "tpcc:8"),
-            ("Like sysbench's read-only, 8 clients", "read-only:8"),
-            ("Like sysbench's read-write, 8 clients", "read-write:8"),
-            ("PL/pgSQL loop of 1,000 turns", "loop:1"),
-            ("PL/pgSQL function of three statements", "function:1"),
-        ],
-        note: None,
+        parts: &[Grid(
+            "One node, per second",
+            RATES,
+            &[
+                ("Point read, 1 client", "point-read:1"),
+                ("Range of 100 rows", "range:1"),
+                ("Keyset page", "keyset:1"),
+                ("Join of three tables by key", "join:1"),
+                ("Update, 1 client", "update:1"),
+                ("Update, 16 clients", "update:16"),
+                ("TPC-B, 8 clients", "tpcb:8"),
+                ("TPC-C, 1 client", "tpcc:1"),
+                ("Like sysbench's read-only, 8 clients", "read-only:8"),
+                ("Like sysbench's read-write, 8 clients", "read-write:8"),
+                ("PL/pgSQL loop of 1,000 turns", "loop:1"),
+                ("PL/pgSQL function of three statements", "function:1"),
+            ],
+        )],
     },
     Table {
         section: "transactions",
         name: "three-nodes",
-        bench: "constant:8 point-read update:16 tpcb:8 --nodes 3 --split 8 --seconds 3",
+        bench: "tpcb:8 --nodes 3 --split 8 --runs 5",
         peer: Peer::Postgres,
-        title: "Three nodes, per second",
-        columns: BESIDE_POSTGRES,
-        rows: &[
-            ("Point read, 1 client", "point-read:1"),
-            ("Point read, 8 clients", "point-read:8"),
-            ("Update, 16 clients", "update:16"),
-            ("TPC-B, 8 clients", "tpcb:8"),
+        parts: &[
+            Headline(3, &[("TPC-B, 8 clients", "tpcb:8")]),
+            Text(
+                "A transaction takes {tpcb:8/threads/consensus} µs of CPU time on\n\
+                 the consensus thread, {tpcb:8/threads/log} on the log thread, \
+                 {tpcb:8/threads/apply} on the apply thread,\n\
+                 {tpcb:8/threads/sync} on the sync thread and \
+                 {tpcb:8/threads/flush} on the flush thread.",
+            ),
         ],
-        note: None,
-    },
-    Table {
-        section: "transactions",
-        name: "split-tpcb",
-        bench: "split-tpcb --seconds 3",
-        peer: Peer::None,
-        title: "TPC-B, per second",
-        columns: &[Value("92 ranges", "target"), Value("One range", "peer"), RATIO],
-        rows: &[("1 client", "split-tpcb/1"), ("8 clients", "split-tpcb/8")],
-        note: None,
-    },
-    Table {
-        section: "transactions",
-        name: "scan-churn",
-        bench: "scan-churn scan-churn --split 8 --seconds 3",
-        peer: Peer::Postgres,
-        title: "Scans under writes",
-        columns: BESIDE_POSTGRES,
-        rows: &[
-            ("Scans per second", "scan-churn:1"),
-            ("UPDATE statements completed, of 30", "scan-churn:1/background"),
-        ],
-        note: None,
     },
     Table {
         section: "transactions",
         name: "vector",
         bench: "vector vector --split 8 --seconds 3",
         peer: Peer::Pgvector,
-        title: "Vector search",
-        columns: BESIDE_POSTGRES,
-        rows: &[("Searches per second", "vector:1"), ("Recall", "vector:1/recall")],
-        note: None,
+        parts: &[Grid(
+            "Vector search",
+            RATES,
+            &[("Searches per second", "vector:1"), ("Recall", "vector:1/recall")],
+        )],
     },
     Table {
         section: "queries",
         name: "tpch",
-        bench: "tpch --split 8",
+        bench: "tpch --split 8 --runs 5",
         peer: Peer::Postgres,
-        title: "Time over PostgreSQL's",
-        columns: &[
-            Value("Warm, mean", "p50/mean"),
-            Value("Warm, worst query", "p50/worst"),
-            Value("First run, mean", "first/mean"),
-        ],
-        rows: &[("TPC-H at scale 0.1", "tpch:1")],
-        note: None,
+        parts: &[Headline(1, &[("TPC-H at scale 0.1, warm", "tpch:1")])],
     },
     Table {
         section: "queries",
         name: "other-queries",
         bench: "orm large search --split 8 --scale 0.25",
         peer: Peer::Postgres,
-        title: "Time over PostgreSQL's",
-        columns: &[
-            Value("Warm, mean", "p50/mean"),
-            Value("Warm, worst query", "p50/worst"),
-            Value("First run, mean", "first/mean"),
-        ],
-        rows: &[
-            ("ORM queries on 25,000 orders", "orm:1"),
-            ("Sorts, groups and joins of 250,000 rows", "large:1"),
-            ("`jsonb`, array, text and trigram searches in 25,000 documents", "search:1"),
-        ],
-        note: None,
+        parts: &[Grid(
+            "Speed over PostgreSQL's",
+            &[
+                Inverse("Warm, mean", "p50/mean"),
+                Inverse("Warm, worst query", "p50/worst"),
+                Inverse("First run, mean", "first/mean"),
+            ],
+            &[
+                ("ORM queries on 25,000 orders", "orm:1"),
+                ("Sorts, groups and joins of 250,000 rows", "large:1"),
+                ("`jsonb`, array, text and trigram searches in 25,000 documents", "search:1"),
+            ],
+        )],
     },
     Table {
         section: "large-transactions",
         name: "large-transactions",
         bench: "bulk-indexed",
         peer: Peer::Postgres,
-        title: "Milliseconds",
-        columns: BESIDE_POSTGRES,
-        rows: &[
-            ("COPY of half of the rows among the others", "bulk-indexed:1/copy-among"),
-            ("UPDATE of an indexed column", "bulk-indexed:1/update-indexed"),
-            ("DELETE of 30%, with two secondary indexes", "bulk-indexed:1/delete-indexed"),
-            ("CREATE INDEX", "bulk-indexed:1/create-index"),
-        ],
-        note: None,
+        parts: &[Grid(
+            "Statement",
+            SPEED,
+            &[
+                (
+                    "COPY of half of the rows among the others ({target} ms)",
+                    "bulk-indexed:1/copy-among",
+                ),
+                ("UPDATE of an indexed column ({target} ms)", "bulk-indexed:1/update-indexed"),
+                (
+                    "DELETE of 30%, with two secondary indexes ({target} ms)",
+                    "bulk-indexed:1/delete-indexed",
+                ),
+                ("CREATE INDEX ({target} ms)", "bulk-indexed:1/create-index"),
+            ],
+        )],
     },
     Table {
         section: "logical-replication",
         name: "streaming",
         bench: "replication-lag replication-writers replication-small --seconds 3",
         peer: Peer::Postgres,
-        title: "Measure",
-        columns: BESIDE_POSTGRES,
-        rows: &[
-            ("Median lag at 1,000 updates a second, ms", "replication-lag/median"),
-            ("p99 of that lag, ms", "replication-lag/p99"),
-            ("Rate that writers keep: updates, %", "replication-writers/update"),
-            ("Rate that writers keep: TPC-B, %", "replication-writers/tpcb"),
-            ("Changes a second from a backlog: updates", "replication-small/update"),
-            ("Changes a second from a backlog: TPC-B", "replication-small/tpcb"),
+        parts: &[
+            Grid(
+                "Measure",
+                RATES,
+                &[
+                    ("Rate that writers keep: updates, %", "replication-writers/update"),
+                    ("Rate that writers keep: TPC-B, %", "replication-writers/tpcb"),
+                    ("Changes a second from a backlog: updates", "replication-small/update"),
+                    ("Changes a second from a backlog: TPC-B", "replication-small/tpcb"),
+                ],
+            ),
+            Text(
+                "At 1,000 updates a second, the median lag is {replication-lag/median/target} ms \
+                 and its p99 {replication-lag/p99/target} ms.\n\
+                 PostgreSQL has {replication-lag/median/peer} ms and {replication-lag/p99/peer} ms.",
+            ),
         ],
-        note: None,
-    },
-    Table {
-        section: "logical-replication",
-        name: "slot-costs",
-        bench: "replication-idle replication-memory --seconds 6",
-        peer: Peer::None,
-        title: "Cost of a slot",
-        columns: &[Value("Meridian", "target")],
-        rows: &[
-            ("CPU while idle on ten million rows, % of a core", "replication-idle"),
-            ("Memory to stream an UPDATE of a million rows, MiB", "replication-memory"),
-        ],
-        note: None,
     },
     Table {
         section: "admission-control",
         name: "admission-control",
         bench: "beside-scans beside-sorts --nodes 3 --split 8 --seconds 4",
         peer: Peer::None,
-        title: "Point reads beside",
-        columns: &[
-            Ratio("Share of their rate", "target", "peer"),
-            Value("p99, ms", "operation/p99/target"),
-            Value("p99 alone, ms", "operation/p99/peer"),
-        ],
-        rows: &[("Six scans", "beside-scans:8"), ("Two sorts", "beside-sorts:8")],
-        note: None,
+        parts: &[Grid(
+            "Point reads beside",
+            &[Ratio("Share of their rate", "target", "peer")],
+            &[
+                (
+                    "Six scans (p99 {operation/p99/target} ms, alone {operation/p99/peer})",
+                    "beside-scans:8",
+                ),
+                (
+                    "Two sorts (p99 {operation/p99/target} ms, alone {operation/p99/peer})",
+                    "beside-sorts:8",
+                ),
+            ],
+        )],
     },
     Table {
         section: "failover",
         name: "failover",
-        bench: "failover",
+        bench: "failover --runs 5",
         peer: Peer::None,
-        title: "Seconds without writes",
-        columns: &[
-            Value("Minimum", "shortest"),
-            Value("Median", "median"),
-            Value("Maximum", "longest"),
+        parts: &[
+            Text(
+                "Writes resume {failover/kill/median} s ({failover/kill/shortest} to \
+                 {failover/kill/longest}) after the node that serves them is killed.",
+            ),
+            Text(
+                "The pause is {failover/silent/median} s ({failover/silent/shortest} to \
+                 {failover/silent/longest}) if the node is isolated, and\n\
+                 {failover/term/median} s ({failover/term/shortest} to {failover/term/longest}) \
+                 if SIGTERM stops it. Each figure is the median of five faults.",
+            ),
         ],
-        rows: &[
-            ("Killed", "failover/kill"),
-            ("Isolated", "failover/silent"),
-            ("Stopped with SIGTERM", "failover/term"),
-        ],
-        note: None,
     },
     Table {
         section: "regions",
         name: "regions",
         bench: "regions",
         peer: Peer::None,
-        title: "Milliseconds",
-        columns: &[Value("Survive a zone", "zone"), Value("Survive a region", "region")],
-        rows: &[
-            ("Connect and read", "regions/warm connect and read"),
-            ("Catalog query", "regions/warm catalog query"),
-            ("READ ONLY block", "regions/warm READ ONLY block"),
-            ("Read of a reference table from `eu`", "regions/warm reference table from eu"),
-            ("Read of a reference table from `ap`", "regions/warm reference table from ap"),
-            ("The same with cold caches, once", "regions/cold reference table from ap"),
-            ("Follower read from `eu`", "regions/warm follower read from eu"),
-            ("Follower read from `ap`", "regions/warm follower read from ap"),
-            (
-                "Insert with a serial key and a foreign key to a reference table",
-                "regions/warm insert with a serial key and a foreign key",
+        parts: &[
+            Text("These are the latencies of a database that survives a zone, and then a region:"),
+            Text(
+                "- Connect and read: {regions/warm connect and read/zone} \
+                 and {regions/warm connect and read/region} ms\n\
+                 - Catalog query: {regions/warm catalog query/zone} \
+                 and {regions/warm catalog query/region} ms\n\
+                 - READ ONLY block: {regions/warm READ ONLY block/zone} \
+                 and {regions/warm READ ONLY block/region} ms\n\
+                 - Read of a reference table from `ap`: {regions/warm reference table from ap/zone} \
+                 and {regions/warm reference table from ap/region} ms\n\
+                 - The same with cold caches, once: {regions/cold reference table from ap/zone} \
+                 and {regions/cold reference table from ap/region} ms\n\
+                 - Follower read from `ap`: {regions/warm follower read from ap/zone} \
+                 and {regions/warm follower read from ap/region} ms\n\
+                 - Insert with a serial key and a foreign key to a reference table: \
+                 {regions/warm insert with a serial key and a foreign key/zone} and \
+                 {regions/warm insert with a serial key and a foreign key/region} ms\n\
+                 - Five writes at SERIALIZABLE: \
+                 {regions/warm five writes at SERIALIZABLE/zone} and \
+                 {regions/warm five writes at SERIALIZABLE/region} ms\n\
+                 - Five writes at READ COMMITTED: \
+                 {regions/warm five writes at READ COMMITTED/zone} and \
+                 {regions/warm five writes at READ COMMITTED/region} ms",
             ),
-            ("Five writes at SERIALIZABLE", "regions/warm five writes at SERIALIZABLE"),
-            ("Five writes at READ COMMITTED", "regions/warm five writes at READ COMMITTED"),
+            Text(
+                "After `us` is killed, the first write from `eu` commits in \
+                 {regions/first write from eu after the loss of us} ms.",
+            ),
         ],
-        note: Some((
-            "After `us` is killed, the first write from `eu` commits in {} ms.",
-            "regions/first write from eu after the loss of us",
-        )),
     },
     Table {
         section: "counts-by-cluster-size",
         name: "counts",
         bench: "counts",
         peer: Peer::None,
-        title: "Messages",
-        columns: &[
-            Value("3 nodes", "3"),
-            Value("12 nodes", "12"),
-            Value("48 nodes", "48"),
-            Ratio("3 over 12", "3", "12"),
-            Ratio("12 over 48", "12", "48"),
+        parts: &[
+            Grid(
+                "Times fewer messages",
+                &[Ratio("12 nodes than 3", "3", "12"), Ratio("48 nodes than 12", "12", "48")],
+                &[
+                    ("Point read ({3} on 3 nodes)", "counts/point-read/messages"),
+                    ("Update ({3} on 3 nodes)", "counts/update/messages"),
+                    ("TPC-B ({3} on 3 nodes)", "counts/tpcb/messages"),
+                    ("Insert with a serial key ({3} on 3 nodes)", "counts/serial-insert/messages"),
+                ],
+            ),
+            Text(
+                "On three nodes, the busiest applies {counts/tpcb/entries/3} Raft entries per \
+                 TPC-B transaction.",
+            ),
         ],
-        rows: &[
-            ("Point read", "counts/point-read/messages"),
-            ("Update", "counts/update/messages"),
-            ("TPC-B", "counts/tpcb/messages"),
-            ("Insert with a serial key", "counts/serial-insert/messages"),
-        ],
-        note: Some((
-            "On three nodes, the busiest applies {} Raft entries per TPC-B transaction.",
-            "counts/tpcb/entries/3",
-        )),
     },
     Table {
         section: "capacity-by-cluster-size",
         name: "tenants",
         bench: "tenants --seconds 20",
         peer: Peer::None,
-        title: "Capacity under full load",
-        columns: &[Value("6 nodes over 1", "6")],
-        rows: &[("12 tenants, clients on their leaseholders", "tenants/tenants")],
-        note: None,
+        parts: &[Grid(
+            "Capacity under full load",
+            &[Value("6 nodes over 1", "6")],
+            &[("12 tenants, clients on their leaseholders", "tenants/tenants")],
+        )],
     },
     Table {
         section: "capacity-by-cluster-size",
         name: "capacity",
-        bench: "capacity --seconds 5",
+        bench: "capacity --rate full --seconds 5",
         peer: Peer::None,
-        title: "Capacity",
-        columns: &[
-            Value("Transactions a second per node", "6/rate"),
-            Value("3 nodes over 1", "3"),
-            Value("6 over 1", "6"),
-            Ratio("6 over 3", "6", "3"),
-        ],
-        rows: &[
-            ("Point read", "capacity/point-read"),
-            ("Update", "capacity/update"),
-            ("TPC-B", "capacity/tpcb"),
-            ("Insert with a serial key", "capacity/serial-insert"),
-        ],
-        note: None,
+        parts: &[Grid(
+            "Capacity",
+            &[Value("3 nodes over 1", "3"), Value("6 over 1", "6"), Ratio("6 over 3", "6", "3")],
+            &[
+                ("Point read", "capacity/point-read"),
+                ("Update", "capacity/update"),
+                ("TPC-B", "capacity/tpcb"),
+                ("Insert with a serial key", "capacity/serial-insert"),
+            ],
+        )],
     },
     Table {
-        section: "capacity-by-cluster-size",
-        name: "divided-jobs",
-        bench: "divided-jobs",
-        peer: Peer::None,
-        title: "Busiest node's CPU time per row",
-        columns: &[
-            // The measurements are capacities, which are the inverse of the times.
-            Ratio("6 nodes over 1", "1", "6"),
+        section: "large-data",
+        name: "five-million",
+        bench: "five-million --runs 5",
+        peer: Peer::Postgres,
+        parts: &[
+            Headline(1, &[("`web`, 5 million posts", "five-million/mix")]),
+            Text(
+                "A request takes {five-million/mix/threads/consensus} µs of CPU time on\n\
+                 the consensus thread, {five-million/mix/threads/log} on the log thread, \
+                 {five-million/mix/threads/apply} on the apply thread,\n\
+                 {five-million/mix/threads/sync} on the sync thread and \
+                 {five-million/mix/threads/flush} on the flush thread.",
+            ),
+            Grid(
+                "Statement",
+                SPEED,
+                &[
+                    ("Group the whole table, repeated ({target} s)", "five-million/group"),
+                    ("Join the whole table, repeated ({target} s)", "five-million/join"),
+                    ("CREATE INDEX, unique ({target} s)", "five-million/unique index"),
+                    (
+                        "CREATE INDEX on two columns ({target} s)",
+                        "five-million/index of two columns",
+                    ),
+                    (
+                        "CREATE INDEX in the rows' order ({target} s)",
+                        "five-million/ascending index",
+                    ),
+                    ("ADD FOREIGN KEY ({target} s)", "five-million/foreign key"),
+                    (
+                        "COPY of 300,000 rows among a million ({target} CPU seconds with its cleanup)",
+                        "five-million/CPU time of a COPY",
+                    ),
+                ],
+            ),
+            Text("After a kill, the first write commits in {five-million/first write} s."),
         ],
-        rows: &[("Backup", "divided-jobs/backup"), ("Index build", "divided-jobs/index-build")],
-        note: None,
+    },
+    Table {
+        section: "large-data",
+        name: "beyond-memory",
+        bench: "beyond-memory",
+        peer: Peer::None,
+        parts: &[
+            Grid(
+                "Requests a second",
+                &[
+                    Value("First 5 minutes", "first"),
+                    Value("Next 20", "middle"),
+                    Value("Last 5", "last"),
+                    Ratio("Last over first", "last", "first"),
+                ],
+                &[("30 million rows ({store} MB)", "beyond-memory")],
+            ),
+            Text(
+                "Resident memory peaks at {beyond-memory/memory} MiB, \
+                 and its bound is {beyond-memory/bound} MiB.",
+            ),
+        ],
     },
 ];

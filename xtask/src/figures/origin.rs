@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::bench::PGLITE;
 use crate::external::process::Result;
-use crate::external::servers::{Server, conda_postgres, postgres_15_bin};
+use crate::external::servers::{Server, conda_postgres, default_binary, postgres_15_bin};
 
 /// What a table compares Meridian with.
 #[derive(Clone, Copy)]
@@ -49,17 +49,25 @@ fn postgres_version(program: &Path) -> Result<String> {
 
 /// Describes the default binary's build and this machine.
 pub(super) fn describe() -> Result<String> {
-    // `--version` omits the commit, so a node must report it.
-    let directory = std::env::temp_dir().join(format!("meridian-figures-{}", std::process::id()));
-    let node = Server::meridian_single(&directory)?.root.sql("SHOW CLUSTER")?;
-    fs::remove_dir_all(directory)?;
     let info = fs::read_to_string("/proc/cpuinfo")? + &fs::read_to_string("/proc/meminfo")?;
-    format(&node, &info, std::thread::available_parallelism()?.get())
+    format(&build_of(&default_binary())?, &info, std::thread::available_parallelism()?.get())
 }
 
-fn format(node: &str, info: &str, cores: usize) -> Result<String> {
+/// Returns a binary's `VERSION+COMMIT`.
+pub(super) fn build_of(binary: &Path) -> Result<String> {
+    // `--version` omits the commit, so a node must report it.
+    let directory = std::env::temp_dir().join(format!("meridian-figures-{}", std::process::id()));
+    let node = Server::single_of(binary, &directory)?.root.sql("SHOW CLUSTER")?;
+    fs::remove_dir_all(directory)?;
+    build_in(&node).map(String::from)
+}
+
+fn build_in(node: &str) -> Result<&str> {
     let build = node.split('|').find(|column| column.contains('+'));
-    let build = build.ok_or("the binary names no commit: build it with MERIDIAN_BUILD_COMMIT")?;
+    Ok(build.ok_or("the binary names no commit: build it with MERIDIAN_BUILD_COMMIT")?)
+}
+
+fn format(build: &str, info: &str, cores: usize) -> Result<String> {
     // Linux names no model on ARM.
     let model = field(info, "model name", ':').unwrap_or(std::env::consts::ARCH).replace("(R)", "");
     let memory = field(info, "MemTotal", ':').ok_or("/proc/meminfo has no MemTotal")?;
@@ -78,8 +86,9 @@ mod tests {
     #[test]
     fn the_origin_needs_a_commit() {
         let info = "model\t\t: 85\nmodel name\t: Xeon(R) @ 2GHz\nMemTotal:   8300000 kB\n";
-        let origin = format("1|127.0.0.1:1|live|2|2|9||0.2.0+1a2b3c4d", info, 2).unwrap();
+        let origin =
+            format(build_in("1|127.0.0.1:1|live|2|2|9||0.2.0+1a2b3c4d").unwrap(), info, 2).unwrap();
         assert_eq!(origin, "Meridian 0.2.0+1a2b3c4d on 2 cores (Xeon @ 2GHz) with 8 GiB");
-        assert!(format("1|127.0.0.1:1|live|2|2|9||0.2.0", info, 2).is_err());
+        assert!(build_in("1|127.0.0.1:1|live|2|2|9||0.2.0").is_err());
     }
 }

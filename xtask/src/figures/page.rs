@@ -47,15 +47,27 @@ pub(super) fn peer(block: &str) -> Option<&str> {
     block.split_once("<sub>")?.1.lines().next()?.split_once(", beside ")?.1.strip_suffix(',')
 }
 
-/// Reads a number from a block's table.
-pub(super) fn cell(block: &str, row: &str, column: &str) -> Result<f64> {
-    let mut rows = block.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
-    let mut find = || {
+/// Returns the paragraph of a block that begins with `start`.
+pub(super) fn paragraph<'b>(block: &'b str, start: &str) -> Result<&'b str> {
+    let found = block.split("\n\n").map(str::trim).find(|text| text.starts_with(start));
+    found.ok_or_else(|| format!("no paragraph begins with \"{start}\"").into())
+}
+
+/// Returns a cell of one of a block's tables. `row` is the label without its remark in parentheses.
+pub(super) fn text<'b>(block: &'b str, row: &str, column: &str) -> Result<&'b str> {
+    let found = block.split("\n\n").find_map(|table| {
+        let mut rows = table.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
         let index = rows.next()?.split(" | ").position(|header| header == column)?;
-        let line = rows.find(|line| line.split(" | ").next() == Some(row))?;
-        line.split(" | ").nth(index)?.replace(',', "").parse().ok()
-    };
-    let value = find().filter(|value: &f64| value.is_finite() && *value > 0.0);
+        let label = |line: &'b str| line.split(" | ").next()?.split(" (").next();
+        rows.find(|line| label(line) == Some(row))?.split(" | ").nth(index)
+    });
+    found.ok_or_else(|| format!("no cell in row \"{row}\", column \"{column}\"").into())
+}
+
+/// As [`text`], for a positive number.
+pub(super) fn cell(block: &str, row: &str, column: &str) -> Result<f64> {
+    let value = text(block, row, column)?.replace(',', "").parse().ok();
+    let value = value.filter(|value: &f64| value.is_finite() && *value > 0.0);
     value.ok_or_else(|| format!("no positive number in row \"{row}\", column \"{column}\"").into())
 }
 
@@ -74,6 +86,8 @@ mod tests {
         let table =
             "| Case | A | B |\n|---|--:|--:|\n| Read more | 0.00 |  |\n| Read | 2 | 1,250 |";
         assert_eq!(cell(table, "Read", "B").unwrap(), 1250.0);
+        let two = format!("{table}\n\n| Case | B |\n|---|--:|\n| Delete (3 s) | 0.5 |");
+        assert_eq!(cell(&two, "Delete", "B").unwrap(), 0.5);
         for (row, column) in [("Read more", "A"), ("Read more", "B"), ("Read", "C"), ("Write", "A")]
         {
             assert!(cell(table, row, column).is_err(), "{row}, {column}");

@@ -1,17 +1,37 @@
-//! Renders measurements as a Markdown table.
+//! Renders measurements as Markdown tables and sentences.
 
+use super::baseline::RELEASE;
 use super::origin::Peer;
-use crate::bench::Measurements;
+use crate::bench::{Measurements, Spread};
 use crate::external::process::Result;
 
-/// A column's header, and the ends of the paths of its measurements.
+/// The headers of a headline figure's cells.
+pub(super) const RATIO: &str = "Ratio";
+pub(super) const SPREAD: &str = "Spread";
+
+/// A column's header, and the ends of the paths of its measurements. Higher must be better.
 pub(super) enum Column {
     Value(&'static str, &'static str),
     /// One measurement divided by another.
     Ratio(&'static str, &'static str, &'static str),
+    /// One divided by a measurement.
+    Inverse(&'static str, &'static str),
 }
 
-/// The table of one run of `cargo xtask bench`.
+/// A label, and the start of the row's paths. In the label, `{END}` stands for a measurement.
+pub(super) type Row = (&'static str, &'static str);
+
+/// A paragraph.
+pub(super) enum Part {
+    /// Prose, in which `{PATH}` stands for a measurement. Times and sizes go here or into labels.
+    Text(&'static str),
+    /// The header of the labels, the other columns, and the rows.
+    Grid(&'static str, &'static [Column], &'static [Row]),
+    /// Repeated runs on this many nodes. The README shows them, and they must not regress.
+    Headline(u32, &'static [Row]),
+}
+
+/// The block that shows one run of `cargo xtask bench`.
 pub(super) struct Table {
     /// The anchor of its heading.
     pub(super) section: &'static str,
@@ -20,60 +40,120 @@ pub(super) struct Table {
     /// The arguments of the run.
     pub(super) bench: &'static str,
     pub(super) peer: Peer,
-    /// The header of the labels.
-    pub(super) title: &'static str,
-    pub(super) columns: &'static [Column],
-    /// Each row's label, and the start of its paths.
-    pub(super) rows: &'static [(&'static str, &'static str)],
-    /// A sentence below the table, in which `{}` stands for the measurement at a path.
-    pub(super) note: Option<(&'static str, &'static str)>,
+    pub(super) parts: &'static [Part],
 }
+
+/// Looks up a measurement by its path.
+type Lookup<'l> = &'l mut dyn FnMut(&str) -> Result<f64>;
 
 impl Table {
     pub(super) fn is_named(&self, name: &str) -> bool {
         name == self.section || name == self.name
     }
 
-    /// Fails unless every cell has a finite number.
-    pub(super) fn render(&self, measured: &Measurements) -> Result<String> {
-        let mut text = format!("| {} |", self.title);
-        for Column::Value(header, _) | Column::Ratio(header, ..) in self.columns {
-            text += &format!(" {header} |");
-        }
-        text += &format!("\n|---|{}\n", "--:|".repeat(self.columns.len()));
-        for (label, row) in self.rows {
-            text += &format!("| {label} |");
-            let get = |end: &str| measured.get(&format!("{row}/{end}"));
-            for column in self.columns {
-                let value = match column {
-                    Column::Value(_, end) => get(end)?,
-                    Column::Ratio(_, dividend, divisor) => get(dividend)? / get(divisor)?,
-                };
-                text +=
-                    &format!(" {} |", rounded(value).map_err(|error| format!("{row}: {error}"))?);
-            }
-            text += "\n";
-        }
-        if let Some((sentence, path)) = self.note {
-            text += &format!("\n{}\n", sentence.replace("{}", &rounded(measured.get(path)?)?));
-        }
-        Ok(text)
+    /// Returns the headline figures, each with its number of nodes.
+    pub(super) fn headline(&self) -> impl Iterator<Item = (u32, Row)> {
+        let parts = self.parts.iter().filter_map(|part| match *part {
+            Part::Headline(nodes, rows) => Some(rows.iter().map(move |row| (nodes, *row))),
+            _ => None,
+        });
+        parts.flatten()
     }
 
-    /// Returns measurements with one value at all of the table's paths.
-    #[cfg(test)]
-    pub(super) fn filled(&self, value: f64) -> Measurements {
-        let mut measured = Measurements::default();
-        let ends = self.columns.iter().flat_map(|column| match column {
-            Column::Value(_, end) => vec![end],
-            Column::Ratio(_, dividend, divisor) => vec![dividend, divisor],
+    /// Fails unless every figure is a finite number.
+    pub(super) fn render(&self, measured: &Measurements) -> Result<String> {
+        self.render_from(&mut |path| measured.get(path))
+    }
+
+    fn render_from(&self, get: Lookup<'_>) -> Result<String> {
+        let paragraphs = self.parts.iter().map(|part| match *part {
+            Part::Text(text) => Ok(fill(text, get)? + "\n"),
+            Part::Grid(title, columns, rows) => grid(title, columns, rows, get),
+            Part::Headline(nodes, rows) => headline(nodes, rows, get),
         });
-        for end in ends {
-            self.rows.iter().for_each(|(_, row)| measured.set(format!("{row}/{end}"), value));
+        Ok(paragraphs.collect::<Result<Vec<_>>>()?.join("\n"))
+    }
+
+    /// Describes each headline figure that has fallen below the baseline's.
+    pub(super) fn regressions(&self, measured: &Measurements) -> Result<Vec<String>> {
+        let mut found = Vec::new();
+        for (_, (label, row)) in self.headline() {
+            let own = Spread::read(measured, &format!("{row}/ratio"))?;
+            let baseline = measured.get(&format!("{row}/baseline-ratio/median"))?;
+            if own.falls_below(baseline) {
+                found.push(format!(
+                    "{label} has fallen to {:.2} ({:.2} to {:.2}) from {baseline:.2} in {}",
+                    own.median, own.lowest, own.highest, RELEASE.0
+                ));
+            }
         }
-        self.note.iter().for_each(|(_, path)| measured.set(*path, value));
+        Ok(found)
+    }
+
+    /// Returns measurements at all of the table's paths.
+    #[cfg(test)]
+    pub(super) fn filled(&self, value: impl Fn(&str) -> f64) -> Measurements {
+        let mut measured = Measurements::default();
+        let mut record = |path: &str| {
+            measured.set(path, value(path));
+            Ok(1.0)
+        };
+        self.render_from(&mut record).unwrap();
         measured
     }
+}
+
+/// Replaces each `{PATH}` with its measurement.
+fn fill(template: &str, get: Lookup<'_>) -> Result<String> {
+    let (mut text, mut rest) = (String::new(), template);
+    while let Some((before, tail)) = rest.split_once('{') {
+        let (path, after) = tail.split_once('}').ok_or("a template has an unclosed brace")?;
+        text += before;
+        text += &rounded(get(path)?).map_err(|error| format!("{path}: {error}"))?;
+        rest = after;
+    }
+    Ok(text + rest)
+}
+
+fn header(title: &str, columns: &[&str]) -> String {
+    format!("| {title} | {} |\n|---|{}\n", columns.join(" | "), "--:|".repeat(columns.len()))
+}
+
+fn grid(title: &str, columns: &[Column], rows: &[Row], get: Lookup<'_>) -> Result<String> {
+    let name = |column: &Column| match *column {
+        Column::Value(name, _) | Column::Ratio(name, ..) | Column::Inverse(name, _) => name,
+    };
+    let mut text = header(title, &Vec::from_iter(columns.iter().map(name)));
+    for (label, row) in rows {
+        let mut get = |end: &str| get(&format!("{row}/{end}"));
+        text += &format!("| {} |", fill(label, &mut get)?);
+        for column in columns {
+            let value = match column {
+                Column::Value(_, end) => get(end)?,
+                Column::Ratio(_, dividend, divisor) => get(dividend)? / get(divisor)?,
+                Column::Inverse(_, end) => get(end)?.recip(),
+            };
+            text += &format!(" {} |", rounded(value).map_err(|error| format!("{row}: {error}"))?);
+        }
+        text += "\n";
+    }
+    Ok(text)
+}
+
+fn headline(nodes: u32, rows: &[Row], get: Lookup<'_>) -> Result<String> {
+    const CELLS: &str = "{target} | {peer} | {ratio/median} | {ratio/lowest} to {ratio/highest} | \
+        {baseline-ratio/median}";
+    let (title, peer) = match nodes {
+        1 => ("One node, per second".into(), "PostgreSQL"),
+        _ => (format!("{nodes} nodes, per second"), "Replicated PostgreSQL"),
+    };
+    let baseline = format!("Ratio of {}", RELEASE.0);
+    let mut text = header(&title, &["Meridian", peer, RATIO, SPREAD, &baseline]);
+    for (label, row) in rows {
+        text +=
+            &format!("| {label} | {} |\n", fill(CELLS, &mut |end| get(&format!("{row}/{end}")))?);
+    }
+    Ok(text)
 }
 
 /// Formats a number with fewer decimals as it grows, and with commas between thousands.
@@ -94,27 +174,57 @@ fn rounded(value: f64) -> Result<String> {
 mod tests {
     use super::*;
 
+    fn table(parts: &'static [Part]) -> Table {
+        Table { section: "", name: "", bench: "", peer: Peer::None, parts }
+    }
+
     #[test]
     fn a_missing_or_infinite_figure_is_an_error() {
-        let table = Table {
-            section: "",
-            name: "",
-            bench: "",
-            peer: Peer::None,
-            title: "Case",
-            columns: &[Column::Value("Own", "target"), Column::Ratio("Ratio", "target", "peer")],
-            rows: &[("Read", "read")],
-            note: Some(("The peer has {}.", "read/peer")),
-        };
+        let table = table(&[
+            Part::Grid(
+                "Case",
+                &[
+                    Column::Value("Own", "target"),
+                    Column::Ratio("Ratio", "target", "peer"),
+                    Column::Inverse("Speed", "time"),
+                ],
+                &[("Read ({time} ms)", "read")],
+            ),
+            Part::Text("The peer has {read/peer}."),
+        ]);
         let mut measured = Measurements::default();
         measured.set("read/target", 1500.0);
+        measured.set("read/time", 0.25);
         assert!(table.render(&measured).unwrap_err().to_string().contains("read/peer"));
         measured.set("read/peer", 0.0);
         assert!(table.render(&measured).is_err());
         measured.set("read/peer", 2000.0);
         assert_eq!(
             table.render(&measured).unwrap(),
-            "| Case | Own | Ratio |\n|---|--:|--:|\n| Read | 1,500 | 0.75 |\n\nThe peer has 2,000.\n"
+            "| Case | Own | Ratio | Speed |\n|---|--:|--:|--:|\n\
+             | Read (0.25 ms) | 1,500 | 0.75 | 4.00 |\n\nThe peer has 2,000.\n"
+        );
+    }
+
+    #[test]
+    fn a_headline_figure_needs_its_spread_and_its_baseline() {
+        let table = table(&[Part::Headline(3, &[("Read", "read")])]);
+        let mut measured = Measurements::default();
+        measured.set("read/target", 700.0);
+        measured.set("read/peer", 1000.0);
+        Spread { lowest: 0.68, median: 0.7, highest: 0.75 }.write(&mut measured, "read/ratio");
+        assert!(table.render(&measured).is_err() && table.regressions(&measured).is_err());
+        measured.set("read/baseline-ratio/median", 0.76);
+        assert_eq!(
+            table.render(&measured).unwrap(),
+            "| 3 nodes, per second | Meridian | Replicated PostgreSQL | Ratio | Spread | Ratio of 0.2.0 |\n\
+             |---|--:|--:|--:|--:|--:|\n| Read | 700 | 1,000 | 0.70 | 0.68 to 0.75 | 0.76 |\n"
+        );
+        assert!(table.regressions(&measured).unwrap().is_empty());
+        measured.set("read/baseline-ratio/median", 0.78);
+        assert_eq!(
+            table.regressions(&measured).unwrap(),
+            ["Read has fallen to 0.70 (0.68 to 0.75) from 0.78 in 0.2.0"]
         );
     }
 
