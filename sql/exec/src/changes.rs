@@ -219,6 +219,7 @@ struct Inner {
     spools: BTreeMap<(AffectedConstraint, bool), Spool>,
     has_contested_keys: bool,
     has_unlocked_keys: bool,
+    has_withdrawn_keys: bool,
     held: Reservation,
     calls: TriggerQueue,
     calls_held: Reservation,
@@ -246,6 +247,7 @@ impl ChangeLog {
             spools: BTreeMap::new(),
             has_contested_keys: false,
             has_unlocked_keys: false,
+            has_withdrawn_keys: false,
             held: pool.reserve(),
             calls,
             calls_held: pool.reserve(),
@@ -406,10 +408,21 @@ impl ChangeLog {
         self.inner().has_contested_keys = true;
     }
 
-    /// True if [`ChangeLog::into_parts`] would return nothing.
+    /// Records that a row which the transaction may have written has lost a deferrable unique key.
+    pub(crate) fn note_withdrawn(&self) {
+        self.inner().has_withdrawn_keys = true;
+    }
+
+    /// True if the statement may have removed a deferrable unique key that an earlier one added.
+    pub fn has_withdrawn_keys(&self) -> bool {
+        self.inner().has_withdrawn_keys
+    }
+
+    /// True if [`ChangeLog::into_parts`] would return nothing, and no key was withdrawn.
     pub fn is_empty(&self) -> bool {
-        let Inner { changes, calls, .. } = &*self.inner();
+        let Inner { changes, calls, has_withdrawn_keys, .. } = &*self.inner();
         changes.is_empty()
+            && !has_withdrawn_keys
             && calls.fired.is_empty()
             && calls.shown.is_empty()
             && calls.begun.is_empty()

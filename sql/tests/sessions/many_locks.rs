@@ -668,3 +668,63 @@ async fn a_deferred_check_waits_only_for_a_parent_that_is_still_referenced() {
         ok(writer, "drop table c").await;
     }
 }
+
+/// Makes each statement store its writes.
+fn unbuffered() -> Config {
+    Config { flush_keys: 0, flush_locks: 0, ..Config::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_check_does_not_wait_for_the_parent_of_other_transactions_rows() {
+    for config in [Config::default(), unbuffered()] {
+        let engine = configured(&LocalCluster::new(), config);
+        let [holder, writer] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+        ok(holder, "create table p (id int primary key); insert into p values (1), (2)").await;
+        ok(writer, "set lock_timeout = '1s'").await;
+        for key in ["", ", primary key (id)", ", primary key (name, id)"] {
+            let columns = "id int, p int references p initially deferred, name text default 'a'";
+            ok(writer, &format!("create table c ({columns}{key})")).await;
+            ok(holder, "insert into c values (1, 1)").await;
+            ok(holder, "begin; select from p where id = 1 for update").await;
+            for (change, waits) in [
+                ("update c set id = 3, name = 'b' where id = 2", true),
+                ("delete from c where id = 1", true),
+                ("savepoint s; delete from c where id = 2; rollback to s", true),
+                ("delete from c where id = 2", false),
+                ("update c set p = 2 where id = 2", false),
+            ] {
+                ok(writer, "begin isolation level read committed").await;
+                ok(writer, &format!("insert into c values (2, 1); {change}")).await;
+                match waits {
+                    true => assert_eq!(state(writer, "commit").await, "55P03", "{key}: {change}"),
+                    false => drop(ok(writer, "commit").await),
+                }
+            }
+            ok(holder, "rollback").await;
+            ok(writer, "drop table c").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_check_does_not_wait_for_the_duplicate_of_a_withdrawn_key() {
+    let engine = configured(&LocalCluster::new(), unbuffered());
+    let [holder, writer] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(holder, "create table t (id int primary key, u int unique initially deferred)").await;
+    ok(holder, "insert into t values (9, 9)").await;
+    ok(holder, "begin isolation level read committed; insert into t values (1, 1)").await;
+    ok(writer, "set statement_timeout = '5s'").await;
+    for (changes, failure) in [
+        ("insert into t values (2, 1); delete from t where id = 2", None),
+        ("insert into t values (2, 1); update t set u = 2 where id = 2", None),
+        ("insert into t values (3, 1); update t set u = 9 where id = 3", Some("23505")),
+        ("insert into t values (3, 9), (4, 9); delete from t where id = 3", Some("23505")),
+    ] {
+        ok(writer, &format!("begin isolation level read committed; {changes}")).await;
+        match failure {
+            None => drop(ok(writer, "commit").await),
+            Some(code) => assert_eq!(state(writer, "commit").await, code, "{changes}"),
+        }
+    }
+    ok(holder, "commit").await;
+}

@@ -11,8 +11,8 @@
 //! - WRITE-TRIGGER-4. Modifying a row that a trigger or function has already changed fails
 //!   with 27000.
 
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
+use sql_catalog::descriptor::{ColumnId, Deferral, TableDescriptor};
 use sql_plan::node::MergeAction;
 use sql_plan::{BoundTrigger, Node, WriteRules, node};
 use sql_rows::Row;
@@ -154,6 +154,18 @@ impl Run<'_> {
         Ok(true)
     }
 
+    /// True if a write takes a deferrable unique key from a row that the transaction may have written.
+    fn withdraws_key(&self, table: &TableDescriptor, old: &[Datum], new: Option<&[Datum]>) -> bool {
+        let differs = |(id, _): &(ColumnId, bool)| {
+            table.position(*id).is_some_and(|at| new.is_none_or(|new| new.get(at) != old.get(at)))
+        };
+        let mut deferrable = table.maintained().filter(|index| index.deferral != Deferral::Never);
+        deferrable.any(|index| index.key.iter().any(differs))
+            && (table.primary())
+                .and_then(|primary| sql_rows::row::primary_key(table, primary, old).ok())
+                .is_some_and(|key| self.txn.known_own_write(&key) != Some(None))
+    }
+
     /// Records a written row for constraint checks and AFTER triggers.
     pub(super) async fn after(
         &mut self,
@@ -162,6 +174,9 @@ impl Run<'_> {
         new: Option<&[Datum]>,
     ) -> SqlResult<()> {
         self.ctx.changes.written(table, old, new)?;
+        if old.is_some_and(|old| self.withdraws_key(table, old, new)) {
+            self.ctx.changes.note_withdrawn();
+        }
         if rules.fires.is_empty() && rules.shows.is_none() {
             return Ok(());
         }

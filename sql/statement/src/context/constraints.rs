@@ -64,6 +64,10 @@ struct Columns {
 }
 
 impl Columns {
+    fn of_index(table: &Arc<TableDescriptor>, index: &IndexDescriptor) -> Columns {
+        Columns { table: table.clone(), ids: index.key.iter().map(|(id, _)| *id).collect() }
+    }
+
     fn all(&self) -> impl Iterator<Item = (&str, SqlType)> {
         let found = self.ids.iter().filter_map(|id| self.table.position(*id));
         found.map(|at| (self.table.columns[at].name.as_str(), self.table.columns[at].ty.base()))
@@ -286,7 +290,11 @@ impl StatementContext<'_> {
                 self.forbid_twice(&table, index, &keys, false).await?;
                 block += 1;
             }
-            let locks = queued.count() <= MAX_LOCKED_KEYS;
+            let keys = match self.open.constraints.has_withdrawn_keys {
+                true => Box::pin(self.without_withdrawn(&table, index, keys)).await?,
+                false => keys,
+            };
+            let locks = !keys.is_empty() && queued.count() <= MAX_LOCKED_KEYS;
             return self.forbid_twice(&table, index, &keys, locks).await;
         }
         let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid).cloned() else {
@@ -695,8 +703,7 @@ impl StatementContext<'_> {
         keys: &[&Key],
         locks: bool,
     ) -> SqlResult<()> {
-        let ids = index.key.iter().map(|(id, _)| *id).collect();
-        let columns = Columns { table: table.clone(), ids };
+        let columns = Columns::of_index(table, index);
         let types = columns.types();
         if locks {
             // The index has no single entry to lock for a key, so this locks their common prefix.

@@ -16,6 +16,8 @@ pub struct Constraints {
     pub(crate) later: Vec<Arc<ConstraintChanges>>,
     /// Exclusion checks to repeat before the commit, each with its table as it was then.
     pub(super) unconfirmed: Vec<(Arc<TableDescriptor>, Arc<ConstraintChanges>)>,
+    /// The transaction may have removed a deferrable unique key that it had added (`stale`).
+    pub(super) has_withdrawn_keys: bool,
     /// The mode from SET CONSTRAINTS ALL; true means deferred.
     all: Option<bool>,
     /// Later per-constraint overrides, by OID.
@@ -68,6 +70,7 @@ impl Constraints {
         if log.is_empty() {
             return;
         }
+        self.has_withdrawn_keys |= log.has_withdrawn_keys();
         let (queued, calls) = log.into_parts();
         let first = self.now.len();
         self.now.extend(queued.map(Arc::new));
@@ -97,6 +100,7 @@ impl Constraints {
     /// Merges the deferred work of nested statements.
     pub(crate) fn join(&mut self, other: Constraints) {
         (self.all, self.each) = (other.all, other.each);
+        self.has_withdrawn_keys |= other.has_withdrawn_keys;
         self.later.extend(other.later);
         self.unconfirmed.extend(other.unconfirmed);
         self.triggers.join(other.triggers);
