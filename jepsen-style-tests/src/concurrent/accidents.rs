@@ -6,7 +6,7 @@
 use anyhow::Result;
 
 use super::schema::ROWS;
-use super::script::{DECLARE, Definition, Script, transactions};
+use super::script::{DECLARE, Definition, Script, transactions, two_rows};
 use super::trace::{Failure, Outcome, Problem, Trace};
 use super::verdict::{KEY_COLUMNS, Verdict};
 
@@ -142,13 +142,14 @@ fn slower_statements(it: &Difference<'_>) -> Vec<Script> {
 }
 
 /// FOR KEY SHARE of an updated row returns the snapshot's version, unless the updater had locked it
-/// FOR UPDATE. It then acts like FOR SHARE, which also sees the writes of its own transaction.
+/// FOR UPDATE. It then acts like FOR SHARE, which also waits for the next updater, and sees the
+/// writes of its own transaction.
 fn key_share_versions(it: &Difference<'_>) -> Vec<Script> {
     let is_share = |at: &usize| {
         let (own, other) = (&it.ours.outcomes[*at], &it.theirs.outcomes[*at]);
         it.sql(*at).contains(KEY_SHARE)
-            && !it.script.schedule.steps[*at].avoids_waits()
-            && own.ended == other.ended
+            && !it.sql(*at).contains("SKIP LOCKED")
+            && own.ended <= other.ended
             && own.answer.is_ok()
             && other.answer.is_ok()
     };
@@ -163,8 +164,14 @@ fn versions_of(it: &Difference<'_>, at: usize) -> Vec<Script> {
     let declare = (0..at).filter(is_own).rfind(|step| it.sql(*step).starts_with(DECLARE));
     let query = declare.filter(|_| steps[at].verb() == "FETCH").unwrap_or(at);
     let newest = it.with_step(query, it.sql(query).replace(KEY_SHARE, " FOR SHARE"));
-    let mut oldest = it.script.clone();
-    for step in &mut oldest.schedule.steps[..it.ours.outcomes[at].ended] {
+    let (mut oldest, ended) = (it.script.clone(), it.ours.outcomes[at].ended);
+    // Another open transaction keeps its locks, because FOR KEY SHARE must wait for FOR UPDATE.
+    let has_ended =
+        |block: &[usize]| block.iter().all(|step| it.ours.outcomes[*step].ended <= ended);
+    let blocks = transactions(steps).unwrap_or_default();
+    let weakened = blocks.iter().filter(|block| has_ended(block) || is_own(&block[0])).flatten();
+    for position in weakened.filter(|step| **step < ended) {
+        let step = &mut oldest.schedule.steps[*position];
         step.sql = step.sql.replace(" FOR UPDATE", " FOR NO KEY UPDATE");
         for key in KEY_COLUMNS {
             step.sql = step.sql.replace(&format!("SET {key} = t.{key}, "), "SET ");
@@ -321,8 +328,6 @@ fn without_repeated_checks(it: &Difference<'_>) -> Vec<Script> {
 
 /// Swaps the first two rows of a generated statement's VALUES.
 fn with_reversed_values(sql: &str) -> Option<String> {
-    let (head, rest) = sql.split_once("VALUES (")?;
-    let (first, rest) = rest.split_once(')')?;
-    let (second, tail) = rest.strip_prefix(", (")?.split_once(')')?;
+    let (head, [first, second], tail) = two_rows(sql)?;
     Some(format!("{head}VALUES ({second}), ({first}){tail}"))
 }

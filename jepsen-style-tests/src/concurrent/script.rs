@@ -161,6 +161,15 @@ pub(super) fn transactions(steps: &[Step]) -> Option<Vec<Vec<usize>>> {
     open.iter().all(Vec::is_empty).then_some(ended)
 }
 
+/// Splits a generated statement at the first two rows of its VALUES. Returns the text before that
+/// word, the rows without their parentheses, and the rest.
+pub(super) fn two_rows(sql: &str) -> Option<(&str, [&str; 2], &str)> {
+    let (head, rest) = sql.split_once("VALUES (")?;
+    let (first, rest) = rest.split_once(')')?;
+    let (second, tail) = rest.strip_prefix(", (")?.split_once(')')?;
+    Some((head, [first, second], tail))
+}
+
 /// Initial rows and interleaved statements.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Schedule {

@@ -17,7 +17,8 @@ fn rows(columns: &str, rows: &[&str]) -> Rows {
 }
 
 /// Parses steps such as `B: DELETE -> A+1 7`, which waits for A during one turn and returns the row
-/// 7. A word of five characters is an SQLSTATE, and `@7` is the table's last content.
+/// 7. A word of five characters is an SQLSTATE, and `@7` is the table's last content. `^7` sends the
+/// step in turn 7.
 fn run(text: &str) -> (Vec<Step>, Trace) {
     let session = |name| SESSIONS.iter().position(|it| *it == name).unwrap();
     let (mut steps, mut trace) = (Vec::new(), Trace::default());
@@ -32,6 +33,9 @@ fn run(text: &str) -> (Vec<Step>, Trace) {
                 outcome.blockers.extend((sent..outcome.ended).map(|it| (it, vec![session(name)])));
             } else if let Some(row) = word.strip_prefix('@') {
                 trace.contents.insert("t".into(), rows("rid", &[row]));
+            } else if let Some(turn) = word.strip_prefix('^') {
+                outcome.sent = turn.parse().unwrap();
+                outcome.ended = outcome.sent;
             } else if word.len() == 5 {
                 outcome.answer = Err(Failure::new(word, ""));
             } else {
@@ -147,6 +151,36 @@ fn a_write_that_does_not_wait_needs_a_serial_order() {
 }
 
 #[test]
+fn do_nothing_may_skip_a_row_early_if_the_schedule_is_alike_without_that_row() {
+    let insert = |rows| format!("INSERT VALUES {rows} ON CONFLICT DO NOTHING");
+    let script = |rows, result: &str, seen| {
+        beside(&format!("{} -> {result}; A: SELECT -> {seen}", insert(rows)))
+    };
+    let judge = |after_commit, seen| {
+        let waited = |result| beside(&format!("{} -> A+1 {result}", insert("(1), (2)")));
+        let (committed, undone) = (waited(after_commit), waited(2).replace("COMMIT", "ROLLBACK"));
+        let (plain, without) = (script("(1), (2)", "A+2 2", 4), script("(2)", "2", seen));
+        verdict(&script("(1), (2)", "2", 3), &[&plain, &committed, &undone, &without])
+    };
+    assert_eq!(judge(2, 3), Verdict::Alike([Allowance::ShorterWait].into()));
+    assert_eq!(kind(judge(2, 4)), "missing wait");
+    assert_eq!(kind(judge(1, 3)), "missing wait");
+}
+
+#[test]
+fn a_query_that_postgresql_gets_only_after_a_needless_wait_is_undefined() {
+    let ours = beside("INSERT -> 2; B: SELECT -> 3");
+    let theirs = beside("INSERT -> A+1 2; B: SELECT -> ^4 4") + " -> ^3";
+    let judge = |after_commit| {
+        let committed = beside(&format!("INSERT -> A+1 {after_commit}"));
+        let undone = beside("INSERT -> A+1 2").replace("COMMIT", "ROLLBACK");
+        verdict(&ours, &[&theirs, &committed, &undone])
+    };
+    assert_eq!(judge(2), Verdict::Undefined(3));
+    assert_eq!(kind(judge(1)), "missing wait");
+}
+
+#[test]
 fn only_a_wait_for_an_unfinished_statement_on_several_rows_is_undefined() {
     let judge = |waiter: &str, wait: &str| {
         let script = |wait| beside(&format!("{waiter} -> A+2 1; C: DELETE -> {wait} 2"));
@@ -237,6 +271,29 @@ fn a_variant_must_have_meridians_outcome_and_excuses_no_longer_wait() {
         assert_eq!(accident(&script(ours), &script(theirs), "no variant"), None);
         assert_eq!(accident(&script(other), &script(its), mark), None, "{statement}");
     }
+}
+
+#[test]
+fn for_key_share_need_not_wait_because_of_a_lock_that_has_ended() {
+    let explain = |first: &str, end: &str| {
+        let script = |result| format!("{first}; B: SELECT FOR KEY SHARE -> {result}; {end}");
+        accident(&script("1"), &script("A+1 2"), "SELECT FOR NO KEY UPDATE")
+    };
+    assert_eq!(
+        explain("C: SELECT FOR UPDATE; A: BEGIN", "A: COMMIT"),
+        Some("the version under FOR KEY SHARE")
+    );
+    assert_eq!(explain("A: BEGIN; A: SELECT FOR UPDATE", "A: COMMIT"), None);
+}
+
+#[test]
+fn nowait_may_return_either_version_but_must_not_refuse_a_lock() {
+    let explain = |ours| {
+        let script = |result| beside(&format!("SELECT FOR KEY SHARE NOWAIT -> {result}"));
+        accident(&script(ours), &script("1"), "FOR SHARE")
+    };
+    assert_eq!(explain("2"), Some("the version under FOR KEY SHARE"));
+    assert_eq!(explain("55P03"), None);
 }
 
 #[test]

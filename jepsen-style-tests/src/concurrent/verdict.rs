@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use anyhow::Result;
 
-use super::script::{ONE_ROW, PAUSER, SESSIONS, Step, transactions};
+use super::script::{ONE_ROW, PAUSER, SESSIONS, Step, transactions, two_rows};
 use super::trace::{DEADLOCK, Failure, Outcome, Problem, Trace};
 
 /// The most serial orders that are tried.
@@ -28,7 +28,8 @@ pub(super) enum Allowance {
     /// have waited as long, or failed.
     Restart,
     /// A statement ends sooner. PostgreSQL must give the same answer whether the other open
-    /// transactions commit or roll back at that moment.
+    /// transactions commit or roll back at that moment. If DO NOTHING skips only one of its rows,
+    /// PostgreSQL must also run the whole schedule alike without that row.
     ShorterWait,
     /// Meridian waited less or succeeded where PostgreSQL aborted, and its results are those of the
     /// transactions in some serial order. A transaction that does not commit may instead have
@@ -140,6 +141,9 @@ impl Judge<'_> {
                 used.insert(Allowance::ShorterWait);
                 break Verdict::Alike(used);
             }
+            if needs_no_wait && let Some(verdict) = self.skips_row(at, turn)? {
+                break verdict;
+            }
             // PostgreSQL ignores SKIP LOCKED and NOWAIT when FOR KEY SHARE follows a row that one
             // transaction has updated twice, so it has no answer for this turn.
             if own.ended < other.ended
@@ -171,7 +175,9 @@ impl Judge<'_> {
             let is_query = |next: &usize| {
                 self.steps[*next].verb() != "BEGIN" && !self.steps[*next].ends_block()
             };
-            let mut sent_early = (at + 1..other.ended.min(self.steps.len())).filter(follows);
+            // PostgreSQL's turns are not positions here, because it gets the session's steps later.
+            let resumed = theirs.outcomes.iter().rposition(|it| it.sent <= other.ended);
+            let mut sent_early = (at + 1..resumed.unwrap_or(at)).filter(follows);
             // No serial order explains a skipped or refused lock either.
             let skips =
                 (0..self.steps.len()).find(|it| *it != at && self.steps[*it].avoids_waits());
@@ -382,7 +388,7 @@ impl Judge<'_> {
         turn: usize,
         early: Option<usize>,
     ) -> Result<Option<Verdict>> {
-        let (ours, defers_checks) = (self.ours, self.defers_checks);
+        let ours = self.ours;
         let blocks = transactions(self.steps).unwrap_or_default();
         for (update, step) in self.steps.iter().enumerate().take(turn + 1) {
             let Some(sql) = without_key_assignment(&step.sql) else { continue };
@@ -396,23 +402,46 @@ impl Judge<'_> {
             if early != Some(update) && !is_all_kept && !KEY_COLUMNS.into_iter().any(is_own) {
                 continue;
             }
-            let mut steps = self.steps.to_vec();
-            steps[update].sql = sql;
-            let mut judge =
-                Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
-            match judge.judge()?.0 {
-                Verdict::Alike(mut all) => {
-                    all.insert(Allowance::UnchangedKey);
-                    return Ok(Some(Verdict::Alike(all)));
-                }
-                // The difference remains without a later step, and is then judged again.
-                Verdict::Undefined(step) if step > turn => {
-                    return Ok(Some(Verdict::Undefined(step)));
-                }
-                _ => {}
+            if let Some(verdict) = self.judge_with((update, sql), turn, Allowance::UnchangedKey)? {
+                return Ok(Some(verdict));
             }
         }
         Ok(None)
+    }
+
+    /// Verifies an [`Allowance::ShorterWait`] for a DO NOTHING that skips one row and inserts another.
+    /// The step is known to need no wait.
+    fn skips_row(&mut self, at: usize, turn: usize) -> Result<Option<Verdict>> {
+        for sql in with_one_row(&self.steps[at].sql).into_iter().flatten() {
+            if let Some(verdict) = self.judge_with((at, sql), turn, Allowance::ShorterWait)? {
+                return Ok(Some(verdict));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Judges the schedule with another statement at one position. Returns `None` unless that
+    /// removes the difference in `turn`.
+    fn judge_with(
+        &mut self,
+        (at, sql): (usize, String),
+        turn: usize,
+        allowance: Allowance,
+    ) -> Result<Option<Verdict>> {
+        let (ours, defers_checks) = (self.ours, self.defers_checks);
+        let mut steps = self.steps.to_vec();
+        steps[at].sql = sql;
+        let mut judge =
+            Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
+        Ok(match judge.judge()?.0 {
+            Verdict::Alike(mut all) => {
+                all.insert(allowance);
+                Some(Verdict::Alike(all))
+            }
+            // The difference remains without a later step, and is then judged again.
+            Verdict::Undefined(step) if step > turn => Some(Verdict::Undefined(step)),
+            _ => None,
+        })
     }
 
     /// Verifies an [`Allowance::SerialOrder`]. PostgreSQL's concurrent run agrees before `turn`.
@@ -511,6 +540,12 @@ fn without_key_assignment(sql: &str) -> Option<String> {
     let (column, value) = rest.split_once(" = ")?;
     let tail = &value[value.find([' ', ',']).unwrap_or(value.len())..];
     KEY_COLUMNS.contains(&column).then(|| format!("{head} SET rid = t.rid{tail}"))
+}
+
+/// Rewrites a generated DO NOTHING of two rows, once for each row to keep.
+fn with_one_row(sql: &str) -> Option<[String; 2]> {
+    let (head, rows, tail) = two_rows(sql).filter(|_| sql.contains("DO NOTHING"))?;
+    Some(rows.map(|row| format!("{head}VALUES ({row}){tail}")))
 }
 
 fn describe(at: usize, ours: &Outcome, theirs: &Outcome) -> Problem {
