@@ -126,6 +126,23 @@ fn only_the_reads_of_an_undone_transaction_need_no_serial_order() {
 }
 
 #[test]
+fn a_step_may_overtake_one_statement_of_a_transaction_that_does_not_commit() {
+    let judge = |end: &str, inserted, their_end: &str| {
+        let script =
+            |result| beside(&format!("SELECT -> 5; A: INSERT -> 2; B: DELETE -> {result}"));
+        let later = format!(
+            "A: BEGIN; A: UPDATE -> 1; B: SELECT -> 5; B: DELETE -> 3; A: INSERT -> {inserted}; \
+             A: COMMIT -> {their_end}"
+        );
+        verdict(&format!("{} -> {end}", script("3")), &[&script("A+1 23505"), &later])
+    };
+    assert_eq!(judge("23505", 2, "23505"), Verdict::Alike([Allowance::SerialOrder].into()));
+    assert_eq!(kind(judge("23505", 2, "")), "23505 instead of success");
+    assert_eq!(kind(judge("23505", 4, "23505")), "missing wait");
+    assert_eq!(kind(judge("", 2, "")), "missing wait");
+}
+
+#[test]
 fn an_early_refusal_must_hold_however_the_other_transaction_ends() {
     let (ours, stand_in) = (beside("INSERT -> 23505"), beside("SELECT 1 / 0 -> 22012"));
     let judge = |after_commit, after_rollback| {

@@ -33,7 +33,9 @@ pub(super) enum Allowance {
     ShorterWait,
     /// Meridian waited less or succeeded where PostgreSQL aborted, and its results are those of the
     /// transactions in some serial order. A transaction that does not commit may instead have
-    /// PostgreSQL's results up to that difference.
+    /// PostgreSQL's results up to that difference. If that transaction is the awaited one, it is
+    /// enough that PostgreSQL runs alike with one of its statements after the early step, because
+    /// READ COMMITTED need not serialize the other steps.
     SerialOrder,
     /// An update that assigns a key its own value is compatible with FOR KEY SHARE. PostgreSQL must
     /// run the whole schedule alike without that assignment.
@@ -62,6 +64,8 @@ struct Amendments {
     failed: BTreeSet<usize>,
     /// Steps without effect whose answers are already verified.
     verified: BTreeSet<usize>,
+    /// Delayed steps that an early step has overtaken. Their waits are already verified.
+    overtaken: BTreeSet<usize>,
 }
 
 impl Amendments {
@@ -184,11 +188,18 @@ impl Judge<'_> {
             if needs_no_wait && let Some(next) = sent_early.rfind(is_query).or(skips) {
                 break Verdict::Undefined(next);
             }
-            let Some(better) = self.search_restarts(&amendments, turn, &mut searched)? else {
+            if let Some(better) = self.search_restarts(&amendments, turn, &mut searched)? {
+                (amendments, theirs) = better;
+                used.insert(Allowance::Restart);
+                continue;
+            }
+            let awaited = other.blockers.get(&turn).filter(|_| is_sooner && has_effect);
+            let awaited = awaited.map_or(&[][..], Vec::as_slice);
+            let Some(better) = self.try_overtaking(&amendments, awaited, turn)? else {
                 break Verdict::Differs(describe(at, own, other));
             };
             (amendments, theirs) = better;
-            used.insert(Allowance::Restart);
+            used.insert(Allowance::SerialOrder);
         };
         Ok((verdict, theirs))
     }
@@ -231,8 +242,11 @@ impl Judge<'_> {
             (outcome.sent, outcome.ended) = (turn(outcome.sent), turn(outcome.ended));
             let blockers = std::mem::take(&mut outcome.blockers).into_iter();
             outcome.blockers = blockers.map(|(theirs, all)| (turn(theirs), all)).collect();
-            if amendments.verified.contains(&at) {
-                *outcome = self.ours.outcomes[at].clone();
+            let own = &self.ours.outcomes[at];
+            if amendments.verified.contains(&at)
+                || amendments.overtaken.contains(&at) && outcome.answer == own.answer
+            {
+                *outcome = own.clone();
             }
         }
         Ok(trace)
@@ -346,9 +360,11 @@ impl Judge<'_> {
         if !searched.insert(turn) {
             return Ok(None);
         }
-        let mut first =
-            Amendments { verified: amendments.verified.clone(), ..Amendments::default() };
-        first.verified.clone().into_iter().for_each(|at| first.delay(at, amendments.turn_of(at)));
+        let (verified, overtaken) = (amendments.verified.clone(), amendments.overtaken.clone());
+        let mut first = Amendments { verified, overtaken, ..Amendments::default() };
+        for at in amendments.verified.union(&amendments.overtaken) {
+            first.delay(*at, amendments.turn_of(*at));
+        }
         let (mut known, mut queue) = (BTreeSet::new(), VecDeque::from([first]));
         while let Some(amended) = queue.pop_front() {
             let trace = self.replay(&amended, None)?;
@@ -462,14 +478,9 @@ impl Judge<'_> {
             longer.truncate(MAX_ORDERS);
             orders = longer;
         }
-        let is_undone = |steps: &&Vec<usize>| {
-            let mut last = steps.iter().rev().map(|at| (&self.steps[*at].sql, &ours[*at].answer));
-            let end = last.find(|(sql, answer)| answer.is_err() || sql.starts_with("ROLLBACK"));
-            end.is_some_and(|(sql, answer)| answer.is_err() || sql == "ROLLBACK")
-        };
         // READ COMMITTED need not serialize these steps. They have no effect, and PostgreSQL has
         // confirmed their answers.
-        let undone = all.iter().filter(is_undone).flatten().copied();
+        let undone = all.iter().filter(|steps| self.is_undone(steps)).flatten().copied();
         let (confirmed, failed): (BTreeSet<usize>, BTreeSet<usize>) =
             undone.filter(|at| ours[*at].ended < turn).partition(|at| ours[*at].answer.is_ok());
         for order in orders {
@@ -484,6 +495,46 @@ impl Judge<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Returns true if the transaction with these steps does not commit on Meridian.
+    fn is_undone(&self, steps: &[usize]) -> bool {
+        let ours = &self.ours.outcomes;
+        let mut last = steps.iter().rev().map(|at| (&self.steps[*at].sql, &ours[*at].answer));
+        let end = last.find(|(sql, answer)| answer.is_err() || sql.starts_with("ROLLBACK"));
+        end.is_some_and(|(sql, answer)| answer.is_err() || sql == "ROLLBACK")
+    }
+
+    /// Looks for a statement of the `awaited` sessions that an [`Allowance::SerialOrder`] may send
+    /// at the end of `turn`, so that PostgreSQL agrees beyond that turn.
+    fn try_overtaking(
+        &mut self,
+        amendments: &Amendments,
+        awaited: &[usize],
+        turn: usize,
+    ) -> Result<Option<(Amendments, Trace)>> {
+        let mut blocks = transactions(self.steps).unwrap_or_default();
+        blocks.retain(|steps| {
+            awaited.contains(&self.steps[steps[0]].session)
+                && steps[steps.len() - 1] > turn
+                && self.is_undone(steps)
+        });
+        for at in blocks.iter().flat_map(|steps| &steps[1..]).copied() {
+            if self.ours.outcomes[at].ended >= turn || amendments.overtaken.contains(&at) {
+                continue;
+            }
+            let mut amended = amendments.clone();
+            amended.overtaken.insert(at);
+            amended.delay(at, turn);
+            let trace = self.replay(&amended, None)?;
+            // A later race leaves a later step undefined, and this one is then judged again.
+            if trace.race.is_none_or(|step| step > turn)
+                && self.first_difference(&trace).is_none_or(|it| it.0 > turn)
+            {
+                return Ok(Some((amended, trace)));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns true if the plan decides whether a step skips a row before its pause or after it.
