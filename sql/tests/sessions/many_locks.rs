@@ -728,3 +728,19 @@ async fn a_deferred_check_does_not_wait_for_the_duplicate_of_a_withdrawn_key() {
     }
     ok(holder, "commit").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_check_succeeds_if_the_awaited_writer_withdraws_its_duplicate() {
+    let engine = configured(&LocalCluster::new(), unbuffered());
+    let [first, second] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(first, "create table t (id int primary key, u int unique initially deferred)").await;
+    ok(first, "begin isolation level read committed; insert into t values (1, 1)").await;
+    ok(second, "begin isolation level read committed; insert into t values (2, 1)").await;
+    let withdraw = Box::pin(async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        ok(first, "update t set u = 2 where id = 1").await;
+        ok(first, "commit").await;
+    });
+    tokio::join!(Box::pin(ok(second, "commit")), withdraw);
+    assert_eq!(ok(first, "select id from t where u = 1").await[0], "2");
+}

@@ -26,6 +26,7 @@ pub(super) mod queue;
 mod stale;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::locality::TableLocality;
@@ -54,6 +55,8 @@ use crate::sinks::Collected;
 const BATCH_ROWS: usize = 1_000;
 /// A check of more deferrable keys than this locks none, so bulk loads do not exhaust locks.
 const MAX_LOCKED_KEYS: usize = 100;
+/// A check of deferrable keys that takes this long may have waited for another writer of a key.
+const SLOW_CHECK: Duration = Duration::from_millis(50);
 /// Attempts of a statement after which a reference that outlasts its action counts as a violation.
 const MAX_ACTION_ATTEMPTS: u32 = 5;
 
@@ -715,6 +718,7 @@ impl StatementContext<'_> {
         }
         let table = own(table);
         let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
+        let began = self.session.engine.env.clock.monotonic();
         for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && !keys.iter().any(|key| key.iter().any(Datum::is_null))
@@ -747,6 +751,14 @@ impl StatementContext<'_> {
                         .about(object(&columns.table, name)));
                 }
             }
+        }
+        // An awaited writer may have committed above the check's reads, even if only the removal of
+        // its duplicate. That would fail the commit, whereas a statement can still restart.
+        if self.session.engine.env.clock.monotonic().saturating_sub(began) >= SLOW_CHECK
+            && self.open.can_repeat_statement()
+            && !self.open.txn.try_catch_up().await.or_sql()?
+        {
+            return Err(sql_exec::store::restart_error());
         }
         Ok(())
     }
