@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use anyhow::Result;
 
-use super::script::{ONE_ROW, PAUSER, SESSIONS, Step, transactions};
+use super::script::{ONE_ROW, PAUSER, SESSIONS, Step, transactions, two_rows};
 use super::trace::{DEADLOCK, Failure, Outcome, Problem, Trace};
 
 /// The most serial orders that are tried.
@@ -28,11 +28,14 @@ pub(super) enum Allowance {
     /// have waited as long, or failed.
     Restart,
     /// A statement ends sooner. PostgreSQL must give the same answer whether the other open
-    /// transactions commit or roll back at that moment.
+    /// transactions commit or roll back at that moment. If DO NOTHING skips only one of its rows,
+    /// PostgreSQL must also run the whole schedule alike without that row.
     ShorterWait,
     /// Meridian waited less or succeeded where PostgreSQL aborted, and its results are those of the
     /// transactions in some serial order. A transaction that does not commit may instead have
-    /// PostgreSQL's results up to that difference.
+    /// PostgreSQL's results up to that difference. If that transaction is the awaited one, it is
+    /// enough that PostgreSQL runs alike with one of its statements after the early step, because
+    /// READ COMMITTED need not serialize the other steps.
     SerialOrder,
     /// An update that assigns a key its own value is compatible with FOR KEY SHARE. PostgreSQL must
     /// run the whole schedule alike without that assignment.
@@ -61,6 +64,8 @@ struct Amendments {
     failed: BTreeSet<usize>,
     /// Steps without effect whose answers are already verified.
     verified: BTreeSet<usize>,
+    /// Delayed steps that an early step has overtaken. Their waits are already verified.
+    overtaken: BTreeSet<usize>,
 }
 
 impl Amendments {
@@ -140,6 +145,9 @@ impl Judge<'_> {
                 used.insert(Allowance::ShorterWait);
                 break Verdict::Alike(used);
             }
+            if needs_no_wait && let Some(verdict) = self.skips_row(at, turn)? {
+                break verdict;
+            }
             // PostgreSQL ignores SKIP LOCKED and NOWAIT when FOR KEY SHARE follows a row that one
             // transaction has updated twice, so it has no answer for this turn.
             if own.ended < other.ended
@@ -171,18 +179,27 @@ impl Judge<'_> {
             let is_query = |next: &usize| {
                 self.steps[*next].verb() != "BEGIN" && !self.steps[*next].ends_block()
             };
-            let mut sent_early = (at + 1..other.ended.min(self.steps.len())).filter(follows);
+            // PostgreSQL's turns are not positions here, because it gets the session's steps later.
+            let resumed = theirs.outcomes.iter().rposition(|it| it.sent <= other.ended);
+            let mut sent_early = (at + 1..resumed.unwrap_or(at)).filter(follows);
             // No serial order explains a skipped or refused lock either.
             let skips =
                 (0..self.steps.len()).find(|it| *it != at && self.steps[*it].avoids_waits());
             if needs_no_wait && let Some(next) = sent_early.rfind(is_query).or(skips) {
                 break Verdict::Undefined(next);
             }
-            let Some(better) = self.search_restarts(&amendments, turn, &mut searched)? else {
+            if let Some(better) = self.search_restarts(&amendments, turn, &mut searched)? {
+                (amendments, theirs) = better;
+                used.insert(Allowance::Restart);
+                continue;
+            }
+            let awaited = other.blockers.get(&turn).filter(|_| is_sooner && has_effect);
+            let awaited = awaited.map_or(&[][..], Vec::as_slice);
+            let Some(better) = self.try_overtaking(&amendments, awaited, turn)? else {
                 break Verdict::Differs(describe(at, own, other));
             };
             (amendments, theirs) = better;
-            used.insert(Allowance::Restart);
+            used.insert(Allowance::SerialOrder);
         };
         Ok((verdict, theirs))
     }
@@ -225,8 +242,11 @@ impl Judge<'_> {
             (outcome.sent, outcome.ended) = (turn(outcome.sent), turn(outcome.ended));
             let blockers = std::mem::take(&mut outcome.blockers).into_iter();
             outcome.blockers = blockers.map(|(theirs, all)| (turn(theirs), all)).collect();
-            if amendments.verified.contains(&at) {
-                *outcome = self.ours.outcomes[at].clone();
+            let own = &self.ours.outcomes[at];
+            if amendments.verified.contains(&at)
+                || amendments.overtaken.contains(&at) && outcome.answer == own.answer
+            {
+                *outcome = own.clone();
             }
         }
         Ok(trace)
@@ -340,9 +360,11 @@ impl Judge<'_> {
         if !searched.insert(turn) {
             return Ok(None);
         }
-        let mut first =
-            Amendments { verified: amendments.verified.clone(), ..Amendments::default() };
-        first.verified.clone().into_iter().for_each(|at| first.delay(at, amendments.turn_of(at)));
+        let (verified, overtaken) = (amendments.verified.clone(), amendments.overtaken.clone());
+        let mut first = Amendments { verified, overtaken, ..Amendments::default() };
+        for at in amendments.verified.union(&amendments.overtaken) {
+            first.delay(*at, amendments.turn_of(*at));
+        }
         let (mut known, mut queue) = (BTreeSet::new(), VecDeque::from([first]));
         while let Some(amended) = queue.pop_front() {
             let trace = self.replay(&amended, None)?;
@@ -382,7 +404,7 @@ impl Judge<'_> {
         turn: usize,
         early: Option<usize>,
     ) -> Result<Option<Verdict>> {
-        let (ours, defers_checks) = (self.ours, self.defers_checks);
+        let ours = self.ours;
         let blocks = transactions(self.steps).unwrap_or_default();
         for (update, step) in self.steps.iter().enumerate().take(turn + 1) {
             let Some(sql) = without_key_assignment(&step.sql) else { continue };
@@ -396,23 +418,46 @@ impl Judge<'_> {
             if early != Some(update) && !is_all_kept && !KEY_COLUMNS.into_iter().any(is_own) {
                 continue;
             }
-            let mut steps = self.steps.to_vec();
-            steps[update].sql = sql;
-            let mut judge =
-                Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
-            match judge.judge()?.0 {
-                Verdict::Alike(mut all) => {
-                    all.insert(Allowance::UnchangedKey);
-                    return Ok(Some(Verdict::Alike(all)));
-                }
-                // The difference remains without a later step, and is then judged again.
-                Verdict::Undefined(step) if step > turn => {
-                    return Ok(Some(Verdict::Undefined(step)));
-                }
-                _ => {}
+            if let Some(verdict) = self.judge_with((update, sql), turn, Allowance::UnchangedKey)? {
+                return Ok(Some(verdict));
             }
         }
         Ok(None)
+    }
+
+    /// Verifies an [`Allowance::ShorterWait`] for a DO NOTHING that skips one row and inserts another.
+    /// The step is known to need no wait.
+    fn skips_row(&mut self, at: usize, turn: usize) -> Result<Option<Verdict>> {
+        for sql in with_one_row(&self.steps[at].sql).into_iter().flatten() {
+            if let Some(verdict) = self.judge_with((at, sql), turn, Allowance::ShorterWait)? {
+                return Ok(Some(verdict));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Judges the schedule with another statement at one position. Returns `None` unless that
+    /// removes the difference in `turn`.
+    fn judge_with(
+        &mut self,
+        (at, sql): (usize, String),
+        turn: usize,
+        allowance: Allowance,
+    ) -> Result<Option<Verdict>> {
+        let (ours, defers_checks) = (self.ours, self.defers_checks);
+        let mut steps = self.steps.to_vec();
+        steps[at].sql = sql;
+        let mut judge =
+            Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
+        Ok(match judge.judge()?.0 {
+            Verdict::Alike(mut all) => {
+                all.insert(allowance);
+                Some(Verdict::Alike(all))
+            }
+            // The difference remains without a later step, and is then judged again.
+            Verdict::Undefined(step) if step > turn => Some(Verdict::Undefined(step)),
+            _ => None,
+        })
     }
 
     /// Verifies an [`Allowance::SerialOrder`]. PostgreSQL's concurrent run agrees before `turn`.
@@ -433,14 +478,9 @@ impl Judge<'_> {
             longer.truncate(MAX_ORDERS);
             orders = longer;
         }
-        let is_undone = |steps: &&Vec<usize>| {
-            let mut last = steps.iter().rev().map(|at| (&self.steps[*at].sql, &ours[*at].answer));
-            let end = last.find(|(sql, answer)| answer.is_err() || sql.starts_with("ROLLBACK"));
-            end.is_some_and(|(sql, answer)| answer.is_err() || sql == "ROLLBACK")
-        };
         // READ COMMITTED need not serialize these steps. They have no effect, and PostgreSQL has
         // confirmed their answers.
-        let undone = all.iter().filter(is_undone).flatten().copied();
+        let undone = all.iter().filter(|steps| self.is_undone(steps)).flatten().copied();
         let (confirmed, failed): (BTreeSet<usize>, BTreeSet<usize>) =
             undone.filter(|at| ours[*at].ended < turn).partition(|at| ours[*at].answer.is_ok());
         for order in orders {
@@ -455,6 +495,46 @@ impl Judge<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Returns true if the transaction with these steps does not commit on Meridian.
+    fn is_undone(&self, steps: &[usize]) -> bool {
+        let ours = &self.ours.outcomes;
+        let mut last = steps.iter().rev().map(|at| (&self.steps[*at].sql, &ours[*at].answer));
+        let end = last.find(|(sql, answer)| answer.is_err() || sql.starts_with("ROLLBACK"));
+        end.is_some_and(|(sql, answer)| answer.is_err() || sql == "ROLLBACK")
+    }
+
+    /// Looks for a statement of the `awaited` sessions that an [`Allowance::SerialOrder`] may send
+    /// at the end of `turn`, so that PostgreSQL agrees beyond that turn.
+    fn try_overtaking(
+        &mut self,
+        amendments: &Amendments,
+        awaited: &[usize],
+        turn: usize,
+    ) -> Result<Option<(Amendments, Trace)>> {
+        let mut blocks = transactions(self.steps).unwrap_or_default();
+        blocks.retain(|steps| {
+            awaited.contains(&self.steps[steps[0]].session)
+                && steps[steps.len() - 1] > turn
+                && self.is_undone(steps)
+        });
+        for at in blocks.iter().flat_map(|steps| &steps[1..]).copied() {
+            if self.ours.outcomes[at].ended >= turn || amendments.overtaken.contains(&at) {
+                continue;
+            }
+            let mut amended = amendments.clone();
+            amended.overtaken.insert(at);
+            amended.delay(at, turn);
+            let trace = self.replay(&amended, None)?;
+            // A later race leaves a later step undefined, and this one is then judged again.
+            if trace.race.is_none_or(|step| step > turn)
+                && self.first_difference(&trace).is_none_or(|it| it.0 > turn)
+            {
+                return Ok(Some((amended, trace)));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns true if the plan decides whether a step skips a row before its pause or after it.
@@ -511,6 +591,12 @@ fn without_key_assignment(sql: &str) -> Option<String> {
     let (column, value) = rest.split_once(" = ")?;
     let tail = &value[value.find([' ', ',']).unwrap_or(value.len())..];
     KEY_COLUMNS.contains(&column).then(|| format!("{head} SET rid = t.rid{tail}"))
+}
+
+/// Rewrites a generated DO NOTHING of two rows, once for each row to keep.
+fn with_one_row(sql: &str) -> Option<[String; 2]> {
+    let (head, rows, tail) = two_rows(sql).filter(|_| sql.contains("DO NOTHING"))?;
+    Some(rows.map(|row| format!("{head}VALUES ({row}){tail}")))
 }
 
 fn describe(at: usize, ours: &Outcome, theirs: &Outcome) -> Problem {

@@ -26,6 +26,7 @@ pub(super) mod queue;
 mod stale;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::locality::TableLocality;
@@ -54,6 +55,8 @@ use crate::sinks::Collected;
 const BATCH_ROWS: usize = 1_000;
 /// A check of more deferrable keys than this locks none, so bulk loads do not exhaust locks.
 const MAX_LOCKED_KEYS: usize = 100;
+/// A check of deferrable keys that takes this long may have waited for another writer of a key.
+const SLOW_CHECK: Duration = Duration::from_millis(50);
 /// Attempts of a statement after which a reference that outlasts its action counts as a violation.
 const MAX_ACTION_ATTEMPTS: u32 = 5;
 
@@ -64,6 +67,10 @@ struct Columns {
 }
 
 impl Columns {
+    fn of_index(table: &Arc<TableDescriptor>, index: &IndexDescriptor) -> Columns {
+        Columns { table: table.clone(), ids: index.key.iter().map(|(id, _)| *id).collect() }
+    }
+
     fn all(&self) -> impl Iterator<Item = (&str, SqlType)> {
         let found = self.ids.iter().filter_map(|id| self.table.position(*id));
         found.map(|at| (self.table.columns[at].name.as_str(), self.table.columns[at].ty.base()))
@@ -286,7 +293,11 @@ impl StatementContext<'_> {
                 self.forbid_twice(&table, index, &keys, false).await?;
                 block += 1;
             }
-            let locks = queued.count() <= MAX_LOCKED_KEYS;
+            let keys = match self.open.constraints.has_withdrawn_keys {
+                true => Box::pin(self.without_withdrawn(&table, index, keys)).await?,
+                false => keys,
+            };
+            let locks = !keys.is_empty() && queued.count() <= MAX_LOCKED_KEYS;
             return self.forbid_twice(&table, index, &keys, locks).await;
         }
         let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid).cloned() else {
@@ -695,8 +706,7 @@ impl StatementContext<'_> {
         keys: &[&Key],
         locks: bool,
     ) -> SqlResult<()> {
-        let ids = index.key.iter().map(|(id, _)| *id).collect();
-        let columns = Columns { table: table.clone(), ids };
+        let columns = Columns::of_index(table, index);
         let types = columns.types();
         if locks {
             // The index has no single entry to lock for a key, so this locks their common prefix.
@@ -708,6 +718,7 @@ impl StatementContext<'_> {
         }
         let table = own(table);
         let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
+        let began = self.session.engine.env.clock.monotonic();
         for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && !keys.iter().any(|key| key.iter().any(Datum::is_null))
@@ -740,6 +751,14 @@ impl StatementContext<'_> {
                         .about(object(&columns.table, name)));
                 }
             }
+        }
+        // An awaited writer may have committed above the check's reads, even if only the removal of
+        // its duplicate. That would fail the commit, whereas a statement can still restart.
+        if self.session.engine.env.clock.monotonic().saturating_sub(began) >= SLOW_CHECK
+            && self.open.can_repeat_statement()
+            && !self.open.txn.try_catch_up().await.or_sql()?
+        {
+            return Err(sql_exec::store::restart_error());
         }
         Ok(())
     }
