@@ -100,8 +100,8 @@ pub struct Header {
     pub types: Held,
     /// True if it was created before descriptor version 17 and its definitions are not yet bound.
     pub is_unbound: bool,
-    /// The OIDs of the object, or of its overloads, that precede built-in ones only as the search
-    /// path says. The catalog sets them when the descriptor is written.
+    /// The OIDs of the object, or of its overloads, that are [later](crate::resolve::Age::Later)
+    /// than cluster version 4. The catalog sets them when the descriptor is written.
     pub path_ordered: Vec<u32>,
     /// The allocated OIDs of its defaults, NOT NULL constraints and rule. The catalog sets them too.
     pub subobject_oids: BTreeMap<subobject::Subobject, u32>,

@@ -70,8 +70,8 @@ pub trait CatalogView: Send + Sync {
     fn has_row_digests(&self) -> bool {
         false
     }
-    /// Returns whether the current role lets an earlier object of `owner` hide a built-in one.
-    fn trusts_owner(&self, owner: u32, _name: &str) -> bool {
+    /// Returns whether the current role lets an object of `owner` hide a newer built-in one.
+    fn trusts_owner(&self, owner: u32, _name: &str, _age: resolve::Age) -> bool {
         owner == descriptor::rights::BOOTSTRAP_ROLE
     }
     /// Like [`Self::search_path`], but includes schemas that are missing or that the role may not use.

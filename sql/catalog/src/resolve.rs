@@ -6,6 +6,10 @@
 //! Releases before cluster version 4 let users' objects hide newer built-in ones from anywhere on
 //! the path. An *earlier* object keeps that precedence: it is permanent, and got its name before
 //! the cluster reached that version. It keeps none for a role that distrusts its owner.
+//!
+//! The migrations of programs for those releases still create such objects. So a *later* permanent
+//! object has that precedence too if it belongs to a superuser, or in some cases to the database's
+//! owner. No other role can gain anything by choosing a name.
 
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
@@ -13,13 +17,13 @@ use sql_values::types::{CollationDef, SqlType, UserType};
 
 use crate::descriptor::roles::Roles;
 use crate::descriptor::{Descriptor, Header, collation_name, extension};
-use crate::function::{FunctionRef, ParamType, Registry, newer};
+use crate::function::{Function, FunctionRef, ParamType, Registry, newer};
 use crate::{CatalogView, FoundCollation, system};
 
 /// The schema of the built-in objects that belong to no extension.
 pub const CORE: &str = "pg_catalog";
 
-/// The system views that an earlier relation hides.
+/// The system views that a relation with [precedence](has_precedence) hides.
 pub const NEWER_VIEWS: [&str; 2] = crate::always_installed::VIEWS;
 
 /// Returns whether an unqualified name is looked up in `schema`. As in PostgreSQL, the temporary
@@ -33,7 +37,7 @@ pub fn is_searched(schema: &str, descriptor_name: &str) -> bool {
 /// Returns the schemas in which to look for an unqualified name. The caller skips a relation that
 /// [`is_hidden_relation`] rejects.
 pub fn search_order<'a>(path: &'a [String], name: &'a str) -> impl Iterator<Item = &'a String> {
-    // An earlier relation may be in any schema.
+    // A relation with precedence may be in any schema.
     let is_last = move |schema: &&String| *schema == CORE && NEWER_VIEWS.contains(&name);
     let first = path.iter().filter(move |schema| !is_last(schema) && is_searched(schema, name));
     first.chain(path.iter().filter(is_last))
@@ -50,17 +54,44 @@ fn position(path: &[String], schema: &str) -> usize {
     path.iter().position(|known| known == schema).unwrap_or(path.len())
 }
 
-/// Returns whether the object or overload `oid` of a descriptor is an earlier one for the current
-/// role. Ask last, because the answer can keep a plan out of the cache.
-pub fn is_earlier(catalog: &(impl CatalogView + ?Sized), object: &Header, oid: u32) -> bool {
+/// Whether an object got its name before cluster version 4.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Age {
+    /// It did, so its owner could not choose the name for a built-in object of that version.
+    Earlier,
+    /// It did not.
+    Later,
+}
+
+impl Age {
+    /// Returns the age of the object or overload `oid` of a descriptor.
+    pub fn of(object: &Header, oid: u32) -> Age {
+        if object.path_ordered.contains(&oid) { Age::Later } else { Age::Earlier }
+    }
+}
+
+/// Returns whether the object or overload `oid` of a descriptor hides newer built-in ones from
+/// anywhere on the path. Ask last, because the answer can keep a plan out of the cache.
+pub fn has_precedence(catalog: &(impl CatalogView + ?Sized), object: &Header, oid: u32) -> bool {
     // The name of a group of functions ends with NUL.
     let owner = match object.name.ends_with('\0') {
         true => object.rights.of_routine(oid).owner,
         false => object.rights.own.owner,
     };
     !system::is_temporary_schema(&object.schema)
-        && !object.path_ordered.contains(&oid)
-        && catalog.trusts_owner(owner, &object.name)
+        && catalog.trusts_owner(owner, &object.name, Age::of(object, oid))
+}
+
+/// Like [`has_precedence`], over one built-in function.
+pub fn precedes_function(
+    catalog: &dyn CatalogView,
+    group: &Header,
+    oid: u32,
+    built_in: &Function,
+) -> bool {
+    newer::may_yield(built_in)
+        && (Age::of(group, oid) == Age::Earlier || !newer::yields_only_to_earlier(built_in))
+        && has_precedence(catalog, group, oid)
 }
 
 /// Returns whether all roles accept the earlier objects of `owner`. The database's owner could
@@ -69,8 +100,14 @@ pub fn is_trusted_by_all(roles: &Roles, owner: u32) -> bool {
     roles.authority(owner).may_become(roles.database.owner)
 }
 
-/// Returns whether `caller` accepts an earlier object of any other `owner`. An application often
-/// uses the objects of a separate role, but none of those needs an administrator's name or rights.
+/// Returns whether a later object of `owner` can have precedence, subject to [`is_trusted_by`].
+/// Code guards itself against the database's owner by naming `pg_catalog` in its search path.
+pub fn may_add_precedence(roles: &Roles, owner: u32, path_names_core: bool) -> bool {
+    roles.authority(owner).is_superuser || !path_names_core && is_trusted_by_all(roles, owner)
+}
+
+/// Returns whether `caller` accepts an object of any other `owner`. An application often uses the
+/// objects of a separate role, but none of those needs an administrator's name or rights.
 pub fn is_trusted_by(roles: &Roles, caller: u32, owner: u32, name: &str) -> bool {
     let attributes = |role: u32| {
         roles.role(role).map_or([false; 3], |it| {
@@ -85,7 +122,7 @@ pub fn is_trusted_by(roles: &Roles, caller: u32, owner: u32, name: &str) -> bool
 /// Returns whether a user's object comes before a newer built-in one of the schema `home`.
 fn hides(catalog: &(impl CatalogView + ?Sized), object: &Header, oid: u32, home: &str) -> bool {
     let path = catalog.configured_path();
-    position(path, &object.schema) < position(path, home) || is_earlier(catalog, object, oid)
+    position(path, &object.schema) < position(path, home) || has_precedence(catalog, object, oid)
 }
 
 /// Returns [`Header::path_ordered`] for the descriptor that replaces `old`. A renamed object counts
@@ -204,7 +241,7 @@ pub fn rank_functions(
         let is_replaced = own().any(|(group, routine)| {
             routine.inputs().map(|input| input.ty).eq(function.args.iter().copied())
                 && newer::is_replaceable(function, routine.result)
-                && is_earlier(catalog, group, routine.oid)
+                && precedes_function(catalog, group, routine.oid, function)
         });
         if is_replaced {
             continue;
@@ -252,9 +289,18 @@ pub fn functions(
 
 /// Returns whether a user's function comes before a newer meaning that its name has in
 /// `pg_catalog`, such as SQL/JSON syntax or a cast.
-pub fn function_hides_core(catalog: &dyn CatalogView, schema: Option<&str>, name: &str) -> bool {
-    let is_first =
-        |group: &Descriptor| group.routines().iter().any(|it| hides(catalog, group, it.oid, CORE));
+pub fn function_hides_core(
+    catalog: &dyn CatalogView,
+    schema: Option<&str>,
+    name: &str,
+    only_earlier: bool,
+) -> bool {
+    let is_first = |group: &Descriptor| {
+        group.routines().iter().any(|it| {
+            (!only_earlier || Age::of(group, it.oid) == Age::Earlier)
+                && hides(catalog, group, it.oid, CORE)
+        })
+    };
     catalog.has_routines(schema, name)
         && (schema.is_some()
             || catalog.routines(None, name).is_ok_and(|it| it.iter().any(is_first)))

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::{
     ColumnId, Descriptor, Header, IndexDescriptor, TableDescriptor, TableId,
 };
-use sql_catalog::function::{ParamType, newer};
+use sql_catalog::function::ParamType;
 use sql_catalog::{resolve, system};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
@@ -204,15 +204,15 @@ fn functions_named(ctx: &EvalContext<'_>, schema: Option<&str>, name: &str) -> S
         // As in a call, any schema stands for that of an extension which is built in.
         return Ok(ctx.functions.functions(name).iter().map(|function| function.oid).collect());
     }
-    let is_earlier = |it: &resolve::Overload| {
-        it.group.as_ref().is_some_and(|own| resolve::is_earlier(ctx.catalog, own, it.oid))
-    };
-    if all.iter().any(|it| it.group.is_none()) && all.iter().any(is_earlier) {
-        // Newer built-in functions must not make such a name ambiguous.
-        all.retain(|it| {
-            it.group.is_some() || !ctx.functions.function(it.oid).is_some_and(newer::may_yield)
-        });
-    }
+    // Newer built-in functions must not make the name of a user's function ambiguous.
+    let own: Vec<_> = all.iter().filter_map(|it| Some((it.group.clone()?, it.oid))).collect();
+    all.retain(|it| {
+        let built_in = ctx.functions.function(it.oid).filter(|_| it.group.is_none());
+        !built_in.is_some_and(|built_in| {
+            own.iter()
+                .any(|(group, oid)| resolve::precedes_function(ctx.catalog, group, *oid, built_in))
+        })
+    });
     Ok(all.iter().map(|overload| overload.oid).collect())
 }
 

@@ -48,6 +48,8 @@ pub struct Identity<'a> {
     pub database: &'a str,
     /// Schemas of unqualified names.
     pub search_path: &'a [String],
+    /// The setting `search_path` names `pg_catalog`.
+    pub path_names_core: bool,
     /// The session's temporary schema.
     pub temporary: Option<&'a str>,
     /// How the session reads and writes values.
@@ -480,7 +482,7 @@ impl CatalogView for StatementCatalog<'_> {
         self.catalog.has_row_digests()
     }
 
-    fn trusts_owner(&self, owner: u32, name: &str) -> bool {
+    fn trusts_owner(&self, owner: u32, name: &str, age: resolve::Age) -> bool {
         if owner == BOOTSTRAP_ROLE {
             return true;
         }
@@ -489,12 +491,18 @@ impl CatalogView for StatementCatalog<'_> {
             self.miss(Missing::Id(ROLES));
             return false;
         };
-        if resolve::is_trusted_by_all(roles, owner) {
+        if age == resolve::Age::Earlier && resolve::is_trusted_by_all(roles, owner) {
             return true;
         }
-        // The answer depends on the role, so no other role may use the plan.
+        // The answer depends on the caller and on the owner's present rights, so no other
+        // statement may use the plan.
         self.is_shadowable.store(true, Ordering::Relaxed);
         self.has_passed_over.store(true, Ordering::Relaxed);
+        if age == resolve::Age::Later
+            && !resolve::may_add_precedence(roles, owner, self.identity.path_names_core)
+        {
+            return false;
+        }
         let caller = role_of_name(Some(roles), self.identity.bootstrap, self.identity.user);
         caller.is_some_and(|caller| resolve::is_trusted_by(roles, caller, owner, name))
     }

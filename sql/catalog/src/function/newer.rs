@@ -1,7 +1,7 @@
 //! The built-in functions that some release lacked, so that its users could define their own.
 //!
-//! A user's function from before cluster version 4 keeps the calls that fit it. Bound SQL qualifies
-//! the built-in ones with `pg_ext_core`.
+//! A user's function with [precedence](crate::resolve::has_precedence) keeps the calls that fit it.
+//! Bound SQL qualifies the built-in ones with `pg_ext_core`.
 
 use sql_values::extension::Extension;
 use sql_values::types::{SqlType, geometry, xml};
@@ -127,16 +127,20 @@ pub fn contains(name: &str, oid: u32) -> bool {
     overloads(name).is_some_and(|oids| oids.contains(&oid))
 }
 
+fn is_of_large_objects(name: &str) -> bool {
+    let readers = "lo_close lo_get lo_lseek lo_lseek64 lo_open lo_tell lo_tell64 loread";
+    name.starts_with("lo")
+        && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
+}
+
 /// True for the names of the functions for XML, geometry, large objects and administration.
 pub fn is_added_name(name: &str) -> bool {
-    let readers = "lo_close lo_get lo_lseek lo_lseek64 lo_open lo_tell lo_tell64 loread";
     xml::is_member(name)
         || is_of_version_4(name)
         || ADMINISTRATION.contains(&name)
         || ESTABLISHED.contains(&name)
         || geometry::has_name(name)
-        || name.starts_with("lo")
-            && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
+        || is_of_large_objects(name)
 }
 
 /// True for the names of the functions that cluster version 4 added.
@@ -161,12 +165,18 @@ fn is_added(function: &Function) -> bool {
     contains(name, function.oid) || is_added_name(name) && !ESTABLISHED.contains(&name)
 }
 
-/// Returns whether a built-in function may lose a call to a user's earlier function.
+/// Returns whether a built-in function may lose a call to a user's function with precedence.
 pub fn may_yield(function: &Function) -> bool {
     is_added(function) || is_text_search(function) || Extension::of_oid(function.oid).is_some()
 }
 
-/// Returns whether a user's earlier function with the same arguments and this result type takes
+/// Returns whether only an [earlier](crate::resolve::Age::Earlier) function can have precedence over
+/// a built-in one. Release 0.2.0 already resolved these by the search path.
+pub fn yields_only_to_earlier(function: &Function) -> bool {
+    is_text_search(function) || is_of_large_objects(&function.name)
+}
+
+/// Returns whether a user's function with precedence, the same arguments and this result type takes
 /// the place of a built-in one.
 pub fn is_replaceable(function: &Function, result: ParamType) -> bool {
     // A function that takes a feature's own types cannot be older than the feature.

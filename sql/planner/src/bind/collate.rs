@@ -6,8 +6,10 @@
 //! without a collation are unchanged, except that comparisons of `citext` also use sort keys, and so
 //! do ordering operators if the [database's collation](super::locale) is not bytewise.
 
+use sql_catalog::FoundCollation;
 use sql_catalog::function::{Body, Function, FunctionRef, ParamType};
-use sql_parse::name;
+use sql_catalog::resolve::{Age, CORE};
+use sql_parse::{Name, name};
 use sql_plan::Expr;
 use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -169,7 +171,7 @@ impl Binder<'_> {
             return Err(sql_parse::not_collatable(value.ty()).at_if(name.position));
         }
         name.within(self.resolver.catalog.database())?;
-        let found = self.resolver.catalog.collation(name.schema.as_deref(), &name.name)?;
+        let found = self.named_collation(&name)?;
         let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
         if let Some(made) = made {
             self.resolver.depend(&made);
@@ -178,6 +180,23 @@ impl Binder<'_> {
             self.origin.record_newer_write();
         }
         with_collation(value, Some(Derivation::Explicit(collation.handle())))
+    }
+
+    /// Looks up the collation of a COLLATE clause.
+    pub(super) fn named_collation(&self, name: &Name) -> SqlResult<Option<FoundCollation>> {
+        let catalog = self.resolver.catalog;
+        match catalog.collation(name.schema.as_deref(), &name.name)? {
+            // Bound SQL names a user's collation by its ID, so this one came after the definition.
+            Some((_, Some(own)))
+                if name.schema.is_none()
+                    && self.origin.is_in_bound_sql()
+                    && Age::of(&own, own.id.0) == Age::Later
+                    && CollationDef::newer(&name.name).is_some() =>
+            {
+                catalog.collation(Some(CORE), &name.name)
+            }
+            found => Ok(found),
+        }
     }
 
     /// Reads `'…' COLLATE name` as an array if the context calls for one. The constant has no type

@@ -243,8 +243,7 @@ impl Binder<'_> {
         match expr {
             ast::Expr::Collate { collation, .. } => {
                 let name = name::object(collation, &self.origin.source_map)?;
-                let found = self.resolver.catalog.collation(name.schema.as_deref(), &name.name)?;
-                if let Some((_, Some(found))) = found {
+                if let Some((_, Some(found))) = self.named_collation(&name)? {
                     self.origin.record_object(name.position, &found);
                 }
             }
@@ -422,9 +421,12 @@ impl Origin {
     }
 
     /// True if the current text is bound SQL or an internal query.
-    pub(crate) fn is_in_bound_sql(&mut self) -> bool {
+    pub(crate) fn is_in_bound_sql(&self) -> bool {
         !self.source_map.is_written
-            || self.recorder().is_some_and(|it| matches!(it.reading, ConstantMode::Stored(_)))
+            || self.recorder.as_deref().is_some_and(|it| {
+                Arc::ptr_eq(&it.source_map, &self.source_map)
+                    && matches!(it.reading, ConstantMode::Stored(_))
+            })
     }
 
     fn record(&mut self, position: Option<u32>, resolution: impl FnOnce() -> Resolution) {

@@ -94,7 +94,9 @@ pub(super) fn has_built_in_arguments(resolver: &Resolver<'_>, callee: &Callee) -
         && resolver.functions.argument_names(&callee.name).is_some();
     match is_newer || callee.name == RESET_STATEMENTS {
         true if schema.and_then(Provider::parse).is_some() || callee.is_built_in => true,
-        true if resolve::function_hides_core(resolver.catalog, schema, &callee.name) => false,
+        true if resolve::function_hides_core(resolver.catalog, schema, &callee.name, false) => {
+            false
+        }
         _ => !callee.is_elsewhere(),
     }
 }

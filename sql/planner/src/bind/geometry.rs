@@ -33,7 +33,7 @@ pub(super) fn type_called(
     let is_exact = |own: &FunctionRef| *own.args == [ParamType::Exact(from.base())];
     if !callee.is_built_in
         && resolver.catalog.has_routines(schema, &callee.name)
-        && (resolve::function_hides_core(resolver.catalog, schema, &callee.name)
+        && (resolve::function_hides_core(resolver.catalog, schema, &callee.name, false)
             || user_functions(resolver, callee)?.iter().any(is_exact))
     {
         return Ok(None);

@@ -71,7 +71,10 @@ impl Binder<'_> {
     /// Returns whether a user's function comes before the syntax or cast that a call could mean.
     pub(super) fn has_leading_rival(&self, callee: &Callee) -> bool {
         let (catalog, schema) = (self.resolver.catalog, callee.schema.as_deref());
-        !callee.is_built_in && resolve::function_hides_core(catalog, schema, &callee.name)
+        // Bound SQL names a later function by its ID, so a bare name there never means one.
+        let only_earlier = self.origin.is_in_bound_sql();
+        !callee.is_built_in
+            && resolve::function_hides_core(catalog, schema, &callee.name, only_earlier)
     }
 
     /// Returns the candidates for a call. Of two with the same parameter types, the first wins.
@@ -193,7 +196,7 @@ fn competitors(
         let own = user_functions(resolver, callee)?;
         // Earlier releases looked on the search path for a function that `pg_catalog` lacks.
         let groups = callee.is_built_in.then(|| catalog.routines(schema, name)).transpose()?;
-        return Ok(groups.map(|groups| earlier(resolver, &own, &groups)).unwrap_or(own));
+        return Ok(groups.map(|groups| preceding(resolver, &own, &groups, true)).unwrap_or(own));
     }
     if callee.is_built_in || schema.and_then(Provider::parse).is_some() {
         return Ok(provided);
@@ -217,49 +220,57 @@ fn competitors(
     }
     let (groups, mut own) = (catalog.routines(schema, name)?, user_functions(resolver, callee)?);
     let may_yield = provided.iter().any(|function| newer::may_yield(function));
-    let earlier = if may_yield { earlier(resolver, &own, &groups) } else { Vec::new() };
+    let only_earlier = is_bound || provided.iter().any(|it| newer::yields_only_to_earlier(it));
+    let first =
+        if may_yield { preceding(resolver, &own, &groups, only_earlier) } else { Vec::new() };
     if is_bound && best(resolver, &provided, call).is_some() {
         // Only a definition that is older than the built-in function means a user's by a bare name.
-        own.clone_from(&earlier);
+        if first.is_empty() {
+            return Ok(provided);
+        }
+        own.clone_from(&first);
     }
     if schema.is_some() && best(resolver, &own, call).is_some() {
         // The functions of `pg_catalog` are only the fallback in another schema.
         provided.retain(|function| Extension::of_oid(function.oid).is_some());
     }
-    let provided = without_newer(resolver, provided, earlier, call);
+    let provided = without_newer(resolver, provided, first, call);
     ranked(resolver, &provided, own, &groups)
 }
 
-/// Returns those of the users' functions that predate the upgrade.
-fn earlier(
+/// Returns those of the users' functions that have precedence over newer built-in ones.
+fn preceding(
     resolver: &Resolver<'_>,
     own: &[FunctionRef],
     groups: &[Descriptor],
+    only_earlier: bool,
 ) -> Vec<FunctionRef> {
-    let is_earlier = |oid: u32| {
+    let has_precedence = |oid: u32| {
         groups.iter().any(|group| {
-            group.routine(oid).is_some() && resolve::is_earlier(resolver.catalog, group, oid)
+            group.routine(oid).is_some()
+                && (!only_earlier || resolve::Age::of(group, oid) == resolve::Age::Earlier)
+                && resolve::has_precedence(resolver.catalog, group, oid)
         })
     };
-    own.iter().filter(|function| is_earlier(function.oid)).cloned().collect()
+    own.iter().filter(|function| has_precedence(function.oid)).cloned().collect()
 }
 
-/// Removes the [newer] functions if the call meant one of the `earlier` before they existed.
+/// Removes the [newer] functions if the call meant one of `first` before they existed.
 fn without_newer(
     resolver: &Resolver<'_>,
     provided: Vec<FunctionRef>,
-    mut earlier: Vec<FunctionRef>,
+    mut first: Vec<FunctionRef>,
     call: Signature<'_>,
 ) -> Vec<FunctionRef> {
     if !provided.iter().any(|function| newer::contains(&function.name, function.oid)) {
         // The other newer functions came with their types, which nothing older can use.
         let is_new = |param: &ParamType| matches!(param, ParamType::Exact(ty) if is_recent(*ty));
         let is_old_call = !call.types.iter().any(|ty| is_recent(*ty));
-        earlier.retain(|it| is_old_call && !it.args.iter().chain([&it.result]).any(is_new));
+        first.retain(|it| is_old_call && !it.args.iter().chain([&it.result]).any(is_new));
     }
     let mut older = provided.clone();
     older.retain(|it| !newer::may_yield(it) || Extension::of_oid(it.oid).is_some());
-    let meant = best(resolver, &[older.as_slice(), &earlier].concat(), call);
+    let meant = best(resolver, &[older.as_slice(), &first].concat(), call);
     if meant.is_some_and(|function| origin(&function).is_some()) { older } else { provided }
 }
 

@@ -231,6 +231,7 @@ impl SessionContext<'_> {
             bootstrap: self.identity.connected.bootstrap_name(),
             database: self.database,
             search_path: &present.search_path,
+            path_names_core: present.path_names_core,
             temporary: present.temporary.as_deref(),
             time_zone: &present.time_zone,
             style: present.style,
