@@ -194,6 +194,15 @@ pub fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
+/// Returns the least and the greatest of some keys.
+pub fn bounds<'k>(keys: impl Iterator<Item = &'k Bytes>) -> Option<(&'k Bytes, &'k Bytes)> {
+    keys.fold(None, |bounds, key| match bounds {
+        Some((low, high)) if key > high => Some((low, key)),
+        Some((low, high)) => Some((low.min(key), high)),
+        None => Some((key, key)),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

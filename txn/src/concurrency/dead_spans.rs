@@ -117,15 +117,16 @@ impl DeadSpans {
     }
 
     /// Removes written keys from the dead spans.
-    pub fn revive<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
+    pub fn revive<'k>(&self, keys: impl Iterator<Item = &'k Bytes> + Clone) {
         let spans = self.spans();
-        if spans.is_empty() {
+        let meets = |(low, high): (&Bytes, &Bytes)| {
+            let before = spans.range::<Bytes, _>(..=high).next_back();
+            before.is_some_and(|(_, dead)| dead.end > *low)
+        };
+        if spans.is_empty() || !keys::bounds(keys.clone()).is_some_and(meets) {
             return;
         }
-        let is_dead = |key: &&Bytes| {
-            let before = spans.range::<Bytes, _>(..=*key).next_back();
-            before.is_some_and(|(_, dead)| dead.end > **key)
-        };
+        let is_dead = |key: &&Bytes| meets((key, key));
         // The caller's latches keep the other keys out of new spans (DEAD-SPANS-2).
         let dead: Vec<&Bytes> = keys.filter(is_dead).collect();
         drop(spans);

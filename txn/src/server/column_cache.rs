@@ -286,6 +286,12 @@ impl State {
         (*key < entry.end).then_some(start)
     }
 
+    /// Returns true if a chunk has a key between two inclusive bounds.
+    fn meets(&self, (low, high): (&Bytes, &Bytes)) -> bool {
+        let last = self.by_start.range::<Bytes, _>(..=high).next_back();
+        last.is_some_and(|(_, entry)| *low < entry.end)
+    }
+
     /// Iterates over the adjacent chunks from the one that contains `start`, while they have all
     /// that a scan wants.
     fn run<'s>(
@@ -606,7 +612,10 @@ impl ColumnCache {
                 break;
             }
             // The batch's latches keep scans from registering a chunk over its keys.
-            if !some.iter().any(|op| is_write(op) && state.start_of(&op.key).is_some()) {
+            let mut written = some.iter().filter(|op| is_write(op)).map(|op| &op.key);
+            if !kv::keys::bounds(written.clone()).is_some_and(|bounds| state.meets(bounds))
+                || !written.any(|key| state.meets((key, key)))
+            {
                 continue;
             }
             drop(state);
