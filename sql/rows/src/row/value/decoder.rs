@@ -28,11 +28,22 @@ impl RowDecoder {
     /// Appends the columns of a stored row to `out`.
     pub fn append(&self, bytes: &[u8], out: &mut Vec<Datum>) -> SqlResult<()> {
         let start = out.len();
-        out.extend(self.columns.iter().map(|(_, missing)| missing.clone()));
+        // Writing each datum in place is much faster than moving it there, which stalls the processor.
+        for (_, missing) in &self.columns {
+            match missing {
+                Datum::Null => out.push(Datum::Null),
+                missing => out.push(missing.clone()),
+            }
+        }
         let row = &mut out[start..];
         let wanted = Projection { columns: &self.stored, twice: self.twice, mask: self.mask };
         wanted.each(bytes, &mut |at, value| {
-            row[at] = decoded(value, self.is_widened, || self.columns[at].0)?;
+            match (value.0.first(), value.integer()) {
+                (Some(&INT8), Some(number)) => row[at] = Datum::Int8(number),
+                (Some(&TIMESTAMP), Some(micros)) => row[at] = Datum::Timestamp(micros),
+                (Some(&TIMESTAMPTZ), Some(micros)) => row[at] = Datum::TimestampTz(micros),
+                _ => row[at] = decoded(value, self.is_widened, || self.columns[at].0)?,
+            }
             Ok(())
         })
     }
