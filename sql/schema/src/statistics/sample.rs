@@ -76,7 +76,7 @@ impl<'a> Sampler<'a> {
             unread: Some(row::index_span(table.place(), table.primary_id())),
             page_rows: FIRST_PAGE_ROWS,
             rows: 0,
-            decoded: 0,
+            sampled: 0,
             bytes: 0,
             kept: BTreeMap::new(),
             hash_limit: u64::MAX,
@@ -107,11 +107,14 @@ struct SampledRow {
     values: Row,
     /// The positions and widths of the wide values, in ascending order.
     wide: Vec<(usize, usize)>,
+    /// A short row stays in this form until the scan ends, because most leave the sample before then.
+    stored: Option<Box<[u8]>>,
 }
 
 impl SampledRow {
     fn bytes(&self) -> usize {
-        2 * size_of::<Self>() + row_bytes(&self.values) + size_of_val(self.wide.as_slice())
+        let stored = self.stored.as_ref().map_or(0, |stored| stored.len());
+        2 * size_of::<Self>() + row_bytes(&self.values) + size_of_val(self.wide.as_slice()) + stored
     }
 }
 
@@ -124,7 +127,7 @@ pub(super) struct Sample<'a> {
     /// The number of rows read so far.
     pub(super) rows: u64,
     /// How many of them have been in the sample.
-    decoded: u64,
+    sampled: u64,
     bytes: u64,
     /// Every row read whose hash is below `hash_limit`.
     kept: BTreeMap<u64, SampledRow>,
@@ -287,6 +290,32 @@ impl Sample<'_> {
     }
 
     fn keep(&mut self, hash: u64, encoded: &[u8]) -> SqlResult<()> {
+        self.sampled += 1;
+        let (number, values, wide) = (self.sampled, Row::new(), Vec::new());
+        let row = match encoded.len() <= MAX_VALUE_BYTES && self.expressions.is_empty() {
+            true => SampledRow { number, values, wide, stored: Some(encoded.into()) },
+            false => self.decode(number, encoded)?,
+        };
+        self.insert(hash, row)
+    }
+
+    /// Decodes the rows that are still stored. That takes memory, so the sample may shrink.
+    async fn decode_stored(&mut self) -> SqlResult<()> {
+        let mut next = 0;
+        while let Some((&hash, row)) = self.kept.range(next..).find(|(_, it)| it.stored.is_some()) {
+            let decoded = self.decode(row.number, row.stored.as_deref().unwrap_or_default())?;
+            self.held.shrink(row.bytes());
+            self.insert(hash, decoded)?;
+            next = hash;
+            self.sampler.interrupt.spend(1)?;
+            if self.sampler.interrupt.is_due() {
+                self.sampler.interrupt.give_way().await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn decode(&self, number: u64, encoded: &[u8]) -> SqlResult<SampledRow> {
         let mut values = row::decode_row(self.table, &row::without_large(encoded)?)?;
         let large = row::references(encoded)?;
         for (_, expression) in &self.expressions {
@@ -294,8 +323,7 @@ impl Sample<'_> {
             let value = expression.evaluate(&values);
             values.push(value);
         }
-        self.decoded += 1;
-        let mut row = SampledRow { number: self.decoded, values, wide: Vec::new() };
+        let mut row = SampledRow { number, values, wide: Vec::new(), stored: None };
         for (at, value) in row.values.iter_mut().enumerate() {
             let stored = self.table.columns.get(at).map(|it| self.table.layout.stored(it.id));
             let reference = large.iter().find(|it| Some(it.column) == stored);
@@ -309,6 +337,10 @@ impl Sample<'_> {
                 }
             }
         }
+        Ok(row)
+    }
+
+    fn insert(&mut self, hash: u64, row: SampledRow) -> SqlResult<()> {
         self.held.grow(row.bytes())?;
         self.kept.insert(hash, row);
         while self.is_too_large()
@@ -327,7 +359,8 @@ impl Sample<'_> {
     }
 
     /// Computes the statistics of the rows read.
-    pub(super) async fn finish(self) -> SqlResult<Record> {
+    pub(super) async fn finish(mut self) -> SqlResult<Record> {
+        self.decode_stored().await?;
         let mut columns = Vec::new();
         let count = self.table.columns.len() + self.expressions.len();
         let mut in_order: Vec<&SampledRow> = self.kept.values().collect();
