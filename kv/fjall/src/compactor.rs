@@ -5,7 +5,7 @@
 //! compactions would poison the database. Here it only delays compactions until it is repaired.
 //!
 //! Each ingestion adds two tables that overlap most of level 1. During a bulk load, the threads
-//! therefore wait for four times as many tables, and merge them into a level of their own if they
+//! therefore wait for more tables, and merge them into a level of their own if they
 //! can (`tiers`).
 //!
 //! HAZARD: with debug assertions, lsm-tree 3.1.10 panics if its leveled strategy picks a level above
@@ -34,6 +34,9 @@ use crate::tiers::Shape;
 
 /// Tables in level 0 that start a compaction.
 const L0_TABLES: u8 = 4;
+/// Replaces that number during a bulk load. As many again fit below [`L0_RUNS_CONGESTED`], so the load
+/// goes on while these are merged.
+const L0_TABLES_BULK: u8 = 10;
 /// Runs in level 0 at which bulk writers wait.
 const L0_RUNS_CONGESTED: usize = 21;
 /// A bulk load counts as finished this long after its last ingestion.
@@ -233,7 +236,7 @@ impl Shared {
     fn compact(&self) -> fjall::Result<bool> {
         let last = *self.last_ingestion.lock().expect("lock poisoned");
         let is_bulk = last.is_some_and(|last| last.elapsed() < BULK_PAUSE);
-        let tables = if is_bulk { 4 * L0_TABLES } else { L0_TABLES };
+        let tables = if is_bulk { L0_TABLES_BULK } else { L0_TABLES };
         let tree = &self.space.tree;
         let before = tree.current_version().id();
         if !self.add_top(tables)? {
