@@ -10,6 +10,7 @@ use crate::tasks::{self, GROUPS};
 /// The tasks that no step runs, with the reasons. CI is responsible for the group `Checks`.
 const EXEMPT_TASKS: &[(&str, &str)] = &[
     ("backup-s3", "part of `processes`"),
+    ("bench", "`figures` runs its cases, those with large data too"),
     ("postgres-exporter", "part of `processes`"),
     ("prometheus", "part of `processes`"),
     ("terminal", "part of `processes`"),

@@ -65,7 +65,6 @@ const PROCESSES: &[Files] = &[PRODUCT, "cli/tests cli/packaging/monitoring"];
 const CONFORMANCE: &[Files] = &[PRODUCT, "sql/conformance"];
 const PREVIOUS: Files =
     "xtask/accepted-failures.tsv xtask/src/release/builds.rs xtask/src/release/previous_tests*";
-const LARGE_DATA: &[Files] = &[PRODUCT, "xtask/src/bench*"];
 const PROCESS_TOOLS: &str =
     "psql haproxy localedef tmux less rclone prometheus prometheus-postgres-exporter";
 const SUITES: &[Files] = &[PRODUCT, "cli/clients/suites xtask/src/suites"];
@@ -150,8 +149,6 @@ pub(super) const STEPS: &[Step] = &[
     step("large-range", Alone, PROCESSES, "", &["large-range"]),
     step("install", Alone, &[PRODUCT, "xtask/src/release/readme.rs"], "", &["check-install"]),
     step("readme", Alone, &[EVERYTHING], "", &["check-readme"]),
-    step("five-million", Alone, LARGE_DATA, "micromamba psql", &["bench five-million"]),
-    step("beyond-memory", Alone, LARGE_DATA, "psql", &["bench beyond-memory"]),
     step("figures", Alone, &[PRODUCT, "xtask/src/bench* xtask/src/figures* cli/benches/regions"], "micromamba psql", &["figures"]),
 ];
 
