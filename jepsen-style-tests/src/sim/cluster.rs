@@ -238,7 +238,7 @@ impl Cluster {
         let life = hosts.iter().find(|host| host.id == id)?.life.as_ref()?;
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         let server = life.server.clone();
-        let serve = async move { server.serve(far).await };
+        let serve = async move { Box::pin(server.serve(far)).await };
         life.scope.spawn("sql", Box::pin(serve));
         Some(near)
     }

@@ -58,7 +58,7 @@ async fn value(client: &mut Client, query: &str) -> String {
 fn dial(server: &Arc<Server<impl SessionFactory>>) -> Client {
     let (near, far) = tokio::io::duplex(PIPE);
     let server = server.clone();
-    let serve = async move { server.serve(far).await };
+    let serve = async move { Box::pin(server.serve(far)).await };
     ScopeHandle::new(None).spawn("connection", Box::pin(serve));
     Client::new(near)
 }

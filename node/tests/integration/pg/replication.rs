@@ -15,7 +15,7 @@ const START: &str = "START_REPLICATION SLOT s LOGICAL 0/0 (\"include-xids\" '0')
 async fn connect(server: &Arc<Server<Sessions>>, replication: &str) -> Client {
     let (near, far) = tokio::io::duplex(4 << 10);
     let server = server.clone();
-    tokio::spawn(async move { server.serve(far).await });
+    tokio::spawn(async move { Box::pin(server.serve(far)).await });
     let mut client = Client::new(near);
     let startup = format!("\0\x03\0\0user\0root\0replication\0{replication}\0\0");
     client.send_startup(startup.as_bytes()).await;
