@@ -20,6 +20,8 @@ const SEQUENCE_KEY: u8 = 3 << 3;
 const VALUE_KEY: u8 = (4 << 3) | 2;
 /// Beyond this many locks, an intent drops those that an earlier one covers.
 const MAX_LOCKS: usize = 16;
+/// The number of a lock that lasts as long as its intent has a write.
+pub(crate) const OF_WRITES: u32 = u32::MAX;
 
 /// An earlier write of the same transaction to the same key.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -116,7 +118,10 @@ impl Intent {
         self.locks.retain(|lock| !(numbers.first..=numbers.last).contains(&lock.number));
         self.history.retain(|write| !is_undone(write.sequence));
         if is_undone(self.sequence) {
-            let Some(last) = self.history.pop() else { return false };
+            let Some(last) = self.history.pop() else {
+                self.locks.retain(|lock| lock.number != OF_WRITES);
+                return false;
+            };
             (self.sequence, self.value) = (last.sequence, last.value);
         }
         true

@@ -38,7 +38,7 @@ use super::ServerState;
 use super::evaluation::{Effect, Evaluation, Stop};
 use crate::api::{HeldLock, NumberedLock, TxnMeta};
 use crate::concurrency::LatchSpan;
-use crate::mvcc::intent::ReplacedLocks;
+use crate::mvcc::intent::{OF_WRITES, ReplacedLocks};
 use crate::mvcc::{Intent, lock};
 use crate::sync::{ShardedLock, ShardedLockWriteGuard};
 
@@ -212,11 +212,13 @@ impl Evaluation<'_> {
         // Number zero only reserves the key for a waiting batch, and says nothing about the write.
         locks.retain(|lock| lock.number > 0);
         let mut known = locks.iter().chain(own.into_iter().flat_map(|own| &own.locks));
-        if let Some(HeldLock { strength, .. }) = named
+        if let Some(HeldLock { strength, since, .. }) = named
             && known.all(|lock| lock.strength > strength)
         {
-            // The lock was lost together with its number, so no rollback may release it.
-            locks.push(NumberedLock { number: 0, strength });
+            // A checked lock was lost together with its number, so no rollback may release it. An
+            // unchecked one only gives the write its strength (ISOLATION-6).
+            let number = if since == u64::MAX { OF_WRITES } else { 0 };
+            locks.push(NumberedLock { number, strength });
         }
         Ok(ReplacedLocks { locks, held_since })
     }
