@@ -435,6 +435,7 @@ impl Txn {
         // no request for a stronger lock.
         let is_new = !has_row && strength == LockStrength::NoKeyUpdate;
         self.locks.note_granted(key, if is_new { LockStrength::Update } else { strength });
+        self.locks.note_new(key, is_new);
         self.note_locked_row(key, lock.filter(|_| has_row));
         // The refresh checks FOR KEY SHARE (ISOLATION-5), and a single node loses no lock.
         if has_row

@@ -251,7 +251,12 @@ impl Txn {
 
     /// If `lock` is FOR UPDATE, makes the row's write wait with that strength (ISOLATION-6).
     pub(super) fn lock_at_write(&mut self, key: &[u8], lock: RowLock) {
-        if lock.strength == LockStrength::Update && self.version().is_active(Gate::AsyncLocks) {
+        // No other transaction can reference a new row. Its leaseholder has granted a weaker lock, and
+        // would take this one for a lost lock, which no rollback releases.
+        if lock.strength == LockStrength::Update
+            && self.version().is_active(Gate::AsyncLocks)
+            && !self.locks.is_new(key)
+        {
             self.locks.exclusive.insert(Bytes::copy_from_slice(key));
         }
     }

@@ -39,9 +39,15 @@ pub(super) struct KeyNumbers {
     requested: LockNumbers,
     /// The first grant of each strength, strongest first, or zero.
     granted: [u32; 4],
+    /// The key had no row at its last locking read.
+    is_new: bool,
 }
 
 impl KeyNumbers {
+    fn new(requested: LockNumbers, granted: [u32; 4]) -> Self {
+        KeyNumbers { requested, granted, is_new: false }
+    }
+
     /// Returns the number of the first grant that has at least this strength.
     fn of(&self, strength: LockStrength) -> Option<u32> {
         self.granted[..=strength as usize].iter().copied().filter(|number| *number > 0).min()
@@ -109,7 +115,7 @@ impl HeldLocks {
     /// Lists a request for a lock, unless an earlier grant covers it.
     pub(super) fn add(&mut self, key: Bytes, strength: LockStrength) {
         let requested = LockNumbers { first: self.numbers.current, last: self.numbers.current };
-        let numbers = self.keys.entry(key).or_insert(KeyNumbers { requested, granted: [0; 4] });
+        let numbers = self.keys.entry(key).or_insert(KeyNumbers::new(requested, [0; 4]));
         if numbers.of(strength).is_none() {
             numbers.requested.last = requested.last;
         }
@@ -121,6 +127,18 @@ impl HeldLocks {
             numbers.granted[strength as usize] = self.numbers.current;
             numbers.requested.last = self.numbers.current;
         }
+    }
+
+    /// Notes whether a listed key was locked for an insert.
+    pub(super) fn note_new(&mut self, key: &[u8], is_new: bool) {
+        if let Some(numbers) = self.keys.get_mut(key) {
+            numbers.is_new = is_new;
+        }
+    }
+
+    /// True if only this transaction can have given the key a row.
+    pub(super) fn is_new(&self, key: &[u8]) -> bool {
+        self.keys.get(key).is_some_and(|numbers| numbers.is_new)
     }
 
     /// Returns whether the key is listed with a grant of at least this strength.
@@ -181,7 +199,7 @@ impl HeldLocks {
     /// Takes the locks out of a loan.
     pub(super) fn import(&mut self, loan: &mut Loan) {
         let own = |LentLock { key, requested, granted }| {
-            (key, KeyNumbers { requested, granted: granted.try_into().unwrap_or([0; 4]) })
+            (key, KeyNumbers::new(requested, granted.try_into().unwrap_or([0; 4])))
         };
         self.keys = loan.locks.drain(..).map(own).collect();
         (self.kept, self.exclusive) =
@@ -198,7 +216,7 @@ impl HeldLocks {
     /// Lists the keys that a borrower may have locked, without counting on those locks.
     pub(super) fn note_lent(&mut self, loan: &Loan) {
         for LentLock { key, requested, .. } in &loan.locks {
-            let unknown = KeyNumbers { requested: *requested, granted: [0; 4] };
+            let unknown = KeyNumbers::new(*requested, [0; 4]);
             self.keys.entry(key.clone()).or_insert(unknown).requested = *requested;
         }
         self.numbers.continue_at(loan.lock_number);
