@@ -21,7 +21,9 @@ use sql_schema::level::{Level, agree_outside_strings};
 use sql_schema::links;
 use sql_schema::store::concurrent_change;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
-use sql_values::error::{SqlError, SqlResult};
+use sql_statement::context::nested::is_utility;
+use sql_statement::context::routines::{arguments_of, query_of, statements_of};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Field, SqlType, TextFormat, UserType};
 use txn::db::Txn;
 
@@ -47,12 +49,12 @@ fn check_gate(txn: &Txn, bound: &BoundDefinition) -> SqlResult<()> {
         is_newer |= FUNCTIONS.contains(&label.trim_matches('"'));
         None
     });
-    let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
     if is_newer { Err(SqlError::new(state, closed.to_string())) } else { Ok(()) }
 }
 
 fn check_argument_names(txn: &Txn, bound: &BoundDefinition) -> SqlResult<()> {
-    let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
     match txn.version().require(txn::version::Gate::Definitions4) {
         Err(closed) if bound.has_added_names => Err(SqlError::new(state, closed.to_string())),
         _ => Ok(()),
@@ -152,6 +154,7 @@ pub(crate) async fn view(
 
 /// Binds the SQL-standard body of a new function. A body stays as written if it is polymorphic, or
 /// if `check_function_bodies` is off and it names missing objects, as in an earlier release's dump.
+/// Fails with 0A000 for any other body that bound SQL cannot express.
 pub(crate) async fn body(
     cx: &mut CatalogEditor<'_>,
     name: &str,
@@ -160,19 +163,49 @@ pub(crate) async fn body(
     let (reading, written) = (session_reading(cx), &*routine);
     let bound = cx.bind_with(&[], |env| bind::bind_body(name, written, &reading, None, env)).await;
     let bound = match bound {
-        Err(error) if is_permanent(&error) => return Ok(()),
+        Err(error) if is_permanent(&error) => {
+            // As written, the body would follow its caller's search path, even under SECURITY DEFINER.
+            let is_refused = error.state == SqlState::FEATURE_NOT_SUPPORTED
+                && Box::pin(body_resolves(cx, name, written)).await?;
+            return if is_refused { Err(SqlError { position: None, ..error }) } else { Ok(()) };
+        }
         bound => bound?,
     };
     check_argument_names(&cx.open.txn, &bound)?;
     if bound.has_newer_writes {
         let gate = cx.open.txn.version().require(txn::version::Gate::NewerSql);
-        let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+        let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         gate.map_err(|closed| SqlError::new(state, closed.to_string()))?;
     }
     Box::pin(type_users::keep_labels(&mut Catalog::of(cx), &bound.constant_types)).await?;
     cx.check_definition(&bound.required_privileges, false).await?;
     (routine.text, routine.is_bound) = (bound.text, true);
     Ok(())
+}
+
+/// True if a function is not polymorphic, and its statements would bind in a call from this session.
+async fn body_resolves(
+    cx: &mut CatalogEditor<'_>,
+    name: &str,
+    routine: &RoutineDescriptor,
+) -> SqlResult<bool> {
+    let mut types = Vec::new();
+    for input in routine.inputs() {
+        let ParamType::Exact(ty) = input.ty else { return Ok(false) };
+        types.push(ty);
+    }
+    let statements = statements_of(routine)?;
+    let bind_all = |env: &bind::Environment<'_>| {
+        let mut queries = statements.iter().filter(|statement| !is_utility(statement));
+        queries.try_for_each(|statement| bind::bind(query_of(statement)?, env).map(drop))
+    };
+    let before = cx.arguments.replace(arguments_of(name, routine));
+    let bound = cx.bind_with(&types, bind_all).await;
+    cx.arguments = before;
+    match bound {
+        Err(error) if is_permanent(&error) => Ok(false),
+        bound => bound.map(|()| true),
+    }
 }
 
 fn set_query(view: &mut ViewDescriptor, bound: BoundDefinition) {
