@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use sql_system::settings::{Change, Settings};
+use sql_system::settings::{Change, Settings, cluster};
 use sql_values::error::SqlResult;
 
 fn settings() -> Settings {
@@ -49,4 +49,17 @@ fn the_search_path_begins_with_the_system() {
     assert_eq!(*settings.present().search_path, ["pg_catalog", "public"]);
     settings.set_schema_of_user(Some(true));
     assert_eq!(*settings.present().search_path, ["pg_catalog", "ann", "public"]);
+}
+
+#[test]
+fn a_cluster_setting_accepts_the_value_that_it_shows() {
+    for (given, shown) in [("0s", "0"), ("90m", "90min")] {
+        for text in [given, shown] {
+            let (_, stored) = cluster::validate("scrub.period", Some(text)).unwrap();
+            assert_eq!(stored.unwrap(), shown);
+        }
+    }
+    for (name, text) in [("scrub.period", "1"), ("gc.age", "0")] {
+        assert_eq!(cluster::validate(name, Some(text)).unwrap_err().state.as_str(), "22023");
+    }
 }

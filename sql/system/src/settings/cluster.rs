@@ -163,8 +163,8 @@ pub fn validate(name: &str, value: Option<&str>) -> SqlResult<(String, Option<St
     let key = canonical(def.name);
     let checked = value.map(|text| match (node_setting(&key), def.kind) {
         (None, _) => super::check(&key, text, None),
-        // A bare number of bytes would silently count as kilobytes.
-        (_, Kind::Amount(unit, _)) if text.trim().parse::<f64>().is_ok() => {
+        // A bare number of bytes would silently count as kilobytes. SHOW prints zero without a unit.
+        (_, Kind::Amount(unit, _)) if text.trim().parse::<f64>().is_ok_and(|bare| bare != 0.0) => {
             let text = format!("parameter \"{key}\" requires a unit");
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text).hint(unit.hint()))
         }
