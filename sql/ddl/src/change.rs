@@ -62,10 +62,6 @@ pub(crate) async fn check_size(cx: &mut CatalogEditor<'_>, change: &Ddl) -> SqlR
     let name = match change {
         Ddl::CreateIndex(create) => &create.table,
         Ddl::AlterTable(alter) if alter.actions.iter().any(grows) => &alter.name,
-        // It may copy a template.
-        Ddl::CreateDatabase(_) => {
-            return engine.limits.check_size(&[Tenant::Role(cx.current_role.role)], false).await;
-        }
         _ => return Ok(()),
     };
     let Some(table) = cx.find_table(name).await? else { return Ok(()) };

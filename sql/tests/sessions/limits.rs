@@ -411,6 +411,42 @@ async fn the_size_limit_of_a_role_covers_its_tables_in_all_databases_and_on_all_
 }
 
 #[tokio::test(start_paused = true)]
+async fn copies_of_tables_and_databases_obey_the_limits() {
+    let (node, mut root) = node(256 * MIB).await;
+    ok(&mut root, "alter role ann createdb").await;
+    ok(&mut root, "create database shop owner ann").await;
+    let mut ann = connect(&node, "ann", "shop").await;
+    ok(&mut ann, &format!("create table t (k int primary key, v text); {FILL}")).await;
+    let restore = "restore table t as of system time '-1s' with new_table_name = u";
+    let copy = "create database copy template shop";
+    let insert = "insert into t select -k, v from t as of system time '-1s'";
+    let fill = "create table u as select * from t as of system time '-1s'";
+    for (scope, limit, refused) in [
+        ("database shop", "size_limit = '200kB'", &[restore, insert, fill][..]),
+        ("role ann", "size_limit = '200kB'", &[restore, insert, fill, copy]),
+        ("database shop", "object_limit = 1", &[restore, fill]),
+        ("role ann", "object_limit = 1", &[restore, fill, copy]),
+    ] {
+        ok(&mut root, &format!("alter {scope} set {limit}")).await;
+        pause(7_000).await;
+        ok(&mut ann, "select count(*) from t").await;
+        for statement in refused {
+            assert_eq!(state(&mut ann, statement).await, "53400", "{scope} {limit}: {statement}");
+        }
+        ok(&mut root, &format!("alter {scope} reset all")).await;
+    }
+    ok(&mut root, "alter role ann set object_limit = 9").await;
+    ok(&mut root, "alter role ann set size_limit = '1GB'").await;
+    ok(&mut ann, "select count(*) from t").await;
+    ok(&mut ann, restore).await;
+    ok(&mut ann, copy).await;
+    assert_eq!(
+        first(&mut connect(&node, "ann", "copy").await, "select count(*) from u").await,
+        "300"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backup_carries_the_limits() {
     let store = MemoryStore::default();
     let (_old, mut root) = new_cluster(&store);
