@@ -33,7 +33,8 @@ pub fn may_contain_password(text: &str) -> bool {
     for (kind, token) in tokens(text) {
         match kind {
             Kind::Space | Kind::Comment => continue,
-            Kind::Literal if is_any(previous, &["password"]) => return true,
+            // A subscription's connection string may have one.
+            Kind::Literal if is_any(previous, &["password", "connection"]) => return true,
             Kind::Literal if in_options && !is_any(previous, &["until"]) => return true,
             _ if is_any(token, &["set", ";"]) => in_options = false,
             _ => in_options |= begins_role_statement(previous, token),
@@ -235,6 +236,7 @@ mod tests {
             "BAKUP INTO '/b' WITH encryption_passphrase = 'zz'",
             "CREATE SCHEDULE s RECURRING '@daily' AS BACKUP INTO '/b' WITH pasphrase = 'zz'",
             "ALTR ROLE a PASSWORD 'zz'",
+            "CREATE SUBSCRIPTION s CONNECTION 'host=a password=zz' PUBLICATION p",
             r#"SET CLUSTER SETTING jwt.keys = '{"keys": [{"kty": "oct", "k": "zz"}]}'"#,
             "DO $$BEGIN EXECUTE format('ALTER ROLE a PASSWORD %L', 'zz'); END$$",
             "SELECT 1 FROM pg_shadow WHERE passwd = 'SCRAM-SHA-256$4096:zz'",
