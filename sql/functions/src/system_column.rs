@@ -120,21 +120,22 @@ fn row_version(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// Returns the first argument if it is a number outside the range that the others give. Otherwise
-/// the caller's result would depend on the order of `xmin` values.
+/// the caller's result would depend on the hash in `xmin`, and the last argument names that use.
 fn guard_order(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let refused = int(args, 1)? as f64..=int(args, 2)? as f64;
-    let text = args[0].to_text(args[0].natural_type(), &TextFormat::UTC);
-    if text.parse::<f64>().is_ok_and(|number| !refused.contains(&number))
+    let shown = args[0].to_text(args[0].natural_type(), &TextFormat::UTC);
+    if shown.parse::<f64>().is_ok_and(|number| !refused.contains(&number))
         || ctx.session.setting("compatible_release").is_some_and(|it| it != "current")
     {
         return Ok(args[0].clone());
     }
-    Err(SqlError::unsupported("comparing or sorting rows by the order of xmin")
+    Err(SqlError::unsupported(text(args, 3)?)
         .detail(
             "xmin is a hash that changes with each update. A later change can have a lower value.",
         )
         .hint(
-            "Compare xmin only for equality, and find changed rows by logical replication. \
+            "Compare xmin only for equality with an earlier xmin. Find a transaction's rows with \
+             RETURNING, and changed rows by logical replication. \
              SET compatible_release = '0.2' allows this statement, which may then miss rows.",
         ))
 }
@@ -153,5 +154,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(tid::RANGE_END_FUNCTION, "meridian_ctid_end", &[ROW_ID, ROW_ID], ROW_ID, range_end).stable(),
     scalar(tid::KEY_LIMIT_FUNCTION, "meridian_ctid_limit", &[ROW_ID, BOOL, BOOL], INT8, key_limit).stable(),
     scalar(tid::RANGE_BOUNDS_FUNCTION, "meridian_ctid_bound", &[ROW_IDS, BOOL], ROW_IDS, range_bounds).stable(),
-    scalar(tid::ORDER_GUARD_FUNCTION, "meridian_xmin_order", &[ANY_ELEMENT, INT8, INT8], ANY_ELEMENT, guard_order).stable(),
+    scalar(tid::ORDER_GUARD_FUNCTION, "meridian_xmin_order", &[ANY_ELEMENT, INT8, INT8, TEXT], ANY_ELEMENT, guard_order).stable(),
 ];

@@ -1,10 +1,10 @@
-//! Guards the expressions whose result depends on the order of `xmin` values.
+//! Guards the expressions that depend on the order of `xmin` values, or take one for a transaction ID.
 //!
 //! `xmin` is a hash, so a copy by `xmin > last` would miss rows. A guard fails with 0A000 only when
 //! it is evaluated, and lets a comparison pass whose result is the same for every `xmin`. A view can
 //! therefore always be created, and its other columns read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use sql_catalog::function::Function;
@@ -26,6 +26,20 @@ const OLD_AGE: i64 = 50_000_000;
 /// The range of a guard that refuses every value.
 const ALL: RangeInclusive<i64> = i64::MIN..=i64::MAX;
 
+/// The functions that return real transaction IDs.
+const ID_SOURCES: [&str; 6] = [
+    "pg_current_snapshot",
+    "pg_current_xact_id",
+    "pg_current_xact_id_if_assigned",
+    "txid_current",
+    "txid_current_if_assigned",
+    "txid_current_snapshot",
+];
+
+/// The functions whose first argument must be a real transaction ID.
+const ID_READERS: [&str; 4] =
+    ["pg_visible_in_snapshot", "pg_xact_status", "txid_status", "txid_visible_in_snapshot"];
+
 /// What a value has of an `xmin`. The later kinds allow fewer comparisons.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Trace {
@@ -45,6 +59,8 @@ struct Tracer {
     guard: &'static Function,
     /// The operators that order or shift values, by the OIDs of their functions.
     operators: BTreeMap<u32, &'static str>,
+    /// The OIDs of the functions of `=` and `<>`.
+    equalities: BTreeSet<u32>,
     ctes: Vec<Row>,
     work_tables: BTreeMap<usize, Row>,
     /// The rows of the enclosing queries, the nearest last.
@@ -65,9 +81,11 @@ pub(super) fn add_guards(
     for name in ["<", "<=", ">", ">=", "+", "-"] {
         operators.extend(functions.operators(name).iter().map(|it| (it.function, name)));
     }
+    let equalities = ["=", "<>"].into_iter().flat_map(|name| functions.operators(name));
     let mut tracer = Tracer {
         guard,
         operators,
+        equalities: equalities.map(|it| it.function).collect(),
         ctes: Vec::new(),
         work_tables: BTreeMap::new(),
         outer: Vec::new(),
@@ -94,18 +112,24 @@ fn is_age(function: &Function) -> bool {
     function.name == "age" && function.args.iter().map(|it| it.oid()).eq([SqlType::Xid.oid()])
 }
 
+fn calls(expr: &Expr, is_wanted: fn(&Function) -> bool) -> bool {
+    expr.any(&mut |it| matches!(it, Expr::Call { function, .. } if is_wanted(function)))
+}
+
+fn has_transaction_id(expr: &Expr) -> bool {
+    calls(expr, |function| ID_SOURCES.contains(&&*function.name))
+}
+
 /// Returns the values of `bound` for which `value operator bound` depends on the hash.
 fn refused_bounds(value: Trace, operator: &str, bound: &Expr) -> RangeInclusive<i64> {
     let excludes_equal = i64::from(matches!(operator, "<" | ">="));
-    let has_age =
-        bound.any(&mut |it| matches!(it, Expr::Call { function, .. } if is_age(function)));
     match value {
         // As text, '10' comes before '3'.
         Trace::Version if bound.ty().is_text() => 1..=i64::MAX,
         // No row is beyond a large bound, but a copy that starts there expects later rows to be.
         Trace::Version if operator.starts_with('>') => XMIN.start() + excludes_equal..=i64::MAX,
         Trace::Version => XMIN.start() + excludes_equal..=XMIN.end() - 1 + excludes_equal,
-        Trace::Age if !has_age => excludes_equal..=OLD_AGE - 1,
+        Trace::Age if !calls(bound, is_age) => excludes_equal..=OLD_AGE - 1,
         _ => ALL,
     }
 }
@@ -113,10 +137,30 @@ fn refused_bounds(value: Trace, operator: &str, bound: &Expr) -> RangeInclusive<
 impl Tracer {
     /// Makes `expr` fail for the values in a range, and for those that are not numbers.
     fn refuse(&self, expr: &mut Expr, range: RangeInclusive<i64>) {
+        self.guard(expr, range, "comparing or sorting rows by the order of xmin");
+    }
+
+    fn refuse_as_transaction_id(&self, expr: &mut Expr) {
+        self.guard(expr, ALL, "using xmin as a transaction ID");
+    }
+
+    /// Guards `other` in a test for equality with a value that has the trace `value`.
+    fn equality(&self, value: Trace, other: &mut Expr) {
+        match value {
+            Trace::Nothing => {}
+            // In PostgreSQL this finds the rows of one recent transaction.
+            Trace::Age => self.refuse(other, 0..=OLD_AGE - 1),
+            _ if has_transaction_id(other) => self.refuse_as_transaction_id(other),
+            _ => {}
+        }
+    }
+
+    fn guard(&self, expr: &mut Expr, range: RangeInclusive<i64>, feature: &str) {
         let ty = expr.ty();
         let value = std::mem::replace(expr, Expr::Const(Datum::Null, ty));
         let limit = |limit: &i64| Expr::Const(Datum::Int8(*limit), SqlType::Int8);
-        let args = vec![value, limit(range.start()), limit(range.end())];
+        let feature = Expr::Const(Datum::text(feature), SqlType::Text);
+        let args = vec![value, limit(range.start()), limit(range.end()), feature];
         *expr = Expr::Call { function: self.guard.into(), args, ty };
     }
 
@@ -165,9 +209,18 @@ impl Tracer {
             _ if any == Trace::Nothing => any,
             Expr::Call { function, args, .. } => self.call(function, args, &parts),
             Expr::Quantified { input, function, .. } => {
-                if self.operators.contains_key(&function.oid) {
+                if self.operators.contains_key(&function.oid) || at(&parts, 0) == Trace::Age {
                     self.refuse(input, ALL);
                 }
+                Trace::Nothing
+            }
+            Expr::InList { list, .. } => {
+                list.iter_mut().for_each(|item| self.equality(at(&parts, 0), item));
+                Trace::Nothing
+            }
+            Expr::IsDistinct { sides, .. } => {
+                self.equality(at(&parts, 0), &mut sides.1);
+                self.equality(at(&parts, 1), &mut sides.0);
                 Trace::Nothing
             }
             Expr::Extreme { args, .. } => {
@@ -188,6 +241,13 @@ impl Tracer {
     fn call(&self, function: &Function, args: &mut [Expr], traces: &[Trace]) -> Trace {
         match (self.operators.get(&function.oid).copied(), args, traces) {
             (Some("+" | "-"), ..) => return Trace::Derived,
+            // A real ID is above every `xmin`, which would pass for a harmless bound.
+            (Some(_), [_, bound], [_, Trace::Nothing])
+            | (Some(_), [bound, _], [Trace::Nothing, _])
+                if has_transaction_id(bound) =>
+            {
+                self.refuse_as_transaction_id(bound);
+            }
             (Some(operator), [_, bound], [value, Trace::Nothing]) => {
                 let range = refused_bounds(*value, operator, bound);
                 self.refuse(bound, range);
@@ -203,6 +263,17 @@ impl Tracer {
                 self.refuse(bound, range);
             }
             (Some(_), [value, _], _) => self.refuse(value, ALL),
+            (None, [left, right], [of_left, of_right])
+                if self.equalities.contains(&function.oid) =>
+            {
+                self.equality(*of_left, right);
+                self.equality(*of_right, left);
+            }
+            (None, [id, ..], [Trace::Version | Trace::Derived, ..])
+                if ID_READERS.contains(&&*function.name) =>
+            {
+                self.refuse_as_transaction_id(id);
+            }
             _ if is_age(function) => return Trace::Age,
             _ if function.name == KEY => return Trace::Derived,
             // The function of a cast has the name of its result type.
