@@ -243,6 +243,17 @@ async fn is_visible(session: &mut Session, id: &str, snapshot: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_snapshot_cannot_be_paired_with_a_position_in_the_stream() {
+    let client = &mut new_session();
+    for rest in ["", ", set_config('DateStyle', 'ISO, DMY', true)"] {
+        let pair = format!("{SNAPSHOT}, pg_current_wal_lsn(){rest}");
+        assert_eq!(state(client, &pair).await, "0A000", "{pair}");
+    }
+    // A monitor may read both.
+    ok(client, "select pg_snapshot_xmin(pg_current_snapshot()), pg_current_wal_lsn()").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_lists_the_transactions_that_it_does_not_see() {
     for level in ["serializable", "repeatable read", "read committed"] {
         let engine = engine(&LocalCluster::new());

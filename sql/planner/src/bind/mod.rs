@@ -72,6 +72,7 @@ mod setop;
 mod special_forms;
 mod sql_json;
 mod standalone;
+mod stream_position;
 mod subquery;
 mod suggest;
 mod system_column;
@@ -474,6 +475,7 @@ impl<'a> Binder<'a> {
     }
 
     fn finish(mut self, mut root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
+        stream_position::check(&root)?;
         if self.hidden_columns.reads_xmin() && !self.mode.fills_view {
             xmin_order::add_guards(&mut root, &mut self.subplans.ctes, self.resolver.functions)?;
         }
