@@ -148,3 +148,23 @@ fn hash_partitions_have_the_rows_that_postgresql_expects() {
     let found = psql(&meridian, &reads);
     assert_eq!((found.lines().count(), &found), (5, &psql(&postgres.url, &reads)));
 }
+
+#[test]
+fn a_dump_restores_virtual_columns_as_stored_ones() {
+    let (node, postgres) = (Node::temporary(), Postgres::start());
+    let meridian = format!("postgresql://root@{}/defaultdb", node.sql);
+    psql(
+        &meridian,
+        "CREATE TABLE t (a int, b int GENERATED ALWAYS AS (a * 2) VIRTUAL);
+        SET virtual_on_read = on;
+        ALTER TABLE t ADD c int GENERATED ALWAYS AS (a + 1) VIRTUAL;
+        INSERT INTO t VALUES (3)",
+    );
+    let dumped = dump(&meridian);
+    let update = "UPDATE t SET a = a + b + c RETURNING concat_ws(' ', a, b, c)";
+    for server in [&postgres.url, &meridian] {
+        let copy = new_database(server, "copy");
+        restore(&copy, &dumped);
+        assert!(psql(&copy, update).contains("13 26 14"), "{dumped}");
+    }
+}

@@ -325,7 +325,8 @@ fn attribute(
 ) {
     let ty = column.ty;
     let identity = column.identity.map(|it| if matches!(it, Identity::Always) { 'a' } else { 'd' });
-    let generated = column.generated.as_ref().map(|_| if column.is_virtual { 'v' } else { 's' });
+    let is_virtual = column.is_virtual && !rows.hides_virtual;
+    let generated = column.generated.as_ref().map(|_| if is_virtual { 'v' } else { 's' });
     add_row!(
         rows,
         [
