@@ -140,6 +140,30 @@ async fn a_restored_table_takes_the_order_of_its_database() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_restore_into_another_locale_keeps_the_checks_of_domains_true() {
+    let (node, mut root) = new_cluster(&MemoryStore::default());
+    let mut de = create(&node, "de", "locale 'de_DE.UTF-8'").await;
+    let objects = "create domain early as text check (value < 'b');
+        create domain earlier as early; create type pair as (n int, name early);
+        create domain filled as text check (value <> '' and length(value) < 9);
+        create domain positive as int check (value > 0);
+        create table plain (x early); create table nested (x earlier);
+        create table listed (x early[]); create table paired (x pair);
+        create table free (x filled, n positive);
+        insert into plain values ('ä'); insert into free values ('ä', 1)";
+    ok(&mut de, objects).await;
+    ok(&mut root, "backup database de into '/de'").await;
+    let restore =
+        |table| format!("restore table de.public.{table} from '/de' with into_db = defaultdb");
+    for table in ["plain", "nested", "listed", "paired"] {
+        let error = run(&mut root, &restore(table)).await.expect_err("'ä' would fail the check");
+        assert!(error.message.contains("domain constraint \"early_check\" may depend"), "{error}");
+    }
+    ok(&mut root, &restore("free")).await;
+    assert_eq!(first(&mut root, "table free").await, "ä,1");
+}
+
 /// Changes the stored descriptor of `t` while no node uses it.
 async fn edit(cluster: &Arc<LocalCluster>, change: impl Fn(&mut TableDescriptor)) -> Session {
     pause(60_000).await;
