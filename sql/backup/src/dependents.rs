@@ -7,6 +7,7 @@ use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::{
     ColumnId, Deferral, Descriptor, ObjectDefinition, TableDescriptor, TableId,
 };
+use sql_schema::jobs::RestoredKey;
 use sql_statement::context::authority::{name_in_errors, noun};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::SqlResult;
@@ -66,23 +67,13 @@ pub(crate) fn describe_all(
     }
 }
 
-/// A foreign key from a restored table to one that exists already.
-pub struct OutsideKey {
-    /// The constraint's name.
-    pub name: String,
-    /// The ALTER TABLE statement that adds and validates it.
-    pub statement: String,
-    /// It was valid at the restored time.
-    pub was_valid: bool,
-}
-
 /// Returns the keys that lead from the `restored` tables to others. A target is found by its ID among
 /// the `present` objects, or else by its old name.
 pub(crate) fn outside_keys(
     all: &Descriptors,
     restored: &Descriptors,
     present: &Descriptors,
-) -> Vec<OutsideKey> {
+) -> Vec<RestoredKey> {
     let old_tables = || restored.keys().filter_map(|id| all.get(id)?.relation());
     let own: BTreeSet<u32> =
         old_tables().flat_map(|it| &it.foreign_keys).map(|it| it.oid).collect();
@@ -101,7 +92,7 @@ pub(crate) fn outside_keys(
             else {
                 continue;
             };
-            let statement = format!(
+            let addition = format!(
                 "ALTER TABLE {} ADD CONSTRAINT {} FOREIGN KEY ({}) REFERENCES {} ({columns}){}",
                 quoted(new),
                 quote(&key.name),
@@ -109,7 +100,11 @@ pub(crate) fn outside_keys(
                 quoted(target),
                 options(old, key),
             );
-            keys.push(OutsideKey { name: key.name.clone(), statement, was_valid: key.validated });
+            let validation = key.validated.then(|| {
+                format!("ALTER TABLE {} VALIDATE CONSTRAINT {}", quoted(new), quote(&key.name))
+            });
+            let name = key.name.clone();
+            keys.push(RestoredKey { name, addition, validation, error: None, is_added: false });
         }
     }
     keys

@@ -98,6 +98,16 @@ pub(crate) fn create_jobs(
     Ok(())
 }
 
+/// Waits until a job has ended, and returns its record unless that is gone.
+pub(crate) async fn wait_for(engine: &SqlEngine, key: JobKey) -> Option<Job> {
+    loop {
+        match jobs::read(&engine.db, key).await {
+            Ok(job) if job.as_ref().is_none_or(Job::has_ended) => return job,
+            Ok(_) | Err(_) => engine.env.clock.sleep(POLL).await,
+        }
+    }
+}
+
 /// The jobs that follow a restore or a copy.
 #[derive(Default)]
 pub struct Recomputations(Vec<u32>);
@@ -117,13 +127,7 @@ impl Recomputations {
     pub async fn wait(&self, engine: &SqlEngine) -> Vec<SqlError> {
         let mut warnings = Vec::new();
         for id in self.0.iter().copied() {
-            let ended = loop {
-                match jobs::read(&engine.db, JobKey { table: TableId(id), id }).await {
-                    Ok(job) if job.as_ref().is_none_or(Job::has_ended) => break job,
-                    Ok(_) | Err(_) => engine.env.clock.sleep(POLL).await,
-                }
-            };
-            if let Some(job) = ended
+            if let Some(job) = wait_for(engine, JobKey { table: TableId(id), id }).await
                 && let Some(error) = job.error()
             {
                 let text = format!("could not {}: {}", job.description, error.message);

@@ -9,6 +9,7 @@ use sql_catalog::descriptor::roles::Roles;
 use sql_exec::large_object;
 use sql_rows::{OrSql, row};
 use sql_schema::image;
+use sql_schema::jobs::{self, Job};
 use sql_schema::store::roles_now;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
@@ -128,6 +129,11 @@ pub(crate) async fn complete(
     }
     Box::pin(placement.publish(&mut cx.open.txn, state.engine.now())).await?;
     recomputation::create_jobs(cx, &state.job, plan, &placement.tables())?;
+    if let Some(job) = plan.keys_job.clone() {
+        let now = state.engine.now();
+        cx.open.jobs.push((job.key(), false));
+        jobs::put(&mut cx.open.txn, &Job { created: now, modified: now, ..job }).or_sql()?;
+    }
     Box::pin(placement.publish_regions(&state.engine.db, &mut cx.open.txn, plan)).await
 }
 

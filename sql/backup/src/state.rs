@@ -112,6 +112,9 @@ pub(crate) struct RestorePlan {
     /// The role is no superuser, so the job must not create roles.
     #[prost(bool, tag = "251")]
     pub(crate) is_by_owner: bool,
+    /// The job that adds the foreign keys to other tables. The publication creates it.
+    #[prost(message, optional, tag = "252")]
+    pub(crate) keys_job: Option<Job>,
 }
 
 impl RestorePlan {

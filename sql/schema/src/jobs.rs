@@ -99,6 +99,10 @@ pub enum Task {
     /// Computes columns again after a restore. It exists from cluster version 4 on.
     #[prost(message, tag = "25")]
     Recompute(Recomputation),
+    /// Adds the foreign keys of tables that were restored from the history. It exists from cluster
+    /// version 4 on. The job's table ID is zero, and its progress counts the keys.
+    #[prost(message, tag = "26")]
+    RestoredKeys(RestoredKeys),
     /// Backs up, restores or copies data (`sql_backup`). Holds the statement's name. The job's table
     /// ID is zero.
     #[prost(string, tag = "30")]
@@ -114,6 +118,51 @@ pub struct Recomputation {
     /// The IDs of their columns.
     #[prost(uint32, repeated, tag = "1")]
     pub columns: Vec<u32>,
+}
+
+/// The foreign keys from restored tables to those that exist already.
+#[derive(Clone, PartialEq, Message)]
+pub struct RestoredKeys {
+    /// The keys, in the order in which the job adds them.
+    #[prost(message, repeated, tag = "1")]
+    pub keys: Vec<RestoredKey>,
+    /// The `lock_timeout` of the RESTORE statement.
+    #[prost(string, optional, tag = "2")]
+    pub lock_timeout: Option<String>,
+}
+
+/// A foreign key of a restored table.
+#[derive(Clone, PartialEq, Message)]
+pub struct RestoredKey {
+    /// The constraint's name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The ALTER TABLE statement that adds it.
+    #[prost(string, tag = "2")]
+    pub addition: String,
+    /// The statement that validates it, if it was valid at the restored time.
+    #[prost(string, optional, tag = "3")]
+    pub validation: Option<String>,
+    /// The message of the error that has stopped one of these statements.
+    #[prost(string, optional, tag = "4")]
+    pub error: Option<String>,
+    /// The job has added the constraint.
+    #[prost(bool, tag = "5")]
+    pub is_added: bool,
+}
+
+impl RestoredKey {
+    /// Returns a warning unless the key is as it was at the restored time.
+    pub fn warning(&self) -> Option<SqlError> {
+        let (outcome, hint) = match (self.is_added, &self.error) {
+            (true, None) => return None,
+            (true, _) => ("is NOT VALID", "Repair the rows, and use VALIDATE CONSTRAINT.".into()),
+            (false, _) => ("is not restored", format!("Add it with: {}", self.addition)),
+        };
+        let cause = self.error.as_deref().unwrap_or("its job was canceled");
+        let text = format!("foreign key \"{}\" {outcome}: {cause}", self.name);
+        Some(SqlError::new(SqlState::WARNING, text).hint(hint))
+    }
 }
 
 /// The state of one run of a schedule.
@@ -188,7 +237,7 @@ pub struct Job {
     #[prost(uint32, tag = "3")]
     pub table: u32,
     /// `None` for a task unknown to this build, which leaves it to other nodes.
-    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 25, 30, 40")]
+    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 25, 26, 30, 40")]
     pub task: Option<Task>,
     /// The job added the constraint and drops it on failure.
     #[prost(bool, tag = "4")]

@@ -11,6 +11,7 @@
 //!   makes the other party lose. Retrying cannot break a cycle through those locks (JOBS-5).
 
 mod help;
+mod restored_keys;
 pub(super) mod scheduled;
 mod scheduler;
 mod slots;
@@ -186,6 +187,10 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
         let steps = pin!(async {
             if matches!(job.task, Some(jobs::Task::Scheduled(_))) {
                 Box::pin(scheduled::run(engine, key, id)).await;
+                return Ok(());
+            }
+            if matches!(job.task, Some(jobs::Task::RestoredKeys(_))) {
+                Box::pin(restored_keys::run(engine, key, id)).await;
                 return Ok(());
             }
             log_event(engine, &job);

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use sql::session::{Session, SqlEngine, login};
+use sql::session::{Session, SqlEngine, login, resume_jobs};
 use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
+use super::jobs::on_mortal_node;
 use super::{
     Transcript, engine, first, new_session, ok, outcome, pause, rows, session, state, text,
     unfinalized_session,
@@ -89,6 +90,28 @@ async fn a_restored_table_gets_its_foreign_keys_although_its_session_ends() {
     ok(&mut writer, "commit").await;
     pause(10_000).await;
     assert_eq!(first(&mut root, keys).await, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_table_gets_its_foreign_keys_although_its_node_stops() {
+    let cluster = LocalCluster::new();
+    let survivor = engine(&cluster);
+    resume_jobs(&survivor);
+    let [mut root, mut writer] = [(); 2].map(|()| session(&survivor));
+    ok(&mut root, SHOP).await;
+    ok(&mut root, "drop table orders").await;
+    // The key must wait for this transaction.
+    ok(&mut writer, "begin; insert into customers values (3)").await;
+    let mortal = on_mortal_node(&cluster, "restore table orders");
+    pause(1_000).await;
+    mortal.crash();
+    let keys = "select count(*) from pg_constraint where contype = 'f' and convalidated";
+    assert_eq!(first(&mut root, keys).await, "0");
+    ok(&mut writer, "commit").await;
+    pause(120_000).await;
+    assert_eq!(orders(&mut root, "orders").await, ORDERS);
+    assert_eq!(first(&mut root, keys).await, "1");
+    assert_eq!(state(&mut root, "insert into orders (customer) values (9)").await, "23503");
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,7 +19,6 @@ use sql_values::types::{Datum, SqlType, TextFormat, cut_bytes};
 use txn::Timestamp;
 use txn::version::Gate;
 
-pub use crate::dependents::OutsideKey;
 use crate::errors::{invalid, refused, warning};
 use crate::manifest::{Header, Manifest, manifest_path};
 pub use crate::recomputation::Recomputations;

@@ -11,23 +11,23 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_parse::{BackupCommand, BackupTargets, Name};
 use sql_schema::databases;
 use sql_schema::image::{self, Contents};
-use sql_schema::jobs::{self, JobKey};
+use sql_schema::jobs::{self, Job, JobKey, RestoredKey, RestoredKeys, Task};
 use sql_statement::context::authority::{denied, denied_for, name_in_errors, noun};
 use sql_statement::context::{StatementContext, undefined};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, cut_bytes};
 use txn::Timestamp;
 use txn::db::TxnOptions;
 use txn::version::{FINALIZE_COMMAND, Gate};
 
-use super::{create_job, time};
-use crate::dependents::{self, OutsideKey};
+use super::{MAX_DESCRIPTION, create_job, time};
+use crate::dependents;
 use crate::errors::{invalid, listed, notice, refused, warning};
 use crate::losses::{self, Loss};
 use crate::manifest::{Scope, TableName, utc};
-use crate::recomputation::Recomputations;
+use crate::recomputation::{Recomputations, wait_for};
 use crate::restore::{Preview, prepare};
 use crate::selection::{self, MAX_NAME_BYTES};
 use crate::source::{Source, snapshot_time};
@@ -93,8 +93,8 @@ pub struct Undo {
     later: Recomputations,
     /// Messages for the client.
     pub notices: Vec<SqlError>,
-    /// The foreign keys that the session must add after the job.
-    pub keys: Vec<OutsideKey>,
+    /// The job that adds the foreign keys to other tables, if there are any.
+    pub keys_job: Option<JobKey>,
 }
 
 impl Undo {
@@ -139,7 +139,7 @@ impl Undo {
             is_by_owner: cx.current_role.bound.is_some(),
             databases: vec![DatabasePlan { source: id, target: id, name, ..Default::default() }],
             new_table_name: new_name.map(str::to_owned),
-            // Only the session can add the keys to other tables.
+            // A job of their own adds the keys to other tables, and the statement reports on them.
             skips_foreign_keys: skips_keys || !is_detached,
             resumes_schedules: command.option("resume_schedules").is_some(),
             ..RestorePlan::default()
@@ -172,10 +172,14 @@ impl Undo {
         notices.extend(more);
         let targets = scope.describe();
         let subject = format!("{targets} AS OF SYSTEM TIME '{}'", utc(at));
+        if !keys.is_empty() {
+            plan.keys_job = Some(job_for_keys(cx, keys, &targets).await?);
+        }
+        let keys_job = plan.keys_job.as_ref().map(Job::key);
         let plan = Plan { restore: Some(plan), ..Plan::default() };
         let job =
             create_job(cx, ("RESTORE", subject), plan, Access::default(), is_detached).await?;
-        Ok(Undo { job, is_detached, at, targets, tables, later, notices, keys })
+        Ok(Undo { job, is_detached, at, targets, tables, later, notices, keys_job })
     }
 
     /// Does the work that follows the commit and the job, and returns the result's row.
@@ -185,6 +189,12 @@ impl Undo {
             return vec![Datum::Int8(self.job.into())];
         }
         self.notices.extend(self.later.wait(engine).await);
+        if let Some(key) = self.keys_job
+            && let Some(Job { task: Some(Task::RestoredKeys(work)), .. }) =
+                wait_for(engine, key).await
+        {
+            self.notices.extend(work.keys.iter().filter_map(RestoredKey::warning));
+        }
         // The restore has succeeded, so a failure to read its count must not be an error.
         let ended = jobs::read(&engine.db, JobKey { table: TableId(0), id: self.job }).await;
         let entries = ended.ok().flatten().map(|job| job.progress.rows.cast_signed());
@@ -195,6 +205,24 @@ impl Undo {
             entries.map_or(Datum::Null, Datum::Int8),
         ]
     }
+}
+
+/// Describes the job that adds foreign keys as the current role.
+async fn job_for_keys(
+    cx: &mut StatementContext<'_>,
+    keys: Vec<RestoredKey>,
+    targets: &str,
+) -> SqlResult<Job> {
+    let lock_timeout = cx.session.settings.get("lock_timeout").map(|it| it.to_string());
+    Ok(Job {
+        id: cx.open.catalog.allocate(1).await?,
+        database: cx.session.engine.database.0,
+        task: Some(Task::RestoredKeys(RestoredKeys { keys, lock_timeout })),
+        description: format!("add the foreign keys of {}", cut_bytes(targets, MAX_DESCRIPTION)),
+        role: cx.current_role.role,
+        user: cx.session.identity.name(cx.session.settings.present()).to_owned(),
+        ..Job::default()
+    })
 }
 
 fn check_names(cx: &StatementContext<'_>, names: &[Name], new: Option<&str>) -> SqlResult<()> {

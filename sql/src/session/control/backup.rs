@@ -1,20 +1,15 @@
 //! BACKUP, RESTORE, the statements that manage backups, and CREATE DATABASE with a template.
 
-use std::sync::Arc;
-
-use sql_backup::statement::{Execution, OutsideKey, Undo, columns, list_dropped, start_copy};
+use sql_backup::statement::{Execution, Undo, columns, list_dropped, start_copy};
 use sql_exec::sink::ResultSink;
 use sql_parse::{AsOf, BackupAction, BackupCommand, CreateDatabase};
 use sql_plan::OutputColumn;
-use sql_statement::context::authority::Login;
-use sql_statement::sinks::Collected;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
-use tokio::sync::oneshot;
 use txn::Timestamp;
 
 use super::{Run, Tag, output};
-use crate::session::{Session, SqlEngine, as_of};
+use crate::session::{Session, as_of};
 
 /// RESTORE returned this many columns in release 0.1.0.
 const FIRST_RESTORE_COLUMNS: usize = 2;
@@ -89,74 +84,18 @@ async fn undo(
     let is_scheduled = session.fence.is_some();
     let mut cx = session.statement_context()?;
     let mut undo = Undo::start(&mut cx, command, as_of).await?;
-    if is_scheduled && !undo.keys.is_empty() {
+    if is_scheduled && undo.keys_job.is_some() {
         return Err(SqlError::unsupported("restoring foreign keys to other tables in a schedule")
             .hint("Use skip_missing_foreign_keys."));
     }
-    let user = cx.session.identity.name(cx.session.settings.present()).to_owned();
-    let role = cx.current_role.role;
     Box::pin(session.commit(sink)).await?;
     if is_scheduled {
         return Ok(None);
     }
     // The tables exist now, so nothing below may fail the statement or have it retried.
-    let lock_timeout = session.settings.get("lock_timeout").map(|it| it.to_string());
-    let (engine, database) = (session.engine.clone(), session.client.database.clone());
-    let owner = KeyOwner { engine, database, user, role, lock_timeout };
-    let ((done, added), keys) = (oneshot::channel(), std::mem::take(&mut undo.keys));
-    // A task of its own, because the tables must get their keys even if the client has left.
-    let add = async move {
-        let mut warnings = Vec::new();
-        for key in &keys {
-            warnings.extend(owner.add(key).await);
-        }
-        if let Err(unsent) = done.send(warnings) {
-            unsent.iter().for_each(|warning| tracing::warn!(%warning, "after RESTORE TABLE"));
-        }
-    };
-    session.engine.env.tasks.spawn("restore-keys", Box::pin(add));
     let row = undo.finish(&session.engine).await;
-    undo.notices.extend(added.await.unwrap_or_default());
     undo.notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
     Ok(Some(vec![row]))
-}
-
-/// The role on whose behalf restored tables get their foreign keys.
-struct KeyOwner {
-    engine: Arc<SqlEngine>,
-    database: String,
-    user: String,
-    role: u32,
-    lock_timeout: Option<String>,
-}
-
-impl KeyOwner {
-    /// Adds a key, and returns a warning unless that succeeds. The key stays NOT VALID if some of the
-    /// rows that it references are gone.
-    async fn add(&self, key: &OutsideKey) -> Option<SqlError> {
-        let unchecked = format!("{} NOT VALID", key.statement);
-        let first = if key.was_valid { &key.statement } else { &unchecked };
-        let error = self.run(first).await.err()?;
-        let is_added =
-            error.state == SqlState::FOREIGN_KEY_VIOLATION && self.run(&unchecked).await.is_ok();
-        let (outcome, hint) = match is_added {
-            true => ("is NOT VALID", "Repair the rows, and use VALIDATE CONSTRAINT.".to_owned()),
-            false => ("is not restored", format!("Add it with: {first}")),
-        };
-        let text = format!("foreign key \"{}\" {outcome}: {}", key.name, error.message);
-        Some(SqlError::new(SqlState::WARNING, text).hint(hint))
-    }
-
-    /// Runs a statement with the usual checks and retries.
-    async fn run(&self, text: &str) -> SqlResult<()> {
-        let limit = self.lock_timeout.clone().map(|it| ("lock_timeout".to_owned(), it));
-        let session =
-            Session::new(self.engine.clone(), &self.user, &self.database, limit.as_slice())?;
-        let mut session = Box::new(session.of_role(Login::on_behalf_of(self.role)));
-        let result = session.simple_query(text, &mut Collected::default()).await;
-        session.close();
-        result.map(drop)
-    }
 }
 
 /// Returns a statement's result columns, which depend on the session's `compatible_release`.

@@ -204,8 +204,8 @@ fn dropped(what: &str) -> SqlError {
     SqlError::new(SqlState::QUERY_CANCELED, format!("the {what} was dropped"))
 }
 
-/// Opens a session of the schedule's owner.
-async fn connect(
+/// Opens a session of the job's role, such as a schedule's owner.
+pub(super) async fn connect(
     engine: &Arc<SqlEngine>,
     job: &Job,
     settings: &[(String, String)],

@@ -1,0 +1,88 @@
+//! Adds the foreign keys of tables that RESTORE has brought back from the history.
+//!
+//! Each key takes ordinary statements, with their locks and privilege checks. These commit apart from
+//! the job's progress, so another runner may repeat them.
+
+use std::sync::Arc;
+
+use sql_rows::OrSql;
+use sql_schema::jobs::{self, Job, JobKey, RestoredKey, Status, Task};
+use sql_statement::sinks::Collected;
+use sql_values::error::{SqlResult, SqlState};
+
+use super::{AGAIN, MAX_FAILURES, log_event, record_alone, scheduled};
+use crate::session::SqlEngine;
+use crate::session::retry::is_transient;
+
+/// Advances the job until it ends or this runner is replaced.
+pub(super) async fn run(engine: &Arc<SqlEngine>, key: JobKey, runner: u64) {
+    let mut failures = 0;
+    while failures < MAX_FAILURES {
+        let result = match jobs::read(&engine.db, key).await.or_sql() {
+            Ok(Some(job)) if job.has_ended() => return log_event(engine, &job),
+            Ok(Some(job)) if job.runner == Some(runner) => Box::pin(step(engine, job)).await,
+            Ok(_) => return,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = result {
+            tracing::debug!(%error, ?key, "retrying the foreign key of a restored table");
+            failures += 1;
+            engine.env.clock.sleep(AGAIN).await;
+        }
+    }
+}
+
+/// Adds the next key, or ends the job. The job fails if a key is missing or has lost its validity.
+async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()> {
+    let Some(Task::RestoredKeys(mut work)) = job.task.take() else { return Ok(()) };
+    let settings = work.lock_timeout.clone().map(|it| ("lock_timeout".to_owned(), it));
+    if job.status() == Status::Reverting {
+        job.reverted();
+    } else if let Some(key) = work.keys.get_mut(job.progress.rows as usize) {
+        match add(engine, &job, settings.as_slice(), key).await {
+            // The user's lock timeout ends the attempt. An outage, or a node that stops, must not.
+            Err(error) if is_transient(&error) && error.state != SqlState::LOCK_NOT_AVAILABLE => {
+                return Err(error);
+            }
+            Err(error) if error.state == SqlState::ADMIN_SHUTDOWN => return Err(error),
+            result => key.error = result.err().map(|error| error.message),
+        }
+        job.progress.rows += 1;
+    } else if let Some(warning) = work.keys.iter().find_map(RestoredKey::warning) {
+        job.fail(&warning);
+        job.reverted();
+    } else {
+        job.set_status(Status::Succeeded);
+    }
+    record_alone(engine, &Job { task: Some(Task::RestoredKeys(work)), ..job }).await
+}
+
+/// Adds a key as NOT VALID, so that it stays if referenced rows are gone, and then validates it.
+async fn add(
+    engine: &Arc<SqlEngine>,
+    job: &Job,
+    settings: &[(String, String)],
+    key: &mut RestoredKey,
+) -> SqlResult<()> {
+    match execute(engine, job, settings, &format!("{} NOT VALID", key.addition)).await {
+        Err(error) if error.state != SqlState::DUPLICATE_OBJECT => return Err(error),
+        // A duplicate is the work of an earlier attempt.
+        Ok(()) | Err(_) => key.is_added = true,
+    }
+    match &key.validation {
+        Some(validation) => execute(engine, job, settings, validation).await,
+        None => Ok(()),
+    }
+}
+
+async fn execute(
+    engine: &Arc<SqlEngine>,
+    job: &Job,
+    settings: &[(String, String)],
+    text: &str,
+) -> SqlResult<()> {
+    let mut session = Box::new(scheduled::connect(engine, job, settings).await?);
+    let result = session.simple_query(text, &mut Collected::default()).await;
+    session.close();
+    result.map(drop)
+}
