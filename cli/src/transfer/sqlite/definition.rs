@@ -194,6 +194,7 @@ impl Writer<'_> {
     /// Returns the keys and the predicate of an index.
     fn index_body(&self, index: &Index) -> Option<String> {
         let (clauses, mut translator) = (index.clauses.as_ref()?, Translator::new(self.table));
+        translator.is_of_index = true;
         let mut keys = Vec::new();
         for (at, key) in index.keys.iter().enumerate() {
             let (sql, kind) = match key.column {

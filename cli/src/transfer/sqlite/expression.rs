@@ -26,6 +26,11 @@ fn literal(text: &str) -> String {
     format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
+/// Makes ILIKE, `lower` and `upper` map only the case of ASCII letters, as SQLite does.
+fn ascii_case(text: &str) -> String {
+    format!("({text} COLLATE \"C\")")
+}
+
 /// A translated expression. Its SQL is valid as an operand.
 pub(super) struct Typed {
     pub sql: String,
@@ -122,14 +127,17 @@ pub(super) struct Translator<'a> {
     /// `None` for a default, in which every name is a string.
     table: Option<&'a Table>,
     /// Every translation so far gives exactly SQLite's value, and may generate a column. The others
-    /// differ in rounding, or for letters outside ASCII.
+    /// can differ in corners such as rounding.
     pub is_exact: bool,
+    /// The expression belongs to an index, which serves a query or ON CONFLICT only if they spell
+    /// `lower` and `upper` in the same way.
+    pub is_of_index: bool,
     depth: usize,
 }
 
 impl<'a> Translator<'a> {
     pub(super) fn new(table: &'a Table) -> Self {
-        Translator { table: Some(table), is_exact: true, depth: 0 }
+        Translator { table: Some(table), is_exact: true, is_of_index: false, depth: 0 }
     }
 
     pub(super) fn fragment(&mut self, fragment: &Fragment) -> Option<Typed> {
@@ -191,7 +199,7 @@ impl<'a> Translator<'a> {
                     None => literal(""),
                 };
                 let (text, pattern) = (self.translate(expr)?, self.translate(pattern)?);
-                let (text, pattern) = (text.to_text()?, pattern.to_text()?);
+                let (text, pattern) = (ascii_case(&text.to_text()?), pattern.to_text()?);
                 format!("{text} {}ILIKE {pattern} ESCAPE {escape}", not(negated))
             }
             _ => return None,
@@ -307,9 +315,10 @@ impl<'a> Translator<'a> {
         let name = function.name.to_string().to_ascii_lowercase();
         let texts = || values.iter().map(Typed::to_text).collect::<Option<Vec<_>>>();
         let (name, arguments, kind) = match (name.as_str(), &values[..]) {
-            ("lower" | "upper", [_]) => {
+            ("lower" | "upper", [_]) if self.is_of_index => (name.as_str(), texts()?, Type::Text),
+            ("lower" | "upper", [text]) => {
                 self.is_exact = false;
-                (name.as_str(), texts()?, Type::Text)
+                (name.as_str(), vec![ascii_case(&text.to_text()?)], Type::Text)
             }
             ("ltrim" | "rtrim", [_] | [_, _]) | ("replace", [_, _, _]) => {
                 (name.as_str(), texts()?, Type::Text)
@@ -356,8 +365,8 @@ pub(super) fn default(sql: &str, target: Type) -> Option<String> {
         let digits = digits.strip_suffix('\'').filter(|_| target == Type::Bytes)?;
         return Some(literal(&format!("\\x{digits}")));
     }
-    let value =
-        Translator { table: None, is_exact: true, depth: 0 }.fragment(&Fragment::of(sql)?)?;
+    let value = Translator { table: None, is_exact: true, is_of_index: false, depth: 0 }
+        .fragment(&Fragment::of(sql)?)?;
     // A column's affinity converts between numbers and their text.
     value.to(target).or_else(|| match (value.kind?, target, value.constant.as_deref()?) {
         (Type::Integer, Type::Text | Type::NoCase, text) | (_, Type::Json, text) => {

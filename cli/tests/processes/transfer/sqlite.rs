@@ -104,6 +104,33 @@ fn a_database_accepts_and_refuses_the_same_writes_afterwards() {
 }
 
 #[test]
+fn checks_ignore_the_case_of_ascii_letters_only() {
+    let fixture = Fixture::new();
+    let (path, sqlite) = create(
+        &fixture,
+        "CREATE TABLE t (a TEXT CHECK (a LIKE 'éa%'), b TEXT CHECK (b = lower(b)),
+            c TEXT CHECK (upper(c) = 'ÉA'));
+        CREATE UNIQUE INDEX folded ON t (lower(b))",
+    );
+    let (_, notes) = import(&fixture, &path, "");
+    assert!(left_out(&notes).is_empty(), "{notes}");
+    for (rest, is_valid) in [
+        ("(a) VALUES ('éA')", true),
+        ("(a) VALUES ('Éa')", false),
+        ("(b) VALUES ('É')", true),
+        ("(b) VALUES ('A')", false),
+        ("(c) VALUES ('Éa')", true),
+        ("(c) VALUES ('éa')", false),
+        ("(b) VALUES ('É') ON CONFLICT (lower(b)) DO NOTHING", true),
+    ] {
+        let statement = format!("INSERT INTO t {rest}");
+        assert_eq!(sqlite.execute_batch(&statement).is_ok(), is_valid, "SQLite: {statement}");
+        let output = fixture.node.try_sql(&statement);
+        assert_eq!(output.status.success(), is_valid, "{statement}\n{}", text(&output.stderr));
+    }
+}
+
+#[test]
 fn every_value_arrives_and_all_else_is_listed() {
     let fixture = Fixture::new();
     let (path, sqlite) = create(
