@@ -1,6 +1,7 @@
 //! RESTORE TABLE from the cluster's history, and statements that copy rows of the past.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sql::session::{Session, SqlEngine, login, resume_jobs};
 use txn::version::ClusterVersion;
@@ -112,6 +113,33 @@ async fn a_restored_table_gets_its_foreign_keys_although_its_node_stops() {
     assert_eq!(orders(&mut root, "orders").await, ORDERS);
     assert_eq!(first(&mut root, keys).await, "1");
     assert_eq!(state(&mut root, "insert into orders (customer) values (9)").await, "23503");
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_node_resumes_the_validation_of_a_restored_key() {
+    for (mistake, valid) in [("", ["t", "t"]), ("delete from customers where id = 2", ["f", "t"])] {
+        let cluster = LocalCluster::new();
+        let survivor = engine(&cluster);
+        resume_jobs(&survivor);
+        let mut root = session(&survivor);
+        ok(&mut root, SHOP).await;
+        let more = "alter table orders add payer int references customers;
+            insert into orders (customer) select 1 from generate_series(1, 1500)";
+        ok(&mut root, more).await;
+        ok(&mut root, &format!("drop table orders; {mistake}")).await;
+        cluster.set_apply_delay(Duration::from_millis(10));
+        let mortal = on_mortal_node(&cluster, "restore table orders");
+        let is_validation =
+            |job: &String| job.contains("orders_customer_fkey") && job.contains("validating");
+        while !rows(&mut root, "show jobs").await.iter().any(is_validation) {
+            pause(2).await;
+        }
+        mortal.crash();
+        let keys = "select convalidated from pg_constraint where contype = 'f' order by conname";
+        assert_eq!(rows(&mut root, keys).await, ["f"]);
+        pause(120_000).await;
+        assert_eq!(rows(&mut root, keys).await, valid);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use sql_rows::OrSql;
 use sql_schema::jobs::{self, Job, JobKey, RestoredKey, Status, Task};
 use sql_statement::sinks::Collected;
-use sql_values::error::{SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{AGAIN, MAX_FAILURES, log_event, record_alone, scheduled};
 use crate::session::SqlEngine;
@@ -40,11 +40,7 @@ async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()> {
         job.reverted();
     } else if let Some(key) = work.keys.get_mut(job.progress.rows as usize) {
         match add(engine, &job, settings.as_slice(), key).await {
-            // The user's lock timeout ends the attempt. An outage, or a node that stops, must not.
-            Err(error) if is_transient(&error) && error.state != SqlState::LOCK_NOT_AVAILABLE => {
-                return Err(error);
-            }
-            Err(error) if error.state == SqlState::ADMIN_SHUTDOWN => return Err(error),
+            Err(error) if may_pass(&error) => return Err(error),
             result => key.error = result.err().map(|error| error.message),
         }
         job.progress.rows += 1;
@@ -55,6 +51,15 @@ async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()> {
         job.set_status(Status::Succeeded);
     }
     record_alone(engine, &Job { task: Some(Task::RestoredKeys(work)), ..job }).await
+}
+
+/// Returns whether the job must try again after an error.
+fn may_pass(error: &SqlError) -> bool {
+    // The table is in use while the validation that a dead runner has begun is still a job.
+    let passing = [SqlState::OBJECT_IN_USE, SqlState::ADMIN_SHUTDOWN];
+    // The user's lock timeout is final.
+    passing.contains(&error.state)
+        || is_transient(error) && error.state != SqlState::LOCK_NOT_AVAILABLE
 }
 
 /// Adds a key as NOT VALID, so that it stays if referenced rows are gone, and then validates it.
