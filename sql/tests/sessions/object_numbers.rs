@@ -140,6 +140,28 @@ async fn types_follow_a_row_type_or_the_statement_warns() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_type_that_keeps_earlier_columns_puts_no_value_into_another_field() {
+    let mut client = session(&engine(&LocalCluster::new()));
+    let schema = "CREATE TABLE item (a int, b int, c int); INSERT INTO item VALUES (1, 2, 3);
+        CREATE DOMAIN one AS item; CREATE TYPE hit AS (found item);
+        CREATE TABLE saved AS SELECT item::one AS d, ROW(item)::hit AS h FROM item";
+    ok(&mut client, schema).await;
+    ok(&mut client, "ALTER TABLE item ALTER c TYPE bigint").await;
+    assert_eq!(first(&mut client, "SELECT (item::one).b FROM item").await, "2");
+    ok(&mut client, "ALTER TABLE item DROP a; ALTER TABLE item ADD e int").await;
+    for query in [
+        "SELECT (item::one).b FROM item",
+        "SELECT ((ROW(item)::hit).found).b FROM item",
+        "SELECT (d::item).b FROM saved",
+    ] {
+        let error = super::run(&mut client, query).await.expect_err(query);
+        assert!(error.message.contains("earlier and present columns"), "{query}: {error}");
+    }
+    assert_eq!(first(&mut client, "SELECT (d).b, ((h).found).b FROM saved").await, "2,2");
+    assert_eq!(first(&mut client, "SELECT (ROW(0, b, 0)::one).b FROM item").await, "2");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_type_from_before_the_upgrade_follows_its_table_afterwards() {
     let (node, version) = super::unfinalized(&LocalCluster::new(), ClusterVersion(3));
     let mut client = session(&node);

@@ -56,6 +56,11 @@ impl Binder<'_> {
     ) -> SqlResult<Option<Expr>> {
         let from = expr.ty();
         let explicit = context == CastContext::Explicit;
+        if let (domain @ SqlType::Domain(_), row @ SqlType::Composite(_))
+        | (row @ SqlType::Composite(_), domain @ SqlType::Domain(_)) = (from, to)
+        {
+            self.check_kept_version(domain.underlying(), row)?;
+        }
         if from.has_other_domain_than(to) {
             // The value predates a change of the domain, which has waited only for writers.
             return self.with_domain_checks(expr, to).map(Some);

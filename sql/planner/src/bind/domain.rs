@@ -181,9 +181,11 @@ impl Binder<'_> {
             not_null |= level.not_null;
             let mut conditions: Vec<_> = level.checks.iter().collect();
             conditions.sort_by(|a, b| a.name.cmp(&b.name));
+            // As in PostgreSQL, VALUE has the collation of the type below, and not the domain's own.
+            let value = over.collated(level.over.uncollated().derivation())?;
             for check in conditions {
                 let expression = sql_parse::parse_expression(&check.expr)?;
-                checks.push((check.name.to_string(), self.bind_domain_check(&expression, over)?));
+                checks.push((check.name.to_string(), self.bind_domain_check(&expression, value)?));
             }
         }
         let within = self.constraints_of_type(over)?.map(Box::new);
@@ -240,6 +242,9 @@ impl Binder<'_> {
         };
         let Expr::Row(mut parts, names) = row else { return Err(refused(String::new())) };
         self.origin.record_constructor(ty.oid(), parts.len(), names.as_ref());
+        if let Some(names) = &names {
+            self.check_kept_columns(SqlType::Composite(ty), names)?;
+        }
         let definition = ty.get();
         // A stored constructor lacks the fields that were added to the type later.
         if self.is_in_stored_definition() {
@@ -253,6 +258,7 @@ impl Binder<'_> {
         let mut fields = Vec::with_capacity(parts.len());
         for ((part, field), number) in parts.into_iter().zip(definition.fields.iter()).zip(1..) {
             let from = part.ty();
+            self.check_kept_version(field.ty, from)?;
             let part = self.try_coerce(part, field.ty, context, position)?;
             fields.push(part.ok_or_else(|| {
                 refused(format!(

@@ -41,6 +41,7 @@ mod inline;
 mod insert;
 mod join;
 mod json_query;
+mod kept_columns;
 mod leakproof;
 mod leaves;
 mod level;
