@@ -1,6 +1,6 @@
 //! The steps of a job that restores a backup or copies a database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
@@ -13,6 +13,7 @@ use sql_schema::jobs::{self, Job};
 use sql_schema::store::roles_now;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::shares::Tenant;
 use txn::db::TxnOptions;
 use txn::version::Gate;
 
@@ -78,6 +79,7 @@ pub(crate) async fn prepare(
         used: replaced.map(|(old, new)| (*new, *old)).collect(),
         restrictions,
     };
+    Box::pin(check_limits(cx, plan, &preview.restored)).await?;
     for role in placement.roles.roles.iter().skip(existing_roles).filter(|_| !plan.is_cluster) {
         preview
             .notices
@@ -100,6 +102,26 @@ pub(crate) async fn prepare(
     preview.notices.extend(recomputation::partition_warnings(&placement.tables()));
     preview.later = Recomputations::of(plan, &placement.tables());
     Ok(preview)
+}
+
+/// Fails with 53400 if the current role, an owner of the objects or their database may not grow. The
+/// job that copies them obeys no limit.
+async fn check_limits(
+    cx: &mut StatementContext<'_>,
+    plan: &RestorePlan,
+    restored: &Descriptors,
+) -> SqlResult<()> {
+    let limits = &cx.session.engine.limits;
+    if !limits.checks_sizes() && !limits.checks_objects() {
+        return Ok(());
+    }
+    let owners = restored.values().map(|object| object.rights.own.owner);
+    let roles = BTreeSet::from_iter(owners.chain([cx.current_role.role]));
+    let existing = plan.databases.iter().filter(|it| !it.is_new);
+    let mut tenants = Vec::from_iter(existing.map(|it| Tenant::Database(it.target)));
+    tenants.extend(roles.into_iter().map(Tenant::Role));
+    limits.check_size(&tenants, false).await?;
+    limits.check_objects(&tenants, 0).await
 }
 
 /// Publishes the objects in the context's transaction.

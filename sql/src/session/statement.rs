@@ -2,14 +2,13 @@
 //! [`StatementContext`].
 
 use sql_exec::sink::ResultSink;
-use sql_parse::{BackupAction, Ddl, Expression, Parsed, Query, QueryKind, Statement};
+use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
 use sql_schema::store;
 use sql_statement::context::footprint::needs_values;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::context::{StatementContext, loads, nested, paused, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::shares::Tenant;
 
 use super::context::session_context;
 use super::cursor::plpgsql;
@@ -287,7 +286,6 @@ impl Session {
                 Box::pin(self.fetch_cursor(name, *direction, *only_move, sink)).await?
             }
             Statement::Ddl(Ddl::CreateDatabase(create)) if create.template().is_some() => {
-                Box::pin(self.check_limits_for_copy(None)).await?;
                 let as_of = parsed.as_of.as_deref();
                 Box::pin(control::backup::copy_database(self, create, as_of, sink)).await?
             }
@@ -371,12 +369,6 @@ impl Session {
                 tag
             }
             Statement::Control(control) => {
-                if let sql_parse::Control::BackupCommand(command) = control
-                    && matches!(command.action, BackupAction::Undo)
-                {
-                    let database = Tenant::Database(self.engine.database.0);
-                    Box::pin(self.check_limits_for_copy(Some(database))).await?;
-                }
                 Box::pin(self.control(control, sink)).await?.into_owned()
             }
             Statement::Unsupported(what) => return Err(SqlError::unsupported(what)),
@@ -388,19 +380,6 @@ impl Session {
         self.recorder.note_tag(&tag);
         sink.complete(&tag)?;
         Ok(Step::Done)
-    }
-
-    /// Fails with 53400 if the current role, or the database that receives a copy, may not grow. The
-    /// job that copies the tables obeys no limit.
-    async fn check_limits_for_copy(&mut self, database: Option<Tenant>) -> SqlResult<()> {
-        let limits = self.engine.limits.clone();
-        if !limits.checks_sizes() && !limits.checks_objects() {
-            return Ok(());
-        }
-        let role = Tenant::Role(self.statement_context()?.current_role().await?.role);
-        let tenants = Vec::from_iter(database.into_iter().chain([role]));
-        limits.check_size(&tenants, false).await?;
-        limits.check_objects(&tenants, 0).await
     }
 
     /// Runs the first transaction of a schema change that needs two. A retry runs it again.

@@ -447,6 +447,30 @@ async fn copies_of_tables_and_databases_obey_the_limits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn copies_obey_the_limits_of_another_role_that_owns_the_tables() {
+    let (node, mut root) = node(256 * MIB).await;
+    ok(&mut root, "alter role bob createdb; grant ann to bob").await;
+    ok(&mut root, "create database shop owner ann").await;
+    let mut ann = connect(&node, "ann", "shop").await;
+    ok(&mut ann, &format!("create table t (k int primary key, v text); {FILL}")).await;
+    ann.close();
+    let mut bob = connect(&node, "bob", "shop").await;
+    let restore = "restore table t as of system time '-1s' with new_table_name = u";
+    let copy = "create database copy template shop";
+    for limit in ["size_limit = '200kB'", "object_limit = 1"] {
+        ok(&mut root, &format!("alter role ann set {limit}")).await;
+        pause(7_000).await;
+        ok(&mut bob, "select count(*) from t").await;
+        assert_eq!(state(&mut bob, restore).await, "53400", "{limit}");
+        assert_eq!(state(&mut bob, copy).await, "53400", "{limit}");
+        ok(&mut root, "alter role ann reset all").await;
+    }
+    ok(&mut bob, "select count(*) from t").await;
+    ok(&mut bob, restore).await;
+    ok(&mut bob, copy).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backup_carries_the_limits() {
     let store = MemoryStore::default();
     let (_old, mut root) = new_cluster(&store);
