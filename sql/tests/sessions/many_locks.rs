@@ -1,6 +1,6 @@
 //! Row locks that have outgrown the lock table, or that intents have replaced.
 
-use txn::db::Config;
+use txn::db::{Config, Db};
 
 use super::*;
 
@@ -154,18 +154,30 @@ async fn a_deadlock_under_a_savepoint_fails_only_its_statement() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_frees_a_stored_key_that_its_transaction_has_added_and_changed() {
-    let engine = configured(&LocalCluster::new(), Config { flush_keys: 2, ..Config::default() });
-    let [open, other] = &mut *Box::new([(); 2].map(|()| session(&engine)));
-    ok(open, "create table t (id int primary key, u int unique)").await;
-    ok(other, "set default_transaction_isolation = 'read committed'; set lock_timeout = '1s'")
-        .await;
-    for change in ["update t set id = id + 10", "update t set u = u + 10", "delete from t"] {
-        ok(open, "begin isolation level read committed; savepoint s").await;
-        ok(open, "insert into t values (4, null)").await;
-        ok(open, change).await;
-        ok(open, "insert into t values (5, 5), (6, 6); rollback to s").await;
-        ok(other, "insert into t values (4, 4); delete from t").await;
-        ok(open, "commit").await;
+    // A single node never replicates the lock of the insert.
+    for is_single_node in [false, true] {
+        let cluster = LocalCluster::new();
+        let config = Config { flush_keys: 2, flush_locks: 2, ..Config::default() };
+        let db = Db::new(cluster.env.clone(), cluster.clone(), config);
+        db.detect_single_node(move || is_single_node);
+        let engine = engine_over(db, &cluster.env);
+        let [open, other] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+        ok(open, "create table t (id int primary key, u int unique)").await;
+        ok(other, "set default_transaction_isolation = 'read committed'; set lock_timeout = '1s'")
+            .await;
+        for change in [
+            "update t set id = id + 10",
+            "update t set id = id + 10 where id = 4",
+            "update t set u = u + 10",
+            "delete from t",
+        ] {
+            ok(open, "begin isolation level read committed; savepoint s").await;
+            ok(open, "insert into t values (4, null)").await;
+            ok(open, change).await;
+            ok(open, "insert into t values (5, 5), (6, 6); rollback to s").await;
+            ok(other, "insert into t values (4, 4); delete from t").await;
+            ok(open, "commit").await;
+        }
     }
 }
 
