@@ -278,6 +278,9 @@ pub struct BatchRequest {
     /// intents (`server::pass`). Requires `Gate::ReaderPush`.
     #[prost(bool, tag = "10")]
     pub may_pass: bool,
+    /// The batch's wait is the one to end in a deadlock. Requires `Gate::StoredLocks`.
+    #[prost(bool, tag = "1780")]
+    pub yields: bool,
     /// A one-phase commit whose keys are on several ranges (`server::joint`), addressed to the
     /// anchor. `TooLarge` declines it. Requires `Gate::JointCommit`.
     #[prost(bool, tag = "420")]
@@ -578,6 +581,9 @@ pub struct Wait {
     /// proceeds.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: Bytes,
+    /// See [`BatchRequest::yields`].
+    #[prost(bool, tag = "1780")]
+    pub yields: bool,
 }
 
 /// Confirms or ends a wait that is part of a deadlock.

@@ -76,6 +76,8 @@ pub struct ConstraintChanges {
     /// Orders a statement's constraints: actions first, then each table's checks in the order of the
     /// tables' first writes.
     pub rank: usize,
+    /// This check precedes the actions, whatever its rank ([`ChangeLog::check_first`]).
+    pub is_early: bool,
     /// Only the commit would confirm that the statement's new keys were free (WRITE-2).
     pub has_unlocked_keys: bool,
     held: Arc<Reservation>,
@@ -91,6 +93,7 @@ impl ConstraintChanges {
             spooled_updates: None,
             has_contested_keys: false,
             rank: 0,
+            is_early: false,
             has_unlocked_keys: false,
             held: Arc::new(held),
         }
@@ -126,6 +129,7 @@ impl ConstraintChanges {
             spooled_updates: self.spooled_updates.clone().filter(|_| !deletions),
             has_contested_keys: self.has_contested_keys,
             rank: self.rank,
+            is_early: self.is_early,
             has_unlocked_keys: self.has_unlocked_keys,
             held: self.held.clone(),
         };
@@ -217,6 +221,8 @@ struct Inner {
     changes: BTreeMap<AffectedConstraint, (usize, Vec<KeyChange>)>,
     /// The flag is set for updates of referenced keys.
     spools: BTreeMap<(AffectedConstraint, bool), Spool>,
+    /// The partitions to which referenced rows have moved, each with [`ConstraintChanges::is_early`].
+    destinations: BTreeMap<TableId, bool>,
     has_contested_keys: bool,
     has_unlocked_keys: bool,
     has_withdrawn_keys: bool,
@@ -245,6 +251,7 @@ impl ChangeLog {
         let inner = Inner {
             changes,
             spools: BTreeMap::new(),
+            destinations: BTreeMap::new(),
             has_contested_keys: false,
             has_unlocked_keys: false,
             has_withdrawn_keys: false,
@@ -377,6 +384,7 @@ impl ChangeLog {
         let Inner {
             changes,
             mut spools,
+            destinations,
             has_contested_keys,
             has_unlocked_keys,
             held,
@@ -386,7 +394,9 @@ impl ChangeLog {
         } = self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = (!changes.is_empty()).then(|| Arc::new(held));
-        let noted = move |(concern, (rank, changes))| {
+        let noted = move |(concern, (rank, changes)): (AffectedConstraint, _)| {
+            let is_early =
+                concern.side != Side::Referenced && destinations.get(&concern.table) == Some(&true);
             let spooled = spools.remove(&(concern, false)).map(Arc::new);
             let spooled_updates = spools.remove(&(concern, true)).map(Arc::new);
             Some(ConstraintChanges {
@@ -396,11 +406,29 @@ impl ChangeLog {
                 spooled_updates,
                 has_contested_keys,
                 rank,
+                is_early,
                 has_unlocked_keys,
                 held: held.clone()?,
             })
         };
         (changes.into_iter().filter_map(noted), calls)
+    }
+
+    /// True if the statement has moved rows of a referenced table to other partitions.
+    pub fn has_moves(&self) -> bool {
+        !self.inner().destinations.is_empty()
+    }
+
+    /// Returns the partitions that have received such rows, and the tables of the statement's actions.
+    pub fn moves(&self) -> (Vec<TableId>, Vec<TableId>) {
+        let inner = self.inner();
+        let actions = inner.changes.keys().filter(|it| it.side == Side::Referenced);
+        (inner.destinations.keys().copied().collect(), actions.map(|it| it.table).collect())
+    }
+
+    /// Makes the checks of such a partition precede the actions.
+    pub fn check_first(&self, partition: TableId) {
+        self.inner().destinations.insert(partition, true);
     }
 
     /// Records that a row has taken a key which another row still has (WRITE-9).
@@ -514,6 +542,7 @@ impl ChangeLog {
             let there = to.references.iter().find(|other| other.oid == reference.oid);
             let after = there.map(|there| key_of(to, new, &there.columns));
             self.note_referenced((from, reference), before, after)?;
+            self.inner().destinations.entry(to.id).or_default();
         }
         Ok(())
     }

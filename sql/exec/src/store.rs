@@ -155,7 +155,7 @@ pub(crate) fn marker(key: &[u8]) -> Option<Bytes> {
 }
 
 /// Returns the marker which says that another row has taken a key (MOVES-6).
-pub(crate) fn reuse_marker(key: &[u8]) -> Option<Bytes> {
+pub fn reuse_marker(key: &[u8]) -> Option<Bytes> {
     marker(&marker(key)?)
 }
 

@@ -26,6 +26,7 @@ mod copy_lines;
 mod cursors;
 mod damage;
 mod database_copies;
+mod deferred_checks;
 mod denials;
 mod divided;
 mod earlier_syntax;

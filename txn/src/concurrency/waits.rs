@@ -1,7 +1,8 @@
 //! This node's view of the wait-for graph, for deadlock detection.
 //!
 //! Every cycle that the node knows completely gets one deterministic victim: the last transaction
-//! by [`order`].
+//! by [`order`]. If some waits of the cycle *yield*, because their callers can do without them, it is
+//! the first of their transactions instead, which thereby goes on first.
 //!
 //! A local edge exists while its request waits ([`Waits::enter`]). Remote edges arrive as reports
 //! and expire ([`Waits::report`]).
@@ -65,6 +66,7 @@ struct Entry {
     number: u64,
     holders: Vec<TxnMeta>,
     key: Bytes,
+    yields: bool,
     source: Source,
 }
 
@@ -112,13 +114,14 @@ impl Waits {
         waiter: &TxnMeta,
         holders: Vec<TxnMeta>,
         key: &Bytes,
+        yields: bool,
     ) -> (Waiting, oneshot::Receiver<String>) {
         let (sender, verdict) = oneshot::channel();
         let mut state = self.state();
         state.next += 1;
         let number = state.next;
         let key = Bytes::copy_from_slice(key);
-        let entry = Entry { number, holders, key, source: Source::Here(sender) };
+        let entry = Entry { number, holders, key, yields, source: Source::Here(sender) };
         let id = state.of(waiter, entry);
         (Waiting { waits: self.clone(), id, number }, verdict)
     }
@@ -135,6 +138,7 @@ impl Waits {
             if let Some(entry) = known.waits.iter_mut().find(same) {
                 if let Source::Reported(current) = &mut entry.source {
                     *current = until.max(*current);
+                    entry.yields = wait.yields;
                 }
                 return;
             }
@@ -151,7 +155,7 @@ impl Waits {
         state.reports += 1;
         let (number, source) = (state.next, Source::Reported(until));
         let (key, holder) = (Bytes::copy_from_slice(&wait.key), owned(&wait.holder));
-        state.of(waiter, Entry { number, holders: vec![holder], key, source });
+        state.of(waiter, Entry { number, holders: vec![holder], key, yields: wait.yields, source });
     }
 
     /// Returns a transaction's known wait-for edges.
@@ -160,8 +164,9 @@ impl Waits {
         let Some(waiter) = state.waiters.get(txn_id) else { return Vec::new() };
         let current = waiter.waits.iter().filter(|entry| entry.is_current(now));
         let each = |entry: &Entry| {
-            let key = entry.key.clone();
-            let wait = move |holder: &TxnMeta| Wait { holder: holder.clone(), key: key.clone() };
+            let (key, yields) = (entry.key.clone(), entry.yields);
+            let wait =
+                move |holder: &TxnMeta| Wait { holder: holder.clone(), key: key.clone(), yields };
             entry.holders.iter().map(wait).collect::<Vec<_>>()
         };
         current.flat_map(each).collect()
@@ -197,7 +202,10 @@ impl Waits {
         cycle.retain(|link| !link.key.is_empty());
         // Every node that finds this cycle chooses the same victim, so only one transaction
         // restarts. A cycle of only intra-session edges has none, and is stale.
-        let Some(last) = cycle.iter().max_by_key(|link| order(&link.waiter)) else {
+        let yielding =
+            cycle.iter().filter(|link| link.yields).min_by_key(|link| order(&link.waiter));
+        let Some(last) = yielding.or_else(|| cycle.iter().max_by_key(|link| order(&link.waiter)))
+        else {
             return Search::NoCycle;
         };
         let victim = BreakWait { detail: describe(&cycle), ..last.request() };
@@ -258,6 +266,7 @@ struct Link {
     holder: Bytes,
     /// Empty if both are of one session (WAITS-4).
     key: Bytes,
+    yields: bool,
     is_reported: bool,
 }
 
@@ -358,6 +367,7 @@ fn links(start: &Bytes, reached: &BTreeMap<&Bytes, (&Waiter, &Entry)>) -> Vec<Li
             number: entry.number,
             holder: holder.clone(),
             key: entry.key.clone(),
+            yields: entry.yields,
             is_reported: matches!(entry.source, Source::Reported(_)),
         });
         holder = &waiter.txn.id;
@@ -411,7 +421,7 @@ mod tests {
     }
 
     fn wait(holder: u8) -> Wait {
-        Wait { holder: txn(holder, 0), key: key() }
+        Wait { holder: txn(holder, 0), key: key(), yields: false }
     }
 
     #[test]
@@ -431,7 +441,7 @@ mod tests {
             for step in 0..3 {
                 let id = (closing + step) % 3 + 1;
                 let holders = vec![txn(7, 0), txn(id % 3 + 1, 0)];
-                all.push((id, waits.enter(&txn(id, 0), holders, &key())));
+                all.push((id, waits.enter(&txn(id, 0), holders, &key(), false)));
                 let search = waits.search(&[id], NOW);
                 assert_eq!(search, if step < 2 { Search::NoCycle } else { Search::Broken });
             }
@@ -450,11 +460,28 @@ mod tests {
     }
 
     #[test]
+    fn every_node_ends_the_oldest_wait_that_yields() {
+        let (here, there) = (Waits::default(), Waits::default());
+        let _all: Vec<_> = (1..=4)
+            .map(|id| {
+                there.enter(&txn(id, 0), vec![txn(id % 4 + 1, 0)], &key(), id == 2 || id == 3)
+            })
+            .collect();
+        for id in 1..=4 {
+            here.report(&txn(id, 0), &there.of(&[id], NOW)[0], NOW, LATER);
+        }
+        let Search::Suspected { victim, .. } = here.search(&[1], NOW) else { panic!("a cycle") };
+        assert_eq!(victim.waiter, [2].as_slice());
+        assert_eq!(there.search(&[1], NOW), Search::Broken);
+        assert!(!there.is_waiting(&victim));
+    }
+
+    #[test]
     fn reported_waits_expire_and_are_broken_at_their_source() {
         let (here, there) = (Waits::default(), Waits::default());
-        let (_waiting, verdict) = there.enter(&txn(2, 0), vec![txn(1, 0)], &key());
+        let (_waiting, verdict) = there.enter(&txn(2, 0), vec![txn(1, 0)], &key(), false);
         here.report(&txn(2, 0), &there.of(&[2], NOW)[0], NOW, LATER);
-        let (_other, _verdict) = here.enter(&txn(1, 0), vec![txn(2, 0)], &key());
+        let (_other, _verdict) = here.enter(&txn(1, 0), vec![txn(2, 0)], &key(), false);
         assert_eq!(here.search(&[1], LATER), Search::NoCycle, "too old");
         let Search::Suspected { others, victim: wait } = here.search(&[1], NOW) else {
             panic!("a cycle")

@@ -149,14 +149,14 @@ impl WriteBuffer {
     }
 
     /// Follows the undo log back to the last write numbered `until` or lower. The result is exact
-    /// only if a savepoint or view taken at `until` is live.
+    /// only if `until` is zero, or a savepoint or view taken at `until` is live.
     fn version<'b>(&'b self, mut entry: &'b Entry, until: u32) -> Option<&'b Option<Bytes>> {
         while entry.sequence > until
             && let Some((_, previous)) = entry.previous.and_then(|at| self.undo.get(at))
         {
             entry = previous.as_ref()?;
         }
-        Some(&entry.value)
+        (until > 0).then_some(&entry.value)
     }
 
     /// Returns the number of the buffered write of `key`.
@@ -445,6 +445,14 @@ mod tests {
         buffer.rollback_to(outer).expect("live");
         assert_eq!(show(&buffer), "");
         assert_eq!(buffer.bytes(), 0);
+    }
+
+    #[test]
+    fn the_state_before_the_first_write_needs_no_savepoint() {
+        let mut buffer = WriteBuffer::new(100, 1_000);
+        put(&mut buffer, "a", "1");
+        assert_eq!(buffer.get_until(&"a".into(), 0), None);
+        assert_eq!(buffer.get_until(&"a".into(), 1), Some(&Some("1".into())));
     }
 
     #[test]

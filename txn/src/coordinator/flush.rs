@@ -113,6 +113,11 @@ impl Txn {
         Suspended(self.statement.pinned.take())
     }
 
+    /// Hides all of the transaction's writes from plain reads until [`Txn::resume`].
+    pub fn hide_writes(&mut self) -> Suspended {
+        Suspended(self.statement.pinned.replace(0))
+    }
+
     /// Preserves the transaction's writes as they are now. [`Txn::resume`] with the view hides all
     /// later ones, whichever savepoints have been released since.
     pub fn view_writes(&mut self) -> WriteView {

@@ -20,9 +20,11 @@ impl Txn {
     }
 
     /// Lets validated reads pass intents at READ COMMITTED, where a scan must not wait for rows that
-    /// it does not lock. The caller must be able to retry the transaction.
-    pub fn pass_writers(&mut self, passes: bool) {
-        self.statement.passes_writers = passes && self.isolation == Isolation::ReadCommitted;
+    /// it does not lock. If a passed writer commits first, the transaction must be retried.
+    /// Returns the previous setting.
+    pub fn pass_writers(&mut self, passes: bool) -> bool {
+        let passes = passes && self.isolation == Isolation::ReadCommitted;
+        std::mem::replace(&mut self.statement.passes_writers, passes)
     }
 
     /// Returns whether the next plain read may pass intents. A read that the commit validates at

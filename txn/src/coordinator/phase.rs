@@ -51,6 +51,8 @@ pub(super) struct StatementMode {
     pub(super) validates_reads: bool,
     /// Plain reads wait for the owners of intents.
     pub(super) awaits_writers: bool,
+    /// A plain read is the victim of any deadlock that it waits in.
+    pub(super) yields: bool,
     /// Plain reads use the transaction's timestamp.
     pub(super) bypasses_snapshots: bool,
 }

@@ -668,7 +668,9 @@ impl Txn {
             let shares_key = lock.is_some_and(|lock| lock.strength == LockStrength::KeyShare);
             let may_pass = self.may_pass() || shares_key && self.state.meta.stores_locks;
             let takes_provisional = self.operation == Operation::Blind;
-            let batch = BatchRequest { may_pass, takes_provisional, ..self.state.batch(requests) };
+            let yields = self.statement.yields && lock.is_none();
+            let batch =
+                BatchRequest { may_pass, yields, takes_provisional, ..self.state.batch(requests) };
             let batch = wait.complete(batch, self.wait_budget(&wait)?);
             let sent = self.sender.send(range.clone(), Arc::new(batch), true, deadline);
             let answer = match self.unless_aborted(sent).await? {

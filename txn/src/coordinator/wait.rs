@@ -191,7 +191,7 @@ pub(crate) fn report_wait(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
     if waiter.anchor.is_empty() || holder.anchor.is_empty() {
         return;
     }
-    let wait = Wait { holder: holder.clone(), key: Bytes::new() };
+    let wait = Wait { holder: holder.clone(), key: Bytes::new(), yields: false };
     let batch = BatchRequest {
         txn: Some(waiter.clone()),
         requests: vec![request(RequestKind::ReportWait(Box::new(wait)))],
@@ -302,6 +302,12 @@ impl Txn {
     /// back, at least to a savepoint, or do without the lock. Returns the previous setting.
     pub fn survive_deadlocks(&mut self, survives: bool) -> bool {
         std::mem::replace(&mut self.waits.survives_deadlocks, survives)
+    }
+
+    /// Sets whether a plain read that waits in a deadlock fails, in place of the usual victim. Meant
+    /// for a caller that survives deadlocks. Requires `Gate::StoredLocks`.
+    pub fn yield_in_deadlocks(&mut self, yields: bool) {
+        self.statement.yields = yields;
     }
 
     /// Returns whether the transaction has survived a deadlock since the last call.

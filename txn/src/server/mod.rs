@@ -219,6 +219,8 @@ struct Attempt {
     owners: Owners,
     /// See [`BatchRequest::may_pass`].
     may_pass: bool,
+    /// See [`BatchRequest::yields`].
+    yields: bool,
     /// The batch may lock a key that still has a committed intent ([`handoff`]).
     takes_handoff: bool,
     /// Conflicting transactions found to be live, for requests that do not wait.
@@ -576,6 +578,7 @@ impl ServerState {
             place: None,
             owners: Owners::default(),
             may_pass: request.may_pass,
+            yields: request.yields,
             takes_handoff: self.takes_handoff(range, request),
             alive: BTreeSet::new(),
             tickets: tickets.map(|ticket| (ticket.key.clone(), ticket.number)).collect(),

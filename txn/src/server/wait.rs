@@ -7,8 +7,8 @@
 //! response is `Waiting` and the gateway resends, since only it knows the client's timeout and
 //! whether the client is still there. A plain read waits only briefly, and then tries to [`pass`].
 //!
-//! - SERVER-WAIT-1. Blocking others never aborts a transaction. Only a deadlock victim (the last in
-//!   transaction order) or an expired transaction is aborted.
+//! - SERVER-WAIT-1. Blocking others never aborts a transaction. Only a deadlock victim or an
+//!   expired transaction is aborted.
 //! - SERVER-WAIT-2. Final push results are cached (`finished`). A "still live" result is used only
 //!   by non-waiting requests, within one batch.
 //! - SERVER-WAIT-3. Every wait ends with a wakeup, a resolution, a deadlock error or the batch's
@@ -217,7 +217,7 @@ impl ServerState {
         attempt.begin_waiting(blocker.key, self.env.clock.monotonic());
         let mut pause = FIRST_ROUND;
         let mut entered: Option<RegisteredWait> = None;
-        let mut has_pushed = false;
+        let (mut has_pushed, yields) = (false, attempt.yields);
         loop {
             let Some(mut blocked) = self.block(txn, &blocker, attempt) else { return Ok(()) };
             if attempt.takes_handoff
@@ -250,7 +250,7 @@ impl ServerState {
             if entered.as_ref().is_none_or(|entered| entered.holders != ids) {
                 // Remove the old edges first.
                 drop(entered.take());
-                entered = self.enter(txn, blocker.key, &others, ids);
+                entered = self.enter(txn, (blocker.key, yields), &others, ids);
                 pause = FIRST_ROUND;
             }
             let mut none = None;
@@ -272,7 +272,7 @@ impl ServerState {
             let Some(wakeup) = wakeup else {
                 // A round may wait for unreachable ranges, so a wakeup must be able to interrupt
                 // it.
-                let round = pin!(self.round(txn, blocker.key, reported, pushed));
+                let round = pin!(self.round(txn, (blocker.key, yields), reported, pushed));
                 let wakeup = pin!(next_wakeup(&mut blocked.wake, verdict));
                 match future::select(wakeup, round).await {
                     Either::Left((WakeReason::Woken, _)) => return Ok(()),
@@ -317,7 +317,7 @@ impl ServerState {
     fn enter(
         &self,
         txn: &TxnMeta,
-        key: &Bytes,
+        (key, yields): (&Bytes, bool),
         others: &[TxnMeta],
         ids: Vec<Bytes>,
     ) -> Option<RegisteredWait> {
@@ -326,7 +326,7 @@ impl ServerState {
         if txn.anchor.is_empty() || ids.is_empty() {
             return None;
         }
-        let (waiting, verdict) = self.waits.enter(txn, others.to_vec(), key);
+        let (waiting, verdict) = self.waits.enter(txn, others.to_vec(), key, yields);
         self.break_cycle(&txn.id);
         Some(RegisteredWait { holders: ids, _waiting: waiting, verdict: Some(verdict) })
     }
@@ -335,13 +335,13 @@ impl ServerState {
     async fn round(
         &self,
         txn: &TxnMeta,
-        key: &Bytes,
+        (key, yields): (&Bytes, bool),
         others: &[TxnMeta],
         to_push: &[Holder],
     ) -> Vec<(Bytes, TxnRecord)> {
         if !txn.anchor.is_empty() && !others.is_empty() {
             let waits = others.iter().take(PUSHES_MAX).map(|other| {
-                let wait = Wait { holder: other.clone(), key: key.clone() };
+                let wait = Wait { holder: other.clone(), key: key.clone(), yields };
                 Request { kind: Some(RequestKind::ReportWait(Box::new(wait))) }
             });
             let request = BatchRequest {

@@ -22,11 +22,12 @@
 //!   locality waits for the table's readers, so both sides agree on the method.
 
 mod actions;
+pub(super) mod moved;
 pub(super) mod queue;
 mod stale;
+mod unique;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::locality::TableLocality;
@@ -35,7 +36,6 @@ use sql_exec::changes::{AffectedConstraint, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
 use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
-use sql_rows::row::index_prefix;
 use sql_rows::{OrSql, Row};
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
@@ -55,8 +55,6 @@ use crate::sinks::Collected;
 const BATCH_ROWS: usize = 1_000;
 /// A check of more deferrable keys than this locks none, so bulk loads do not exhaust locks.
 const MAX_LOCKED_KEYS: usize = 100;
-/// A check of deferrable keys that takes this long may have waited for another writer of a key.
-const SLOW_CHECK: Duration = Duration::from_millis(50);
 /// Attempts of a statement after which a reference that outlasts its action counts as a violation.
 const MAX_ACTION_ATTEMPTS: u32 = 5;
 
@@ -567,9 +565,10 @@ impl StatementContext<'_> {
             true => "",
             false => " for key share",
         };
-        let one = format!("select 1 from {referred} where {}{lock}", link.referred.equal(1));
+        let unlocked = format!("select 1 from {referred} where {}", link.referred.equal(1));
+        let one = format!("{unlocked}{lock}");
         if may_be_stale && !lock.is_empty() {
-            distinct = Box::pin(self.without_stale(link, (&one, &types), distinct)).await?;
+            distinct = Box::pin(self.without_stale(link, (&unlocked, &types), distinct)).await?;
         }
         if distinct.len() > 1 && types.len() > 1 {
             let most = self.open.txn.page_rows(most_listed(&link.referred));
@@ -698,71 +697,6 @@ impl StatementContext<'_> {
         TextFormat::new(&present.time_zone, self.session.statement_time).with_style(present.style)
     }
 
-    /// Fails with 23505 for a duplicate key.
-    async fn forbid_twice(
-        &mut self,
-        table: &Arc<TableDescriptor>,
-        index: &IndexDescriptor,
-        keys: &[&Key],
-        locks: bool,
-    ) -> SqlResult<()> {
-        let columns = Columns::of_index(table, index);
-        let types = columns.types();
-        if locks {
-            // The index has no single entry to lock for a key, so this locks their common prefix.
-            // A second writer then waits, instead of failing the first at its commit.
-            let prefix = index_prefix(table.place(), index.id);
-            let name = |key: &&Key| Ok([prefix.clone(), encoded(key, &types)?].concat().into());
-            let names = keys.iter().map(name).collect::<SqlResult<Vec<bytes::Bytes>>>()?;
-            self.open.txn.get_many_for_update(&names).await.or_sql()?;
-        }
-        let table = own(table);
-        let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
-        let began = self.session.engine.env.clock.monotonic();
-        for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
-            if keys.len() > 1
-                && !keys.iter().any(|key| key.iter().any(Datum::is_null))
-                && let Some((types, values)) = arrays(&types, keys)
-            {
-                let names: Vec<_> = columns.all().map(|(name, _)| quote(name)).collect();
-                let text = format!(
-                    "select 1 from {table} where {} group by {} having pg_catalog.count(*) > 1 limit 1",
-                    columns.among(),
-                    names.join(", ")
-                );
-                if self.ask_with(&text, &types, &values, false).await?.is_empty() {
-                    continue;
-                }
-            }
-            for key in keys {
-                let text =
-                    format!("select 1 from {table} where {} limit 2", columns.not_distinct(key));
-                if self.ask_with(&text, &types, key, false).await?.len() > 1 {
-                    self.await_removal(&columns, &types, key, "limit 2 for share").await?;
-                    // The transaction may continue from a savepoint, without the duplicate.
-                    if let Some(firm) = firm {
-                        self.open.txn.restore_firm_reads(firm);
-                    }
-                    let name = &index.name;
-                    let text = format!("duplicate key value violates unique constraint \"{name}\"");
-                    let detail = format!("{} already exists.", self.shown(&columns, key));
-                    return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, text)
-                        .detail(detail)
-                        .about(object(&columns.table, name)));
-                }
-            }
-        }
-        // An awaited writer may have committed above the check's reads, even if only the removal of
-        // its duplicate. That would fail the commit, whereas a statement can still restart.
-        if self.session.engine.env.clock.monotonic().saturating_sub(began) >= SLOW_CHECK
-            && self.open.can_repeat_statement()
-            && !self.open.txn.try_catch_up().await.or_sql()?
-        {
-            return Err(sql_exec::store::restart_error());
-        }
-        Ok(())
-    }
-
     /// At READ COMMITTED, waits for the writers of the rows that a check has just found in violation,
     /// whose buffered deletions it cannot see. Those rows are in the read set, so a change restarts
     /// the statement. `clauses` limit and lock them.
@@ -847,6 +781,17 @@ impl StatementContext<'_> {
         values: &[Datum],
         is_held: bool,
     ) -> SqlResult<Vec<Row>> {
+        self.ask(text, (types, values), is_held, false).await
+    }
+
+    /// Like [`Self::ask_with`]. With `must_pass`, even a validated query passes open writers.
+    async fn ask(
+        &mut self,
+        text: &str,
+        (types, values): (&[SqlType], &[Datum]),
+        is_held: bool,
+        must_pass: bool,
+    ) -> SqlResult<Vec<Row>> {
         // Others may have committed while the statement waited for its locks.
         let sees_all =
             self.open.is_read_committed() && self.open.txn.try_catch_up().await.or_sql()?;
@@ -854,10 +799,14 @@ impl StatementContext<'_> {
         // Under CONSTRAINTS-4, an open writer's intents matter no more than its buffered writes. A
         // wait for them would, without an index, be a wait for every writer of the table.
         let passes = sees_all && is_held && self.open.can_repeat_statement();
-        let awaited = self.open.txn.await_writers(!passes);
+        let awaited = self.open.txn.await_writers(!passes && !must_pass);
+        let passed = must_pass.then(|| self.open.txn.pass_writers(true));
         let bypassed = self.open.txn.bypass_snapshots(true);
         let rows = self.look(text, types, values).await;
         self.open.txn.bypass_snapshots(bypassed);
+        if let Some(passed) = passed {
+            self.open.txn.pass_writers(passed);
+        }
         self.open.txn.await_writers(awaited);
         self.open.txn.rely(relied);
         rows

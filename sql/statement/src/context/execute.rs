@@ -21,6 +21,7 @@ use sql_values::shares::{Tenant, UNLIMITED};
 use sql_values::types::Datum;
 use txn::db::{StatementSnapshot, Txn};
 
+use super::constraints::moved::order_checks;
 use super::exemption::Exemption;
 use super::footprint::Footprint;
 use super::plan_writes::{inserted, needing_children, verb, writes_itself};
@@ -348,6 +349,9 @@ impl StatementContext<'_> {
         let written = changes.take_counts(&count);
         if plan.writes && done.is_ok() {
             open.catalog.statistics.count(written);
+            if changes.has_moves() {
+                Box::pin(order_checks(&mut open.catalog, &mut open.txn, &changes)).await?;
+            }
             open.constraints.triggers.queue_as = restricted::role_of(session);
             open.constraints.take(changes);
         }

@@ -289,7 +289,8 @@ impl Txn {
                 (kind, _) => request(kind),
             };
             let scans = places.iter().map(scan).collect();
-            let batch = BatchRequest { may_pass: self.may_pass(), ..self.state.fixed_batch(scans) };
+            let (may_pass, yields) = (self.may_pass(), self.statement.yields);
+            let batch = BatchRequest { may_pass, yields, ..self.state.fixed_batch(scans) };
             let batch = Arc::new(wait.complete(batch, self.wait_budget(&wait)?));
             let (sender, range_id, end) = (self.sender.clone(), range.range_id, range.end.clone());
             sends.push(Box::pin(async move {

@@ -75,7 +75,7 @@ impl Constraints {
         let first = self.now.len();
         self.now.extend(queued.map(Arc::new));
         if self.now.len() > first + 1 {
-            self.now.make_contiguous()[first..].sort_by_key(|it| it.rank);
+            self.now.make_contiguous()[first..].sort_by_key(|it| (!it.is_early, it.rank));
         }
         self.triggers.take(calls);
     }

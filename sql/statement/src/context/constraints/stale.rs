@@ -4,15 +4,20 @@
 //!   The writers of the other rows have checked those.
 //! - STALE-2. Finding the referencing rows can take a scan, so the check of a foreign key first tries
 //!   its locks without waiting. That of a unique key looks only if a write may have withdrawn one.
+//! - STALE-3. Nor does it wait for a row whose committed version has the key, and which was only
+//!   updated. Other transactions' checks and actions find that version, and wait for the row. The
+//!   parent must exist, because the transaction may have removed it while the row had another key.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{Deferral, IndexDescriptor, TableDescriptor};
+use sql_exec::store::reuse_marker;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, tid};
 use txn::db::RowLock;
+use txn::version::Gate;
 
 use super::{Columns, Key, Link, encoded, own};
 use crate::context::StatementContext;
@@ -21,6 +26,17 @@ use crate::context::StatementContext;
 const MAX_KEYS: usize = 8;
 /// If more rows have a key, the check assumes that its transaction has written one of them.
 const MAX_ROWS: usize = 100;
+
+/// The rows with a key that the transaction has written.
+#[derive(PartialEq)]
+enum OwnRows {
+    /// STALE-1.
+    None,
+    /// All had the key before (STALE-3).
+    KeptKey,
+    /// The transaction may have given the key to one of them.
+    MayBeNew,
+}
 
 /// Returns the stored keys of rows, given their `ctid`s.
 fn row_keys(table: &TableDescriptor, rows: &[Row]) -> Option<Vec<Bytes>> {
@@ -45,7 +61,7 @@ impl StatementContext<'_> {
     }
 
     /// Locks parents up to the first that is missing or locked. Returns those of the other keys
-    /// that the transaction's rows still reference. `query` locks the parent of one key.
+    /// that the transaction's rows still reference. `query` reads the parent of one key.
     pub(super) async fn without_stale<'k>(
         &mut self,
         link: &Link,
@@ -55,7 +71,7 @@ impl StatementContext<'_> {
         // A batch takes its locks in key order too.
         let mut order: Vec<usize> = (0..keys.len()).collect();
         order.sort_by_cached_key(|at| encoded(keys[*at], types).ok());
-        let (at_once, mut locked) = (format!("{query} skip locked"), Vec::new());
+        let (at_once, mut locked) = (format!("{query} for key share skip locked"), Vec::new());
         for at in order {
             if self.look(&at_once, types, keys[at]).await?.is_empty() {
                 break;
@@ -64,14 +80,22 @@ impl StatementContext<'_> {
         }
         let mut rest = Vec::new();
         for (at, key) in keys.into_iter().enumerate() {
-            if !locked.contains(&at) && self.may_have_own_row(&link.referring, key).await? {
+            if locked.contains(&at) {
+                continue;
+            }
+            let needs_check = match self.find_own_rows(&link.referring, key).await? {
+                OwnRows::None => false,
+                OwnRows::KeptKey => Box::pin(self.look(query, types, key)).await?.is_empty(),
+                OwnRows::MayBeNew => true,
+            };
+            if needs_check {
                 rest.push(key);
             }
         }
         Ok(rest)
     }
 
-    /// Returns those keys of a unique index that the transaction's rows may still have.
+    /// Returns those keys of a unique index that the transaction may have given to a remaining row.
     pub(super) async fn without_withdrawn<'k>(
         &mut self,
         table: &Arc<TableDescriptor>,
@@ -83,18 +107,18 @@ impl StatementContext<'_> {
         }
         let (columns, mut rest) = (Columns::of_index(table, index), Vec::new());
         for key in keys {
-            if self.may_have_own_row(&columns, key).await? {
+            if self.find_own_rows(&columns, key).await? == OwnRows::MayBeNew {
                 rest.push(key);
             }
         }
         Ok(rest)
     }
 
-    /// False if no row that the transaction has written has this key (STALE-1). Waits for no writer.
-    async fn may_have_own_row(&mut self, columns: &Columns, key: &Key) -> SqlResult<bool> {
+    /// Examines the rows with this key that the transaction has written. Waits for no writer.
+    async fn find_own_rows(&mut self, columns: &Columns, key: &Key) -> SqlResult<OwnRows> {
         let table = &*columns.table;
         if self.open.constraints.loading == Some(table.id) {
-            return Ok(true);
+            return Ok(OwnRows::MayBeNew);
         }
         // The rows of a load or a rewritten table are not among the transaction's writes.
         let knows_rows = self.open.catalog.is_committed_catalog()
@@ -106,18 +130,51 @@ impl StatementContext<'_> {
         // No other writer can change the answer, so the commit need not validate the reads.
         self.open.txn.try_catch_up().await.or_sql()?;
         let rows = Box::pin(self.look(&text, &columns.types(), key)).await?;
-        if rows.is_empty() || rows.len() > most {
-            return Ok(!rows.is_empty());
+        if rows.is_empty() {
+            return Ok(OwnRows::None);
         }
-        let Some(keys) = row_keys(table, &rows) else { return Ok(true) };
+        let Some(keys) = row_keys(table, &rows).filter(|keys| keys.len() <= most) else {
+            return Ok(OwnRows::MayBeNew);
+        };
         let txn = &mut self.open.txn;
         let pin = txn.lift_pin();
         let written = txn.own_writes(&keys).await;
         txn.resume(pin);
-        if written.or_sql()?.iter().any(Option::is_some) {
-            return Ok(true);
+        let own = keys.iter().zip(written.or_sql()?).filter(|(_, value)| value.is_some());
+        let own: Vec<Bytes> = own.map(|(key, _)| key.clone()).collect();
+        if !own.is_empty() {
+            let pin = txn.hide_writes();
+            let kept = self.were_only_updated(columns, (&text, key), &own).await;
+            self.open.txn.resume(pin);
+            if !kept? {
+                return Ok(OwnRows::MayBeNew);
+            }
         }
         // A key without a row says nothing about who wrote the row that the query has found.
-        Ok(txn.look_at_many(&keys, RowLock::UPDATE).await.or_sql()?.contains(&None))
+        if self.open.txn.look_at_many(&keys, RowLock::UPDATE).await.or_sql()?.contains(&None) {
+            return Ok(OwnRows::MayBeNew);
+        }
+        Ok(if own.is_empty() { OwnRows::None } else { OwnRows::KeptKey })
+    }
+
+    /// Returns whether STALE-3 applies to all `own` rows. Call while the transaction's writes are
+    /// hidden. `query` returns the `ctid`s of the rows with the key.
+    async fn were_only_updated(
+        &mut self,
+        columns: &Columns,
+        (query, key): (&str, &Key),
+        own: &[Bytes],
+    ) -> SqlResult<bool> {
+        // Without markers, a row that has replaced another one looks updated.
+        if !self.open.txn.version().is_active(Gate::MovedRows) {
+            return Ok(false);
+        }
+        let committed = Box::pin(self.look(query, &columns.types(), key)).await?;
+        let committed = row_keys(&columns.table, &committed).unwrap_or_default();
+        if !own.iter().all(|row| committed.contains(row)) {
+            return Ok(false);
+        }
+        let markers: Vec<Bytes> = own.iter().filter_map(|row| reuse_marker(row)).collect();
+        Ok(self.open.txn.written_since_pin(&markers).await.or_sql()?.is_empty())
     }
 }

@@ -1,0 +1,188 @@
+//! Checks deferrable unique keys.
+//!
+//! A check locks its keys and waits for the writers of stored duplicates. PostgreSQL has no such
+//! lock, and waits only for earlier writers. At READ COMMITTED, neither difference causes a deadlock:
+//!
+//! - DUPLICATES-1. A wait for a stored duplicate ends first in any deadlock. The check then waits
+//!   without its locks, which the other writer may need for its own check.
+//! - DUPLICATES-2. If that wait deadlocks too, the check passes the stored writes, as it does buffered
+//!   ones. Their transaction commits later, so its own check or its validation finds the duplicate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_rows::OrSql;
+use sql_rows::row::index_prefix;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+use txn::version::Gate;
+
+use super::{BATCH_ROWS, Columns, Key, arrays, encoded, object, own};
+use crate::context::{StatementContext, quote};
+
+/// A check that takes this long may have waited for another writer of a key.
+const SLOW_CHECK: Duration = Duration::from_millis(50);
+/// How often a check gives up its locks for another writer, before it passes the remaining ones.
+const MAX_RELEASES: usize = 8;
+
+/// The result of a search for duplicates.
+enum Search<'k> {
+    Unique,
+    Duplicate(&'k Key),
+    /// The search has ended a deadlock, and has left no lock and no read behind.
+    Yielded,
+}
+
+impl StatementContext<'_> {
+    /// Fails with 23505 for a duplicate key.
+    pub(super) async fn forbid_twice(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        index: &IndexDescriptor,
+        keys: &[&Key],
+        locks: bool,
+    ) -> SqlResult<()> {
+        let columns = Columns::of_index(table, index);
+        let types = columns.types();
+        // The index has no single entry to lock for a key, so the check locks their common prefix.
+        // A second writer then waits, instead of failing the first at its commit.
+        let prefix = index_prefix(table.place(), index.id);
+        let name = |key: &&Key| Ok([prefix.clone(), encoded(key, &types)?].concat().into());
+        let names = keys.iter().filter(|_| locks).map(name).collect::<SqlResult<Vec<Bytes>>>()?;
+        let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
+        let mut waited = Duration::ZERO;
+        if let Some(key) = self.find_duplicate(&columns, keys, &names, &mut waited).await? {
+            self.await_removal(&columns, &types, key, "limit 2 for share").await?;
+            // The transaction may continue from a savepoint, without the duplicate.
+            if let Some(firm) = firm {
+                self.open.txn.restore_firm_reads(firm);
+            }
+            let name = &index.name;
+            let text = format!("duplicate key value violates unique constraint \"{name}\"");
+            let detail = format!("{} already exists.", self.shown(&columns, key));
+            return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, text)
+                .detail(detail)
+                .about(object(&columns.table, name)));
+        }
+        // An awaited writer may have committed above the check's reads, even if only the removal of
+        // its duplicate. That would fail the commit, whereas a statement can still restart.
+        if waited >= SLOW_CHECK
+            && self.open.can_repeat_statement()
+            && !self.open.txn.try_catch_up().await.or_sql()?
+        {
+            return Err(sql_exec::store::restart_error());
+        }
+        Ok(())
+    }
+
+    /// Returns a key that two rows have. Otherwise the transaction has locked `names`, and its commit
+    /// validates the search. Adds the time of the queries to `waited`.
+    async fn find_duplicate<'k>(
+        &mut self,
+        columns: &Columns,
+        keys: &[&'k Key],
+        names: &[Bytes],
+        waited: &mut Duration,
+    ) -> SqlResult<Option<&'k Key>> {
+        let may_yield = !keys.is_empty()
+            && self.open.is_read_committed()
+            && self.open.txn.version().is_active(Gate::StoredLocks);
+        for _ in (0..MAX_RELEASES).filter(|_| may_yield) {
+            match Box::pin(self.search_or_yield(columns, keys, names, waited)).await? {
+                Search::Unique => return Ok(None),
+                Search::Duplicate(key) => return Ok(Some(key)),
+                Search::Yielded if names.is_empty() => break,
+                Search::Yielded => {}
+            }
+            // DUPLICATES-1.
+            match Box::pin(self.search_or_yield(columns, keys, &[], waited)).await? {
+                Search::Unique => {}
+                Search::Duplicate(key) => return Ok(Some(key)),
+                Search::Yielded => break,
+            }
+        }
+        self.lock_names(names).await?;
+        // DUPLICATES-2.
+        Box::pin(self.search(columns, keys, may_yield, waited)).await
+    }
+
+    async fn lock_names(&mut self, names: &[Bytes]) -> SqlResult<()> {
+        if !names.is_empty() {
+            self.open.txn.get_many_for_update(names).await.or_sql()?;
+        }
+        Ok(())
+    }
+
+    /// Locks `names` and searches, unless the wait for a stored duplicate deadlocks.
+    async fn search_or_yield<'k>(
+        &mut self,
+        columns: &Columns,
+        keys: &[&'k Key],
+        names: &[Bytes],
+        waited: &mut Duration,
+    ) -> SqlResult<Search<'k>> {
+        let (firm, reads) = (self.open.txn.firm_reads(), self.open.txn.reads_so_far());
+        let locks = self.open.txn.begin_locks().or_sql()?;
+        let found = match self.lock_names(names).await {
+            Ok(()) => {
+                let survived = self.open.txn.survive_deadlocks(true);
+                self.open.txn.yield_in_deadlocks(true);
+                let found = self.search(columns, keys, false, waited).await;
+                let txn = &mut self.open.txn;
+                txn.yield_in_deadlocks(false);
+                txn.survive_deadlocks(survived);
+                if found.is_err() && txn.take_survived_deadlock() {
+                    // The other writer's commit must not invalidate this attempt's reads.
+                    txn.restore_firm_reads(firm);
+                    txn.end_nested_statement(reads);
+                    txn.give_up_locks(locks, &[]).await.or_sql()?;
+                    return Ok(Search::Yielded);
+                }
+                found
+            }
+            Err(error) => Err(error),
+        };
+        let kept = self.open.txn.keep_locks(locks).await.or_sql();
+        let found = found?;
+        kept.map(|()| found.map_or(Search::Unique, Search::Duplicate))
+    }
+
+    /// Returns the first key that two rows have. Waits for stored writes unless it `passes` them.
+    async fn search<'k>(
+        &mut self,
+        columns: &Columns,
+        keys: &[&'k Key],
+        passes: bool,
+        waited: &mut Duration,
+    ) -> SqlResult<Option<&'k Key>> {
+        let (table, types) = (own(&columns.table), columns.types());
+        let began = self.session.engine.env.clock.monotonic();
+        for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
+            if keys.len() > 1
+                && !keys.iter().any(|key| key.iter().any(Datum::is_null))
+                && let Some((types, values)) = arrays(&types, keys)
+            {
+                let names: Vec<_> = columns.all().map(|(name, _)| quote(name)).collect();
+                let text = format!(
+                    "select 1 from {table} where {} group by {} having pg_catalog.count(*) > 1 limit 1",
+                    columns.among(),
+                    names.join(", ")
+                );
+                if self.ask(&text, (&types, &values), false, passes).await?.is_empty() {
+                    continue;
+                }
+            }
+            for key in keys {
+                let text =
+                    format!("select 1 from {table} where {} limit 2", columns.not_distinct(key));
+                if self.ask(&text, (&types, key), false, passes).await?.len() > 1 {
+                    return Ok(Some(key));
+                }
+            }
+        }
+        *waited += self.session.engine.env.clock.monotonic().saturating_sub(began);
+        Ok(None)
+    }
+}
