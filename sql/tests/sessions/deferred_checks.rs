@@ -1,6 +1,6 @@
 //! The order of a statement's checks, and the waits of deferred checks at READ COMMITTED.
 
-use txn::db::Config;
+use txn::db::{Config, Db};
 
 use super::*;
 
@@ -149,10 +149,13 @@ async fn a_check_passes_the_stored_duplicate_of_a_transaction_that_waits_for_it(
 async fn the_later_writer_of_a_stored_key_waits_and_then_finds_the_duplicate() {
     const INSERT: &str = "insert into t values (2, 1)";
     for config in [Config::default(), unbuffered()] {
-        for is_block in [false, true] {
+        for (is_block, is_single_node) in [(false, false), (true, false), (true, true)] {
             let cluster = LocalCluster::new();
-            let early = &mut session(&configured(&cluster, unbuffered()));
-            let late = &mut session(&configured(&cluster, config.clone()));
+            let [early, late] = &mut *Box::new([unbuffered(), config.clone()].map(|config| {
+                let db = Db::new(cluster.env.clone(), cluster.clone(), config);
+                db.detect_single_node(move || is_single_node);
+                session(&engine_over(db, &cluster.env))
+            }));
             ok(early, "create table t (id int primary key, u int unique initially deferred)").await;
             ok(late, "set default_transaction_isolation = 'read committed'").await;
             ok(early, &format!("{BEGIN}; insert into t values (1, 1)")).await;

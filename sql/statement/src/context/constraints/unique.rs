@@ -24,14 +24,14 @@ use crate::context::{StatementContext, quote};
 
 /// A check that takes this long may have waited for another writer of a key.
 const SLOW_CHECK: Duration = Duration::from_millis(50);
-/// How often a check gives up its locks for another writer, before it passes the remaining ones.
-const MAX_RELEASES: usize = 8;
+/// After this many searches, with and without its locks in turn, a check passes the other writers.
+const MAX_SEARCHES: usize = 16;
 
 /// The result of a search for duplicates.
 enum Search<'k> {
     Unique,
     Duplicate(&'k Key),
-    /// The search has ended a deadlock, and has left no lock and no read behind.
+    /// The search has ended a deadlock, and has given up its locks.
     Yielded,
 }
 
@@ -52,8 +52,8 @@ impl StatementContext<'_> {
         let name = |key: &&Key| Ok([prefix.clone(), encoded(key, &types)?].concat().into());
         let names = keys.iter().filter(|_| locks).map(name).collect::<SqlResult<Vec<Bytes>>>()?;
         let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
-        let mut waited = Duration::ZERO;
-        if let Some(key) = self.find_duplicate(&columns, keys, &names, &mut waited).await? {
+        let began = self.session.engine.env.clock.monotonic();
+        if let Some(key) = self.find_duplicate(&columns, keys, &names).await? {
             self.await_removal(&columns, &types, key, "limit 2 for share").await?;
             // The transaction may continue from a savepoint, without the duplicate.
             if let Some(firm) = firm {
@@ -68,7 +68,7 @@ impl StatementContext<'_> {
         }
         // An awaited writer may have committed above the check's reads, even if only the removal of
         // its duplicate. That would fail the commit, whereas a statement can still restart.
-        if waited >= SLOW_CHECK
+        if self.session.engine.env.clock.monotonic().saturating_sub(began) >= SLOW_CHECK
             && self.open.can_repeat_statement()
             && !self.open.txn.try_catch_up().await.or_sql()?
         {
@@ -78,34 +78,40 @@ impl StatementContext<'_> {
     }
 
     /// Returns a key that two rows have. Otherwise the transaction has locked `names`, and its commit
-    /// validates the search. Adds the time of the queries to `waited`.
+    /// validates the search.
     async fn find_duplicate<'k>(
         &mut self,
         columns: &Columns,
         keys: &[&'k Key],
         names: &[Bytes],
-        waited: &mut Duration,
     ) -> SqlResult<Option<&'k Key>> {
         let may_yield = !keys.is_empty()
             && self.open.is_read_committed()
             && self.open.txn.version().is_active(Gate::StoredLocks);
-        for _ in (0..MAX_RELEASES).filter(|_| may_yield) {
-            match Box::pin(self.search_or_yield(columns, keys, names, waited)).await? {
-                Search::Unique => return Ok(None),
+        let mut is_locking = true;
+        for _ in (0..MAX_SEARCHES).filter(|_| may_yield) {
+            let (firm, reads) = (self.open.txn.firm_reads(), self.open.txn.reads_so_far());
+            let locked = if is_locking { names } else { &[] };
+            let found = Box::pin(self.search_or_yield(columns, keys, locked)).await?;
+            let must_pass = match found {
                 Search::Duplicate(key) => return Ok(Some(key)),
-                Search::Yielded if names.is_empty() => break,
-                Search::Yielded => {}
+                Search::Unique if is_locking => return Ok(None),
+                Search::Unique => false,
+                Search::Yielded => locked.is_empty(),
+            };
+            // The other writer may commit above these reads, which would keep the next search from
+            // advancing to see its rows.
+            self.open.txn.restore_firm_reads(firm);
+            self.open.txn.end_nested_statement(reads);
+            if must_pass {
+                break;
             }
             // DUPLICATES-1.
-            match Box::pin(self.search_or_yield(columns, keys, &[], waited)).await? {
-                Search::Unique => {}
-                Search::Duplicate(key) => return Ok(Some(key)),
-                Search::Yielded => break,
-            }
+            is_locking = !is_locking;
         }
         self.lock_names(names).await?;
         // DUPLICATES-2.
-        Box::pin(self.search(columns, keys, may_yield, waited)).await
+        Box::pin(self.search(columns, keys, may_yield)).await
     }
 
     async fn lock_names(&mut self, names: &[Bytes]) -> SqlResult<()> {
@@ -121,22 +127,17 @@ impl StatementContext<'_> {
         columns: &Columns,
         keys: &[&'k Key],
         names: &[Bytes],
-        waited: &mut Duration,
     ) -> SqlResult<Search<'k>> {
-        let (firm, reads) = (self.open.txn.firm_reads(), self.open.txn.reads_so_far());
         let locks = self.open.txn.begin_locks().or_sql()?;
         let found = match self.lock_names(names).await {
             Ok(()) => {
                 let survived = self.open.txn.survive_deadlocks(true);
                 self.open.txn.yield_in_deadlocks(true);
-                let found = self.search(columns, keys, false, waited).await;
+                let found = self.search(columns, keys, false).await;
                 let txn = &mut self.open.txn;
                 txn.yield_in_deadlocks(false);
                 txn.survive_deadlocks(survived);
                 if found.is_err() && txn.take_survived_deadlock() {
-                    // The other writer's commit must not invalidate this attempt's reads.
-                    txn.restore_firm_reads(firm);
-                    txn.end_nested_statement(reads);
                     txn.give_up_locks(locks, &[]).await.or_sql()?;
                     return Ok(Search::Yielded);
                 }
@@ -155,10 +156,8 @@ impl StatementContext<'_> {
         columns: &Columns,
         keys: &[&'k Key],
         passes: bool,
-        waited: &mut Duration,
     ) -> SqlResult<Option<&'k Key>> {
         let (table, types) = (own(&columns.table), columns.types());
-        let began = self.session.engine.env.clock.monotonic();
         for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && !keys.iter().any(|key| key.iter().any(Datum::is_null))
@@ -182,7 +181,6 @@ impl StatementContext<'_> {
                 }
             }
         }
-        *waited += self.session.engine.env.clock.monotonic().saturating_sub(began);
         Ok(None)
     }
 }
