@@ -129,7 +129,7 @@ pub(crate) async fn complete(
     }
     Box::pin(placement.publish(&mut cx.open.txn, state.engine.now())).await?;
     recomputation::create_jobs(cx, &state.job, plan, &placement.tables())?;
-    if let Some(job) = plan.keys_job.clone() {
+    if let Some(job) = plan.keys_job.as_deref().cloned() {
         let now = state.engine.now();
         cx.open.jobs.push((job.key(), false));
         jobs::put(&mut cx.open.txn, &Job { created: now, modified: now, ..job }).or_sql()?;

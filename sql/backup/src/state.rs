@@ -113,8 +113,8 @@ pub(crate) struct RestorePlan {
     #[prost(bool, tag = "251")]
     pub(crate) is_by_owner: bool,
     /// The job that adds the foreign keys to other tables. The publication creates it.
-    #[prost(message, optional, tag = "252")]
-    pub(crate) keys_job: Option<Job>,
+    #[prost(message, optional, boxed, tag = "252")]
+    pub(crate) keys_job: Option<Box<Job>>,
 }
 
 impl RestorePlan {

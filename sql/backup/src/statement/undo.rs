@@ -173,9 +173,9 @@ impl Undo {
         let targets = scope.describe();
         let subject = format!("{targets} AS OF SYSTEM TIME '{}'", utc(at));
         if !keys.is_empty() {
-            plan.keys_job = Some(job_for_keys(cx, keys, &targets).await?);
+            plan.keys_job = Some(Box::new(job_for_keys(cx, keys, &targets).await?));
         }
-        let keys_job = plan.keys_job.as_ref().map(Job::key);
+        let keys_job = plan.keys_job.as_deref().map(Job::key);
         let plan = Plan { restore: Some(plan), ..Plan::default() };
         let job =
             create_job(cx, ("RESTORE", subject), plan, Access::default(), is_detached).await?;
