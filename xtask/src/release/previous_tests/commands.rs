@@ -27,10 +27,10 @@ case " $* " in *" record_arguments "*) printf '%s\n' "$@" >"$ARGUMENTS"; exit 1 
 exec "$@"
 "#;
 /// Stands in for the internal crate `node`, and has the tests' helpers at their earlier paths.
-const NODE: &str = "pub use node::*;
+const NODE: &str = "pub use ::node::*;
 pub mod real {
     pub use launch::SparePort;
-    pub use node::real::*;
+    pub use ::node::real::*;
 }
 ";
 
@@ -59,6 +59,10 @@ pub(super) fn run(root: &Path, directory: &Path) -> Result<Outcome> {
         tests.env("MERIDIAN", default_binary()).env("NO_PROXY", "127.0.0.1");
         // Without this variable, the tests of `meridian migrate` pass if PostgreSQL is missing.
         tests.env("PG_BINDIR", postgres_15_bin());
+        if target == "hostile" {
+            // It asserts bounds that follow from this limit, whose default grows with the machine.
+            tests.env("MERIDIAN_SQL_MEMORY", "1GiB");
+        }
         let log = directory.join(target).with_extension("log");
         outcome.add(&format!("{target}/"), run_tests(&mut tests, &log, Outcome::of_rust_tests)?);
     }
