@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::{Object, ObjectKind, TableId};
+use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::system::TEMPORARY_PREFIX;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -178,6 +178,7 @@ async fn remove_some(
     let (mut schema_locks, mut catalog) =
         (SchemaLocks::default(), TxnCatalog::new(leases.clone(), database));
     for id in found.iter().take(BATCH_ROWS) {
+        leave_permanent_parents(&mut catalog, &mut txn, &mut schema_locks, *id).await?;
         let table = catalog.begin_change(&mut txn, &mut schema_locks, *id).await?;
         catalog.drop_table(&mut txn, &table)?;
         comments::forget(&mut txn, database, id.0).await?;
@@ -193,6 +194,43 @@ async fn remove_some(
     catalog.commit_settled(result.as_ref().ok().copied());
     result.or_sql()?;
     Ok(is_last)
+}
+
+/// Takes a table out of the children of its permanent parents, which no query could read if they
+/// named a dropped table (FAMILY-1). Queries lease a parent first, so this locks it first too.
+async fn leave_permanent_parents(
+    catalog: &mut TxnCatalog,
+    txn: &mut Txn,
+    schema_locks: &mut SchemaLocks,
+    child: TableId,
+) -> SqlResult<()> {
+    let database = catalog.database();
+    let Some(table) = peek_table(txn, database, child).await? else { return Ok(()) };
+    for &id in &table.family.parents {
+        // A temporary parent goes with the schema, and may have gone already.
+        if peek_table(txn, database, id).await?.is_none_or(|parent| parent.is_temporary()) {
+            continue;
+        }
+        let old = catalog.begin_change(txn, schema_locks, id).await?;
+        if let Some(parent) = old.relation() {
+            let mut new = TableDescriptor::clone(parent);
+            new.family.children.retain(|other| other.table != child);
+            catalog.update(txn, &old, new)?;
+        }
+    }
+    Ok(())
+}
+
+/// Reads a table's descriptor without a lease, and without depending on it.
+async fn peek_table(
+    txn: &mut Txn,
+    database: DatabaseId,
+    id: TableId,
+) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    let Some(bytes) = txn.peek(keys::descriptor(database, id)).await.or_sql()? else {
+        return Ok(None);
+    };
+    Ok(codec::read_table(&bytes, txn.version())?.relation().cloned())
 }
 
 /// Removes, in the background, the schemas of sessions whose nodes have died.

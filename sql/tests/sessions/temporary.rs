@@ -30,6 +30,33 @@ async fn each_session_has_its_own_temporary_tables() {
     assert_eq!(ok(&mut two, "select a from t").await, ["2", "SELECT 1"]);
 }
 
+/// A permanent table stays usable after the session of its temporary child or partition ends.
+#[tokio::test(start_paused = true)]
+async fn a_permanent_parent_outlives_its_temporary_children() {
+    let (mut one, mut two) = two_sessions();
+    let permanent = "create table parent (a int); insert into parent values (1);
+        create table whole (a int) partition by list (a);
+        create table rest partition of whole default; insert into whole values (1)";
+    ok(&mut two, permanent).await;
+    for text in [
+        "create temp table own (b int)",
+        "create temp table child () inherits (parent, own)",
+        "create temp table sibling () inherits (parent)",
+        "create temp table grandchild () inherits (child)",
+        "create temp table part partition of whole for values in (2)",
+        "insert into child values (2); insert into part values (2)",
+    ] {
+        ok(&mut one, text).await;
+    }
+    one.close();
+    pause(5_000).await;
+    assert_eq!(ok(&mut two, "select a from parent").await, ["1", "SELECT 1"]);
+    ok(&mut two, "insert into whole values (2)").await;
+    assert_eq!(ok(&mut two, "select a from whole order by a").await, ["1", "2", "SELECT 2"]);
+    assert_eq!(first(&mut two, "select count(*) from pg_inherits").await, "1");
+    ok(&mut two, "drop table parent, whole").await;
+}
+
 /// No role can use another session's temporary table, but a superuser can drop it.
 #[tokio::test(start_paused = true)]
 async fn temporary_tables_are_closed_to_other_sessions() {
