@@ -180,7 +180,9 @@ pub(super) async fn add_identity(
         return Err(not_ready(old, name, "is already an identity column"));
     }
     if found.generated.is_some() {
+        // A dump of a column with both would lose the generation expression.
         cx.tolerate(not_ready(old, name, "already has a default value"));
+        return Ok(());
     }
     if found.default.is_some() {
         return Err(not_ready(old, name, "already has a default value"));
