@@ -1,13 +1,15 @@
 //! Changes of a database's regions and survival goal. Replicas move after the commit.
 
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_parse::{AlterRegions, RegionChange};
-use sql_rows::OrSql;
+use sql_rows::{OrSql, row};
 use sql_schema::store::descriptors_of;
 use sql_schema::{comments, regions};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Db, Isolation, Txn, TxnOptions};
 use txn::zone_config::RegionConfig;
 
 use crate::change::{Done, Run};
@@ -74,13 +76,7 @@ pub(crate) async fn set(
     regions::check_available(&cx.open.txn)?;
     let (db, txn) = (&cx.session.engine.db, &mut cx.open.txn);
     let nodes = regions::localities(db).await?;
-    let mut read = descriptors_of(txn, database).await;
-    // A transaction protects only its own database's catalog from garbage collection.
-    if read.as_ref().is_err_and(|error| error.state == SqlState::SNAPSHOT_TOO_OLD) {
-        txn.catch_up().await.or_sql()?;
-        read = descriptors_of(txn, database).await;
-    }
-    let homes = regions::homes(&read?);
+    let homes = regions::homes(&descriptors(db, txn, database).await?);
     for (region, table) in &homes {
         let has = |config: &RegionConfig| config.contains(region);
         if old.as_ref().is_some_and(has) && !new.as_ref().is_some_and(has) {
@@ -104,6 +100,23 @@ pub(crate) async fn set(
         regions::update_system(&mut cx.open.txn, &nodes).await?;
     }
     Ok(())
+}
+
+/// Reads the descriptors of any database, so that the commit fails if a table's home changes.
+async fn descriptors(db: &Db, txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
+    let read = descriptors_of(txn, database).await;
+    // A transaction protects only its own database's catalog from garbage collection.
+    if !read.as_ref().is_err_and(|error| error.state == SqlState::SNAPSHOT_TOO_OLD) {
+        return read;
+    }
+    if txn.isolation() != Isolation::Snapshot {
+        txn.catch_up().await.or_sql()?;
+        return descriptors_of(txn, database).await;
+    }
+    // REPEATABLE READ may commit although its reads have changed, and then cannot catch up. Its
+    // commit validates the zone configurations instead, which hold the home of every table with rows.
+    txn.zone_configs(row::prefix_span(&row::database_prefix(database))).await.or_sql()?;
+    descriptors_of(&mut Box::new(db.begin(TxnOptions::default())), database).await
 }
 
 fn is_superuser(cx: &CatalogEditor<'_>) -> bool {

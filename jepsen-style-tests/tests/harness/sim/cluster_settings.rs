@@ -123,6 +123,9 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
             SELECT count(*) FROM pg_roles WHERE rolname = 'later'";
         rows(&mut idle, shared).await;
         rows(&mut idle, "SHOW RANGES FROM DATABASE after").await;
+        // This block has read a row that has since changed, so it cannot move to the present.
+        rows(&mut idle, "SECURITY LABEL FOR meridian_regions ON DATABASE before IS NULL").await;
+        assert_eq!(rows(&mut idle, "SELECT v FROM t").await, "old");
         rows(&mut idle, "INSERT INTO t VALUES ('own'); CREATE TABLE own (a serial); NOTIFY c")
             .await;
         rows(&mut idle, "COMMIT").await;
