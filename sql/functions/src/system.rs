@@ -324,7 +324,11 @@ fn current_schemas(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn current_setting(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let name = text(args, 0)?;
     let missing_ok = args.len() > 1 && boolean(args, 1)?;
-    ctx.session.check_may_read_setting(name)?;
+    match ctx.session.check_may_read_setting(name) {
+        // Release 0.2.0 did not know the private settings, so such a call gave NULL.
+        Err(_) if missing_ok => return Ok(Datum::Null),
+        checked => checked?,
+    }
     match ctx.session.setting(name) {
         Some(value) => Ok(Datum::text(value)),
         None if missing_ok => Ok(Datum::Null),

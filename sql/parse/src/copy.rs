@@ -47,7 +47,8 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
         false
     };
     if cursor.string().is_some() || cursor.is("program") {
-        return Err(sql_values::unsupported::outside_database("to COPY from or to a file")
+        let what = "COPY from or to a file of the server";
+        return Err(sql_values::unsupported::outside_database(what)
             .hint("Use STDIN or STDOUT; psql's \\copy reads and writes the client's files."));
     }
     if !cursor.eat("stdin") {

@@ -5,6 +5,7 @@ use crate::error::{SqlError, SqlState};
 
 /// Each line has three `|`-separated fields: `types` or `functions`, a feature, and names.
 const UNSUPPORTED: &str = include_str!("unsupported.txt");
+const OUTSIDE_DATABASE: &str = "No role can use the server's files or run native code.";
 
 /// The names of one kind, each with its feature.
 fn names(kind: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -24,19 +25,25 @@ pub fn types() -> impl Iterator<Item = (&'static str, &'static str)> {
     names("types")
 }
 
-/// Returns an error if the function is listed as unsupported.
+/// Returns a 0A000 error if the function is listed as unsupported.
 pub fn function(name: &str) -> Option<SqlError> {
-    Some(match functions().find(|(known, _)| *known == name)? {
-        (_, "the server's files") => outside_database(&format!("for function {name}")),
-        (_, feature) => SqlError::unsupported(format!("function {name} ({feature})")),
+    let (_, feature) = functions().find(|(known, _)| *known == name)?;
+    let what = format!("function {name} ({feature})");
+    Some(match feature {
+        "the server's files" => outside_database(&what),
+        _ => SqlError::unsupported(what),
     })
 }
 
-/// Refuses access to the server's files or to native code. Programs that are written for hosted
-/// PostgreSQL expect 42501 here, and catch no other code.
-pub fn outside_database(action: &str) -> SqlError {
-    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied {action}"))
-        .detail("No role can use the server's files or run native code.")
+/// Refuses access to the server's files or to native code, with 0A000.
+pub fn outside_database(what: &str) -> SqlError {
+    SqlError::unsupported(what).detail(OUTSIDE_DATABASE)
+}
+
+/// True for an error of [`outside_database`]. Hosted PostgreSQL reports 42501 in its place.
+pub fn is_outside_database(error: &SqlError) -> bool {
+    error.state == SqlState::FEATURE_NOT_SUPPORTED
+        && error.detail.as_deref() == Some(OUTSIDE_DATABASE)
 }
 
 /// Returns a 0A000 error if the type is listed as unsupported.

@@ -248,9 +248,7 @@ async fn create_routine(cx: &mut CatalogEditor<'_>, create: &CreateRoutine) -> S
         None if form != BodyForm::Text => Language::Sql,
         None => return Err(invalid("no language specified")),
         Some(known @ ("c" | "internal")) => {
-            return Err(sql_values::unsupported::outside_database(&format!(
-                "for language {known}"
-            )));
+            return Err(sql_values::unsupported::outside_database(&format!("LANGUAGE {known}")));
         }
         Some(other) => {
             return Err(undefined_object(format!("language \"{other}\" does not exist")));

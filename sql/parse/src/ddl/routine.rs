@@ -462,7 +462,8 @@ impl CreateRoutine {
             } else if cursor.eat("as") {
                 let text = cursor.string().ok_or_else(|| cursor.error())?;
                 if cursor.eat_token(&Token::Comma) {
-                    return Err(sql_values::unsupported::outside_database("for language c"));
+                    let what = "a function in an object file";
+                    return Err(sql_values::unsupported::outside_database(what));
                 }
                 RoutineBody::Text(text)
             } else if cursor.eat("return") {

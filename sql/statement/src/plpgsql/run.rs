@@ -1,7 +1,8 @@
 //! The interpreter's main loop, and exception handlers.
 
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
+use sql_values::unsupported::is_outside_database;
 
 use super::direct::{self, Direct};
 use super::procedure::{self, Suspension};
@@ -207,7 +208,17 @@ impl Interpreter<'_, '_> {
             !(is_refusal && condition == "others")
                 && conditions::catches(condition, error.state.as_str())
         };
+        // Code for hosted PostgreSQL expects 42501 for the server's files. Clients of 0.2.0 expect
+        // 0A000, so the error keeps that code, and a handler for it comes first.
+        let expects_denial = |condition: &String| {
+            is_outside_database(&error)
+                && condition != "others"
+                && conditions::catches(condition, SqlState::INSUFFICIENT_PRIVILEGE.as_str())
+        };
         let handler = handlers.iter().find(|(conditions, _)| conditions.iter().any(fits));
+        let handler = handler.or_else(|| {
+            handlers.iter().find(|(conditions, _)| conditions.iter().any(expects_denial))
+        });
         let Some((_, start)) = handler.filter(|_| !error.is_retryable()) else {
             // An enclosing block must roll back to its own savepoint. If the release fails, the
             // transaction has ended and `error` says why.
