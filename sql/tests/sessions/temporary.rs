@@ -57,6 +57,35 @@ async fn a_permanent_parent_outlives_its_temporary_children() {
     ok(&mut two, "drop table parent, whole").await;
 }
 
+/// Through a permanent parent, a session reads and writes only its own temporary children.
+#[tokio::test(start_paused = true)]
+async fn a_parent_hides_the_temporary_children_of_other_sessions() {
+    let cluster = LocalCluster::new();
+    let here = engine(&cluster);
+    let (mut one, mut two, mut three) = (session(&here), session(&here), session(&here));
+    ok(&mut three, "create table parent (a int); insert into parent values (100)").await;
+    let sum = "select sum(a) from parent";
+    ok(&mut one, "create temp table child () inherits (parent); insert into child values (1)")
+        .await;
+    // This creates the session's temporary schema in the middle of a statement.
+    let nested = "do $$ begin
+        create temp table child () inherits (parent); insert into child values (20);
+        assert (select sum(a) from parent) = 120; end $$";
+    ok(&mut two, nested).await;
+    for _ in 0..2 {
+        for (session, expected) in [(&mut three, "100"), (&mut one, "101"), (&mut two, "120")] {
+            assert_eq!(first(session, sum).await, expected);
+        }
+    }
+    assert_eq!(ok(&mut three, "update parent set a = a * 2").await, ["UPDATE 1"]);
+    assert_eq!(ok(&mut three, "delete from parent where a < 100").await, ["DELETE 0"]);
+    assert_eq!(ok(&mut one, "update parent set a = a * 2").await, ["UPDATE 2"]);
+    assert_eq!(first(&mut one, sum).await, "402");
+    ok(&mut one, "truncate parent").await;
+    assert_eq!(first(&mut one, "select count(*) from parent").await, "0");
+    assert_eq!(first(&mut two, sum).await, "20");
+}
+
 /// No role can use another session's temporary table, but a superuser can drop it.
 #[tokio::test(start_paused = true)]
 async fn temporary_tables_are_closed_to_other_sessions() {

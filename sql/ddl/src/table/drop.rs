@@ -87,7 +87,12 @@ async fn truncate(cx: &mut QueryEditor<'_>, truncate: &Truncate) -> SqlResult<Do
         for id in below {
             // A partition that is being detached no longer holds rows of its parent.
             if all.iter().any(|above| above.family.present().any(|child| child.table == id)) {
-                all.extend(Catalog::of(cx).table_by_id(id).await?);
+                let child = Catalog::of(cx).table_by_id(id).await?;
+                // A parent also hides the temporary children of other sessions.
+                let own = cx.session.settings.present().temporary.as_deref();
+                all.extend(child.filter(|it| {
+                    !it.is_temporary() || it.family.is_partition || own == Some(&*it.schema)
+                }));
             }
         }
         for table in all {

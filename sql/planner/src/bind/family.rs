@@ -198,7 +198,14 @@ impl Binder<'_> {
             for child in all.into_iter().skip(1) {
                 self.resolver.depend(&child);
                 self.resolver.expanded.push(child.id);
-                members.push(Family::of_leaf(child));
+                // Another session's temporary child shows no rows. The plan still depends on it, and
+                // so covers all children (CHILDREN-2). The plan cache key has the search path, which
+                // always has the session's own temporary schema.
+                let is_foreign = child.is_temporary()
+                    && !self.resolver.catalog.search_path().contains(&child.schema);
+                if !is_foreign {
+                    members.push(Family::of_leaf(child));
+                }
             }
         }
         if !is_whole && table.is_partitioned() {
