@@ -91,6 +91,9 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
         }
         let mut first = WireClient::open(&cluster, a).await.unwrap();
         rows(&mut first, "CREATE TABLE t AS SELECT 'old' AS v").await;
+        // The first notification adds a zone configuration, which a change of regions validates.
+        rows(&mut first, "NOTIFY c").await;
+        sleep(Duration::from_secs(1)).await;
         writers.push(first);
         let mut idle = open(b, "idle").await;
         let mut placer = open(b, "idle").await;
