@@ -91,6 +91,9 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
         }
         let mut first = WireClient::open(&cluster, a).await.unwrap();
         rows(&mut first, "CREATE TABLE t AS SELECT 'old' AS v").await;
+        // The first notification adds a zone configuration, which a change of regions validates.
+        rows(&mut first, "NOTIFY c").await;
+        sleep(Duration::from_secs(1)).await;
         writers.push(first);
         let mut idle = open(b, "idle").await;
         let mut placer = open(b, "idle").await;
@@ -123,6 +126,9 @@ async fn an_idle_transaction_keeps_its_snapshot_and_lets_other_databases_collect
             SELECT count(*) FROM pg_roles WHERE rolname = 'later'";
         rows(&mut idle, shared).await;
         rows(&mut idle, "SHOW RANGES FROM DATABASE after").await;
+        // This block has read a row that has since changed, so it cannot move to the present.
+        rows(&mut idle, "SECURITY LABEL FOR meridian_regions ON DATABASE before IS NULL").await;
+        assert_eq!(rows(&mut idle, "SELECT v FROM t").await, "old");
         rows(&mut idle, "INSERT INTO t VALUES ('own'); CREATE TABLE own (a serial); NOTIFY c")
             .await;
         rows(&mut idle, "COMMIT").await;
