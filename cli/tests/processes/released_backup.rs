@@ -2,7 +2,7 @@
 
 use crate::backup::{backup, start};
 use crate::harness::{eventually, wait_until};
-use crate::released_store::{RELEASE_0_1_0, RELEASE_0_2_0, Release, unpack};
+use crate::released_store::{RELEASE_0_1_0, RELEASE_0_2_0, RELEASE_0_3_0, Release, unpack};
 use crate::restores::{schedules, sql_in};
 
 const FIXTURE: &[u8] = include_bytes!("../fixtures/backup1/backup.tar.gz");
@@ -53,9 +53,15 @@ fn a_chain_of_release_0_1_0_is_restored_to_its_end_and_to_an_earlier_time() {
     check_chain(&RELEASE_0_1_0, &["ttl root paused"], &["ttl root active"]);
 }
 
+const PAUSED: [&str; 3] = ["daily staff paused", "idle root paused", "ttl root paused"];
+const RESUMED: [&str; 3] = ["daily staff active", "idle root paused", "ttl root active"];
+
 #[test]
 fn a_chain_of_release_0_2_0_is_restored_to_its_end_and_to_an_earlier_time() {
-    let paused = ["daily staff paused", "idle root paused", "ttl root paused"];
-    let resumed = ["daily staff active", "idle root paused", "ttl root active"];
-    check_chain(&RELEASE_0_2_0, &paused, &resumed);
+    check_chain(&RELEASE_0_2_0, &PAUSED, &RESUMED);
+}
+
+#[test]
+fn a_chain_of_release_0_3_0_is_restored_to_its_end_and_to_an_earlier_time() {
+    check_chain(&RELEASE_0_3_0, &PAUSED, &RESUMED);
 }

@@ -24,6 +24,8 @@ pub(crate) const RELEASE_0_1_0: Release =
     Release { directory: "format10", cluster_version: 2, rpc_ports: [19911, 19912, 19913] };
 pub(crate) const RELEASE_0_2_0: Release =
     Release { directory: "release-0.2.0", cluster_version: 3, rpc_ports: [19921, 19922, 19923] };
+pub(crate) const RELEASE_0_3_0: Release =
+    Release { directory: "release-0.3.0", cluster_version: 4, rpc_ports: [19921, 19922, 19923] };
 
 impl Release {
     fn path(&self, name: &str, extension: &str) -> String {
@@ -99,9 +101,9 @@ fn assert_whole(release: &Release, node: &Node) {
     assert_eq!(node.sql("SHOW work_mem; SHOW CLUSTER SETTING gc.age"), "9MB\n7h\n");
     let locks = if release.cluster_version < 3 { "on\n" } else { "off\n" };
     wait_until("the release's default applies", || node.sql("SHOW synchronous_locks") == locks);
-    let busy_after = "SHOW CLUSTER SETTING sequence.busy_after";
-    wait_until("sequences keep their threshold", || node.sql(busy_after) == "500\n");
-    wait_until("gateways keep their commits", || node.sql("SHOW remote_commit") == "off\n");
+    let defaults = if release.cluster_version < 4 { "500\noff\n" } else { "8\non\n" };
+    let show = "SHOW CLUSTER SETTING sequence.busy_after; SHOW remote_commit";
+    wait_until("sequences and commits keep their settings", || node.sql(show) == defaults);
     let expected = ["daily staff active", "idle root paused", "ttl root active"];
     assert_eq!(schedules(node, "defaultdb"), expected);
     let effects = "SELECT DISTINCT who FROM run; SELECT id FROM visit";
@@ -175,4 +177,14 @@ fn a_store_of_release_0_2_0_is_whole_before_and_after_finalization() {
 #[test]
 fn a_cluster_of_release_0_2_0_is_whole_before_and_after_finalization() {
     check_cluster(&RELEASE_0_2_0);
+}
+
+#[test]
+fn a_store_of_release_0_3_0_is_whole_before_and_after_finalization() {
+    check_store(&RELEASE_0_3_0);
+}
+
+#[test]
+fn a_cluster_of_release_0_3_0_is_whole_before_and_after_finalization() {
+    check_cluster(&RELEASE_0_3_0);
 }
