@@ -15,6 +15,7 @@ use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::types::{CollationDef, SqlType, UserType};
 
+use crate::descriptor::rights::BOOTSTRAP_ROLE;
 use crate::descriptor::roles::Roles;
 use crate::descriptor::{Descriptor, Header, collation_name, extension};
 use crate::function::{Function, FunctionRef, ParamType, Registry, newer};
@@ -90,8 +91,20 @@ pub fn precedes_function(
     built_in: &Function,
 ) -> bool {
     newer::may_yield(built_in)
-        && (Age::of(group, oid) == Age::Earlier || !newer::yields_only_to_earlier(built_in))
+        && match newer::yields_only_to_earlier(built_in) {
+            true => has_earlier_full_precedence(catalog, group, oid),
+            false => has_precedence(catalog, group, oid),
+        }
+}
+
+/// Like [`has_precedence`], over a built-in function that release 0.2.0 already put first. A plain
+/// role's function never hid such a one there, and must not take other roles' calls after an upgrade.
+pub fn has_earlier_full_precedence(catalog: &dyn CatalogView, group: &Header, oid: u32) -> bool {
+    let owner = group.rights.of_routine(oid).owner;
+    Age::of(group, oid) == Age::Earlier
         && has_precedence(catalog, group, oid)
+        && (owner == BOOTSTRAP_ROLE
+            || catalog.roles().is_some_and(|roles| is_trusted_by_all(roles, owner)))
 }
 
 /// Returns whether all roles accept the earlier objects of `owner`. The database's owner could

@@ -220,9 +220,20 @@ fn competitors(
     }
     let (groups, mut own) = (catalog.routines(schema, name)?, user_functions(resolver, callee)?);
     let may_yield = provided.iter().any(|function| newer::may_yield(function));
-    let only_earlier = is_bound || provided.iter().any(|it| newer::yields_only_to_earlier(it));
-    let first =
-        if may_yield { preceding(resolver, &own, &groups, only_earlier) } else { Vec::new() };
+    let needs_full = provided.iter().any(|it| newer::yields_only_to_earlier(it));
+    let mut first = if may_yield {
+        preceding(resolver, &own, &groups, is_bound || needs_full)
+    } else {
+        Vec::new()
+    };
+    if needs_full {
+        first.retain(|function| {
+            groups.iter().any(|group| {
+                group.routine(function.oid).is_some()
+                    && resolve::has_earlier_full_precedence(resolver.catalog, group, function.oid)
+            })
+        });
+    }
     if is_bound && best(resolver, &provided, call).is_some() {
         // Only a definition that is older than the built-in function means a user's by a bare name.
         if first.is_empty() {
