@@ -57,6 +57,19 @@ async fn a_permanent_parent_outlives_its_temporary_children() {
     ok(&mut two, "drop table parent, whole").await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_permanent_table_cannot_reference_a_temporary_partition() {
+    let (mut one, _) = two_sessions();
+    ok(&mut one, "create table whole (a int primary key) partition by list (a)").await;
+    let partition = "create temp table part partition of whole for values in (1)";
+    let child = "create table child (a int references whole)";
+    ok(&mut one, partition).await;
+    assert_eq!(state(&mut one, child).await, "42P16");
+    ok(&mut one, "drop table part").await;
+    ok(&mut one, child).await;
+    assert_eq!(state(&mut one, partition).await, "42P16");
+}
+
 /// Through a permanent parent, a session reads and writes only its own temporary children.
 #[tokio::test(start_paused = true)]
 async fn a_parent_hides_the_temporary_children_of_other_sessions() {

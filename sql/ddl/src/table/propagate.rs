@@ -22,7 +22,7 @@ use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column_name;
 use crate::errors::{
-    about, check_conflict, duplicate_constraint, invalid_object, notice, shown_key,
+    about, check_conflict, duplicate_constraint, invalid_object, invalid_table, notice, shown_key,
     undefined_object, wrong_type,
 };
 use crate::recursion::Propagate;
@@ -211,6 +211,12 @@ async fn propagate_foreign_keys(
         }
     }
     if table.references.len() > below.references.len() {
+        // The end of its session would remove referenced rows without a check.
+        if below.is_temporary() && !above.is_temporary() {
+            let text =
+                format!("foreign keys cannot reference temporary partition \"{}\"", below.name);
+            return Err(invalid_table(text));
+        }
         Catalog::of(cx).update(&below, table)?;
     }
     Ok(())
