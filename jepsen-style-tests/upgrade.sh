@@ -38,6 +38,7 @@ kept() {
     PGPORT=$((port + $1)) ask "BEGIN; INSERT INTO kept (a) VALUES (3); SELECT * FROM shown WHERE twice(a) = 6; ROLLBACK"
     PGPORT=$((port + $1)) ask 'INSERT INTO kept (a) VALUES (-1)' 2>&1 | grep -c kept_a_check || true
 }
+has_region() { ask 'SHOW REGIONS FROM CLUSTER' | grep -q "^$1|"; }
 is_placed() { [ "$(ask 'SHOW SURVIVAL GOAL FROM DATABASE defaultdb')" = "$placed" ]; }
 # Changes the reference table. Its readers take read leases, which the next change must revoke.
 check_nodes() {
@@ -60,7 +61,10 @@ roll() {
 
 meridian=$earlier
 start 1 && start 2 && start 3 && await are_whole_without 0 && start 4
-ask 'ALTER DATABASE defaultdb PRIMARY REGION eu' && ask 'ALTER DATABASE defaultdb ADD REGION us'
+# A node is listed when it joins, but names its region in its first status report.
+await has_region us
+ask 'ALTER DATABASE defaultdb PRIMARY REGION eu'
+ask 'ALTER DATABASE defaultdb ADD REGION us'
 ask 'CREATE TABLE reference (generation int) LOCALITY GLOBAL; INSERT INTO reference VALUES (0)'
 pgbench -i -I dtpG -q >"$work/out" 2>&1 || fail "$(cat "$work/out")"
 ask "CREATE FUNCTION twice(n int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 2 * n'"
