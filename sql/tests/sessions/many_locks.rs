@@ -773,3 +773,28 @@ async fn a_deferred_check_succeeds_if_the_awaited_writer_withdraws_its_duplicate
     tokio::join!(Box::pin(ok(second, "commit")), withdraw);
     assert_eq!(ok(first, "select id from t where u = 1").await[0], "2");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_default_that_an_earlier_row_removed_is_checked_after_the_other_actions() {
+    let client = &mut new_session();
+    for (action, expected) in [("set null", Some("23502")), ("cascade", None)] {
+        let tables = format!(
+            "create table p (id int primary key); insert into p values (1), (2);
+            create table c (a int default 1 references p on delete set default,
+                b int not null references p on delete {action});
+            insert into c values (2, 2); create table log (a int);
+            create or replace function note() returns trigger language plpgsql
+                as 'begin insert into log values (new.a); return null; end';
+            create trigger noted after update on c for each row execute function note()"
+        );
+        ok(client, &tables).await;
+        if let Some(expected) = expected {
+            assert_eq!(state(client, "delete from p").await, expected);
+        } else {
+            ok(client, "delete from p").await;
+            assert_eq!(rows(client, "select count(*) from c").await, ["0"]);
+            assert_eq!(rows(client, "table log").await, ["1"]);
+        }
+        ok(client, "drop table c, p, log").await;
+    }
+}

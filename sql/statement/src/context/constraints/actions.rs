@@ -144,29 +144,28 @@ impl StatementContext<'_> {
         what: &str,
         gone: &[&Key],
     ) -> SqlResult<()> {
-        let mut failure = None;
         // Under a deferred key, a default that equals an earlier removed key waits for the commit.
         if gone.len() > 1 && !self.open.constraints.is_deferred(link.key.oid, link.key.deferral) {
-            let start = self.open.txn.savepoint().or_sql()?;
-            match self.change(link, what, gone).await {
-                // An earlier key may fail its check first, which only a run for each key shows.
-                Err(error) if error.state.as_str().starts_with("23") => {
-                    self.open.txn.rollback_to(start).or_sql()?;
-                    self.open.txn.release(start).or_sql()?;
-                    failure = Some(error);
-                }
-                changed => {
-                    let released = self.open.txn.release(start).or_sql();
-                    changed.and(released)?;
-                    return self.confirm_action(link, gone).await;
-                }
+            let (start, queued) =
+                (self.open.txn.savepoint().or_sql()?, self.open.constraints.clone());
+            let outcome = match self.change(link, what, gone).await {
+                Ok(()) => self.forbid_referring(link, gone, false).await,
+                failed => failed,
+            };
+            // Only a run for each key shows which violation comes first. A row that gets an earlier
+            // removed key as its default is even checked last, when another action may have deleted it.
+            if !outcome.as_ref().is_err_and(|error| error.state.as_str().starts_with("23")) {
+                return outcome.and(self.open.txn.release(start).or_sql());
             }
+            self.open.txn.rollback_to(start).or_sql()?;
+            self.open.txn.release(start).or_sql()?;
+            self.open.constraints = queued;
         }
         for key in gone.chunks(1) {
             self.change(link, what, key).await?;
             self.confirm_action(link, key).await?;
         }
-        failure.map_or(Ok(()), Err)
+        Ok(())
     }
 
     /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
