@@ -247,12 +247,7 @@ fn right(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let text = text(args, 0)?;
     let count = int(args, 1)?;
     let len = text.chars().count() as i64;
-    let skip = match count {
-        // In PostgreSQL, negating the minimum integer overflows, so nothing is removed.
-        count if count == i64::from(i32::MIN) => 0,
-        count if count < 0 => -count,
-        count => (len - count).max(0),
-    };
+    let skip = if count < 0 { -count } else { (len - count).max(0) };
     Ok(Datum::text(text.chars().skip(skip as usize).collect::<String>()))
 }
 
