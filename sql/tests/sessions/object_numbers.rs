@@ -144,6 +144,7 @@ async fn a_type_that_keeps_earlier_columns_puts_no_value_into_another_field() {
     let mut client = session(&engine(&LocalCluster::new()));
     let schema = "CREATE TABLE item (a int, b int, c int); INSERT INTO item VALUES (1, 2, 3);
         CREATE DOMAIN one AS item; CREATE TYPE hit AS (found item);
+        CREATE DOMAIN many AS item[]; CREATE TYPE hits AS (found item[]);
         CREATE TABLE saved AS SELECT item::one AS d, ROW(item)::hit AS h FROM item";
     ok(&mut client, schema).await;
     ok(&mut client, "ALTER TABLE item ALTER c TYPE bigint").await;
@@ -153,6 +154,13 @@ async fn a_type_that_keeps_earlier_columns_puts_no_value_into_another_field() {
         "SELECT (item::one).b FROM item",
         "SELECT ((ROW(item)::hit).found).b FROM item",
         "SELECT (d::item).b FROM saved",
+        "SELECT ARRAY[item]::many FROM item",
+        "SELECT ROW(ARRAY[item])::hits FROM item",
+        "SELECT item FROM item UNION ALL SELECT (h).found FROM saved",
+        "SELECT coalesce(item, (h).found) FROM item, saved",
+        "CREATE TABLE holder (i item); INSERT INTO holder SELECT (h).found FROM saved",
+        "DO 'DECLARE h hit; i item; BEGIN SELECT * INTO i FROM item; h.found := i; END'",
+        "CREATE FUNCTION f() RETURNS item LANGUAGE sql AS 'SELECT (h).found FROM saved'; SELECT f()",
     ] {
         let error = super::run(&mut client, query).await.expect_err(query);
         assert!(error.message.contains("earlier and present columns"), "{query}: {error}");

@@ -56,10 +56,9 @@ impl Binder<'_> {
     ) -> SqlResult<Option<Expr>> {
         let from = expr.ty();
         let explicit = context == CastContext::Explicit;
-        if let (domain @ SqlType::Domain(_), row @ SqlType::Composite(_))
-        | (row @ SqlType::Composite(_), domain @ SqlType::Domain(_)) = (from, to)
-        {
-            self.check_kept_version(domain.underlying(), row)?;
+        if from != to {
+            // Otherwise the expression keeps its own version of the type.
+            from.check_field_positions(to)?;
         }
         if from.has_other_domain_than(to) {
             // The value predates a change of the domain, which has waited only for writers.
@@ -375,6 +374,7 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let from = expr.ty();
+        from.check_field_positions(to)?;
         match self.try_coerce(expr, to, CastContext::Assignment, position)? {
             Some(expr) => Ok(expr),
             None => Err(SqlError::new(
@@ -509,6 +509,7 @@ impl Resolver<'_> {
     ) -> SqlResult<SqlType> {
         let mut known = types.iter().filter(|(ty, _)| *ty != SqlType::Unknown);
         let Some((first, _)) = known.next() else { return Ok(SqlType::Text) };
+        known.clone().try_for_each(|(ty, _)| ty.check_field_positions(*first))?;
         if types.iter().all(|(ty, _)| ty == first) {
             return Ok(*first);
         }

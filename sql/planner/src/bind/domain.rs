@@ -258,7 +258,7 @@ impl Binder<'_> {
         let mut fields = Vec::with_capacity(parts.len());
         for ((part, field), number) in parts.into_iter().zip(definition.fields.iter()).zip(1..) {
             let from = part.ty();
-            self.check_kept_version(field.ty, from)?;
+            from.check_field_positions(field.ty)?;
             let part = self.try_coerce(part, field.ty, context, position)?;
             fields.push(part.ok_or_else(|| {
                 refused(format!(

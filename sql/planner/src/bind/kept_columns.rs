@@ -1,11 +1,11 @@
-//! Guards conversions between a table's rows and a type that has kept the table's earlier columns.
+//! Guards the conversion of a table's whole row to a type that has kept the table's earlier columns.
 //!
 //! A domain or composite type stops following a table if a column's type changes while it is in use.
 //! Rows convert by position, so a column that has moved since would land in another field.
 
 use std::sync::Arc;
 
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 
 use super::Binder;
@@ -23,14 +23,6 @@ fn moved<'n>(one: &'n [Arc<str>], other: &[Arc<str>]) -> Option<&'n Arc<str>> {
 }
 
 impl Binder<'_> {
-    /// Like [`Self::check_kept_columns`], for a value of the type `other`.
-    pub(super) fn check_kept_version(&mut self, kept: SqlType, other: SqlType) -> SqlResult<()> {
-        match kept.is_other_version_of(other) {
-            true => self.check_kept_columns(kept, &field_names(other)),
-            false => Ok(()),
-        }
-    }
-
     /// Fails if `kept` is an earlier version of a row type, `names` are its present columns, and one of
     /// them has moved.
     pub(super) fn check_kept_columns(
@@ -42,12 +34,6 @@ impl Binder<'_> {
         if field_names(refresh_row_type(&mut self.resolver, kept)?) != names {
             return Ok(());
         }
-        let text =
-            format!("cannot convert between the earlier and present columns of {}", kept.name());
-        Err(SqlError::new(SqlState::CANNOT_COERCE, text)
-            .detail(format!(
-                "A type over these rows has column \"{column}\" at its earlier position."
-            ))
-            .hint("Create the type again, or build the value with ROW."))
+        Err(kept.misplaces(column))
     }
 }

@@ -331,6 +331,7 @@ impl Binder<'_> {
         let mut is_same = true;
         for (at, (column, ty)) in columns.iter_mut().zip(types).enumerate() {
             let slot = Expr::Slot(at, column.ty);
+            column.ty.check_field_positions(*ty)?;
             if column.ty == *ty || *ty == SqlType::Void {
                 exprs.push(slot);
                 continue;
@@ -483,6 +484,7 @@ pub(crate) fn bind_typed(
     let mut binder = Binder::new(environment, query.source_map.clone());
     let (root, mut columns) = binder.statement(query)?;
     let [column] = columns.as_mut_slice() else { return binder.finish(root, columns) };
+    column.ty.check_field_positions(ty)?;
     if column.ty == ty {
         return binder.finish(root, columns);
     }

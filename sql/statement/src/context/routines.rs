@@ -576,8 +576,12 @@ impl StatementContext<'_> {
 
     /// Returns the type of a call's result. A table's row type has the table's current columns.
     pub(crate) async fn result_type(&mut self, call: &UserFunctionCall) -> SqlResult<SqlType> {
-        let result = sql_result::declared_type(call);
-        if let SqlType::Composite(row) = result
+        self.present_row_type(sql_result::declared_type(call)).await
+    }
+
+    /// Returns the present version of a table's row type. Any other type stays as it is.
+    pub(crate) async fn present_row_type(&mut self, ty: SqlType) -> SqlResult<SqlType> {
+        if let SqlType::Composite(row) = ty
             && let Some((id, _)) = system::table_of_row_type(row.oid())
             && id >= FIRST_USER_OID
             && let Some(table) =
@@ -585,7 +589,7 @@ impl StatementContext<'_> {
         {
             return system::type_of_rows(&table);
         }
-        Ok(result)
+        Ok(ty)
     }
 
     /// Plans the last statement. Also returns field names if its columns form the result row.
@@ -605,6 +609,7 @@ impl StatementContext<'_> {
         let plan = self.plan_run(source, args, Shape::Plain).await?;
         let is_whole = matches!(plan.columns.as_slice(), [only] if is_row(only.ty));
         if is_whole {
+            plan.columns[0].ty.check_field_positions(result)?;
             return Ok((plan, None));
         }
         let declared: Option<Names> = match (result.underlying(), &function.body) {

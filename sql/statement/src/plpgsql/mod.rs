@@ -71,6 +71,8 @@ pub(crate) struct Interpreter<'m, 'w> {
     settings: Option<Arc<Settings>>,
     /// The latest change of a setting or of the schema when the epoch began. None ends the epoch.
     latest_change: Option<Option<u64>>,
+    /// The epochs that the call has begun. After the first, a variable's row type may be outdated.
+    epochs: u8,
     conflict: VariableConflict,
     /// The latest reading of the clock by a simple expression.
     last_time: AtomicI64,
@@ -269,6 +271,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             place: (0, ""),
             settings: None,
             latest_change: None,
+            epochs: 0,
             conflict,
             last_time: AtomicI64::new(i64::MIN),
             outputs: Vec::new(),

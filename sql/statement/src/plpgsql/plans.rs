@@ -106,6 +106,7 @@ impl Interpreter<'_, '_> {
         let settings = self.settings.as_deref().unwrap_or(self.cx.session.settings);
         self.instance.bindings.begin_epoch(settings.present(), self.conflict);
         self.latest_change = latest;
+        self.epochs = self.epochs.saturating_add(1);
         Ok(())
     }
 
@@ -401,6 +402,7 @@ impl Interpreter<'_, '_> {
         if fits(from, to) || value.is_null() && !matches!(to, SqlType::Domain(_)) {
             return Ok(value);
         }
+        from.check_field_positions(to)?;
         // The conversion of an anonymous record, or of an object's name, depends on the value.
         if from.may_show_names() || to.may_show_names() {
             return Box::pin(self.cx.cast(value, from, to)).await;

@@ -158,7 +158,7 @@ pub async fn resume(cx: &mut StatementContext<'_>, from: &Checkpoint) -> SqlResu
     let held = cx.memory().reserve();
     let mut call = Interpreter::new(cx, instance, held, None, SqlType::Void);
     call.state.variables.restore(from.variables.clone())?;
-    call.state.variables.collation = from.collation;
+    (call.state.variables.collation, call.epochs) = (from.collation, 1);
     (call.state.at, call.state.controls) = (from.at, from.controls.clone());
     (call.state.caught, call.resuming) = (from.caught.clone(), from.inner.clone());
     (call.outputs, call.count, call.function) = (from.outputs.clone(), from.count, from.function);

@@ -67,6 +67,7 @@ impl Interpreter<'_, '_> {
             let text = "cannot return non-composite value from function returning composite type";
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
         };
+        ty.check_field_positions(self.result)?;
         if row.len() != columns.len() {
             let text = match is_trigger {
                 true => {

@@ -75,7 +75,8 @@ pub(super) struct State {
 /// True if a value of type `from` is also one of `to`.
 #[inline]
 pub(super) fn fits(from: SqlType, to: SqlType) -> bool {
-    is_same(from, to) || from == to && !from.has_other_domain_than(to)
+    is_same(from, to)
+        || from == to && !from.has_other_domain_than(to) && from.moved_field(to).is_none()
 }
 
 /// Converts a bound or the step of an integer loop.

@@ -1,9 +1,11 @@
 //! Declarations, assignment and expression evaluation.
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::{TableId, table_of_row_type};
 use sql_plan::OutputColumn;
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{CompositeType, Datum, Handle, Record, SqlType};
+use sql_values::types::{CompositeType, Datum, Handle, Record, SqlType, UserType};
 
 use super::Interpreter;
 use super::assignment::{field_of, store_part};
@@ -111,6 +113,7 @@ impl Interpreter<'_, '_> {
             }
             Some(default) if row_type(ty).is_some() => {
                 let (given, from) = self.value(default, None).await?;
+                ty = self.version_for(ty, from).await?;
                 value = self.convert_whole(given, from, ty).await?;
             }
             Some(default) => value = self.value(default, Some(ty)).await?.0,
@@ -214,7 +217,11 @@ impl Interpreter<'_, '_> {
             }
             return Ok(());
         }
-        let to = self.type_within(target)?;
+        let mut to = self.type_within(target)?;
+        let is_whole = target.path.is_empty() && targets.len() == 1;
+        if is_whole {
+            to = self.version_for(to, ty).await?;
+        }
         let value = match &value {
             Datum::Record(values) if targets.len() > 1 => {
                 let (columns, row) = (fields_of(values, ty), Some(values.to_vec()));
@@ -226,7 +233,32 @@ impl Interpreter<'_, '_> {
             _ if target.path.is_empty() => self.convert_whole(value, ty, to).await?,
             _ => self.convert(value, ty, to).await?,
         };
-        self.store(target, value).await
+        self.store(target, value).await?;
+        if is_whole {
+            self.state.variables.set_type(target.variable.slot, to);
+        }
+        Ok(())
+    }
+
+    /// Returns the type that a variable of type `ty` has once it is assigned a value of type `from`.
+    /// The call may have changed a row type since the declaration, and a row keeps its fields by position.
+    async fn version_for(&mut self, ty: SqlType, from: SqlType) -> SqlResult<SqlType> {
+        let SqlType::Composite(row) = ty else { return Ok(ty) };
+        if from == ty {
+            // A value whose domains have changed needs their checks, which the conversion makes.
+            return Ok(if from.has_other_domain_than(ty) { ty } else { from });
+        }
+        self.follow_changes().await?;
+        if self.epochs <= 1 {
+            return Ok(ty);
+        }
+        if row.oid() < FIRST_USER_OID || table_of_row_type(row.oid()).is_some() {
+            return Box::pin(self.cx.present_row_type(ty)).await;
+        }
+        let open = &mut *self.cx.open;
+        let found = Box::pin(open.catalog.descriptor_by_id(&mut open.txn, TableId(row.oid())));
+        let present = found.await?.and_then(|it| it.user_type()).map(UserType::ty);
+        Ok(present.filter(|it| *it == ty).unwrap_or(ty))
     }
 
     /// Converts a value for a whole variable, which accepts a row with any number of fields.
@@ -377,13 +409,16 @@ impl Interpreter<'_, '_> {
                 self.state.variables.set_type(variable.slot, SqlType::Composite(ty));
                 return Ok(());
             }
+            let to = self.version_for(to, SqlType::Record).await?;
             if let Some(ty) = row_type(to) {
                 // As in PostgreSQL, no constraint applies to the NULLs that stand for no row.
                 let value = match row {
                     Some(values) => self.row_for(to, ty, columns, values).await?,
                     None => ty.row(Vec::new()),
                 };
-                return self.state.variables.set(variable, value);
+                self.state.variables.set(variable, value)?;
+                self.state.variables.set_type(variable.slot, to);
+                return Ok(());
             }
         }
         if row.is_some() {

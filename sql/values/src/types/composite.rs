@@ -2,7 +2,8 @@
 //!
 //! - COMPOSITE-1. A value is a [`Record`] that carries its field names. Stored rows hold only the
 //!   field values; the names come from the type.
-//! - COMPOSITE-2. Fields are only appended. Older values read the new fields as NULL.
+//! - COMPOSITE-2. Fields are only appended. Older values read the new fields as NULL. Dropping a field
+//!   moves the later ones, so no value passes between such versions ([`SqlType::check_field_positions`]).
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -46,6 +47,39 @@ pub struct Field {
     pub name: Cow<'static, str>,
     /// The field type.
     pub ty: SqlType,
+}
+
+impl SqlType {
+    /// Returns a field that has different positions in two versions of a row type, or of arrays or
+    /// domains over it.
+    pub fn moved_field(self, other: SqlType) -> Option<String> {
+        let rows = |ty: SqlType| ty.element().unwrap_or(ty).underlying();
+        let (SqlType::Composite(one), SqlType::Composite(other)) = (rows(self), rows(other)) else {
+            return None;
+        };
+        if !SqlType::Composite(one).is_other_version_of(SqlType::Composite(other)) {
+            return None;
+        }
+        let (one, other) = (one.get(), other.get());
+        let place = |name: &str| other.fields.iter().position(|field| field.name == name);
+        let mut fields = one.fields.iter().enumerate();
+        let moved = fields.find(|(at, field)| place(&field.name).is_some_and(|it| it != *at));
+        moved.map(|(_, field)| field.name.to_string())
+    }
+
+    /// Fails if a value of this type would have a field in the wrong place as one of `other`.
+    pub fn check_field_positions(self, other: SqlType) -> SqlResult<()> {
+        self.moved_field(other).map_or(Ok(()), |field| Err(self.misplaces(&field)))
+    }
+
+    /// Returns the error for a conversion that would put `field` into another field.
+    pub fn misplaces(self, field: &str) -> SqlError {
+        let text =
+            format!("cannot convert between the earlier and present columns of {}", self.name());
+        SqlError::new(SqlState::CANNOT_COERCE, text)
+            .detail(format!("A type or variable has column \"{field}\" at its earlier position."))
+            .hint("Create the type again, or build the value with ROW.")
+    }
 }
 
 /// The definition shared by all composite types, apart from oids and names.
