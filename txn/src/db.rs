@@ -27,7 +27,7 @@ pub use crate::coordinator::{
     RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SnapshotScope, SpanPage,
     StatementSnapshot, Suspended, Txn, TxnError, WriteView,
 };
-pub use crate::coordinator::{BufferBudget, KeyScope, SuspendedWait};
+pub use crate::coordinator::{BufferBudget, KeyScope, OuterReads, SuspendedWait};
 pub use crate::coordinator::{CallOutcome, LoanTerms, LockBatch, TakenKey, TentativeLocks};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};

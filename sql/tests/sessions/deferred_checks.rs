@@ -173,3 +173,28 @@ async fn the_later_writer_of_a_stored_key_waits_and_then_finds_the_duplicate() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_check_of_an_undone_write_does_not_fail_the_transaction() {
+    let engine = engine(&LocalCluster::new());
+    let [client, other] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    for level in ["read committed", "repeatable read"] {
+        let tables =
+            "create table t (id int, u int unique deferrable); insert into t values (1, 1);
+            create table log (n int)";
+        ok(client, tables).await;
+        for statement in [
+            &format!("begin isolation level {level}"),
+            "insert into log values (1); savepoint s",
+            "delete from t; insert into t values (2, 1)",
+            "rollback to s",
+        ] {
+            ok(client, statement).await;
+        }
+        ok(other, "delete from t; table log").await;
+        ok(client, "insert into log values (2)").await;
+        ok(client, "commit").await;
+        assert_eq!(rows(other, "table log order by 1").await, ["1", "2"], "{level}");
+        ok(client, "drop table t, log").await;
+    }
+}

@@ -171,6 +171,15 @@ impl Txn {
         self.validated_reads = earlier.0;
     }
 
+    /// Forgets the firm reads since `earlier`, except those that begin below `start`. The writes that
+    /// depended on them must have been undone.
+    pub fn undo_firm_reads(&mut self, earlier: &OuterReads, start: &[u8]) {
+        let later = std::mem::replace(&mut self.validated_reads, earlier.0.clone());
+        for span in later.iter().take_while(|span| span.start < start) {
+            self.validated_reads.insert(span.start, span.end);
+        }
+    }
+
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.
     pub fn end_nested_statement(&mut self, outer: OuterReads) {
         // Validated reads enter the read set too, so an unchanged one has them all.

@@ -116,7 +116,7 @@ pub use call::CallOutcome;
 pub use certainty::EarlyMove;
 pub use deadline::CommitDeadline;
 pub use error::{BodyError, RetryCause, TxnError};
-pub use flush::Suspended;
+pub use flush::{OuterReads, Suspended};
 pub use isolation::Isolation;
 pub use loan_terms::LoanTerms;
 pub use lock_batch::LockBatch;

@@ -20,6 +20,7 @@ use sql_exec::BufferedWrites;
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
 use sql_rows::OrSql;
+use sql_rows::row::DATA_PREFIX;
 use sql_schema::jobs::JobKey;
 use sql_schema::statistics::TxnStatistics;
 use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
@@ -28,7 +29,7 @@ use sql_system::settings::{Assignment, Assignments, Modes, Saved};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
-use txn::db::{Isolation, Savepoint, Txn, TxnError, TxnOptions};
+use txn::db::{Isolation, OuterReads, Savepoint, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use super::SessionContext;
@@ -113,6 +114,9 @@ pub struct HistoricalRead {
 /// pipelines, for which the session does not know whether the failed attempt only read.
 const STABLE_AFTER_RESTARTS: u32 = 3;
 
+/// The savepoints that keep a copy of the reads that the commit validates. Each can be large.
+const SAVED_READ_SETS: usize = 8;
+
 /// A savepoint and the SQL state to restore with it.
 struct Mark {
     name: String,
@@ -121,6 +125,8 @@ struct Mark {
     roles: RoleChanges,
     statistics: TxnStatistics,
     constraints: Constraints,
+    /// Dropped once [`SAVED_READ_SETS`] later savepoints exist.
+    firm_reads: Option<OuterReads>,
     read_only: bool,
     /// The number of queued notification actions.
     notes: usize,
@@ -603,6 +609,7 @@ impl OpenTxn {
             roles: self.catalog.role_changes(),
             statistics: self.catalog.statistics.clone(),
             constraints: self.constraints.clone(),
+            firm_reads: Some(self.txn.firm_reads()),
             read_only: self.read_only,
             notes: self.notes.len(),
             assignments: self.assignments.so_far(),
@@ -611,6 +618,9 @@ impl OpenTxn {
             settings,
             settings_size,
         });
+        if let Some(mark) = self.savepoints.iter_mut().rev().nth(SAVED_READ_SETS) {
+            mark.firm_reads = None;
+        }
         Ok(())
     }
 
@@ -663,7 +673,14 @@ impl OpenTxn {
     pub async fn rollback_to(&mut self, name: &str) -> SqlResult<usize> {
         let at = self.position(name)?;
         self.txn.rollback_to(self.savepoints[at].savepoint).or_sql()?;
+        // The checks of undone writes must not fail the transaction. The catalog's reads stay, because
+        // their results do. A later savepoint's reads include those of this one.
+        let earlier = self.savepoints[at..].iter_mut().find_map(|mark| mark.firm_reads.take());
+        if let Some(earlier) = &earlier {
+            self.txn.undo_firm_reads(earlier, &[DATA_PREFIX]);
+        }
         self.savepoints.truncate(at + 1);
+        self.savepoints[at].firm_reads = earlier;
         self.catalog.release_leases(&mut self.txn, self.savepoints[at].locks);
         self.catalog.restore_role_changes(self.savepoints[at].roles.clone());
         self.catalog.forget_read();
