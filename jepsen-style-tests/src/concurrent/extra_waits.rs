@@ -85,7 +85,7 @@ impl<'a> ExtraWait<'a> {
     /// committed row, and the wait must vanish when no statement can use such a lookup. A scan
     /// has such a lock only after it has waited for the row's deletion.
     fn is_for_absent_key(&self, meridian: &mut Meridian) -> Result<bool> {
-        if !meridian.absent_key_waits(&self.waiting)?.contains(&(self.at, self.turn)) {
+        if !meridian.awaits_absent_key(&self.waiting, (self.at, self.turn))? {
             return Ok(false);
         }
         if self.has_blocker_waited {
@@ -96,7 +96,7 @@ impl<'a> ExtraWait<'a> {
             let sql = step.sql.replace(".id =", ".id + 0 =").replace(".id IN", ".id + 0 IN");
             step.sql = sql.replace("= s.id", "= s.id + 0");
         }
-        Ok(!meridian.absent_key_waits(&scanning)?.contains(&(self.at, self.turn)))
+        Ok(!meridian.awaits_absent_key(&scanning, (self.at, self.turn))?)
     }
 
     /// DO NOTHING waits for a transaction that has locked the existing row, which may have buffered

@@ -1,7 +1,7 @@
 //! Runs schedules on a simulated cluster. Its time passes only while a schedule runs.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -50,8 +50,8 @@ const FAULTS: [FaultKind; 12] = [
     FaultKind::MoveLeases,
 ];
 
-/// Positions of steps, each with a turn at whose end it waited.
-type Waits = BTreeSet<(usize, usize)>;
+/// The position of a step, and a turn at whose end it waits.
+type Wait = (usize, usize);
 
 /// A cluster with a schema.
 pub(super) struct Meridian {
@@ -76,7 +76,7 @@ impl Meridian {
             sessions: Vec::new(),
             checker: None,
             ballast: None,
-            absent_key_waits: None,
+            examined: None,
         };
         let mut it = Meridian { clients, tasks, runtime };
         it.tasks.block_on(&it.runtime, Box::pin(it.clients.set_up()))?;
@@ -92,12 +92,12 @@ impl Meridian {
         self.tasks.block_on(&self.runtime, Box::pin(self.clients.run(schedule)))
     }
 
-    /// Runs a schedule, and returns its waits for keys that had no committed value.
-    pub(super) fn absent_key_waits(&mut self, schedule: &Schedule) -> Result<Waits> {
-        self.clients.absent_key_waits = Some(RefCell::default());
+    /// Runs a schedule, and returns whether it has this wait, for a key without a committed value.
+    pub(super) fn awaits_absent_key(&mut self, schedule: &Schedule, wait: Wait) -> Result<bool> {
+        self.clients.examined = Some((wait, Cell::new(false)));
         let ended = self.run(schedule);
-        let waits = self.clients.absent_key_waits.take().unwrap_or_default();
-        ended.map(|_| waits.into_inner())
+        let is_absent = self.clients.examined.take().is_some_and(|(_, found)| found.get());
+        ended.map(|_| is_absent)
     }
 
     /// Returns the number of faults since the last call.
@@ -123,8 +123,9 @@ struct Clients {
     /// Resets and reads the tables.
     checker: Option<Connection>,
     ballast: Option<Connection>,
-    /// Recorded only on request, because the reads push the timestamps of writers.
-    absent_key_waits: Option<RefCell<Waits>>,
+    /// A wait, and whether its key is absent. No other key is read, because a read pushes the
+    /// timestamps of writers, which can change who waits later.
+    examined: Option<(Wait, Cell<bool>)>,
 }
 
 impl Clients {
@@ -294,13 +295,15 @@ impl Clients {
     }
 
     async fn note_absent_keys(&self, driver: &Driver<'_>) {
-        let Some(waits) = &self.absent_key_waits else { return };
+        let Some((examined, is_absent)) = &self.examined else { return };
         let Some((node, _)) = self.cluster.node(NodeId(1)) else { return };
         for (session, wait) in self.blocked(driver) {
-            let at = driver.busy().remove(&session);
+            if driver.busy().remove(&session).map(|at| (at, driver.turn())) != Some(*examined) {
+                continue;
+            }
             let mut reader = node.db().begin(TxnOptions::default());
             if matches!(reader.get(wait.lock.key).await, Ok(None)) {
-                waits.borrow_mut().extend(at.map(|at| (at, driver.turn())));
+                is_absent.set(true);
             }
         }
     }

@@ -232,6 +232,23 @@ fn a_key_counts_as_unchanged_only_if_its_assignment_has_no_effect() {
 }
 
 #[test]
+fn an_undone_assignment_has_no_effect_if_its_commit_would_have_none() {
+    let run = |set: &str, lock: &str| {
+        format!("A: BEGIN; A: UPDATE t SET {set} -> 1; B: SELECT NOWAIT -> {lock}; A: ROLLBACK")
+    };
+    let commit = |set: &str, content: &str| {
+        format!("A: BEGIN; A: UPDATE t SET {set} -> 1; A: COMMIT -> @{content}")
+    };
+    let (theirs, without) = (run("u = 2", "55P03"), run("rid = t.rid", "1"));
+    let judge = |content| {
+        let commits = [commit("u = 2", "5"), commit("rid = t.rid", content)];
+        verdict(&run("u = 2", "1"), &[&theirs, &without, &commits[0], &commits[1]])
+    };
+    assert_eq!(judge("5"), Verdict::Alike([Allowance::UnchangedKey].into()));
+    assert_eq!(kind(judge("6")), "success instead of 55P03");
+}
+
+#[test]
 fn a_success_in_place_of_a_violation_needs_a_serial_order() {
     let (ours, theirs) = (beside("INSERT -> A+1 2 @5"), beside("INSERT -> A+1 23503"));
     let serial =

@@ -413,9 +413,13 @@ impl Judge<'_> {
             };
             let is_all_kept = ours.contents == theirs.contents
                 && blocks.iter().any(|it| it.contains(&update) && it.iter().all(is_kept));
-            // If an update is rolled back, only its text shows that the key stays.
+            // If an update is rolled back, the last contents do not show that the key stays.
             let is_own = |key: &str| step.sql.contains(&format!("{key} = t.{key},"));
-            if early != Some(update) && !is_all_kept && !KEY_COLUMNS.into_iter().any(is_own) {
+            if early != Some(update)
+                && !is_all_kept
+                && !KEY_COLUMNS.into_iter().any(is_own)
+                && !self.commits_alike(update, &sql)?
+            {
                 continue;
             }
             if let Some(verdict) = self.judge_with((update, sql), turn, Allowance::UnchangedKey)? {
@@ -423,6 +427,23 @@ impl Judge<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether PostgreSQL, if all sessions commit right after a step, changes the tables just
+    /// as it does with `sql` in that step's place.
+    fn commits_alike(&mut self, at: usize, sql: &str) -> Result<bool> {
+        let mut contents = |sql: &str| -> Result<_> {
+            let mut steps = self.steps[..=at].to_vec();
+            steps[at].sql = sql.to_owned();
+            steps.extend((0..SESSIONS.len()).map(|it| Step::new(it, "COMMIT")));
+            Ok((self.reference)(steps, &[])?.contents)
+        };
+        let own = &self.steps[at].sql;
+        let committed = contents(own)?;
+        // A failure of the step or of its commit would leave the same tables whatever it assigns.
+        Ok(committed != contents(FAIL)?
+            && committed != contents("SELECT")?
+            && committed == contents(sql)?)
     }
 
     /// Verifies an [`Allowance::ShorterWait`] for a DO NOTHING that skips one row and inserts another.
