@@ -225,7 +225,10 @@ fn with_labels_of(new: &Descriptor, old: &Descriptor) -> Descriptor {
     let mut relabelled = old.clone();
     let mut types = old.columns().iter().flat_map(|column| column.ty.user_types());
     let has_labels = types.any(|ty| matches!(ty, UserType::Enum(_) | UserType::Composite(_)));
-    for ((site, before), (_, after)) in old.definitions().into_iter().zip(new.definitions()) {
+    // The hidden columns of a new index come between the old definitions.
+    let later = new.definitions();
+    for (site, before) in old.definitions() {
+        let Some(&(_, after)) = later.iter().find(|(own, _)| *own == site) else { continue };
         if before == after {
             continue;
         }

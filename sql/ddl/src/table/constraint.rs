@@ -111,14 +111,15 @@ pub(super) async fn add_constraint(
     taken.push(table.name.clone());
     if let Some(name) = &constraint.name
         && !matches!(constraint.kind, ConstraintKind::PrimaryKey(_))
-        && taken.contains(name)
     {
         // The new index's name conflicts first. Idempotent migrations catch that error.
         let is_relation = table.name == *name || table.indexes.iter().any(|it| it.name == *name);
-        return Err(match constraint.kind {
-            ConstraintKind::Unique(_) if is_relation => crate::errors::taken(name),
-            _ => duplicate_constraint(table, name),
-        });
+        if is_relation && matches!(constraint.kind, ConstraintKind::Unique(_)) {
+            return Err(crate::errors::taken(name));
+        }
+        if table.constraint_names().any(|known| known == name) {
+            return Err(duplicate_constraint(table, name));
+        }
     }
     match &constraint.kind {
         // These are added separately.
