@@ -429,21 +429,21 @@ impl Judge<'_> {
         Ok(None)
     }
 
-    /// Returns whether PostgreSQL, if all sessions commit right after a step, changes the tables just
-    /// as it does with `sql` in that step's place.
+    /// Returns whether PostgreSQL, if a step's session commits right after it, leaves the same tables
+    /// as with `sql` in that step's place.
     fn commits_alike(&mut self, at: usize, sql: &str) -> Result<bool> {
         let mut contents = |sql: &str| -> Result<_> {
             let mut steps = self.steps[..=at].to_vec();
             steps[at].sql = sql.to_owned();
-            steps.extend((0..SESSIONS.len()).map(|it| Step::new(it, "COMMIT")));
-            Ok((self.reference)(steps, &[])?.contents)
+            steps.push(Step::new(steps[at].session, "COMMIT"));
+            steps.extend((0..SESSIONS.len()).map(|it| Step::new(it, "ROLLBACK")));
+            let trace = (self.reference)(steps, &[])?;
+            // After a failure, the tables would not show what the step assigns.
+            let is_committed = trace.outcomes[at..=at + 1].iter().all(|it| it.answer.is_ok());
+            Ok(is_committed.then_some(trace.contents))
         };
-        let own = &self.steps[at].sql;
-        let committed = contents(own)?;
-        // A failure of the step or of its commit would leave the same tables whatever it assigns.
-        Ok(committed != contents(FAIL)?
-            && committed != contents("SELECT")?
-            && committed == contents(sql)?)
+        let committed = contents(&self.steps[at].sql)?;
+        Ok(committed.is_some() && committed == contents(sql)?)
     }
 
     /// Verifies an [`Allowance::ShorterWait`] for a DO NOTHING that skips one row and inserts another.
