@@ -98,7 +98,10 @@ struct Lost {
 /// locked keys with values.
 async fn find_lost(keys: Vec<Bytes>, since: Timestamp, txn: &mut Txn) -> SqlResult<Lost> {
     let changes = txn.find_changes(keys, since).await.or_sql()?;
-    let markers = changes.keys().flat_map(|key| [marker(key), reuse_marker(key)]);
+    // A deletion in the key's versions needs no marker, which an open transaction may be writing.
+    let markers = changes.iter().flat_map(|(key, change)| {
+        [marker(key), reuse_marker(key).filter(|_| *change != KeyChange::Deleted)]
+    });
     let markers: Vec<Bytes> = markers.flatten().collect();
     let written = txn.find_written(markers, since).await.or_sql()?;
     let is_written = |key: Option<Bytes>| key.is_some_and(|it| written.binary_search(&it).is_ok());

@@ -318,6 +318,11 @@ impl Pending {
         Ok(())
     }
 
+    /// Forgets a read whose lock has been released.
+    pub(crate) fn forget_key(&mut self, key: &Bytes) {
+        self.known.remove(key);
+    }
+
     /// Records that an earlier flush has written these keys.
     pub(crate) fn know_written(&mut self, keys: impl IntoIterator<Item = Bytes>) {
         self.written.extend(keys);

@@ -400,3 +400,32 @@ async fn a_batch_keeps_its_place_in_the_queue_and_its_lock_timeout() {
     tokio::join!(Box::pin(ok(first, &early)), Box::pin(late), Box::pin(commit));
     assert_eq!(rows(holder, "select n from t where id = 1").await, ["10"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cursor_does_not_wait_for_the_stored_replacement_of_a_later_row() {
+    let stored = Config { flush_keys: 0, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), stored);
+    let [other, reader] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    refill(other).await;
+    ok(reader, &format!("set lock_timeout = '1s'; {BEGIN}; {CURSOR}")).await;
+    let (delete, insert) = ("delete from t where id = 2", "insert into t values (2, 0)");
+    for statement in [delete, insert, BEGIN, delete, insert] {
+        ok(other, statement).await;
+    }
+    assert_eq!(rows(reader, "fetch all c").await, ["1,0", "3,0"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn do_nothing_inserts_a_row_whose_duplicate_the_awaited_writer_has_deleted() {
+    let engine = configured(&LocalCluster::new(), Config::default());
+    let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    refill(writer).await;
+    ok(writer, &format!("{BEGIN}; delete from t where id = 3")).await;
+    ok(waiter, BEGIN).await;
+    let delete = async {
+        pause(100).await;
+        ok(writer, "delete from t where id = 1; commit").await
+    };
+    let insert = "insert into t values (3, 1), (2, 1), (1, 1) on conflict do nothing returning id";
+    assert_eq!(tokio::join!(Box::pin(rows(waiter, insert)), Box::pin(delete)).0, ["3", "1"]);
+}

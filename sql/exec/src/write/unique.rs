@@ -10,6 +10,8 @@
 //!   above READ COMMITTED, if the role may lock that row anyway and the server cannot retry. The
 //!   row is then in the read set, and any update of it would reach the client as 40001. If the wait
 //!   for that lock deadlocks, a plain read of the row decides instead.
+//! - UNIQUE-4. At READ COMMITTED, a batch decides its skipped rows once more if it has waited since.
+//!   The awaited transaction may have deleted their duplicates too.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -158,6 +160,21 @@ impl Run<'_> {
         }
         // Statements that wait in the same order do not deadlock.
         rows.sort_by(|a, b| a.last().map(|it| &it.key).cmp(&b.last().map(|it| &it.key)));
+        let outdated = self.lock_sorted(&rows, if_taken).await?;
+        if !outdated.is_empty() {
+            outdated.iter().for_each(|key| self.shared.pending.forget_key(key));
+            Box::pin(self.lock_sorted(&rows, if_taken)).await?;
+        }
+        Ok(())
+    }
+
+    /// Decides rows in order. Returns the taken keys that may be free after a later wait (UNIQUE-4).
+    async fn lock_sorted(
+        &mut self,
+        rows: &[RowKeys<'_>],
+        if_taken: IfTaken,
+    ) -> SqlResult<Vec<Bytes>> {
+        let mut outdated = Vec::new();
         let mut parts: Vec<_> =
             rows.chunks(self.txn.page_rows(PREFETCHED_KEYS)).rev().map(<[_]>::to_vec).collect();
         while let Some(mut part) = parts.pop() {
@@ -174,6 +191,11 @@ impl Run<'_> {
                 if !self.shared.rekeyed.is_empty() {
                     self.lock_rekeyed().await?;
                 } else if let [keys] = &part[..] {
+                    if if_taken == IfTaken::Skip && self.txn.isolation() == Isolation::ReadCommitted
+                    {
+                        let taken = rows.iter().flatten().filter(|key| self.is_taken(key));
+                        outdated = taken.map(|it| it.key.clone()).collect();
+                    }
                     self.wait_and_claim(keys, if_taken).await?;
                 } else {
                     parts.push(part.split_off(part.len() / 2));
@@ -182,7 +204,7 @@ impl Run<'_> {
             // The next round drops the keys that are decided by now.
             parts.push(part);
         }
-        Ok(())
+        Ok(outdated)
     }
 
     /// Decides at least one row. Returns false, without effect, if that needs a wait (UNIQUE-2).
