@@ -161,9 +161,14 @@ fn key_share_versions(it: &Difference<'_>) -> Vec<Script> {
 fn versions_of(it: &Difference<'_>, at: usize) -> Vec<Script> {
     let steps = &it.script.schedule.steps;
     let is_own = |step: &usize| steps[*step].session == steps[at].session;
-    let declare = (0..at).filter(is_own).rfind(|step| it.sql(*step).starts_with(DECLARE));
-    let query = declare.filter(|_| steps[at].verb() == "FETCH").unwrap_or(at);
-    let newest = it.with_step(query, it.sql(query).replace(KEY_SHARE, " FOR SHARE"));
+    let with_newest = |mut script: Script, at: usize| {
+        let earlier = (0..at).filter(|step| steps[*step].session == steps[at].session);
+        let declare = earlier.rev().find(|step| it.sql(*step).starts_with(DECLARE));
+        let query = declare.filter(|_| steps[at].verb() == "FETCH").unwrap_or(at);
+        script.schedule.steps[query].sql = it.sql(query).replace(KEY_SHARE, " FOR SHARE");
+        script
+    };
+    let newest = with_newest(it.script.clone(), at);
     let (mut oldest, ended) = (it.script.clone(), it.ours.outcomes[at].ended);
     // Another open transaction keeps its locks, because FOR KEY SHARE must wait for FOR UPDATE.
     let has_ended =
@@ -178,6 +183,13 @@ fn versions_of(it: &Difference<'_>, at: usize) -> Vec<Script> {
         }
     }
     let mut variants = vec![newest, oldest.clone()];
+    // Another reader that has waited for FOR UPDATE must still wait for the weaker lock.
+    let has_waited = |step: &usize| {
+        let outcome = &it.ours.outcomes[*step];
+        *step != at && it.sql(*step).contains(KEY_SHARE) && outcome.sent < outcome.ended
+    };
+    let mixed = (0..steps.len()).filter(has_waited).fold(oldest.clone(), with_newest);
+    variants.extend((mixed != oldest).then_some(mixed));
     for rows in it.script.schedule.rows.chunk_by(|a, b| a.0 == b.0) {
         let table = &rows[0].0;
         // Each bit stands for a row.

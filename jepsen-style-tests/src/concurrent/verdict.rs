@@ -113,7 +113,11 @@ impl Judge<'_> {
                 // A loop's rows show only in the table that it writes.
                 let is_loop = |at: &usize| self.steps[*at].verb() == "DO";
                 let mut loops = (0..self.steps.len()).filter(is_loop);
-                if let Some(at) = loops.find(|at| self.skips_across_pause(*at)) {
+                let skips_by_plan = |at: &usize| {
+                    self.steps[*at].avoids_waits()
+                        && self.undefined_step(&amendments, &theirs, *at, &[*at]).is_some()
+                };
+                if let Some(at) = loops.find(skips_by_plan) {
                     break Verdict::Undefined(at);
                 }
                 if let Some(verdict) = self.keeps_key(&theirs, turn, None)? {
