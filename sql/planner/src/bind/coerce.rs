@@ -59,6 +59,7 @@ impl Binder<'_> {
         if from != to {
             // Otherwise the expression keeps its own version of the type.
             from.check_field_positions(to)?;
+            self.check_kept_elements(from, to)?;
         }
         if from.has_other_domain_than(to) {
             // The value predates a change of the domain, which has waited only for writers.

@@ -350,6 +350,7 @@ impl Binder<'_> {
             let mut cast = Vec::with_capacity(exprs.len());
             for (expr, place) in exprs.into_iter().zip(places) {
                 let of_part = if is_nested { ty } else { element };
+                expr.ty().check_field_positions(of_part)?;
                 cast.push(self.explicit_cast(expr, of_part, place, place)?);
             }
             return Ok(Expr::Array(cast, ty));

@@ -1,4 +1,4 @@
-//! Guards the conversion of a table's whole row to a type that has kept the table's earlier columns.
+//! Guards the conversion of a table's whole rows to a type that has kept the table's earlier columns.
 //!
 //! A domain or composite type stops following a table if a column's type changes while it is in use.
 //! Rows convert by position, so a column that has moved since would land in another field.
@@ -23,6 +23,15 @@ fn moved<'n>(one: &'n [Arc<str>], other: &[Arc<str>]) -> Option<&'n Arc<str>> {
 }
 
 impl Binder<'_> {
+    /// Fails if anonymous records, which may be a table's present rows, would become elements with
+    /// its columns at earlier positions.
+    pub(super) fn check_kept_elements(&mut self, from: SqlType, to: SqlType) -> SqlResult<()> {
+        let (Some(SqlType::Record), Some(element)) = (from.element(), to.element()) else {
+            return Ok(());
+        };
+        refresh_row_type(&mut self.resolver, element.underlying())?.check_field_positions(element)
+    }
+
     /// Fails if `kept` is an earlier version of a row type, `names` are its present columns, and one of
     /// them has moved.
     pub(super) fn check_kept_columns(
