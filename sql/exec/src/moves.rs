@@ -85,6 +85,16 @@ pub(crate) fn begin_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch>
     (skips_replaced(lock, run) || is_action).then(|| run.txn.begin_lock_batch())
 }
 
+/// Call before a statement that is exempt from MOVES-5 locks the row of a secondary index's entry.
+/// It has not looked up that row's key, so MOVES-7 applies if it finds no row.
+pub(crate) fn begin_entry_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
+    let applies = run.txn.has_snapshot()
+        && run.shared.is_single_read
+        && lock.policy == WaitPolicy::Block
+        && has_markers(run.txn);
+    applies.then(|| run.txn.begin_lock_batch())
+}
+
 /// The keys that have lost their rows.
 #[derive(Default)]
 struct Lost {
@@ -144,14 +154,18 @@ pub(crate) async fn skip_replaced(
     Ok(())
 }
 
-/// Enforces MOVES-7 for the keys that a referential action has locked and does not use. It has no
-/// snapshot, and so tests a row that has replaced the selected one like any other.
+/// Enforces MOVES-7 for the keys that a referential action or a single read has locked and does not
+/// use. These test a row that has replaced the selected one like any other.
 pub(crate) async fn free_unused(
     keys: Vec<Bytes>,
     batch: LockBatch,
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
-    let Some(since) = run.shared.watched_since.filter(|_| !keys.is_empty()) else { return Ok(()) };
+    let since = match run.txn.has_snapshot() {
+        true => run.txn.snapshot_ts().filter(|_| run.txn.is_snapshot_behind()),
+        false => run.shared.watched_since,
+    };
+    let Some(since) = since.filter(|_| !keys.is_empty()) else { return Ok(()) };
     let Lost { deleted, moved } = find_lost(keys, since, run.txn).await?;
     run.txn.release_keys(batch, deleted.into_iter().chain(moved).collect()).await;
     Ok(())

@@ -270,11 +270,16 @@ pub(crate) async fn point_row(
         moves::watch(node, lock, run);
         movable = Some(([key.clone()], lock));
     }
+    let batch = match how {
+        ReadMode::Locked(lock) if !table.holds_rows(index) => moves::begin_entry_batch(lock, run),
+        _ => None,
+    };
     if let Some(matcher) = Matcher::of(node, run) {
         let mut keys = vec![key];
         if !table.holds_rows(index) {
             keys = row_keys(table, index, &Box::pin(points(keys, ReadMode::Plain, run)).await?)?;
         }
+        let selected = batch.map(|batch| (keys.clone(), batch));
         let matched = Box::pin(matcher.lock(Candidates::Points(keys), 1, 1, run)).await;
         let matched = matched.map_err(named)?;
         run.ctx.changes.count_reads(node, 1, matched.page.len());
@@ -282,6 +287,9 @@ pub(crate) async fn point_row(
         let Some((_, stored)) = rows.iter().next() else {
             run.shared.has_skipped_replaced |=
                 !table.holds_rows(index) && !run.shared.superseded.0.is_empty();
+            if let Some((keys, batch)) = selected {
+                Box::pin(moves::free_unused(keys, batch, run)).await?;
+            }
             return Ok(None);
         };
         return run.decode(table, Some(columns), stored).await.map(Some);
@@ -313,9 +321,14 @@ pub(crate) async fn point_row(
         }
         // SKIP LOCKED may have skipped the row, or it has lost the entry.
         let Some((_, stored)) = rows.iter().next() else {
-            if is_locked && run.shared.is_single_read && run.shared.writes {
+            if is_locked && run.shared.is_single_read && (run.shared.writes || batch.is_some()) {
                 let keys = row_keys(table, index, &[entry].into_iter().collect())?;
-                Box::pin(recheck::note_lost(&keys, run)).await?;
+                if run.shared.writes {
+                    Box::pin(recheck::note_lost(&keys, run)).await?;
+                }
+                if let Some(batch) = batch {
+                    Box::pin(moves::free_unused(keys, batch, run)).await?;
+                }
             }
             return Ok(None);
         };

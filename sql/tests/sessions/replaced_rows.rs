@@ -429,3 +429,25 @@ async fn do_nothing_inserts_a_row_whose_duplicate_the_awaited_writer_has_deleted
     let insert = "insert into t values (3, 1), (2, 1), (1, 1) on conflict do nothing returning id";
     assert_eq!(tokio::join!(Box::pin(rows(waiter, insert)), Box::pin(delete)).0, ["3", "1"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_in_a_unique_index_leaves_the_key_of_a_lost_row_unlocked() {
+    let engine = configured(&LocalCluster::new(), Config::default());
+    let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(writer, "create table t (id int primary key, code int unique, n int)").await;
+    ok(writer, "set lock_timeout = '1s'").await;
+    for writes in ["delete from t", "delete from t; insert into t values (1, 8, 0)"] {
+        for (statement, tag) in [
+            ("update t set n = 1 where code = 7", "UPDATE 0"),
+            ("delete from t where code = 7 and n >= 0", "DELETE 0"),
+            ("select from t where code = 7 for update", "SELECT 0"),
+        ] {
+            ok(writer, "delete from t; insert into t values (1, 7, 0)").await;
+            ok(waiter, BEGIN).await;
+            let output = behind(writer, writes, waiter, statement).await;
+            assert_eq!(output.last().unwrap(), tag, "{writes}");
+            ok(writer, "insert into t values (1, 9, 0) on conflict (id) do update set n = 2").await;
+            ok(waiter, "commit").await;
+        }
+    }
+}
