@@ -18,7 +18,8 @@
 //!   wait for a key also demands that key's resolution. Demanded requests run at once. A
 //!   leaseholder that has agreed pushes at once for its first waiter, which takes the demand to the
 //!   record. A resolution releases its unreplicated locks when it is deferred. Their waiters then
-//!   take a [`super::handoff`], or resolve the intent themselves.
+//!   take a [`super::handoff`], or resolve the intent themselves. Demands go to the leaseholder, so
+//!   no other node defers.
 //! - DEFERRED-4. A deferred request runs within the delay that [`rates`] allows, even if its
 //!   gateway has gone.
 //! - DEFERRED-5. Only the record's deletion waits for the answer to a resolution. Such answers, and
@@ -356,9 +357,10 @@ impl ServerState {
             }
             (None, _) => return None,
         };
-        if request.encoded_len() > MAX_REQUEST_BYTES || command::plan(request).is_err() {
+        if request.encoded_len() > MAX_REQUEST_BYTES {
             return None;
         }
+        let plan = command::plan(request).ok()?;
         if let RequestKind::Resolve(resolve) = kind {
             // The record is committed, so plain readers can interpret the intents meanwhile.
             self.finished.learn(&resolve.txn_id, &Finished::of_resolution(resolve));
@@ -374,8 +376,9 @@ impl ServerState {
             }
             _ => self.is_awaited(key),
         };
-        // A waiter joins its queue before it demands, so look at the queues last (DEFERRED-3).
-        if keys.iter().any(is_needed) {
+        // A waiter joins its queue before it demands, and a lost lease releases only the requests
+        // that are already deferred. So look at the queues and the lease last (DEFERRED-3).
+        if keys.iter().any(is_needed) || !self.ranges.may_serve(&plan.start) {
             self.deferred.take(1, &|it| it.number == number);
         }
         Some((number, answered, delay))

@@ -259,6 +259,9 @@ impl CrashableScope {
     }
 }
 
+/// The holder of a lost lease.
+const ABSENT_NODE: NodeId = NodeId(9);
+
 /// One node with a server and one or more ranges. Everything happens in this process.
 pub struct LocalCluster {
     /// The node's environment.
@@ -496,6 +499,17 @@ impl LocalCluster {
         self.begin_lease(key, 2);
     }
 
+    /// Gives the lease of a key's range to a node outside this cluster.
+    pub fn lose_lease(&self, key: &[u8]) {
+        let descriptor = self.range_of(key);
+        for (range, lease) in self.ranges.lock().unwrap().iter_mut() {
+            if range.id() == descriptor.id() {
+                (lease.sequence, lease.node_id) = (lease.sequence + 1, ABSENT_NODE.0);
+            }
+        }
+        self.server().on_event(&RangeEvent::LeaseLost { descriptor });
+    }
+
     /// Like [`LocalCluster::change_lease`], but the lease was lost by a second node.
     pub fn fail_second_node(&self, key: &[u8]) {
         self.begin_lease_with(key, 2, None, 2);
@@ -701,6 +715,11 @@ impl Ranges for LocalCluster {
         async move { Ok(gc_threshold) }.boxed()
     }
 
+    fn may_serve(&self, key: &[u8]) -> bool {
+        let ranges = self.ranges.lock().unwrap();
+        !ranges.iter().any(|(it, lease)| it.contains_key(key) && lease.node_id == ABSENT_NODE.0)
+    }
+
     fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {
         self.second.get().is_none().then(|| Arc::new(self.range_of(key)))
     }
@@ -731,6 +750,9 @@ impl Ranges for LocalCluster {
         let (descriptor, lease) = found.ok_or_else(|| refusal(RangeErrorReason::WrongRange))?;
         if !descriptor.contains_span(start, end) {
             return Err(refusal(RangeErrorReason::WrongRange));
+        }
+        if lease.node_id == ABSENT_NODE.0 {
+            return Err(refusal(RangeErrorReason::NotLeaseHolder));
         }
         lease.expiration = self.env.clock.now().saturating_add(LEASE).raw();
         if access.ts >= lease.expiration_ts().saturating_sub(MAX_OFFSET) {

@@ -8,7 +8,7 @@ use kv::env::Env;
 use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::{Instant, sleep};
-use txn::api::RequestKind;
+use txn::api::{BatchRequest, Request, RequestKind};
 use txn::concurrency::CacheConfig;
 use txn::db::{Config, Db, RowLock, TxnOptions, WaitPolicy};
 use txn::feed::FeedOptions;
@@ -264,6 +264,19 @@ async fn deferred_cleanup_follows_a_split_and_a_lease_change() {
         assert_eq!(cluster.count(Space::Lock), 0);
         assert_eq!(get(&db, "z").await, 1);
     }
+}
+
+/// A gateway may not know the new leaseholder yet, whose waiters could not end the delay.
+#[tokio::test(start_paused = true)]
+async fn a_former_leaseholder_refuses_cleanup_at_once() {
+    let (cluster, _db) = deferred(LocalCluster::with_splits(&["m"])).await;
+    let is_cleanup = |one: &Request| matches!(one.kind, Some(RequestKind::Recover(_)));
+    let is_deferred = |it: &BatchRequest| it.may_defer && it.requests.iter().any(is_cleanup);
+    let cleanup = cluster.sent().into_iter().find(is_deferred).expect("sent");
+    cluster.lose_lease(b"a");
+    let began = Instant::now();
+    assert!(cluster.try_send(b"a", cleanup).await.is_err());
+    assert_eq!(began.elapsed(), Duration::ZERO);
 }
 
 /// The gateway deletes the record once a carried resolution is answered.
