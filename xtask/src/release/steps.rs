@@ -121,7 +121,7 @@ pub(super) const STEPS: &[Step] = &[
     step("faults", Foreground, BOTH, "cc", &["faults --seed SEED"]),
     step("disk-faults", Foreground, SCRIPTS, "losetup mkfs.ext4 fsfreeze pgbench", &["full-disk", "stalled-disk"]),
     step("growth", Foreground, SCRIPTS, "pgbench", &["growth"]),
-    step("online-schema", Foreground, SCRIPTS, "pgbench", &["online-schema 200000"]),
+    step("online-schema", Foreground, SCRIPTS, "pgbench", &["online-schema"]),
     step("soak", Foreground, BENCHES, "", &["soak"]),
     step("drop-space", Foreground, BENCHES, "", &["drop-space"]),
     step("pgbench", Foreground, SCRIPTS, "pgbench", &["pgbench single", "pgbench demo"]),
