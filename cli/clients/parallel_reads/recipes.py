@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 
 import duckdb
 import psycopg
+from psycopg.rows import dict_row
 from pyspark.sql import SparkSession
 
 NODES = 3
@@ -64,8 +65,11 @@ def create(root: str) -> str:
         db.execute(f"CREATE USER reader PASSWORD '{password}'")
         db.execute("GRANT SELECT ON orders TO reader")
         deadline = time.monotonic() + SPREAD_SECONDS
-        holders = "SELECT count(DISTINCT address) FROM meridian_table_ranges('orders')"
-        while db.execute(holders).fetchall() != [(NODES,)]:
+        # `meridian_table_ranges` reads each range. Polling it would add load, which outranks a
+        # table's spread and keeps the leases off the node that serves the system range.
+        rows = db.cursor(row_factory=dict_row)
+        ranges = "SHOW RANGES FROM TABLE orders"
+        while len({row["lease_holder"] for row in rows.execute(ranges)} - {None}) != NODES:
             assert time.monotonic() < deadline, "the leases did not spread over all nodes"
             time.sleep(1)
     return root.replace("//root:", "//reader:", 1)
