@@ -227,7 +227,8 @@ impl RaftEngineLog {
             }
             records = marker()?;
         }
-        let written = self.files.guard(|| self.engine.write(&mut records, sync))??;
+        let written = self.files.guard(|| self.engine.write(&mut records, sync))?;
+        let written = written.inspect_err(|error| self.files.stop(error))?;
         writer.is_unsynced = !sync;
         writer.written += written as u64;
         self.since_purge.fetch_add(written as u64, Ordering::Relaxed);
@@ -562,5 +563,23 @@ impl From<raft_engine::Error> for LogError {
             raft_engine::Error::Codec(error) => LogError::Corrupt(error.to_string()),
             other => LogError::Io(other.to_string()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The scrub's flush can take the records that the log's writer is about to flush.
+    #[test]
+    fn no_flush_succeeds_after_another_has_lost_records() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = RaftEngineLog::open(dir.path()).unwrap();
+        log.flush_now(true).unwrap();
+        let write = GroupWrite { replica_floor: Some(1), ..GroupWrite::default() };
+        log.append(LogBatch { groups: vec![(RangeId(1), write)] }).unwrap();
+        log.files.refuse_next_write();
+        assert!(log.flush_now(true).is_err());
+        assert!(log.flush_now(true).is_err());
     }
 }

@@ -44,6 +44,8 @@ struct DiskFailure {
     is_closing: AtomicBool,
     #[cfg(test)]
     refuses_syncs: AtomicBool,
+    #[cfg(test)]
+    refuses_next_write: AtomicBool,
 }
 
 impl DiskFailure {
@@ -83,9 +85,24 @@ impl Files {
         })
     }
 
+    /// Fails all later writes after a refused append. raft-engine could go on, but without its records.
+    pub(super) fn stop(&self, error: &raft_engine::Error) {
+        let kind = match error {
+            raft_engine::Error::Io(error) => error.kind(),
+            raft_engine::Error::TryAgain(_) => ErrorKind::StorageFull,
+            _ => ErrorKind::Other,
+        };
+        self.failed.first.get_or_init(|| (kind, format!("the disk refused a write: {error}")));
+    }
+
     /// Fails if an I/O error has stopped the log.
     pub(super) fn check(&self) -> Result<()> {
         self.failed.error().map_or(Ok(()), Err)
+    }
+
+    #[cfg(test)]
+    pub(super) fn refuse_next_write(&self) {
+        self.failed.refuses_next_write.store(true, Ordering::Relaxed);
     }
 
     /// Announces that raft-engine is about to close its files.
@@ -182,6 +199,10 @@ pub(super) struct Appender {
 
 impl Write for Appender {
     fn write(&mut self, bytes: &[u8]) -> Result<usize> {
+        #[cfg(test)]
+        if self.handle.failed.refuses_next_write.swap(false, Ordering::Relaxed) {
+            return Err(Error::other("injected"));
+        }
         let start = self.file.stream_position()?;
         let end = start as usize + bytes.len();
         if end > self.fresh.0 {
