@@ -2,19 +2,26 @@
 //!
 //! It is ext4 on a loop device. `EXT4_IOC_SHUTDOWN` stops it without flushing the journal, so a
 //! remount has the synced data plus any that the kernel had already written back.
+//!
+//! A sync that overlaps the shutdown can report success although its data is lost, if it is the
+//! first write to a preallocated block. No process may act on such a result (CRASH-5).
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 use crate::preload::finish;
 
 /// Room for a store; the file takes only as much as is written.
 const SIZE: &str = "4G";
-/// `EXT4_IOC_SHUTDOWN`, and its flag not to write the file system's log.
-const SHUT_DOWN: &str = "my $flag = pack('L', 2); ioctl(STDIN, 0x8004587d, $flag) or die \"$!\\n\"";
+/// Kills the processes in its arguments, and at once calls `EXT4_IOC_SHUTDOWN` with the flag not to
+/// write the file system's log.
+const SHUT_DOWN: &str = "my $flag = pack('L', 2); kill('KILL', @ARGV) == @ARGV or die \"$!\\n\"; \
+    ioctl(STDIN, 0x8004587d, $flag) or die \"$!\\n\"";
+/// The longest time until all threads of a process have stopped.
+const MAX_FREEZE: Duration = Duration::from_secs(60);
 /// A process that was killed may hold its files for a moment longer.
 const ATTEMPTS: u32 = 50;
 const PAUSE: Duration = Duration::from_millis(20);
@@ -47,15 +54,33 @@ impl Disk {
         &self.mount
     }
 
-    /// Cuts the power, so that further I/O fails.
+    /// Cuts the power, so that further I/O fails. The `victim` dies too, even within a sync.
     ///
     /// # Errors
-    /// When the ioctl fails.
-    pub(super) fn lose_power(&self) -> anyhow::Result<()> {
+    /// When the signal or the ioctl fails.
+    pub(super) fn lose_power(&self, victim: Option<u32>) -> anyhow::Result<()> {
         let directory = std::fs::File::open(&self.mount)?;
         let mut perl = Command::new("perl");
-        perl.args(["-e", SHUT_DOWN]).stdin(Stdio::from(directory));
-        finish(&mut perl)
+        perl.args(["-e", SHUT_DOWN]).args(victim.map(|id| id.to_string()));
+        finish(perl.stdin(Stdio::from(directory)))
+    }
+
+    /// Cuts the power between the system calls of a process, which runs on.
+    ///
+    /// # Errors
+    /// When the process does not stop, or the ioctl fails.
+    pub(super) fn lose_power_under(&self, survivor: u32) -> anyhow::Result<()> {
+        let signal = |name| {
+            run("perl", &["-e", "kill($ARGV[0], $ARGV[1]) or die", name, &survivor.to_string()])
+        };
+        signal("STOP")?;
+        let began = Instant::now();
+        while !is_stopped(survivor)? {
+            ensure!(began.elapsed() < MAX_FREEZE, "the server did not stop within {MAX_FREEZE:?}");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        self.lose_power(None)?;
+        signal("CONT")
     }
 
     /// Remounts the disk.
@@ -85,6 +110,18 @@ impl Drop for Disk {
         // It may not have been mounted, and then there is nothing to end.
         let _ = run("umount", &["-l", &self.mount.to_string_lossy()]);
     }
+}
+
+/// Returns whether a signal has stopped all threads of a process.
+fn is_stopped(process: u32) -> anyhow::Result<bool> {
+    for thread in std::fs::read_dir(format!("/proc/{process}/task"))? {
+        // A thread may have ended meanwhile.
+        let status = std::fs::read_to_string(thread?.path().join("status"));
+        if status.is_ok_and(|status| !status.contains("State:\tT")) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {

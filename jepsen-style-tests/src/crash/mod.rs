@@ -12,6 +12,9 @@
 //! - CRASH-3. A crash may occur at any time, including during recovery.
 //! - CRASH-4. The test can fail: [`Run::unsynced`] makes syncs no-ops (`unsynced.c`), and power
 //!   loss must then be detected. `kill -9` loses nothing, since the page cache survives.
+//! - CRASH-5. The simulated disk can misreport a sync that its power loss interrupts. Half of the
+//!   losses therefore also kill the process, as a real one does. The others occur between its system
+//!   calls, and leave it running.
 //!
 //! The run stops at the first loss and preserves the store.
 
@@ -256,10 +259,14 @@ pub async fn run(run: &Run, on_cycle: &mut dyn FnMut(&Outcome)) -> anyhow::Resul
             }
         };
         let time = rng.duration_between(Duration::from_millis(50), Duration::from_millis(2_500));
+        let process = server.id().context("the server is not running")?;
         let end = async {
             tokio::time::sleep(time).await;
             if let Some(disk) = &disk {
-                disk.lose_power()?;
+                match rng.percent(50) {
+                    true => disk.lose_power(Some(process))?,
+                    false => disk.lose_power_under(process)?,
+                }
                 // Keep the writers running to catch acknowledgements after the power loss
                 // (CRASH-2).
                 tokio::time::sleep(rng.duration_between(Duration::ZERO, PAUSE)).await;
@@ -279,7 +286,7 @@ pub async fn run(run: &Run, on_cycle: &mut dyn FnMut(&Outcome)) -> anyhow::Resul
             server.start()?;
             tokio::time::sleep(rng.duration_between(Duration::ZERO, Duration::from_millis(500)))
                 .await;
-            disk.as_ref().map_or(Ok(()), Disk::lose_power)?;
+            disk.as_ref().map_or(Ok(()), |disk| disk.lose_power(None))?;
             crash(&mut server, disk.as_ref())?;
         }
     }
