@@ -6,6 +6,7 @@
 //! A release build for Linux also links the functions of `hot-functions.txt` next to each other. A
 //! short statement runs about a thousand functions once each. Spread over the whole binary, they
 //! lie on more pages than the processor's TLB holds. A name that no longer exists has no effect.
+//! The section begins at a huge page, so that `allocator::huge_pages` can map the code with those.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -52,7 +53,7 @@ fn link_order() -> Option<String> {
 
 /// Returns the script that collects the hot functions in a section of their own, group by group.
 fn linker_script() -> String {
-    let mut script = String::from("SECTIONS { .text.hot : {\n");
+    let mut script = String::from("SECTIONS { .text.hot : ALIGN(0x200000) {\n");
     // The first paragraph is a comment.
     for group in HOT_FUNCTIONS.split("\n\n").skip(1) {
         script += "*(\n";

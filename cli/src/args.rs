@@ -111,6 +111,17 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Returns whether the process is a node, or a shell with a node inside.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn runs_one_node(&self) -> bool {
+        matches!(
+            self,
+            Command::Start(_)
+                | Command::StartSingleNode(_)
+                | Command::Sql(Sql { directory: Some(_), .. })
+        )
+    }
+
     /// Returns whether the command creates files in a store, and none for other users.
     pub(crate) fn writes_stores(&self) -> bool {
         match self {

@@ -33,7 +33,7 @@ static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 fn main() -> ExitCode {
     // This precedes the first allocation, which would touch a huge page.
     #[cfg(target_os = "linux")]
-    allocator::disable_huge_pages();
+    let huge_pages = allocator::huge_pages::postpone();
     let args = config::parse();
     if args.command.writes_stores() {
         // The storage libraries choose no modes, so only the mask can make their files private.
@@ -45,6 +45,14 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error.into()),
     };
+    #[cfg(target_os = "linux")]
+    if let Some(postponed) = huge_pages {
+        if args.command.runs_one_node() {
+            runtime.spawn(resume_when_busy(postponed));
+        } else {
+            postponed.cancel();
+        }
+    }
     let exporter = match logging::install(&runtime, args.log(), &args.logging) {
         Ok(exporter) => exporter,
         Err(error) => return fail(&error),
@@ -71,6 +79,17 @@ fn main() -> ExitCode {
         runtime.block_on(exporter.finish());
     }
     outcome.unwrap_or_else(|error| fail(&error))
+}
+
+#[cfg(target_os = "linux")]
+async fn resume_when_busy(mut huge_pages: allocator::huge_pages::Postponed) {
+    while !huge_pages.is_due() {
+        tokio::time::sleep(allocator::huge_pages::PERIOD).await;
+    }
+    tokio::task::spawn_blocking(|| {
+        let bytes = huge_pages.resume();
+        tracing::debug!(bytes, "mapped the hot code with huge pages");
+    });
 }
 
 fn fail(error: &anyhow::Error) -> ExitCode {

@@ -1,41 +1,28 @@
-//! The global allocator: mimalloc, except for very large buffers.
+//! The global allocator: mimalloc, except for very large buffers and recently freed small blocks.
 //!
 //! mimalloc grows a buffer by copying it, and keeps the freed copy for about a second. A growing
 //! aggregate would thus occupy up to three times the memory that `--sql-memory` counts. The system
 //! allocator remaps a large buffer to grow it, and unmaps it when it is freed.
 //!
-//! This is a separate crate because all others forbid unsafe code.
+//! This is a separate crate because all others forbid unsafe code. For the same reason, it also asks
+//! for huge pages for the program's code.
 
 pub mod counting;
+#[cfg(target_os = "linux")]
+pub mod huge_pages;
+mod recent;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 
 use libmimalloc_sys as mi;
 
+use crate::recent::Class;
+
 /// From this size on, glibc gives each allocation a mapping of its own.
 const LARGE_BYTES: usize = 32 << 20;
 
-/// Keeps this process on small pages, without allocating. mimalloc asks for huge ones, which add
-/// over 20 MB to an idle node.
-#[cfg(target_os = "linux")]
-pub fn disable_huge_pages() {
-    use std::ffi::{c_int, c_ulong};
-    const PR_SET_THP_DISABLE: c_int = 41;
-    unsafe extern "C" {
-        fn prctl(option: c_int, ...) -> c_int;
-    }
-    let [on, unused]: [c_ulong; 2] = [1, 0];
-    // SAFETY: this option takes only numbers.
-    unsafe { prctl(PR_SET_THP_DISABLE, on, unused, unused, unused) };
-}
-
+/// mimalloc, with each thread's recently freed blocks in front of it.
 struct MiMalloc;
-
-/// Plain `malloc` is faster, and aligns a block to its size or to 16 bytes, whichever is less.
-#[inline]
-fn is_plain(layout: Layout) -> bool {
-    layout.align() <= layout.size().min(16)
-}
 
 /// Reallocates by copying.
 ///
@@ -55,29 +42,49 @@ unsafe fn moved(from: &impl GlobalAlloc, block: *mut u8, old: Layout, new: Layou
     }
 }
 
-// SAFETY: mimalloc's aligned functions accept every layout, and `mi_free` accepts every block.
+// SAFETY: a block whose layout has a class always comes from `Class::take`, and keeps that class
+// until it is freed. mimalloc's aligned functions accept every other layout, and `mi_free` accepts
+// a block from any of them.
 unsafe impl GlobalAlloc for MiMalloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match is_plain(layout) {
-            true => unsafe { mi::mi_malloc(layout.size()).cast() },
-            false => unsafe { mi::mi_malloc_aligned(layout.size(), layout.align()).cast() },
+        match Class::of(layout) {
+            Some(class) => class.take(),
+            None => unsafe { mi::mi_malloc_aligned(layout.size(), layout.align()).cast() },
         }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        unsafe { mi::mi_zalloc_aligned(layout.size(), layout.align()).cast() }
+        let Some(class) = Class::of(layout) else {
+            return unsafe { mi::mi_zalloc_aligned(layout.size(), layout.align()).cast() };
+        };
+        let block = class.take();
+        if !block.is_null() {
+            unsafe { block.write_bytes(0, layout.size()) };
+        }
+        block
     }
 
     #[inline]
-    unsafe fn dealloc(&self, block: *mut u8, _: Layout) {
-        unsafe { mi::mi_free(block.cast()) }
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        match Class::of(layout) {
+            Some(class) => unsafe { class.give_back(block) },
+            None => unsafe { mi::mi_free(block.cast()) },
+        }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        unsafe { mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast() }
+        // SAFETY: the caller guarantees that `size` is valid for this alignment.
+        let new = unsafe { Layout::from_size_align_unchecked(size, layout.align()) };
+        match (Class::of(layout), Class::of(new)) {
+            (None, None) => unsafe {
+                mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast()
+            },
+            (before, after) if before == after => block,
+            _ => unsafe { moved(self, block, layout, new) },
+        }
     }
 }
 

@@ -143,7 +143,7 @@ async fn plaintext_behind_ssl_request_and_queries_before_login_are_refused() {
 async fn malformed_and_slow_handshakes_cause_no_panic_and_no_memory_growth() {
     let count = std::env::var("MERIDIAN_HANDSHAKES").map_or(200, |count| count.parse().unwrap());
     let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 1);
+    let cluster = SecureCluster::without_huge_pages(directory.path());
     cluster.sql(0, "SELECT 1");
     let (port, slow) = (Port::of(&cluster), usize::min(count / 20, 200));
     // This client gets the default timeout, and must outlast those that get a shorter one.

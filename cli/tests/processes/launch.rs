@@ -130,14 +130,27 @@ fn only_an_interrupted_creation_starts_over() {
     }
 }
 
-/// Huge pages would add over 20 MB to an idle node.
 #[test]
-fn nodes_use_no_huge_pages() {
-    let (directory, [sql]) = (tempfile::tempdir().unwrap(), free());
-    let log = directory.path().join("log");
-    let demo = launch::Node::without_store(meridian(&[]), launch::Role::Demo(1), log);
-    let node = Node::of(demo.flags(["--sql-addr", &sql]), &sql);
-    assert_eq!(node.sql("SELECT 1"), "1\n");
-    let status = fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
-    assert!(status.contains("THP_enabled:\t0"), "{status}");
+fn a_busy_node_turns_huge_pages_on_unless_the_operator_refuses_them() {
+    let has_huge_pages = |process: &str| {
+        fs::read_to_string(format!("/proc/{process}/status")).unwrap().contains("THP_enabled:\t1")
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let [refusing, allowing] = ["0", "1"].map(|allows| {
+        let ([sql, rpc], store) = (free(), directory.path().join(allows));
+        let mut node = launch::Node::new(meridian(&[]), launch::Role::Single, &store);
+        node.command.env("MIMALLOC_ALLOW_THP", allows);
+        Node::launch(node, &sql, &rpc)
+    });
+    // A node inherits a refusal from the process that runs the tests.
+    wait_until("the busy node has huge pages", || {
+        for node in [&refusing, &allowing] {
+            let before = node.cpu_seconds();
+            while node.cpu_seconds() < before + 1.0 {
+                node.sql("SELECT count(md5(n::text)) FROM generate_series(1, 200000) n");
+            }
+        }
+        has_huge_pages(&allowing.id()) == has_huge_pages("self")
+    });
+    assert!(!has_huge_pages(&refusing.id()));
 }

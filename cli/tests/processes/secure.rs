@@ -16,6 +16,8 @@ pub(crate) struct SecureCluster {
     nodes: [Option<Node>; 4],
     /// The flags that every node gets.
     flags: Vec<String>,
+    /// The environment variables that every node gets.
+    variables: &'static [(&'static str, &'static str)],
     /// Declared after the nodes, which must stop before it is deleted.
     _temporary: Option<TempDir>,
 }
@@ -28,6 +30,7 @@ impl SecureCluster {
             addresses: [(); 4].map(|()| free()),
             nodes: [None, None, None, None],
             flags: flags.iter().map(ToString::to_string).collect(),
+            variables: &[],
             _temporary: None,
         }
     }
@@ -42,6 +45,16 @@ impl SecureCluster {
         let directory = tempfile::tempdir().unwrap();
         let cluster = SecureCluster::start(directory.path(), nodes);
         SecureCluster { _temporary: Some(directory), ..cluster }
+    }
+
+    /// Starts one node whose resident memory follows its allocations. By default, a node rounds its
+    /// heap up to huge pages whenever it first becomes busy, which adds over 20 MB at once.
+    pub(crate) fn without_huge_pages(directory: &Path) -> SecureCluster {
+        let mut cluster = SecureCluster::new(directory, &[]);
+        cluster.variables = &[("MIMALLOC_ALLOW_THP", "0")];
+        cluster.restart(0);
+        cluster.password();
+        cluster
     }
 
     /// Like `start`, with more flags for every node. Node `index` gets the ID `index + 1`.
@@ -64,7 +77,7 @@ impl SecureCluster {
         let node = launch::Node::new(meridian(&[]), launch::Role::Member(&[]), &store);
         let mut node =
             node.at(sql, rpc).flags(["--http-addr", http]).flags(&self.flags).flags(flags);
-        node.command.stdout(
+        node.command.envs(self.variables.iter().copied()).stdout(
             File::options().create(true).append(true).open(store.with_extension("out")).unwrap(),
         );
         self.nodes[index] = Some(Node::of(node, sql));
