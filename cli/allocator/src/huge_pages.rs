@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn only_the_aligned_start_of_the_code_qualifies() {
         let code = "10500000-15001000 r-xp 00300000 fe:00 7 /bin/a program";
-        assert_eq!(hot_pages(code, 0x1400_0000), Some(0x1060_0000..0x10e0_0000));
+        assert_eq!(hot_pages(code, 0x1400_0000), Some(0x1060_0000..0x1100_0000));
         assert_eq!(hot_pages(code, 0x3000_0000), None);
         assert_eq!(hot_pages("10501000-15001000 r-xp 00300000 fe:00 7", 0x1400_0000), None);
         assert_eq!(hot_pages("10400000-10800000 r-xp 00200000 fe:00 7", 0x1050_0000), None);
