@@ -9,8 +9,6 @@ use crate::harness::{Node, eventually, free, run, text, wait_until};
 use crate::kill::{Written, write};
 
 const WRITERS: i64 = 3;
-/// Number of ranges before any split. Each has three replicas.
-const RANGES: usize = 3;
 
 /// Returns each node's ID, status and replica count from `meridian node status`.
 fn status(rpc: &str) -> Vec<(String, String, usize)> {
@@ -26,12 +24,20 @@ fn status(rpc: &str) -> Vec<(String, String, usize)> {
     shown.lines().skip(1).filter_map(|line| node(columns(line))).collect()
 }
 
+/// Returns the number of ranges, if the node can read them. A busy range may split at any time.
+fn count_ranges(gateway: &Node) -> Option<usize> {
+    let shown = gateway.try_sql("SHOW RANGES FROM RANGE default");
+    // The statement omits the meta range.
+    shown.status.success().then(|| text(&shown.stdout).lines().count() + 1)
+}
+
 /// Waits until these nodes have replicas of all ranges, and no other has any.
-fn are_placed(rpc: &str, nodes: &[&str]) {
+fn are_placed(gateway: &Node, rpc: &str, nodes: &[&str]) {
     wait_until(&format!("all ranges are on {nodes:?}"), || {
+        let Some(ranges) = count_ranges(gateway) else { return false };
         let shown = status(rpc);
         let is_right = |(id, _, replicas): &(String, String, usize)| {
-            *replicas == if nodes.contains(&&id[..]) { RANGES } else { 0 }
+            *replicas == if nodes.contains(&&id[..]) { ranges } else { 0 }
         };
         let are_there = nodes.iter().all(|node| shown.iter().any(|(id, ..)| id == node));
         are_there && shown.iter().all(is_right)
@@ -49,6 +55,7 @@ fn one_node_grows_to_three_and_a_fourth_replaces_a_lost_one_under_writes() {
     };
     let first = start(0, None);
     first.sql("CREATE TABLE t (id bigint PRIMARY KEY, writer bigint NOT NULL)");
+    first.sql("ALTER TABLE t SPLIT AT VALUES (100)");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..WRITERS)
@@ -59,13 +66,13 @@ fn one_node_grows_to_three_and_a_fourth_replaces_a_lost_one_under_writes() {
     // Join through a node that has only just joined.
     second.sql("SELECT 1 FROM t LIMIT 1");
     let third = start(2, Some(&rpc[1]));
-    are_placed(&rpc[0], &["1", "2", "3"]);
+    are_placed(&first, &rpc[0], &["1", "2", "3"]);
 
     // Lose the first node and its disk.
     drop(first);
     std::fs::remove_dir_all(directory.path().join("0")).unwrap();
     let fourth = start(3, Some(&rpc[2]));
-    are_placed(&rpc[3], &["2", "3", "4"]);
+    are_placed(&fourth, &rpc[3], &["2", "3", "4"]);
     std::thread::sleep(Duration::from_secs(1));
     stop.store(true, Ordering::Relaxed);
     let mut all = Written::default();
@@ -140,7 +147,7 @@ fn nodes_that_have_moved_find_each_other() {
     let first = start(0, &one, None);
     first.sql("CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1)");
     let nodes = vec![first, start(1, &two, Some(&one)), start(2, &three, Some(&one))];
-    are_placed(&one, &["1", "2", "3"]);
+    are_placed(&nodes[0], &one, &["1", "2", "3"]);
     assert!(nodes.into_iter().all(|node| node.terminate() == Some(0)));
     // One node keeps its address and learns the others' new ones.
     let [one, two] = free();
