@@ -1,4 +1,7 @@
-//! One range near the default size limit, with default settings and a writer that never pauses.
+//! One range near the default size limit, with a writer that never pauses.
+//!
+//! The settings are the defaults, except that load splits no range: on a fast disk, the writer
+//! alone exceeds `range.requests_max`.
 //!
 //! `RANGE_MIB` sets its size. The rows have 1 KiB and compress to a sixth, so that four replicas fit
 //! on a small disk. The test prints all figures before it fails for any of them.
@@ -112,6 +115,7 @@ impl Trial {
 
     fn load(&self, bytes: u64) {
         let (node, began) = (self.node(0), Instant::now());
+        node.sql("SET CLUSTER SETTING range.requests_max = 0");
         node.sql("CREATE TABLE t (id bigint PRIMARY KEY, writer bigint NOT NULL)");
         succeed(&["workload", "init", "web", "--scale=0.02", "--url", &node.url()]);
         let mut table = 0;
