@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::external::install::target_dir;
 use crate::external::process::{Result, create_unprivileged_dir, run_visibly, shell, unprivileged};
 use crate::external::servers::{isolated, random_secret};
 use crate::portable::rustc;
@@ -28,8 +27,9 @@ pub(crate) fn check_install(root: &Path) -> Result<()> {
     let scratch = Scratch::new()?;
     let mut cargo = shell(&line, &scratch.0);
     cargo.env("URL", format!("file://{}", root.display())).env("CARGO_INSTALL_ROOT", &scratch.0);
-    // This compiles the workspace's crates, but reuses the release build's dependencies.
-    run_visibly(cargo.env("CARGO_TARGET_DIR", target_dir()))?;
+    // Cargo assumes that its own checkouts never change. In a shared target directory, it would
+    // take another tree's crates for this commit's, and compile nothing.
+    run_visibly(cargo.env("CARGO_TARGET_DIR", scratch.0.join("target")))?;
     let mut meridian = isolated(scratch.0.join("bin/meridian"));
     expect_answer(meridian.args(["sql", "app.db"]).current_dir(&scratch.0), &scratch.0)
 }
