@@ -45,7 +45,7 @@ pub struct LockEntry {
 }
 
 impl LockEntry {
-    pub(crate) fn of_key(ContendedLock { lock, blockers }: ContendedLock) -> Self {
+    pub(crate) fn of_key(ContendedLock { lock, blockers, .. }: ContendedLock) -> Self {
         // PostgreSQL's tuple lock modes.
         let mode = match lock.strength() {
             LockStrength::Update => "AccessExclusiveLock",
