@@ -475,6 +475,8 @@ pub struct ContendedLock {
     pub lock: LockInfo,
     /// The connections that block a waiter.
     pub blockers: Vec<i32>,
+    /// Between a `Waiting` answer and the resend: the time since that answer.
+    pub paused_for: Option<Duration>,
 }
 
 /// A transaction waits for another.

@@ -13,10 +13,7 @@
 //! - LATCHES-3. A request that has [published](LatchGuard::publish) its commit no longer blocks the
 //!   requests that [pass](Passes) it. It changes under the locks of all its shards, so each of them
 //!   stops counting it exactly once.
-//! - LATCHES-4. A request that meets another has the store apply commits at once, because a
-//!   deferred one keeps its latches (APPLY-SIGNAL-1). A read that passes only commits which it
-//!   already knows does not.
-//! - LATCHES-5. A [scan that never waits](Latches::try_scan) enters one shard of its own kind, and then
+//! - LATCHES-4. A [scan that never waits](Latches::try_scan) enters one shard of its own kind, and then
 //!   looks for writers. A writer enters its shards, and then looks for such scans. One of the two
 //!   therefore sees the other: the scan gives up, or the writer waits.
 //!
@@ -27,7 +24,6 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kv::apply_signal::{ApplyDemand, ApplySignal};
 use tokio::sync::oneshot;
 
 use super::proposed::{Passes, ProposedCommit};
@@ -54,9 +50,8 @@ struct Table {
     shards: Shards<Vec<Arc<Request>>>,
     /// The bits of the shards that have a request which writes. Each changes under its shard's lock.
     written: AtomicU32,
-    /// See LATCHES-5. The hint is their number.
+    /// See LATCHES-4. The hint is their number.
     scans: Shards<Scans>,
-    apply_signal: Arc<ApplySignal>,
 }
 
 #[derive(Debug, Default)]
@@ -138,8 +133,6 @@ pub struct LatchGuard {
     request: Arc<Request>,
     /// The request met others that it may have passed.
     may_have_passed: bool,
-    /// See LATCHES-4.
-    _demand: Option<ApplyDemand>,
 }
 
 /// A request that has published its commit, and was passed.
@@ -153,9 +146,9 @@ impl Predecessor {
 }
 
 impl Latches {
-    /// Creates latches that proposals may hold until the store behind the signal applies them.
-    pub(crate) fn new(apply_signal: Arc<ApplySignal>, shards: usize) -> Self {
-        Latches(Arc::new(Table { shards: Shards::new(shards), apply_signal, ..Table::default() }))
+    /// Creates latches with about this many shards.
+    pub(crate) fn new(shards: usize) -> Self {
+        Latches(Arc::new(Table { shards: Shards::new(shards), ..Table::default() }))
     }
 
     /// Waits until all conflicting requests that came before are gone.
@@ -198,7 +191,7 @@ impl Latches {
     }
 
     /// Latches a half-open span for a read, unless a writer holds or awaits a part of it. Unlike
-    /// [`Latches::enter`], it locks only the shards that have writers, and one at a time (LATCHES-5).
+    /// [`Latches::enter`], it locks only the shards that have writers, and one at a time (LATCHES-4).
     pub(crate) fn try_scan(&self, start: &Bytes, end: &Bytes) -> Option<ScanGuard<'_>> {
         let (scans, shard) = (&self.0.scans, self.0.scans.number_of(start));
         let guard = {
@@ -209,15 +202,10 @@ impl Latches {
             scans.set_hint(shard, running.len() as u64);
             ScanGuard { scans, shard, id: *last_id }
         };
-        if self.written_within(start, end).is_some() {
-            // LATCHES-4.
-            drop(self.0.apply_signal.demand());
-            return None;
-        }
-        Some(guard)
+        self.written_within(start, end).is_none().then_some(guard)
     }
 
-    /// Makes a writer that has entered its shards wait for the scans that it overlaps (LATCHES-5).
+    /// Makes a writer that has entered its shards wait for the scans that it overlaps (LATCHES-4).
     /// Returns their number, and their shards, which must stay locked until the writer has counted them.
     fn meet_scans(&self, writer: &Arc<Request>) -> (usize, Vec<MutexGuard<'_, Scans>>) {
         self.0.written.fetch_or(writer.shards.bits(), Ordering::SeqCst);
@@ -282,9 +270,7 @@ impl Latches {
         drop(held_scans);
         drop(held);
         let may_have_passed = has_met && passes != Passes::Nothing;
-        let is_urgent = blockers > 0 || has_met && passes == Passes::All;
-        let _demand = is_urgent.then(|| self.0.apply_signal.demand());
-        (LatchGuard { latches: self.clone(), request, may_have_passed, _demand }, wait)
+        (LatchGuard { latches: self.clone(), request, may_have_passed }, wait)
     }
 }
 
@@ -293,7 +279,7 @@ impl LatchGuard {
     pub(crate) fn share(&self) -> LatchGuard {
         self.request.guards.fetch_add(1, Ordering::Relaxed);
         let (latches, request) = (self.latches.clone(), self.request.clone());
-        LatchGuard { latches, request, may_have_passed: self.may_have_passed, _demand: None }
+        LatchGuard { latches, request, may_have_passed: self.may_have_passed }
     }
 
     /// Attaches the holder's commit to the latches, and admits the requests that pass it
@@ -429,20 +415,6 @@ mod tests {
     }
 
     #[test]
-    fn only_a_request_that_meets_another_demands_application() {
-        let latches = Latches::default();
-        let demands = |spans: Vec<LatchSpan>| latches.enter(&spans).0._demand.is_some();
-        let (commit, _) = latches.enter(&span("b", "b\0", true));
-        assert!(commit._demand.is_none() && !demands(span("x", "y", true)));
-        assert!(demands(span("a", "c", false)));
-        commit.publish(ProposedCommit::default());
-        let known = Passes::UpTo(Timestamp::ZERO);
-        assert!(latches.enter_passing(&span("b", "b\0", false), known).0._demand.is_none());
-        let (passing, wait) = latches.enter_passing(&span("b", "b\0", true), Passes::All);
-        assert!(wait.is_none() && passing._demand.is_some());
-    }
-
-    #[test]
     fn reads_share_and_a_write_waits_its_turn() {
         let latches = Latches::default();
         let read = latches.acquire(span("a", "c", false)).now_or_never().unwrap();
@@ -572,7 +544,7 @@ mod tests {
         assert!(scan("a", "d").is_some());
     }
 
-    /// LATCHES-5.
+    /// LATCHES-4.
     #[test]
     fn scans_and_writers_exclude_each_other_in_any_order_of_threads() {
         use shuttle::thread::{sleep, spawn};

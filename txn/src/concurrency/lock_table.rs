@@ -156,6 +156,9 @@ struct State {
     keys: BTreeMap<Bytes, KeyState>,
     /// Maps a connection and the unique part of a position to the key and the full position.
     places: BTreeMap<(i32, u64), (Bytes, (u64, u64))>,
+    /// The waiters between a `Waiting` answer and the resend, by connection and key. They are only
+    /// listed, and have no effect on grants.
+    paused: BTreeMap<(i32, Bytes), contention::Paused>,
     /// The holders that have become evictable since the last eviction. Some may be gone.
     unpinned: usize,
     grants: history::RecentGrants,
@@ -337,6 +340,7 @@ impl LockTable {
                 }
                 None => drop(entry.readers.insert(number, None)),
             }
+            state.paused.remove(&(txn.connection, key.clone()));
             state.places.insert((txn.connection, number.1), (key.clone(), number));
             number
         });

@@ -15,8 +15,16 @@ use super::plan::Plan;
 use super::provisional::{self, Release, Succession};
 use super::view::Leased;
 use super::{Attempt, ServerState, propose, refused, watch};
-use crate::api::{BatchRequest, Response};
+use crate::api::{BatchRequest, RequestKind, Response};
 use crate::concurrency::LatchGuard;
+
+/// Returns whether a batch only continues a wait, or keeps a transaction alive.
+fn is_waiting(request: &BatchRequest) -> bool {
+    use RequestKind::{BreakWait, Heartbeat, PushTxn, ReportWait};
+    let first = request.requests.first().and_then(|it| it.kind.as_ref());
+    !request.tickets.is_empty()
+        || matches!(first, Some(PushTxn(_) | ReportWait(_) | BreakWait(_) | Heartbeat(_)))
+}
 
 impl ServerState {
     /// Checks that this replica may serve a part, and takes its snapshot.
@@ -38,7 +46,7 @@ impl ServerState {
             // below that.
             oldest_read: plan.reads.then(|| plan.refreshes_from.unwrap_or(read_ts)),
             min_write_ts: plan.writes.then_some(if part.puts { write_ts } else { now }),
-            is_feed: watch::is_feed(&part.request),
+            is_feed: watch::is_feed(&part.request) || is_waiting(&part.request),
         };
         let eval = match self.env.tasks.preemption() {
             None => self.ranges.begin(part.range, &access)?,

@@ -192,7 +192,7 @@ impl LocalServer for ServerState {
     }
 
     fn contended_locks(&self) -> Vec<ContendedLock> {
-        self.locks.contended()
+        self.locks.contended(self.env.clock.monotonic())
     }
 
     fn set_statement_host(&self, host: std::sync::Weak<dyn crate::api::StatementHost>) {

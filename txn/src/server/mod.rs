@@ -254,8 +254,8 @@ impl Server {
         Arc::new(Server(Arc::new_cyclic(|own| ServerState {
             own: own.clone(),
             env,
-            latches: Latches::new(ranges.apply_signal(), memory.shards),
-            record_latches: Latches::new(ranges.apply_signal(), memory.shards),
+            latches: Latches::new(memory.shards),
+            record_latches: Latches::new(memory.shards),
             ranges,
             routing,
             collections: Latches::default(),

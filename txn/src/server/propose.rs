@@ -52,8 +52,6 @@ struct PendingProposal {
     succession: Succession,
     /// See [`ProposalCallbacks::has_successors`].
     has_successors: bool,
-    /// See [`ProposalCallbacks::may_defer_apply`].
-    may_defer_apply: bool,
 }
 
 /// Returns the urgency of a batch's proposal. A gateway sends intents, the staging record and
@@ -92,10 +90,6 @@ impl ProposalCallbacks for PendingProposal {
 
     fn has_successors(&self) -> bool {
         self.has_successors
-    }
-
-    fn may_defer_apply(&self) -> bool {
-        self.may_defer_apply
     }
 
     fn certain(&mut self) {
@@ -194,10 +188,6 @@ impl ServerState {
             self.intents.note(range, false);
         }
         let inner = self.clone();
-        // Only a small one-phase commit has a release. Requests soon follow any other batch, and
-        // the next refill follows a refill.
-        let may_defer_apply =
-            succession.release.is_some() && watchers.is_empty() && !refills_stock(&effects);
         let hanging = PendingProposal {
             patched,
             inner,
@@ -210,7 +200,6 @@ impl ServerState {
             urgency,
             succession,
             has_successors: false,
-            may_defer_apply,
         };
         Box::new(hanging)
     }

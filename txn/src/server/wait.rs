@@ -583,6 +583,7 @@ impl Attempt {
         }
         // The ticket lets the resent request regain its position (LOCK-TABLE-4).
         let place = self.place.as_ref().filter(|place| place.key() == key);
+        place.iter().for_each(|place| place.pause(now));
         let number = place.map_or(0, QueueGuard::number);
         let since = self.waiting.as_ref().map_or(now, |(_, since)| *since);
         Stop::Error(BatchError {
