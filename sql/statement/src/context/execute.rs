@@ -15,7 +15,6 @@ use sql_exec::sink::ResultSink;
 use sql_exec::{self as exec, Authorized, ExecContext, Execution};
 use sql_plan::{Node, Plan, node};
 use sql_rows::{OrSql, Row};
-use sql_schema::store::Missing;
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Tenant, UNLIMITED};
@@ -35,7 +34,7 @@ use super::{
     RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted, short,
     system_tables,
 };
-use crate::sinks::{Named, append_current_names, send_row};
+use crate::sinks::{Named, append_current_names};
 
 impl StatementContext<'_> {
     /// Runs a plan and checks its constraints. Loads and COPY check them in a separate call.
@@ -53,10 +52,7 @@ impl StatementContext<'_> {
             self.open.txn.try_early_move().await.or_sql()?;
         }
         if plan.looks_up > CatalogPreload::Nothing {
-            let rows = Box::pin(descriptors::load(self, plan, params)).await?;
-            if let (Some(rows), RunMode::Run(sink)) = (rows, &mut mode) {
-                return Box::pin(self.send_rows(plan, rows, &mut **sink)).await;
-            }
+            self.open.catalog.load(&mut self.open.txn, plan.looks_up).await?;
         }
         self.check_leases().await?;
         let mut done = match self.execute_plan(params, plan, mode).await {
@@ -76,26 +72,6 @@ impl StatementContext<'_> {
             self.check_leases().await?;
         }
         done
-    }
-
-    /// Sends the result of a complete dry run.
-    async fn send_rows(
-        &mut self,
-        plan: &Plan,
-        rows: Vec<Row>,
-        sink: &mut dyn ResultSink,
-    ) -> SqlResult<RunResult> {
-        self.check_leases().await?;
-        let has_names = plan.columns.iter().any(|column| column.ty.may_show_names());
-        for row in &rows {
-            match has_names {
-                true => send_row(sink, &plan.columns, row)?,
-                // An internal plan may have more values than it describes.
-                false => sink.row(row)?,
-            }
-            exec::flush_if_full(&mut self.open.txn, sink).await?;
-        }
-        Ok(RunResult::Count(rows.len() as u64))
     }
 
     /// Fails with 40001 if the schema leases cannot cover the read timestamp
@@ -132,7 +108,7 @@ impl StatementContext<'_> {
         }
         if self.open.read_only {
             self.check_writable(plan, verb(plan))?;
-            if is_new && !matches!(mode, RunMode::Dry(_)) {
+            if is_new {
                 self.check_no_row_locks(plan)?;
             }
         }
@@ -140,7 +116,7 @@ impl StatementContext<'_> {
         if limits.long_queries.limit() != UNLIMITED && locks_rows(plan) {
             limits.is_locking.store(true, Ordering::Relaxed);
         }
-        if plan.writes && is_new && limits.checks_sizes() && !matches!(mode, RunMode::Dry(_)) {
+        if plan.writes && is_new && limits.checks_sizes() {
             Box::pin(self.check_size(plan)).await?;
         }
         self.open.note_locality(self.session.engine, &plan.tables);
@@ -155,7 +131,7 @@ impl StatementContext<'_> {
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
         }
-        if plan.writes && !matches!(mode, RunMode::Dry(_)) {
+        if plan.writes {
             self.prepare_after_triggers(plan);
         }
         let mut raised = Vec::new();
@@ -246,9 +222,8 @@ impl StatementContext<'_> {
         let is_repeated = matches!(mode, RunMode::Repeat(_));
         let last_time =
             AtomicI64::new(if is_copy || is_repeated { open.copy_clock } else { i64::MIN });
-        let (mut tables, known_locks) =
+        let (tables, known_locks) =
             system_tables::load(session, open, plan, params, bound).await?;
-        tables.is_dry = matches!(mode, RunMode::Dry(_));
         if session.temporary.is_some() {
             open.record_temporary_use(plan.tables.iter().map(|(id, _)| *id));
         }
@@ -312,9 +287,7 @@ impl StatementContext<'_> {
                 plan,
             );
         }
-        let absent = BTreeSet::new();
-        let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent)
-            .for_execution();
+        let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present));
         let state = SessionView {
             session,
             outer: &outer,
@@ -339,7 +312,7 @@ impl StatementContext<'_> {
             may_restart_caller,
             may_lock_conflicts: tables.bound.as_ref().is_none_or(|it| may_lock_conflicts(plan, it)),
         };
-        let done = run_as(mode, authorized, (txn, snapshot), &context, &view).await;
+        let done = run_as(mode, authorized, (txn, snapshot), &context).await;
         sequences.return_unused().await;
         sequences.await_resets().await;
         let inner = routines.end(txn);
@@ -508,23 +481,14 @@ async fn run_as(
     plan: Authorized<'_>,
     (txn, mut snapshot): (&mut Txn, Option<Option<StatementSnapshot>>),
     context: &ExecContext<'_>,
-    view: &StatementCatalog<'_>,
 ) -> SqlResult<RunResult> {
     let scope = txn.enter_snapshot(snapshot.as_mut());
     let txn = &mut *scope.txn;
     let is_begun = matches!(&mode, RunMode::Fetch(execution, _) if execution.is_begun());
-    let names = if is_begun { Ok(()) } else { descriptors::resolve_names(&plan, context) };
-    if !matches!(mode, RunMode::Dry(_)) {
-        names.clone()?;
+    if !is_begun {
+        descriptors::resolve_names(&plan, context)?;
     }
     match mode {
-        RunMode::Dry(missing) => {
-            let rows = Box::pin(descriptors::dry_run(plan, txn, context)).await?;
-            let rows = rows.filter(|_| names.is_ok());
-            *missing = view.take_missing();
-            missing.extend(rows.is_none().then_some(Missing::Whole));
-            Ok(RunResult::Rows(rows.unwrap_or_default()))
-        }
         RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.may_show_names()) => {
             let mut named = Named { sink, plan: &plan, context };
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))

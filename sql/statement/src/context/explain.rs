@@ -1,6 +1,5 @@
 //! Runs EXPLAIN for a planned statement.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use sql_exec::Execution;
@@ -63,7 +62,7 @@ async fn examine(
 ) -> SqlResult<Explained> {
     cx.check_needs(plan).await?;
     let functions = sql_functions::registry();
-    let estimates = sql_planner::estimates(plan, params, &cx.view(&BTreeSet::new()), functions);
+    let estimates = sql_planner::estimates(plan, params, &cx.view(), functions);
     let env = &cx.session.engine.env;
     let mut profile = Profile::new(options.timing.then(|| env.clone()));
     let mut summary = Summary {

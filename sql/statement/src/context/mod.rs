@@ -7,7 +7,7 @@ pub mod advisory;
 pub mod authority;
 pub mod autocommit;
 pub mod backfill;
-mod bodies;
+mod called_objects;
 mod change_lock;
 pub mod conflict;
 mod constraint_keys;
@@ -69,7 +69,6 @@ pub mod usage;
 mod variants;
 mod warm_up;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::DatabaseId;
@@ -81,7 +80,7 @@ use sql_exec::profile::Profile;
 use sql_exec::sink::ResultSink;
 use sql_planner::bind::Arguments;
 use sql_rows::Row;
-use sql_schema::store::{Missing, SchemaLocks};
+use sql_schema::store::SchemaLocks;
 use sql_schema::temporary::TemporarySchema;
 use sql_system::settings::{ParsedSettings, Settings};
 use sql_system::view::{Identity, StatementCatalog};
@@ -117,8 +116,6 @@ enum RunMode<'j> {
     Load(&'j mut Option<Box<Load>>),
     /// To completion, passing rows to a function, for EXPLAIN ANALYZE.
     Profile(&'j mut Execution, &'j mut Profile, &'j mut (dyn FnMut(&[Row]) + Send)),
-    /// Without output, to collect the descriptors that it needs and that are not loaded.
-    Dry(&'j mut BTreeSet<Missing>),
 }
 
 /// The result of running a plan.
@@ -300,8 +297,8 @@ impl<'a> StatementContext<'a> {
         }
     }
 
-    pub(crate) fn view<'v>(&'v self, absent: &'v BTreeSet<Missing>) -> StatementCatalog<'v> {
+    pub(crate) fn view(&self) -> StatementCatalog<'_> {
         let identity = self.session.catalog_identity(self.session.settings.present());
-        StatementCatalog::new(&self.open.catalog, identity, absent)
+        StatementCatalog::new(&self.open.catalog, identity)
     }
 }

@@ -11,7 +11,6 @@ use sql_planner::template::{self, Sharing};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Held, SqlType};
 
-use super::names::has_names;
 use super::{StatementContext, descriptors, narrowed};
 use crate::plan_cache::{PlanKey, Shape};
 
@@ -222,11 +221,8 @@ async fn plan_original(
             (shared, sharing)
         }))
     };
-    let browses = has_names(&parsed.text);
-    if browses {
-        cx.prepare_for_names().await?;
-    }
-    let (shared, absent_names) = descriptors::bind(cx, &key.parameters, browses, share).await?;
+    cx.load_named(&parsed.text).await?;
+    let (shared, absent_names) = descriptors::bind(cx, &key.parameters, share).await?;
     if let (Some((mut shared, sharing)), Some(absent_names)) = (shared, absent_names) {
         shared.absent_names = absent_names;
         literals.misses.store(0, Ordering::Relaxed);

@@ -8,7 +8,6 @@
 //!   ends.
 //! - ROUTINES-4. Call depth is limited (54001).
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -365,14 +364,14 @@ impl Routines for StatementRoutines<'_> {
 
     fn with_current_settings(&self, eval: EvalContext<'_>, run: &mut dyn FnMut(EvalContext<'_>)) {
         let Ok(Some(settings)) = self.outer.assignments.current() else { return run(eval) };
-        let (present, absent) = (settings.present(), BTreeSet::new());
+        let present = settings.present();
         let identity = self.session.catalog_identity(present);
         let inner = self.progress().open.take();
         let changed = inner.as_ref().map(|open| &open.catalog).filter(|fork| {
             fork.has_nested_change() && self.plan.looks_up >= CatalogPreload::Objects
         });
         let catalog =
-            StatementCatalog::new(changed.unwrap_or(self.outer.catalog), identity, &absent);
+            StatementCatalog::new(changed.unwrap_or(self.outer.catalog), identity);
         run(EvalContext {
             time_zone: &present.time_zone,
             style: present.style,

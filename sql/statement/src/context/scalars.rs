@@ -1,6 +1,5 @@
 //! Evaluates simple expressions without running a statement.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Mutex, OnceLock};
 
@@ -26,8 +25,7 @@ pub(crate) fn with_scalars<T>(
         &SessionContext { settings: settings.unwrap_or(cx.session.settings), ..cx.session };
     let (engine, present) = (session.engine, session.settings.present());
     let (_, notes, outer) = cx.open.lend();
-    let absent = BTreeSet::new();
-    let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);
+    let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present));
     let state = SessionView {
         session,
         outer: &outer,

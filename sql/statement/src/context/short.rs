@@ -1,6 +1,5 @@
 //! Runs a short query as its program ([`ShortQuery`]), with no more context than it needs.
 
-use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::roles::Authority;
@@ -116,8 +115,8 @@ pub(super) async fn run_in_context(
 ) -> SqlResult<Option<RowList>> {
     let (engine, pid, present) =
         (session.engine, session.connection_id, session.settings.present());
-    let (absent, memory) = (BTreeSet::new(), engine.memory.statement(present.work_mem));
-    let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);
+    let memory = engine.memory.statement(present.work_mem);
+    let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present));
     let state = SessionView {
         session,
         outer: &outer,

@@ -457,7 +457,7 @@ impl OpenTxn {
         }
         self.end_statement();
         self.txn.begin_statement().await.or_sql()?;
-        self.catalog.forget_read();
+        self.catalog.advance_statement();
         // A multi-statement transaction needs locks that survive a leaseholder change.
         self.txn.protect_locks(true);
         self.call_state.lock().large_objects.begin_statement();

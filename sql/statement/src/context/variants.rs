@@ -3,7 +3,6 @@
 //! A variant has its plan's privileges, policies and table versions, and no parameter's value. The
 //! checks of the plan therefore cover it, and sessions share it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_parse::Query;
@@ -99,8 +98,7 @@ impl StatementContext<'_> {
             return Ok(None);
         };
         let class = {
-            let absent = BTreeSet::new();
-            let (catalog, functions) = (&self.view(&absent), sql_functions::registry());
+            let (catalog, functions) = (&self.view(), sql_functions::registry());
             let environment = Environment {
                 catalog,
                 functions,
