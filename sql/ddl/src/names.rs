@@ -1,7 +1,7 @@
 //! Chooses the schema and the name of a new object.
 
 use sql_catalog::descriptor::rights::{Privileges, Securable};
-use sql_catalog::descriptor::{Descriptor, OnCommit, Persistence, TableDescriptor};
+use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_catalog::system;
 pub(crate) use sql_catalog::system::generated_name;
 use sql_parse::{CommitAction, Name, PersistenceSpec};
@@ -9,26 +9,12 @@ use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::Tenant;
-use sql_values::types::UserType;
 
 use crate::catalog::Catalog;
 use crate::errors::{invalid_table, no_schema};
 
 /// The suffixes of the generated names of constraints.
 const OF_CONSTRAINTS: [&str; 5] = ["check", "excl", "fkey", "key", "pkey"];
-
-/// Returns whether any table or domain in a schema has a constraint of this name. As in PostgreSQL,
-/// concurrent transactions may still choose the same one.
-async fn is_constraint(catalog: &mut Catalog<'_>, schema: &str, name: &str) -> SqlResult<bool> {
-    let has = |owner: &Descriptor| match (owner.relation(), owner.user_type()) {
-        (Some(table), _) => table.constraint_names().any(|own| own == name),
-        (_, Some(UserType::Domain(domain))) => {
-            domain.get().checks.iter().any(|own| own.name == name)
-        }
-        _ => false,
-    };
-    Ok(catalog.store.peek_containing(catalog.txn, schema, name).await?.iter().any(has))
-}
 
 /// Generates a name of the form `table_column_suffix` that is unused in the table's schema, numbered
 /// if necessary.
@@ -66,7 +52,8 @@ pub(crate) async fn free_name_in(
         let name = generated_name(owner, &parts.join("_"), &suffix);
         if !taken.contains(&name)
             && !catalog.is_named(schema, &name).await?
-            && !(names_constraint && is_constraint(catalog, schema, &name).await?)
+            // As in PostgreSQL, concurrent transactions may still choose the same name.
+            && !(names_constraint && catalog.store.has_constraint(catalog.txn, schema, &name).await?)
         {
             return Ok(name);
         }

@@ -1,8 +1,5 @@
 //! Comments on objects, keyed by OID and column.
 
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
-
 use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT};
 use sql_rows::OrSql;
@@ -97,54 +94,4 @@ pub async fn shift(txn: &mut Txn, database: DatabaseId, moves: &[(u32, u32)]) ->
         }
     }
     Ok(())
-}
-
-/// The comments that a transaction has read. Its commit does not depend on them.
-#[derive(Default)]
-pub(crate) struct Comments {
-    /// The comment of every kind of constraint is under [`KEY_COMMENT`].
-    pub(crate) found: BTreeMap<Place, Comment>,
-    /// The OIDs whose comments have been read.
-    covered: Vec<RangeInclusive<u32>>,
-}
-
-/// Returns the range of one OID, or of all.
-pub(crate) fn range_of(only: Option<u32>) -> RangeInclusive<u32> {
-    only.map_or(0..=u32::MAX, |oid| oid..=oid)
-}
-
-impl Comments {
-    pub(crate) fn covers(&self, oids: &RangeInclusive<u32>) -> bool {
-        self.covered.iter().any(|known| known.contains(oids.start()) && known.contains(oids.end()))
-    }
-
-    /// Reads the comments on these OIDs, and those on databases. Returns whether any was new.
-    pub(crate) async fn read(
-        &mut self,
-        txn: &mut Txn,
-        database: DatabaseId,
-        oids: RangeInclusive<u32>,
-    ) -> SqlResult<bool> {
-        if self.covers(&oids) {
-            return Ok(false);
-        }
-        let before = self.found.len();
-        let shared = self.covered.is_empty().then(|| keys::comments(SHARED));
-        let (start, _) = keys::comments_on(database, *oids.start());
-        let end = match oids.end().checked_add(1) {
-            Some(next) => keys::comments_on(database, next).0,
-            None => keys::comments(database).1,
-        };
-        for span in shared.into_iter().chain([(start, end)]) {
-            let rows = txn.peek_span(span, ALL_ROWS).await.or_sql()?;
-            for (key, value) in rows.iter() {
-                let Some((oid, column)) = keys::commented_in(key) else { continue };
-                let comment: Comment = codec::decode(value)?;
-                let column = if comment.class == PG_CONSTRAINT { KEY_COMMENT } else { column };
-                self.found.insert((oid, column), comment);
-            }
-        }
-        self.covered.push(oids);
-        Ok(self.found.len() > before)
-    }
 }

@@ -67,7 +67,6 @@ use txn::{Env, Timestamp};
 use crate::absent_overloads::AbsentOverloads;
 use crate::claim::{Claims, Kind, Record};
 use crate::codec::{self, invalid};
-use crate::descriptor_cache::DescriptorCache;
 use crate::ids::Ids;
 use crate::keys;
 use crate::lease_state::{Held, LeaseRecord, Period, epoch_of};
@@ -77,6 +76,7 @@ use crate::lease_writer::{self, IfLocked, Terms, Written};
 use crate::level::Level;
 use crate::lock_notices::{LockNotices, POLL_INTERVAL};
 use crate::migration_requests::MigrationRequests;
+use crate::node_snapshot::NodeSnapshot;
 use crate::renewals::Renewals;
 use crate::schema_lock_state::{HeldLock, held_schema_locks};
 use crate::schema_notices::{SchemaNotices, SchemaWatch};
@@ -185,8 +185,8 @@ pub struct Leases {
     settled: Notify,
     /// Measures the acquisitions that run in the background.
     acquisitions: Meter,
-    /// Cache of decoded descriptors.
-    pub(crate) decoded: DescriptorCache,
+    /// The snapshot of the first database's catalog.
+    pub(crate) snapshot: Arc<NodeSnapshot>,
     statistics: Arc<Statistics>,
     pub(crate) absent_overloads: AbsentOverloads,
     /// The work of the node's migration.
@@ -197,7 +197,7 @@ impl Leases {
     /// Creates an empty lease set.
     pub fn new(db: Db, env: Env, sweep: Sweep, built_ins: &'static Registry) -> Arc<Self> {
         let holder = env.rng.next_u64();
-        let (state, decoded) = (State::default(), DescriptorCache::default());
+        let state = State::default();
         let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
         let (ids, settled) = (Ids::default(), Notify::new());
         let absent_overloads = AbsentOverloads::new(built_ins);
@@ -220,7 +220,7 @@ impl Leases {
             state: ShardedLock::new(state),
             settled,
             acquisitions: Meter::default(),
-            decoded,
+            snapshot: Arc::default(),
             statistics,
             absent_overloads,
             migration: Arc::default(),

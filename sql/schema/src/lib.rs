@@ -46,7 +46,6 @@ pub mod colocation;
 pub mod comments;
 pub mod credentials;
 pub mod databases;
-mod descriptor_cache;
 mod ids;
 pub mod level;
 pub mod links;
@@ -57,6 +56,10 @@ pub mod sequence_queue;
 
 pub mod nearby;
 pub mod scope;
+
+pub mod snapshot;
+
+mod node_snapshot;
 
 pub mod claim;
 pub mod survey;

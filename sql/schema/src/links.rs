@@ -25,6 +25,12 @@ pub(crate) fn links_of(table: &Descriptor) -> BTreeSet<Bytes> {
         let relations = column.default.as_deref().map(relations_in).unwrap_or_default();
         relations.into_iter().map(|id| keys::used(table.database, TableId(id), table.id, column.id))
     });
+    let viewed = named_by(table).into_iter().map(|id| keys::viewed(table.database, id, table.id));
+    owned.into_iter().chain(used).chain(viewed).collect()
+}
+
+/// Returns the relations and types that a descriptor names, except the relations in its defaults.
+pub(crate) fn named_by(table: &Descriptor) -> Vec<TableId> {
     let names = table.view().into_iter().flat_map(|view| &view.names);
     let policies = table.relation().into_iter().flat_map(|table| &table.row_security.policies);
     let names = names.chain(policies.flat_map(Policy::relations));
@@ -38,15 +44,14 @@ pub(crate) fn links_of(table: &Descriptor) -> BTreeSet<Bytes> {
     let viewed = names.map(|name| name.table).chain(mentioned);
     let viewed = viewed.chain(table.statistics_object().map(|(_, object)| object.table));
     let viewed = viewed.chain(table.cast().into_iter().flat_map(|cast| cast.relations()));
-    let viewed = viewed.map(|id| keys::viewed(table.database, id, table.id));
     // A view's column types follow from its query.
     let own = table.columns().iter().filter(|_| table.view().is_none()).map(|column| column.ty);
     let types = table.routines().iter().flat_map(RoutineDescriptor::types).chain(own);
     let named = types.filter_map(|ty| {
         let (named, _) = table_of_row_type(ty.element().unwrap_or(ty).oid())?;
-        Some(keys::viewed(table.database, TableId(named), table.id))
+        Some(TableId(named))
     });
-    owned.into_iter().chain(used).chain(viewed).chain(named).collect()
+    viewed.chain(named).collect()
 }
 
 /// Returns the links from a type to the row types that it contains. They are under the row type's OID,

@@ -36,9 +36,9 @@ use txn::db::{Db, Txn, TxnError, TxnOptions};
 
 use crate::claim::{self, Claim, Kind, Record};
 use crate::codec;
-use crate::descriptor_cache::DescriptorCache;
 use crate::lease::Leases;
 use crate::nearby::{self, KEEP_WARM};
+use crate::node_snapshot::NodeSnapshot;
 use crate::{databases, keys};
 
 /// Interval between checks for remaining sessions, and ticks between checks for a notice.
@@ -81,8 +81,8 @@ pub struct Presence {
     idle_ticks: AtomicU32,
     /// See [`Presences::wake`].
     woken: Notify,
-    /// Cache of the database's decoded descriptors.
-    pub(crate) decoded: DescriptorCache,
+    /// The node's snapshot of the database's catalog.
+    pub(crate) snapshot: Arc<NodeSnapshot>,
     /// The last requested roles descriptor and its projection onto this database.
     roles: Mutex<Option<[Descriptor; 2]>>,
 }
@@ -195,7 +195,7 @@ impl Presences {
             is_over: AtomicBool::new(false),
             idle_ticks: AtomicU32::new(0),
             woken: Notify::new(),
-            decoded: DescriptorCache::default(),
+            snapshot: self.leases.snapshot.for_other_database(),
             roles: Mutex::default(),
         })
     }

@@ -13,10 +13,10 @@
 mod acquire;
 mod allocate;
 mod browse;
-mod by_key;
 mod children;
 mod cold;
 pub mod commit_mark;
+mod definitions;
 mod dependents;
 mod drafts;
 mod epoch;
@@ -44,6 +44,7 @@ mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -60,7 +61,7 @@ use sql_values::types::DatabaseLocale;
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use crate::comments::{self, Comments};
+use crate::comments;
 use crate::deadlock::Holder;
 pub use crate::deadlock::SessionWaits;
 use crate::lease::Leases;
@@ -69,10 +70,11 @@ use crate::level::{Level, is_object, reads_alike};
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::schema_notices::SchemaNames;
+use crate::snapshot::Snapshot;
 use crate::statistics::TxnStatistics;
 use crate::{ALL_ROWS, codec, databases, keys, links, pending_drops, staging};
 use acquire::{FoundTable, decoded};
-pub use cold::Preview;
+pub use definitions::{Binding, Confirmation, Definitions};
 use dependents::Searches;
 pub use dependents::copies_in;
 pub use epoch::CatalogEpoch;
@@ -91,23 +93,6 @@ pub(crate) const DROPPED: u32 = 0;
 /// A name that is looked up: schema and table.
 pub type QualifiedName = (String, String);
 
-/// A lookup that the loaded catalog could not answer.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Missing {
-    /// A table by schema and name.
-    Name(QualifiedName),
-    /// The descriptor that has this name, or an index with this name.
-    Owner(QualifiedName),
-    /// A table by id.
-    Id(TableId),
-    /// The comments on an OID, or all comments.
-    Comments(Option<u32>),
-    /// The sequences that a table owns, and the objects whose definitions name it.
-    Linked(TableId),
-    /// Every table.
-    Whole,
-}
-
 #[derive(Clone)]
 struct Used {
     table: Descriptor,
@@ -125,7 +110,7 @@ struct Used {
     snapshot_version: Option<u64>,
     /// Otherwise the last read timestamp at which it was found absent.
     absent_at: Option<Timestamp>,
-    /// It was loaded with the whole catalog, and nothing keeps it from changing.
+    /// It has only been looked at, and nothing keeps it from changing.
     is_browsed: bool,
     /// It is browsed, and only for the current statement (`glance`).
     is_glanced: bool,
@@ -253,14 +238,18 @@ pub struct TxnCatalog {
     created: BTreeSet<TableId>,
     /// Tables whose schema locks this session holds from an earlier attempt and must not wait for.
     locked: BTreeSet<TableId>,
-    /// All descriptors have been browsed, outside the read set.
+    /// The catalog with the transaction's changes, if it has needed that (`browse`).
+    snapshot: Option<Snapshot>,
+    /// The running statement has browsed, so all descriptors in `snapshot` count as known.
     is_whole: bool,
+    /// The transaction has written comments that `snapshot` lacks.
+    has_stale_comments: bool,
+    /// A statement has listed the objects of a schema.
+    has_listed: AtomicBool,
     /// See [`TxnCatalog::charge_browsing`].
     budget: Option<(Memory, usize)>,
-    /// What the last whole browse has taken from it.
-    browsed: Option<Reservation>,
-    /// The names and IDs that were browsed one by one, whether or not they exist.
-    browsed_keys: BTreeSet<Missing>,
+    /// What the last browse has taken from it.
+    reserved: Option<Reservation>,
     searches: Searches,
     /// The descriptors that the running statement gave a copy of a type, with the type's OID.
     copied_types: BTreeSet<(TableId, u32)>,
@@ -284,7 +273,6 @@ pub struct TxnCatalog {
     schemas: Option<BTreeMap<String, u32>>,
     /// The session's temporary schema, which may be younger than the transaction.
     temporary: Option<(Arc<str>, u32)>,
-    comments: Option<Comments>,
     /// The transaction reads a historical snapshot, which is immutable and needs no lease.
     is_past: bool,
     committing: bool,
@@ -319,10 +307,12 @@ impl TxnCatalog {
             fenced: BTreeSet::new(),
             created: BTreeSet::new(),
             locked: BTreeSet::new(),
+            snapshot: None,
             is_whole: false,
+            has_stale_comments: false,
+            has_listed: AtomicBool::new(false),
             budget: None,
-            browsed: None,
-            browsed_keys: BTreeSet::new(),
+            reserved: None,
             statement: Statement::default(),
             change_level: Level::Structure,
             unleased_writes: BTreeMap::new(),
@@ -335,7 +325,6 @@ impl TxnCatalog {
             changed_schemas: SchemaNames::default(),
             schemas: None,
             temporary: None,
-            comments: None,
             is_past: false,
             committing: false,
             lock_timeout: None,
@@ -467,6 +456,12 @@ impl TxnCatalog {
         self.names.retain(|_, named| *named != id);
     }
 
+    /// Forgets an object that no longer exists for the transaction (BROWSE-2).
+    fn forget_dropped(&mut self, id: TableId) {
+        self.forget(id);
+        self.snapshot.iter_mut().for_each(|snapshot| snapshot.remove(id));
+    }
+
     /// Returns all objects of a schema that have descriptors.
     #[txn::boxed]
     pub async fn relations(&mut self, txn: &mut Txn, schema: &str) -> SqlResult<Vec<Descriptor>> {
@@ -500,14 +495,23 @@ impl TxnCatalog {
         self.schedule_deletion(txn, row::database_prefix(database.id))
     }
 
-    /// Returns all loaded descriptors.
+    /// Returns the descriptors that the transaction has used or browsed, in the order of their IDs.
     pub fn known(&self) -> impl Iterator<Item = &Descriptor> {
-        self.used.values().map(|used| &used.table)
+        let mut used = self.used.values().map(|used| &used.table).peekable();
+        let browsed = self.browsed().into_iter().flat_map(Snapshot::all);
+        let mut browsed = browsed.filter(|it| !self.used.contains_key(&it.id)).peekable();
+        std::iter::from_fn(move || {
+            let is_first = |it: &&Descriptor| used.peek().is_none_or(|next| it.id < next.id);
+            browsed.next_if(is_first).inspect(|it| it.types.hold()).or_else(|| used.next())
+        })
     }
 
     /// The descriptor with this ID, if the transaction knows it.
     pub fn known_by_id(&self, id: TableId) -> Option<&Descriptor> {
-        self.used.get(&id).map(|used| &used.table)
+        match self.used.get(&id) {
+            Some(used) => Some(&used.table),
+            None => self.browsed()?.get(id).inspect(|object| object.types.hold()),
+        }
     }
 
     /// True iff the transaction has changed a table, or is about to.
@@ -525,20 +529,16 @@ impl TxnCatalog {
         self.changing.iter().copied()
     }
 
-    /// True iff all descriptors have been loaded. Tables may have been committed since.
-    pub fn is_whole(&self) -> bool {
-        self.is_whole
-    }
-
     /// Returns whether a schema change must acquire this descriptor before using it. A query
     /// acquires its tables after binding instead, so a `regclass` alone waits for no change.
     /// Any statement must look again at an object that may have been dropped (OBJECTS-1,
     /// OBJECTS-2).
-    pub fn must_acquire(&self, id: TableId) -> bool {
-        self.used.get(&id).is_some_and(|used| match self.statement.changes_schema {
-            true => used.is_browsed || used.admits_drop(),
-            false => used.is_stale && used.admits_drop(),
-        })
+    fn must_acquire(&self, id: TableId) -> bool {
+        match (self.used.get(&id), self.statement.changes_schema) {
+            (Some(used), true) => used.is_browsed || used.admits_drop(),
+            (Some(used), false) => used.is_stale && used.admits_drop(),
+            (None, changes_schema) => changes_schema,
+        }
     }
 
     /// Allocates IDs outside the transaction, so changes to different tables do not contend. Unused
@@ -648,7 +648,10 @@ impl TxnCatalog {
             let key = keys::descriptor(self.database, table.id);
             txn.put(key, codec::encode_table(&table)).or_sql()?;
         }
-        self.names.retain(|_, id| *id != table.id);
+        if old.is_some() {
+            self.names.retain(|_, id| *id != table.id);
+        }
+        self.snapshot.iter_mut().for_each(|snapshot| snapshot.insert(table.clone()));
         self.enter(Used::of(table));
         Ok(())
     }
@@ -688,7 +691,7 @@ impl TxnCatalog {
         schema_notes::replaced(txn, self.database, Some(table))?;
         if let Some(edit) = self.role_changes.groups.get_mut(&table.id) {
             edit.change(txn, table, None)?;
-            self.forget(table.id);
+            self.forget_dropped(table.id);
             return Ok(());
         }
         links::write(txn, Some(table), None)?;
@@ -706,16 +709,20 @@ impl TxnCatalog {
             // The drop writes only system keys, which a full disk still accepts.
             _ => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
         }
-        self.forget(table.id);
+        self.forget_dropped(table.id);
         Ok(())
     }
 
-    /// Invalidates unleased state after a savepoint rollback or a snapshot change. Keeps leases and
-    /// schema locks.
+    /// Invalidates unleased state after a rollback to a savepoint. Keeps leases and schema locks.
     pub fn forget_read(&mut self) {
+        self.snapshot = None;
+        self.advance_statement();
+    }
+
+    /// Invalidates unleased state after a statement has taken a newer snapshot.
+    pub fn advance_statement(&mut self) {
         self.is_whole = false;
-        self.browsed_keys.clear();
-        (self.schemas, self.comments, self.databases) = (None, None, None);
+        (self.schemas, self.databases) = (None, None);
         let mut has_unleased = false;
         for used in self.used.values_mut() {
             (used.is_stale, used.is_rechecked) = (true, false);
@@ -799,6 +806,7 @@ impl TxnCatalog {
         self.holder.holdings().leases.clear();
         self.used.clear();
         self.names.clear();
+        (self.snapshot, self.is_whole) = (None, false);
     }
 
     /// Bounds the commit by the end of each lease, including later renewals.

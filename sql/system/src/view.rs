@@ -1,10 +1,9 @@
-//! A statement's immutable view of the loaded catalog, for the binder and functions.
+//! A statement's immutable view of the catalog, for the binder and functions.
 //!
-//! Binding is synchronous, so the view records lookup misses. The session loads them and binds
-//! again.
+//! It adds the session's search path, role and system tables to [`Definitions`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
@@ -27,7 +26,8 @@ use sql_functions as func;
 
 use sql_planner::bind::Environment;
 use sql_schema::comments::Comment;
-use sql_schema::store::{Missing, QualifiedName, TxnCatalog};
+use sql_schema::snapshot::Key;
+use sql_schema::store::{Binding, Definitions, QualifiedName, TxnCatalog};
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
@@ -57,16 +57,10 @@ pub struct Identity<'a> {
     pub version: system::PostgresVersion,
 }
 
-/// About this many searches of all descriptors cost as much as building a map of them.
-const MAX_SEARCHES: usize = 32;
-
-/// Tables by schema and name.
-type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Descriptor>;
-
 /// The statistics given to the planner, which must not change while it plans a statement.
 type UsedStatistics = BTreeMap<TableId, (StatisticsStamp, Option<Arc<TableStatistics>>)>;
 
-/// The row security decisions of one statement, which the session makes between rounds of binding.
+/// The row security decisions of one statement, which the session makes between attempts to bind it.
 #[derive(Default)]
 pub struct PolicyDecisions {
     /// Every table needs a decision, because it may have gained row security since the snapshot.
@@ -77,11 +71,6 @@ pub struct PolicyDecisions {
 }
 
 impl PolicyDecisions {
-    /// True if the binder has found no undecided access.
-    pub fn is_complete(&self) -> bool {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
-    }
-
     /// Takes the accesses that the binder found undecided.
     pub fn take_wanted(&mut self) -> BTreeSet<TableAccess> {
         std::mem::take(self.wanted.get_mut().unwrap_or_else(PoisonError::into_inner))
@@ -92,28 +81,18 @@ impl PolicyDecisions {
 pub struct StatementCatalog<'a> {
     catalog: &'a TxnCatalog,
     identity: Identity<'a>,
-    /// Built lazily, since a bound statement rarely looks up names.
-    by_name: OnceLock<ByName<'a>>,
-    /// Tables by the names of their indexes, made on first use.
-    by_index: OnceLock<ByName<'a>>,
-    /// Descriptors by the OIDs of their indexes and constraints, made on first use.
-    by_part: OnceLock<BTreeMap<u32, &'a Descriptor>>,
-    /// The lookups that have searched all descriptors instead of those maps.
-    searches: AtomicUsize,
+    definitions: Definitions<'a>,
+    /// The objects of the schemas that the statement has listed.
+    listed: Mutex<BTreeMap<String, Vec<&'a Descriptor>>>,
     /// Column defaults as printed, by their text and whether they are pretty.
     defaults: Mutex<BTreeMap<(String, bool), String>>,
     /// The result of [`always_installed::implied_homes`], made on first use.
     implied_homes: OnceLock<BTreeMap<Extension, String>>,
-    /// Known not to exist.
-    absent: &'a BTreeSet<Missing>,
-    missing: Mutex<BTreeSet<Missing>>,
-    /// No later attempt will learn which of its misses are absent.
-    is_executing: bool,
     /// A name was found in another schema than the first.
     is_shadowable: AtomicBool,
     /// A lookup passed over an unusable schema, or an object of another kind.
     has_passed_over: AtomicBool,
-    /// The names under which a user could overload a built-in function that the statement calls.
+    /// The names under which a user's object could replace a built-in one that the statement uses.
     absent_overloads: Mutex<BTreeSet<QualifiedName>>,
     statistics: Mutex<UsedStatistics>,
     policies: Option<&'a PolicyDecisions>,
@@ -121,27 +100,16 @@ pub struct StatementCatalog<'a> {
 }
 
 impl<'a> StatementCatalog<'a> {
-    /// Creates a view of `catalog`. The entries of `absent` are known not to exist.
-    pub fn new(
-        catalog: &'a TxnCatalog,
-        identity: Identity<'a>,
-        absent: &'a BTreeSet<Missing>,
-    ) -> Self {
-        let (by_name, missing) = (OnceLock::new(), Mutex::default());
-        let is_shadowable = AtomicBool::new(false);
+    /// Creates a view of the objects that the transaction has acquired or browsed.
+    pub fn new(catalog: &'a TxnCatalog, identity: Identity<'a>) -> Self {
         StatementCatalog {
             catalog,
             identity,
-            by_name,
-            by_index: OnceLock::new(),
-            by_part: OnceLock::new(),
-            searches: AtomicUsize::new(0),
+            definitions: Definitions::new(catalog, None),
+            listed: Mutex::default(),
             defaults: Mutex::default(),
             implied_homes: OnceLock::new(),
-            absent,
-            missing,
-            is_executing: false,
-            is_shadowable,
+            is_shadowable: AtomicBool::new(false),
             has_passed_over: AtomicBool::new(false),
             absent_overloads: Mutex::default(),
             statistics: Mutex::default(),
@@ -155,24 +123,14 @@ impl<'a> StatementCatalog<'a> {
         StatementCatalog { interrupt: Some(interrupt), ..self }
     }
 
-    /// Makes this the view of a running plan, whose lookups name their fallbacks at once.
-    pub fn for_execution(self) -> Self {
-        StatementCatalog { is_executing: true, ..self }
-    }
-
-    /// True if a failed lookup must go on to its fallback, instead of awaiting the earlier misses.
-    fn is_settled(&self) -> bool {
-        self.is_executing || self.missing.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    /// Adds the node's snapshot to the view. `binding` records the lookups, which must be confirmed.
+    pub fn for_binding(self, binding: &'a Binding) -> Self {
+        StatementCatalog { definitions: Definitions::new(self.catalog, Some(binding)), ..self }
     }
 
     /// Supplies row security decisions. Without them, a protected table appears empty.
     pub fn with_policies(self, policies: &'a PolicyDecisions) -> Self {
         StatementCatalog { policies: Some(policies), ..self }
-    }
-
-    /// Takes the recorded lookup misses.
-    pub fn take_missing(&self) -> BTreeSet<Missing> {
-        std::mem::take(&mut *self.missing.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the names under which a new object could change a lookup's result, which descriptor
@@ -182,11 +140,7 @@ impl<'a> StatementCatalog<'a> {
         if !self.is_shadowable.load(Ordering::Relaxed) {
             return Some(all.into_iter().collect());
         }
-        let names = self.absent.iter().filter_map(|absent| match absent {
-            Missing::Name(name) => Some(name.clone()),
-            _ => None,
-        });
-        all.extend(names);
+        all.extend(self.definitions.binding().into_iter().flat_map(Binding::absent_names));
         (!self.has_passed_over.load(Ordering::Relaxed)).then(|| all.into_iter().collect())
     }
 
@@ -195,19 +149,13 @@ impl<'a> StatementCatalog<'a> {
     fn overloads_on_path(&self, name: &str) -> Vec<Descriptor> {
         let mut found = Vec::new();
         for schema in resolve::search_order(self.identity.search_path, name) {
-            let is_known = self.named(schema, name).is_some();
-            let may_exist = is_known || !self.catalog.lacks_overloads(schema, name);
-            match may_exist.then(|| self.in_schema(schema, name)).flatten() {
+            match self.may_overload(schema, name).then(|| self.in_schema(schema, name)).flatten() {
                 Some(group) if self.may_use_schema(schema) => found.push(group),
                 Some(_) => {
                     self.is_shadowable.store(true, Ordering::Relaxed);
                     self.has_passed_over.store(true, Ordering::Relaxed);
                 }
-                None => {
-                    let absent = self.absent_overloads.lock();
-                    let name = (schema.clone(), name.to_owned());
-                    absent.unwrap_or_else(PoisonError::into_inner).insert(name);
-                }
+                None => self.note_absent(schema, name),
             }
         }
         found
@@ -225,36 +173,23 @@ impl<'a> StatementCatalog<'a> {
         found
     }
 
-    fn by_name(&self) -> &ByName<'a> {
-        self.by_name.get_or_init(|| {
-            let tables = self.catalog.known();
-            tables.map(|table| ((table.schema.as_str(), table.name.as_str()), table)).collect()
-        })
+    /// Returns false if a name that could overload a built-in object is known to be free.
+    fn may_overload(&self, schema: &str, name: &str) -> bool {
+        !self.definitions.known(Key::Name(schema, name)).is_empty()
+            || !self.catalog.lacks_overloads(schema, name)
     }
 
-    /// Searches all descriptors, unless the statement has done so often enough for a map to pay.
-    fn search_known(&self, is_it: impl Fn(&Descriptor) -> bool) -> Option<Option<&'a Descriptor>> {
-        let catalog = self.catalog;
-        (self.searches.fetch_add(1, Ordering::Relaxed) < MAX_SEARCHES)
-            .then(|| catalog.known().filter(|it| is_it(it)).last())
+    /// Makes the plan depend on the absence of a name.
+    fn note_absent(&self, schema: &str, name: &str) {
+        let mut absent = self.absent_overloads.lock().unwrap_or_else(PoisonError::into_inner);
+        absent.insert((schema.to_owned(), name.to_owned()));
     }
 
-    fn named(&self, schema: &str, name: &str) -> Option<Descriptor> {
-        match self.search_known(|it| it.name == name && it.schema == schema) {
-            Some(found) => found.cloned(),
-            None => self.by_name().get(&(schema, name)).map(|table| Descriptor::clone(table)),
-        }
-    }
-
-    fn miss(&self, what: Missing) {
-        let is_loaded = match what {
-            Missing::Whole | Missing::Owner(_) | Missing::Linked(_) => self.catalog.is_whole(),
-            Missing::Comments(only) => self.catalog.has_comments(only),
-            Missing::Name(_) | Missing::Id(_) => false,
-        };
-        if !is_loaded && !self.absent.contains(&what) {
-            self.missing.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
-        }
+    /// Returns whether the search path lists a permanent schema before `pg_catalog`.
+    fn precedes_core(&self, schema: &str) -> bool {
+        let mut before = self.identity.search_path.iter().take_while(|it| *it != resolve::CORE);
+        before.any(|it| it == schema)
+            && !(system::is_temporary_schema(schema) || system::is_virtual_schema(schema))
     }
 
     /// The search path without the schemas that the role may not use. A plan that depends on a
@@ -276,7 +211,12 @@ impl<'a> StatementCatalog<'a> {
         is_wanted: impl Fn(&Descriptor) -> bool,
     ) -> Option<Descriptor> {
         if let Some(schema) = schema {
-            return self.wanted_in(schema, name, is_wanted);
+            let found = self.wanted_in(schema, name, is_wanted);
+            // A new object here would hide a built-in one.
+            if found.is_none() && self.precedes_core(schema) {
+                self.note_absent(schema, name);
+            }
+            return found;
         }
         let is_wanted = |it: &Descriptor| is_wanted(it) && !resolve::is_hidden_relation(self, it);
         let mut skipped = false;
@@ -303,21 +243,17 @@ impl<'a> StatementCatalog<'a> {
             return self.identity.version.table(schema, name).map(Descriptor::from);
         }
         match self.identity.temporary {
-            Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => self.stored_in(own, name),
-            _ => self.stored_in(schema, name),
+            Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => {
+                self.definitions.by_name(own, name)
+            }
+            _ => self.definitions.by_name(schema, name),
         }
     }
 
-    fn stored_in(&self, schema: &str, name: &str) -> Option<Descriptor> {
-        let found = self.named(schema, name);
-        match &found {
-            Some(table) if !self.catalog.must_acquire(table.id) => {}
-            // The name may lead to another object by now, and this one would stay known.
-            Some(object) if !object.is_relation() => self.miss(Missing::Id(object.id)),
-            _ => self.miss(Missing::Name((schema.to_owned(), name.to_owned()))),
-        }
-        // The plan that is being bound may contain any of its types.
-        found.inspect(|table| table.types.hold())
+    /// Returns the oldest known record of an extension's installation.
+    fn record_of(&self, extension: Extension) -> Option<&'a Descriptor> {
+        let records = self.definitions.known(Key::Extension);
+        records.into_iter().find(|record| installed_by(record) == Some(extension))
     }
 }
 
@@ -398,12 +334,10 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn unscoped(&self, name: &str) -> Option<Descriptor> {
-        let is_known = self.named(NO_SCHEMA, name).is_some();
-        let may_exist = is_known || !self.catalog.lacks_overloads(NO_SCHEMA, name);
+        let may_exist = self.may_overload(NO_SCHEMA, name);
         let found = may_exist.then(|| self.in_schema(NO_SCHEMA, name)).flatten();
         if found.is_none() {
-            let mut absent = self.absent_overloads.lock().unwrap_or_else(PoisonError::into_inner);
-            absent.insert((NO_SCHEMA.to_owned(), name.to_owned()));
+            self.note_absent(NO_SCHEMA, name);
         }
         found
     }
@@ -421,29 +355,24 @@ impl CatalogView for StatementCatalog<'_> {
         let name = descriptor_name(extension);
         let found = self.find(schema, &name, |found| installed_by(found).is_some());
         // Few extensions are in `pg_catalog`, so only a failed search pays for that lookup.
-        let is_settled = self.is_settled();
-        let may_apply = schema.is_none_or(|schema| schema == resolve::CORE);
-        if found.is_none() && is_settled && may_apply {
-            return Ok(self.stored_in("pg_catalog", &name));
+        if found.is_none() && schema.is_none_or(|schema| schema == resolve::CORE) {
+            return Ok(self.definitions.by_name(resolve::CORE, &name));
         }
         Ok(found)
     }
 
     fn installed(&self, extension: Extension) -> SqlResult<Option<Descriptor>> {
-        let known = self.catalog.known().find(|known| installed_by(known) == Some(extension));
+        let known = self.record_of(extension);
         let found = self.extension(known.map(|known| known.schema.as_str()), extension)?;
-        // Try the search path before loading everything.
-        let is_settled = self.is_settled();
-        if found.is_none() && is_settled {
-            self.miss(Missing::Whole);
+        if found.is_none() {
+            self.definitions.require_all();
         }
         Ok(found)
     }
 
     fn home_record(&self, extension: Extension) -> Option<Descriptor> {
-        self.miss(Missing::Whole);
-        let records = self.catalog.known().filter(|it| installed_by(it) == Some(extension));
-        records.min_by_key(|record| record.id).cloned()
+        self.definitions.require_all();
+        self.record_of(extension).cloned()
     }
 
     fn created_in(&self, extension: Extension) -> Option<String> {
@@ -508,11 +437,7 @@ impl CatalogView for StatementCatalog<'_> {
         if let Some(table) = self.identity.version.table_by_id(id) {
             return Ok(Some(table.into()));
         }
-        let found = self.catalog.known_by_id(id).cloned();
-        if found.is_none() || self.catalog.must_acquire(id) {
-            self.miss(Missing::Id(id));
-        }
-        Ok(found.inspect(|table| table.types.hold()))
+        Ok(self.definitions.by_id(id))
     }
 
     fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
@@ -520,10 +445,10 @@ impl CatalogView for StatementCatalog<'_> {
             let tables = self.identity.version.tables(schema);
             return Ok(tables.into_iter().map(Descriptor::from).collect());
         }
-        self.miss(Missing::Whole);
-        let all: &ByName<'_> = self.by_name();
-        let tables = all.range((schema, "")..).take_while(|(name, _)| name.0 == schema);
-        Ok(tables.map(|(_, table)| Descriptor::clone(table)).collect())
+        let mut listed = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = listed.entry(schema.to_owned());
+        let all = all.or_insert_with(|| self.definitions.in_schema(schema));
+        Ok(all.iter().copied().cloned().collect())
     }
 
     fn linked(
@@ -531,68 +456,32 @@ impl CatalogView for StatementCatalog<'_> {
         table: TableId,
         is_wanted: &dyn Fn(&Descriptor) -> bool,
     ) -> SqlResult<Vec<Descriptor>> {
-        self.miss(Missing::Linked(table));
-        Ok(self.catalog.known().filter(|it| is_wanted(it)).cloned().collect())
+        self.definitions.require_all();
+        let mut all = self.definitions.known(Key::Linked(table));
+        all.extend(self.catalog.known_by_id(table));
+        all.sort_by_key(|object| object.id);
+        all.dedup_by_key(|object| object.id);
+        Ok(all.into_iter().filter(|it| is_wanted(it)).cloned().collect())
     }
 
     fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Descriptor>> {
         if system::is_virtual_schema(schema) && !is_descriptor_name(name) {
             return Ok(self.identity.version.table(schema, name).map(Descriptor::from));
         }
-        if let found @ Some(_) = self.named(schema, name) {
-            return Ok(found);
-        }
-        let by_index = || {
-            self.by_index.get_or_init(|| {
-                let mut all = BTreeMap::new();
-                for table in self.catalog.known() {
-                    for index in table.indexes() {
-                        all.insert((table.schema.as_str(), index.name.as_str()), table);
-                    }
-                }
-                all
-            })
-        };
-        let has_index =
-            |it: &Descriptor| it.schema == schema && it.indexes().iter().any(|it| it.name == name);
-        let found = match self.search_known(has_index) {
-            Some(found) => found.cloned(),
-            None => by_index().get(&(schema, name)).map(|table| Descriptor::clone(table)),
-        };
+        let keys = [Key::Name(schema, name), Key::Index(schema, name)];
+        let found = keys.into_iter().find_map(|key| self.definitions.known(key).pop());
         if found.is_none() {
-            self.miss(Missing::Owner((schema.to_owned(), name.to_owned())));
+            self.definitions.require_all();
         }
-        Ok(found)
+        Ok(found.cloned())
     }
 
     fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Descriptor>> {
-        let is_owner = |it: &Descriptor| {
-            it.indexes().iter().any(|index| index.oid == oid)
-                || it.subobject_oids.values().any(|own| *own == oid)
-                || it.relation().is_some_and(|table| {
-                    table.declared_foreign_keys().any(|key| key.oid == oid)
-                        || table.checks.iter().any(|check| check.oid == Some(oid))
-                })
-        };
-        if let Some(Some(found)) = self.search_known(is_owner) {
-            return Ok(Some(found.clone()));
-        }
-        let by_part = self.by_part.get_or_init(|| {
-            let mut all = BTreeMap::new();
-            for table in self.catalog.known() {
-                let listed = table.subobject_oids.values().copied();
-                for oid in system::part_oids(table).into_iter().chain(listed) {
-                    all.insert(oid, table);
-                }
-            }
-            all
-        });
-        let found = by_part.get(&oid).map(|table| Descriptor::clone(table));
-        // No stored key leads from such an OID to its descriptor.
+        let found = self.definitions.known(Key::Part(oid)).pop();
         if found.is_none() && oid >= sql_rows::row::FIRST_USER_TABLE.0 {
-            self.miss(Missing::Whole);
+            self.definitions.require_all();
         }
-        Ok(found)
+        Ok(found.cloned())
     }
 
     fn statistics(&self, table: &TableDescriptor) -> Option<Arc<TableStatistics>> {
@@ -625,19 +514,17 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn comment(&self, oid: u32, column: u16) -> Option<String> {
-        self.miss(Missing::Comments(Some(oid)));
-        self.catalog.comment((oid, column)).map(|comment| comment.text.clone())
+        self.definitions.comment((oid, column)).map(|comment| comment.text.clone())
     }
 
     fn comment_in(&self, class: u32, oid: u32, column: u16) -> Option<String> {
-        self.miss(Missing::Comments(Some(oid)));
-        let comment = self.catalog.comment((oid, column)).filter(|comment| comment.class == class);
+        let comment =
+            self.definitions.comment((oid, column)).filter(|comment| comment.class == class);
         comment.map(|comment| comment.text.clone())
     }
 
     fn comments(&self, only: Option<u32>) -> Vec<(u32, u32, u16, String)> {
-        self.miss(Missing::Comments(only));
-        let all = self.catalog.known_comments(only);
+        let all = self.definitions.comments(only).into_iter();
         let row = |((oid, column), comment): ((u32, u16), &Comment)| {
             let is_whole = matches!(column, system::KEY_COMMENT | system::LARGE_OBJECT_COMMENT);
             let column = if is_whole { 0 } else { column };
@@ -713,8 +600,7 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn display_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
         let Some(definition) = view.view() else { return Ok(None) };
-        // The stored text is all there is to show of a query that does not bind. That is also the
-        // state while the session has yet to load the objects that it uses.
+        // The stored text is all there is to show of a query that does not bind.
         let printed = sql_planner::deparse_view(view, pretty, &for_definitions(self));
         let text = printed.unwrap_or_else(|_| format!(" {};", definition.query.trim()));
         Ok(Some(self.with_names(&text)))

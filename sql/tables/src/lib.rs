@@ -56,7 +56,7 @@ use sql_exec::ScanHints;
 use sql_rows::Row;
 use sql_schema::statistics::{Record, Summary};
 use sql_statement::context::system_tables::SystemData;
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, Numeric, UserType};
 
 /// Makes the rows of system tables from the data that a statement has loaded.
@@ -329,14 +329,6 @@ pub fn rows(
     wanted: &ScanHints,
     ctx: &EvalContext<'_>,
 ) -> SqlResult<Vec<Row>> {
-    // The key has failed for lack of a descriptor, or the query needs the whole catalog. Either way,
-    // the many built-in rows would be thrown away.
-    if data.is_dry
-        && wanted.equal.is_empty()
-        && matches!(table.name.as_str(), "pg_attribute" | "pg_class" | "pg_type")
-    {
-        return Err(SqlError::internal("a dry run scans a whole system table"));
-    }
     SystemTables(data).rows(table, wanted, ctx)
 }
 

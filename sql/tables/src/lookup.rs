@@ -48,10 +48,6 @@ pub(super) fn dependents(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
         && let Some(table) = ctx.catalog.table_by_id(TableId(oid))?
         && !table.is_virtual()
     {
-        // Children have no links, but the search sees them once they are loaded.
-        for child in &table.family.children {
-            ctx.catalog.table_by_id(child.table)?;
-        }
         return ctx.catalog.linked(table.id, &|other| {
             other.relation().is_some_and(|other| may_depend(other, table.id))
                 && rows.schemas.contains_key(&other.schema)

@@ -11,7 +11,7 @@ use txn_testing::LocalCluster;
 use super::budgets::new_role;
 use super::{engine, ok, session, state};
 
-/// Reads the whole catalog, which replaces the node's cache of descriptors, and lets the session
+/// Reads the whole catalog, which refreshes the node's snapshot, and lets the session
 /// give up the types of that read.
 const FORGET: [&str; 2] = ["SELECT count(*) FROM pg_type", "SELECT 1"];
 
@@ -35,14 +35,13 @@ async fn dropped_types_are_freed() {
             format!(
                 "INSERT INTO t (id, e, d, c.first) VALUES (1, '{label}', '{{{label}}}', '{label}')"
             ),
-            "ALTER TYPE e ADD VALUE 'more'".to_owned(),
         ] {
             ok(&mut client, &statement).await;
         }
-        assert_eq!(
-            ok(&mut client, "SELECT (x.c).first FROM t x WHERE x IS DISTINCT FROM NULL").await[0],
-            label
-        );
+        // The session is not idle in between, so the node's caches share the versions that it made.
+        let change = "BEGIN; ALTER TYPE e ADD VALUE 'more'; COMMIT; SELECT count(*) FROM pg_type;
+            SELECT (x.c).first FROM t x WHERE x IS DISTINCT FROM NULL";
+        assert!(ok(&mut client, change).await.contains(&label));
         assert!(account.used() > 20_000, "the types are charged while they are in use");
         ok(&mut client, "DROP TABLE t; DROP TYPE c; DROP TYPE r; DROP DOMAIN d; DROP TYPE e").await;
         for statement in FORGET {

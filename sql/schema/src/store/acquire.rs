@@ -29,6 +29,7 @@ use crate::lease_state::Lease;
 use crate::level::{Level, differ_in_domains, generation, keeps_interfaces, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
+use crate::snapshot::Key;
 use crate::table_lock::TableLocks;
 use crate::{codec, keys, nearby, staging};
 
@@ -77,6 +78,13 @@ impl TxnCatalog {
         }
         self.complete_names();
         let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
+        if known.is_none()
+            && let Some(snapshot) = self.browsed()
+        {
+            let found = snapshot.find(Key::Name(schema, name)).pop().map(|object| object.id);
+            // The transaction may know the object under another name.
+            known = found.filter(|id| !self.used.contains_key(id));
+        }
         known = self.role_changes.publication_list.filter(|_| is_list(schema, name)).or(known);
         known = self.edited_group(schema, name).or(known);
         if known.is_none() && !self.is_past {
@@ -342,7 +350,7 @@ impl TxnCatalog {
         let read = if is_entered { txn.peek(key).await } else { txn.get(key).await };
         match self.decode(id, read.or_sql()?)? {
             Some(table) => self.enter(Used { is_stale: true, ..Used::of(table) }),
-            None => self.forget(id),
+            None => self.forget_dropped(id),
         }
         Ok(())
     }
@@ -734,7 +742,8 @@ impl TxnCatalog {
             }
             let is_exposed =
                 |used: &Used| used.is_browsed || is_written && used.lacks_write_protection();
-            if self.used.get(&id).is_some_and(is_exposed) {
+            let is_browsed = || self.browsed().is_some_and(|it| it.get(id).is_some());
+            if self.used.get(&id).map_or_else(is_browsed, is_exposed) {
                 let (table, level) = match is_written {
                     true => (self.descriptor_for_writes(txn, id).await?, Level::Writes),
                     false => (Box::pin(self.descriptor_by_id(txn, id)).await?, Level::Structure),

@@ -1,8 +1,18 @@
-//! Reading the whole catalog, for queries and for schema changes.
+//! The transaction's own [`Snapshot`], for catalog queries and for schema changes.
 //!
-//! A query of `pg_catalog` *browses*: it sees the catalog of the transaction's snapshot, but the
-//! commit does not depend on what it saw, as in PostgreSQL. A browsed descriptor is acquired like
+//! A query of `pg_catalog` *browses*: it sees the catalog at the transaction's read timestamp, but
+//! the commit does not depend on what it saw, as in PostgreSQL. A browsed descriptor is acquired like
 //! any other before a statement reads or writes its table (SCHEMA-STORE-1).
+//!
+//! - BROWSE-1. A new snapshot equals a scan by the transaction. It starts from the node's version,
+//!   and the transaction itself reads each key that may differ: those that have changed since its
+//!   read timestamp, and those that it has written. That read also detects uncertain commits.
+//! - BROWSE-2. Afterwards the snapshot follows the transaction's changes of descriptors. The
+//!   descriptors that the transaction has acquired take precedence over it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::CatalogPreload;
@@ -11,21 +21,85 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::Memory;
+use sql_values::memory::{Memory, Reservation};
+use txn::Timestamp;
 use txn::db::{Isolation, RowLock, Txn};
 
-use super::TxnCatalog;
-use crate::comments::{Comment, Place, range_of};
-use crate::descriptor_cache::DescriptorCache;
-use crate::{ALL_ROWS, codec, databases, keys};
+use super::{TxnCatalog, Used};
+use crate::comments::{Comment, Place};
+use crate::level::Level;
+use crate::node_snapshot::{NodeSnapshot, Source};
+use crate::snapshot::{Key, Records, Snapshot};
+use crate::{ALL_ROWS, codec, databases, keys, nearby};
 
 /// The memory that a catalog query needs for each descriptor.
 const BROWSED_BYTES: usize = 5_000;
+/// The node's snapshots may take this fraction of its SQL memory, in addition to that memory.
+const NODE_SHARE: usize = 4;
+/// How long a browse waits for the node's refresh before it scans the catalog itself.
+const BROWSE_PATIENCE: Duration = Duration::from_secs(1);
+/// How long binding waits for it. In a database with regions the refresh saves remote round trips,
+/// and elsewhere only local ones.
+const BIND_PATIENCE: Duration = Duration::from_millis(20);
+const REGIONAL_BIND_PATIENCE: Duration = Duration::from_millis(500);
+
+/// Returns a time after which a refresh must have begun to include all commits that precede the
+/// running statement's snapshot.
+fn start_of(txn: &Txn) -> Timestamp {
+    txn.read_ts().max(txn.began())
+}
 
 impl TxnCatalog {
-    /// Makes a whole browse reserve `memory` for the descriptors beyond the first `free`.
+    /// Makes a browse reserve `memory` for the descriptors beyond the first `free`, and lets the
+    /// transaction refresh the node's snapshot.
     pub fn charge_browsing(&mut self, memory: Memory, free: usize) {
         self.budget = Some((memory, free));
+    }
+
+    fn node_snapshot(&self) -> Option<&Arc<NodeSnapshot>> {
+        match &self.presence {
+            Some(presence) => Some(&presence.snapshot),
+            None => (self.database == DatabaseId::FIRST).then_some(&self.leases.snapshot),
+        }
+    }
+
+    /// Returns the node's snapshot with its source, if the transaction may refresh it. A refresh
+    /// would meet the transaction's own intents, and says nothing about the past.
+    fn refreshable(&self, txn: &Txn) -> Option<(&Arc<NodeSnapshot>, Source)> {
+        let (memory, _) = self.budget.as_ref()?;
+        let has_intents = txn.has_sent_writes()
+            && Records::of(self.database).spans().iter().any(|span| txn.may_have_written(span));
+        if self.is_past || has_intents {
+            return None;
+        }
+        let source = Source {
+            db: self.leases.db().clone(),
+            env: self.leases.env().clone(),
+            database: self.database,
+            max_bytes: memory.limit() / NODE_SHARE,
+        };
+        Some((self.node_snapshot()?, source))
+    }
+
+    /// Returns the node's latest snapshot, which may be outdated or empty.
+    pub fn node_view(&self) -> Snapshot {
+        let latest = self.node_snapshot().and_then(|node| node.latest());
+        latest.map(|version| version.snapshot.clone()).unwrap_or_default()
+    }
+
+    /// Tries to bring [`TxnCatalog::node_view`] up to the start of the running statement.
+    #[txn::boxed]
+    pub async fn refresh_node_view(&self, txn: &Txn) {
+        let Some((node, source)) = self.refreshable(txn) else { return };
+        let patience = if source.scans_nearby() {
+            REGIONAL_BIND_PATIENCE
+        } else if nearby::lacks_regions(&source.db, &source.env, self.database) && !self.is_near() {
+            // The request for the statement's leases resolves its names in the same round trip.
+            Duration::ZERO
+        } else {
+            BIND_PATIENCE
+        };
+        node.refreshed(&source, start_of(txn), patience).await;
     }
 
     /// Browses as much as a statement may ask for.
@@ -60,81 +134,18 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Loads all descriptors, schemas and comments. The commit does not depend on them.
+    /// Makes all descriptors, schemas and comments known. The commit does not depend on them.
     #[txn::boxed]
     pub async fn browse(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if !self.is_whole {
-            Box::pin(self.load_descriptors(txn)).await?;
+            Box::pin(self.load_whole(txn)).await?;
         }
-        let known = self.comments.get_or_insert_default();
-        Box::pin(known.read(txn, self.database, range_of(None))).await.map(drop)
-    }
-
-    /// Returns whether the comments on an OID, or all comments, are loaded.
-    pub fn has_comments(&self, only: Option<u32>) -> bool {
-        self.comments.as_ref().is_some_and(|known| known.covers(&range_of(only)))
-    }
-
-    /// Returns the loaded comments, on one OID or on all.
-    pub fn known_comments(&self, only: Option<u32>) -> impl Iterator<Item = (Place, &Comment)> {
-        let (first, last) = range_of(only).into_inner();
-        let known = self.comments.iter();
-        let found = known.flat_map(move |it| it.found.range((first, 0u16)..=(last, u16::MAX)));
-        found.map(|(place, comment)| (*place, comment))
-    }
-
-    /// Returns the comment on an object or column.
-    pub fn comment(&self, place: Place) -> Option<&Comment> {
-        self.comments.as_ref()?.found.get(&place)
-    }
-
-    /// Invalidates the loaded comments.
-    pub fn forget_comments(&mut self) {
-        self.comments = None;
-    }
-
-    pub(super) fn descriptor_cache(&self) -> &DescriptorCache {
-        self.presence.as_ref().map_or(&self.leases.decoded, |known| &known.decoded)
-    }
-
-    /// Decodes a stored descriptor, unless the node has done so in its last whole browse.
-    pub(super) fn decode(
-        &self,
-        id: TableId,
-        stored: Option<Bytes>,
-    ) -> SqlResult<Option<Descriptor>> {
-        let (key, node) = (keys::descriptor(self.database, id), self.leases.db().version());
-        stored.map(|stored| self.descriptor_cache().table(&key, &stored, node)).transpose()
-    }
-
-    /// Returns whether the transaction reads the whole catalog and can change nothing, as a dump does.
-    /// Its use of a table is no sign that the node will need a lease.
-    pub(super) fn is_dump(&self) -> bool {
-        self.is_whole && self.statement.is_read_only
-    }
-
-    /// Returns the descriptors of a schema whose stored form contains `text`, and decodes no others.
-    /// Nothing is leased, and the commit does not depend on the answer.
-    #[txn::boxed]
-    pub async fn peek_containing(
-        &self,
-        txn: &mut Txn,
-        schema: &str,
-        text: &str,
-    ) -> SqlResult<Vec<Descriptor>> {
-        let names =
-            txn.peek_span(keys::names_in(self.database, schema), ALL_ROWS).await.or_sql()?;
-        let mut wanted = Vec::new();
-        for (_, value) in names.iter() {
-            let object = codec::decode_object(value)?;
-            if object.kind.has_descriptor() {
-                wanted.push(keys::descriptor(self.database, object.table));
-            }
+        if let Some(snapshot) = self.snapshot.as_mut().filter(|_| self.has_stale_comments) {
+            let (records, admit) = (Records::of(self.database), &mut |_: &Snapshot| Ok(()));
+            Box::pin(snapshot.scan_comments(txn, &records, admit)).await?;
+            self.has_stale_comments = false;
         }
-        let stored = txn.look_at_many(&wanted, RowLock::UPDATE).await.or_sql()?;
-        let finder = memchr::memmem::Finder::new(text);
-        let found = stored.iter().flatten().filter(|bytes| finder.find(bytes).is_some());
-        found.map(|bytes| codec::read_table(bytes, txn.version())).collect()
+        Ok(())
     }
 
     /// Moves to the present and browses, for a schema change that looks for a role's objects.
@@ -145,62 +156,199 @@ impl TxnCatalog {
         self.browse(txn).await
     }
 
-    async fn load_descriptors(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        let tables = self.peek_descriptors(txn).await?;
+    /// Returns the snapshot, if the transaction has browsed.
+    pub(super) fn browsed(&self) -> Option<&Snapshot> {
+        self.snapshot.as_ref().filter(|_| self.is_whole)
+    }
+
+    /// Returns the browsed comment on an object or column.
+    pub fn comment(&self, place: Place) -> Option<&Comment> {
+        self.browsed()?.comment(place)
+    }
+
+    /// Makes the next browse read the comments again, after the transaction has written one.
+    pub fn forget_comments(&mut self) {
+        self.has_stale_comments = true;
+    }
+
+    /// Decodes a stored descriptor, unless the node's snapshot has it.
+    pub(super) fn decode(
+        &self,
+        id: TableId,
+        stored: Option<Bytes>,
+    ) -> SqlResult<Option<Descriptor>> {
+        let Some(stored) = stored else { return Ok(None) };
+        match self.node_view().decoded_from(id, &stored) {
+            Some(known) => Ok(Some(known.clone())),
+            None => codec::read_table(&stored, self.leases.db().version()).map(Some),
+        }
+    }
+
+    /// Returns whether the transaction lists the catalog and can change nothing, as a dump does.
+    /// Its use of a table is no sign that the node will need a lease.
+    pub(super) fn is_dump(&self) -> bool {
+        self.is_whole && self.statement.is_read_only && self.has_listed.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a table or domain in a schema has a constraint of this name. The answer may
+    /// miss a concurrent transaction's constraint, and the commit does not depend on it.
+    #[txn::boxed]
+    pub async fn has_constraint(
+        &mut self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<bool> {
+        let snapshot = match self.snapshot.take() {
+            Some(snapshot) => snapshot,
+            None => self.read_snapshot(txn, &mut |_| Ok(())).await?,
+        };
+        Ok(!self.snapshot.insert(snapshot).find(Key::Constraint(schema, name)).is_empty())
+    }
+
+    async fn load_whole(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        self.reserved = None;
+        let mut charge = Charge::new(self.budget.clone());
+        // The timestamp advances only within the uncertainty interval, so this loop ends.
+        let snapshot = loop {
+            let read_ts = txn.read_ts();
+            self.schemas = None;
+            self.load_schemas(txn).await?;
+            let snapshot = self.read_snapshot(txn, &mut |it| charge.cover(it)).await?;
+            if txn.read_ts() == read_ts {
+                break snapshot;
+            }
+        };
+        charge.cover(&snapshot)?;
         self.used.retain(|_, used| !used.is_browsed);
         self.names.retain(|_, id| self.used.contains_key(id));
+        // A lease outlives the changes that its level permits, which the snapshot may contain.
+        let outdated = self.used.values().filter(|used| used.lease.is_some()).filter_map(|used| {
+            let table = snapshot.get(used.table.id).filter(|it| it.version > used.table.version)?;
+            let is_usable = Level::Structure.agrees(&used.table, table);
+            is_usable.then(|| Used { table: table.clone(), ..used.clone() })
+        });
+        Vec::from_iter(outdated).into_iter().for_each(|used| self.enter(used));
+        self.snapshot = Some(snapshot);
+        self.has_stale_comments = false;
+        self.reserved = charge.held;
+        for id in self.dropped.clone() {
+            self.forget_dropped(id);
+        }
+        // The commit merges these changes, so the stored descriptors lack them.
         for id in Vec::from_iter(self.role_changes.groups.keys().copied()) {
-            Box::pin(self.current_group(txn, id)).await?;
-        }
-        // The roles are stored among the first database's descriptors, without this transaction's
-        // changes.
-        let has_roles = self.database == DatabaseId::FIRST && !self.changing.contains(&ROLES);
-        for table in tables.into_iter().filter(|table| has_roles || table.id != ROLES) {
-            self.enter_read(table, true);
-        }
-        if !has_roles {
-            self.roles(txn).await?;
+            if Box::pin(self.current_group(txn, id)).await?.is_none() {
+                self.forget_dropped(id);
+            }
         }
         if let Some(list) = self.role_changes.publication_list {
             Box::pin(self.enter_publications(txn, list)).await?;
         }
+        self.roles(txn).await?;
         self.is_whole = true;
         Ok(())
     }
 
-    /// Reads all descriptors and schemas at one timestamp: the read timestamp on return.
-    pub(super) async fn peek_descriptors(&mut self, txn: &mut Txn) -> SqlResult<Vec<Descriptor>> {
-        self.browsed = None;
-        let fitting = |(memory, free): &(Memory, usize)| free + memory.limit() / BROWSED_BYTES;
-        // Rows beyond those that fit only have to show that they exist.
-        let most = self.budget.as_ref().map_or(ALL_ROWS, |it| ALL_ROWS.min(fitting(it) + 1));
-        // The timestamp advances only within the uncertainty interval, so this loop ends.
-        let rows = loop {
-            let read_ts = txn.read_ts();
-            self.schemas = None;
-            self.load_schemas(txn).await?;
-            let span = keys::descriptors(self.database);
-            let rows = txn.peek_span(span, most).await.or_sql()?;
-            if txn.read_ts() == read_ts {
-                break rows.to_vec();
+    /// Returns the descriptors and comments that the transaction sees (BROWSE-1).
+    async fn read_snapshot(
+        &self,
+        txn: &mut Txn,
+        admit: crate::snapshot::Admit<'_>,
+    ) -> SqlResult<Snapshot> {
+        let records = Records::of(self.database);
+        let refreshable = self.refreshable(txn);
+        let mut derived = None;
+        if let Some((node, source)) = refreshable.as_ref().filter(|it| !it.1.scans_nearby()) {
+            derived = self.derive(txn, &records, node, source).await?;
+        }
+        // No list tells which comments the transaction has written.
+        let needs_comments = derived.is_none()
+            || records.comments().into_iter().any(|span| txn.may_have_written(span));
+        let mut snapshot = match derived {
+            Some(snapshot) => snapshot,
+            None => {
+                let known = self.node_view();
+                let mut snapshot = known.clone();
+                snapshot.scan_descriptors(txn, &records, admit).await?;
+                // The next scan then has fewer descriptors to decode.
+                if let Some((node, source)) = refreshable.filter(|_| !self.is_changing())
+                    && !snapshot.is_same(&known)
+                {
+                    node.begin_refresh(&source);
+                }
+                snapshot
             }
         };
-        if let Some((memory, free)) = self.budget.as_ref().filter(|(_, free)| rows.len() > *free) {
-            let (bytes, mut held) =
-                ((rows.len() - free) * BROWSED_BYTES, memory.statement(0).reserve());
-            // Check the number too, because the budget may have risen since the scan was cut short.
-            if rows.len() == most || held.grow(bytes).is_err() {
-                return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-                    .detail(format!(
-                        "Reading the database's {} or more objects needs {bytes} bytes.",
-                        rows.len()
-                    ))
-                    .hint(
-                        "Raise --sql-memory or the memory_limit. An object_limit prevents this.",
-                    ));
-            }
-            self.browsed = Some(held);
+        if needs_comments {
+            snapshot.scan_comments(txn, &records, admit).await?;
         }
-        self.descriptor_cache().tables(&rows, self.leases.db().version())
+        Ok(snapshot)
+    }
+
+    /// Makes the snapshot from the node's version. Returns `None` if only a scan can make it.
+    async fn derive(
+        &self,
+        txn: &mut Txn,
+        records: &Records,
+        node: &Arc<NodeSnapshot>,
+        source: &Source,
+    ) -> SqlResult<Option<Snapshot>> {
+        let Some(version) = node.refreshed(source, start_of(txn), BROWSE_PATIENCE).await else {
+            return Ok(None);
+        };
+        let oldest = txn.snapshot_ts().map_or(txn.read_ts(), |ts| ts.min(txn.read_ts()));
+        let Some(mut differing) = version.changed_after(oldest) else { return Ok(None) };
+        let own = self.changing.iter().filter(|id| **id != ROLES);
+        differing.extend(own.map(|id| keys::descriptor(self.database, *id)));
+        let (differing, mut snapshot) = (Vec::from_iter(differing), version.snapshot.clone());
+        if !differing.is_empty() {
+            let values = txn.look_at_many(&differing, RowLock::UPDATE).await.or_sql()?;
+            for (key, value) in differing.iter().zip(values) {
+                snapshot.apply(records, key, value.as_deref(), txn.version())?;
+            }
+        }
+        // An uncertain commit may have moved the transaction beyond the version.
+        Ok((txn.read_ts() <= version.as_of).then_some(snapshot))
+    }
+
+    /// Scans all descriptors at one timestamp: the read timestamp on return.
+    pub(super) async fn peek_descriptors(&self, txn: &mut Txn) -> SqlResult<Snapshot> {
+        let (records, mut snapshot) = (Records::of(self.database), self.node_view());
+        // The timestamp advances only within the uncertainty interval, so this loop ends.
+        loop {
+            let read_ts = txn.read_ts();
+            snapshot.scan_descriptors(txn, &records, &mut |_| Ok(())).await?;
+            if txn.read_ts() == read_ts {
+                return Ok(snapshot);
+            }
+        }
+    }
+}
+
+/// The memory that a browse reserves for the rows of system tables.
+struct Charge {
+    budget: Option<(Memory, usize)>,
+    held: Option<Reservation>,
+}
+
+impl Charge {
+    fn new(budget: Option<(Memory, usize)>) -> Self {
+        Charge { budget, held: None }
+    }
+
+    fn cover(&mut self, snapshot: &Snapshot) -> SqlResult<()> {
+        let count = snapshot.count();
+        let Some((memory, free)) = self.budget.as_ref().filter(|(_, free)| count > *free) else {
+            return Ok(());
+        };
+        let bytes = (count - free) * BROWSED_BYTES;
+        let held = self.held.get_or_insert_with(|| memory.statement(0).reserve());
+        held.set(bytes).map_err(|_| {
+            SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+                .detail(format!(
+                    "Reading the database's {count} or more objects needs {bytes} bytes."
+                ))
+                .hint("Raise --sql-memory or the memory_limit. An object_limit prevents this.")
+        })
     }
 }

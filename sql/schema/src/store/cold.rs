@@ -3,40 +3,16 @@
 //! Everything here is a hint. The statement goes on to acquire each descriptor as usual (`acquire`).
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Leaseholders, Txn, TxnOptions};
+use txn::db::{Leaseholders, Txn};
 
-use super::{Missing, TxnCatalog};
+use super::TxnCatalog;
 use crate::{keys, nearby};
-
-/// A preview gives up on a change that is being committed.
-const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
-
-/// Committed descriptors that nothing protects, with which a statement predicts what it will need.
-pub struct Preview {
-    /// Holds the descriptors.
-    pub catalog: TxnCatalog,
-    txn: Txn,
-}
-
-impl Preview {
-    /// Loads the descriptors that exist among `wanted`.
-    #[txn::boxed]
-    pub async fn load(&mut self, mut wanted: BTreeSet<Missing>) -> SqlResult<()> {
-        let Preview { catalog, txn } = self;
-        wanted.retain(|what| match what {
-            Missing::Id(id) => catalog.known_by_id(*id).is_none(),
-            _ => true,
-        });
-        catalog.browse_keys(txn, &wanted).await.map(drop)
-    }
-}
 
 impl TxnCatalog {
     /// Returns whether the statement would wait for its leases, and they may involve another node. A
@@ -55,7 +31,7 @@ impl TxnCatalog {
     }
 
     /// Returns whether the node has a lease under none of the schemas in which a name is wanted.
-    pub fn has_unleased_name(&self, txn: &Txn, wanted: &[(String, String)]) -> bool {
+    fn has_unleased_name(&self, txn: &Txn, wanted: &[(String, String)]) -> bool {
         let leased: BTreeSet<&String> = wanted
             .iter()
             .filter(|it| self.leases.id_of(self.database, &it.0, &it.1, txn.read_ts()).is_some())
@@ -112,15 +88,5 @@ impl TxnCatalog {
     pub fn is_newly_leased(&self, txn: &Txn, id: TableId) -> bool {
         let lease = self.used.get(&id).and_then(|used| used.lease.as_ref());
         lease.is_some_and(|lease| txn.began() < lease.start)
-    }
-
-    /// Begins a preview with the descriptors that the transaction knows.
-    pub fn preview(&self, txn: &Txn) -> Box<Preview> {
-        let mut catalog = TxnCatalog::of_session(self.leases.clone(), self.presence.clone());
-        (catalog.schemas, catalog.temporary) = (self.schemas.clone(), self.temporary.clone());
-        self.known().for_each(|table| catalog.enter_read(table.clone(), true));
-        let mut txn = self.begin_beside(txn, TxnOptions::default());
-        txn.set_lock_timeout(Some(LOCK_TIMEOUT));
-        Box::new(Preview { catalog, txn })
     }
 }

@@ -13,15 +13,14 @@ use sql_catalog::descriptor::text_search::search_objects_in;
 use sql_catalog::descriptor::{Descriptor, ROW_TYPE_BIT, TableId};
 use sql_catalog::system::is_temporary_schema;
 use sql_rows::OrSql;
-use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
 use sql_values::types::{SqlType, UserType};
 use txn::db::Txn;
 
 use super::{TxnCatalog, concurrent_change};
-use crate::keys;
 use crate::level::Level;
+use crate::snapshot::Records;
 
 /// Whether `user` mentions `object` as a type, a collation, a function or an extension.
 fn depends_on(user: &Descriptor, object: &Descriptor) -> bool {
@@ -143,7 +142,6 @@ impl TxnCatalog {
         if self.searches.seen.is_none() && self.is_whole {
             // An earlier query may have browsed an older snapshot.
             self.is_whole = false;
-            self.browsed_keys.clear();
         }
         self.browse(txn).await?;
         if self.searches.seen.is_none() {
@@ -177,11 +175,10 @@ impl TxnCatalog {
         txn.try_catch_up().await.or_sql()?;
         let all = self.peek_descriptors(txn).await?;
         let relied = txn.rely(true);
-        // The roles precede the first database's objects, and every database changes them.
-        let first = keys::descriptor(self.database, FIRST_USER_TABLE);
-        txn.track_read((first, keys::descriptors(self.database).1));
+        let span = Records::of(self.database).descriptors;
+        txn.track_read((span.start, span.end));
         txn.rely(relied);
-        let others = all.iter().filter(|table| !self.changing.contains(&table.id));
+        let others = all.all().filter(|table| !self.changing.contains(&table.id));
         let taken_over = self.searches.changed.values().filter(|(_, is_later)| *is_later);
         let mut committed = others.chain(taken_over.map(|(table, _)| table));
         match committed.any(|table| self.searches.conflict_with(table)) {

@@ -3,8 +3,8 @@
 //! A running statement borrows its catalog, so its functions work on a copy. The copy is merged
 //! back when the statement ends, whether or not it succeeded.
 
-use std::collections::BTreeSet;
 use std::mem::swap;
+use std::sync::atomic::Ordering;
 
 use super::{TxnCatalog, Used};
 use crate::level::Level;
@@ -31,10 +31,12 @@ impl TxnCatalog {
             fenced: self.fenced.clone(),
             created: self.created.clone(),
             locked: self.locked.clone(),
+            snapshot: self.snapshot.clone(),
             is_whole: self.is_whole,
+            has_stale_comments: self.has_stale_comments,
+            has_listed: self.has_listed.load(Ordering::Relaxed).into(),
             budget: self.budget.clone(),
-            browsed: None,
-            browsed_keys: BTreeSet::new(),
+            reserved: None,
             statement: self.statement,
             change_level: Level::Structure,
             holder: self.holder.clone(),
@@ -48,7 +50,6 @@ impl TxnCatalog {
             changed_schemas: self.changed_schemas,
             schemas: self.schemas.clone(),
             temporary: self.temporary.clone(),
-            comments: None,
             is_past: self.is_past,
             committing: false,
             lock_timeout: self.lock_timeout,
@@ -102,7 +103,7 @@ impl TxnCatalog {
         swap(&mut fork.creator, &mut self.creator);
         (fork.statement, fork.change_level) = (self.statement, self.change_level);
         fork.lock_timeout = self.lock_timeout;
-        fork.browsed = fork.browsed.take().or(self.browsed.take());
+        fork.reserved = fork.reserved.take().or(self.reserved.take());
         swap(self, fork);
     }
 }

@@ -21,19 +21,19 @@ use super::{TxnCatalog, Used};
 use crate::keys;
 use crate::level::Level;
 
+/// Returns a table's partitions and its partitioned parent.
+pub(super) fn relatives_of(object: &Descriptor) -> impl Iterator<Item = TableId> {
+    let table = object.relation();
+    let children = table.filter(|it| it.is_partitioned()).map(|it| &it.family.children);
+    let parents = table.filter(|it| it.family.is_partition).map(|it| &it.family.parents);
+    let children = children.into_iter().flatten().map(|child| child.table);
+    children.chain(parents.into_iter().flatten().copied())
+}
+
 impl TxnCatalog {
-    /// Returns the partitions and the partitioned parents of the known tables.
-    pub fn relatives(&self) -> BTreeSet<TableId> {
-        let mut found = BTreeSet::new();
-        for table in self.known().filter_map(Descriptor::relation) {
-            if table.is_partitioned() {
-                found.extend(table.family.children.iter().map(|child| child.table));
-            }
-            if table.family.is_partition {
-                found.extend(table.family.parents.iter().copied());
-            }
-        }
-        found
+    /// Returns the relatives of the tables that the transaction has used.
+    pub(super) fn relatives(&self) -> BTreeSet<TableId> {
+        self.used.values().flat_map(|used| relatives_of(&used.table)).collect()
     }
 
     /// Returns whether the statement can still use a descriptor without acquiring it.
@@ -60,9 +60,9 @@ impl TxnCatalog {
         if !self.may_glance_at(id) {
             return self.descriptor_by_id(txn, id).await;
         }
-        if let Some(used) = self.used.get_mut(&id) {
-            used.is_glanced = true;
-            return Ok(Some(used.table.clone()));
+        self.do_without(id);
+        if let Some(known) = self.known_by_id(id) {
+            return Ok(Some(known.clone()));
         }
         let place = self.place(id);
         let mut cached = self.leases.by_id(place, Level::Privileges).map(|it| (it.start, it.table));
@@ -131,6 +131,8 @@ impl TxnCatalog {
     pub fn do_without(&mut self, id: TableId) {
         if let Some(used) = self.used.get_mut(&id) {
             used.is_glanced = used.is_browsed;
+        } else if let Some(table) = self.known_by_id(id).cloned() {
+            self.enter(Used { is_browsed: true, is_glanced: true, ..Used::of(table) });
         }
     }
 
@@ -142,7 +144,6 @@ impl TxnCatalog {
             let used = &self.used;
             self.names.retain(|_, id| used.contains_key(id));
             self.is_whole = false;
-            self.browsed_keys.clear();
         }
     }
 }

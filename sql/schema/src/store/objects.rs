@@ -66,7 +66,7 @@ impl TxnCatalog {
     pub(super) async fn note_drop(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         self.leases.relied_on_at(txn.read_ts());
         self.holder.holdings().leases.remove(&id.0);
-        self.forget(id);
+        self.forget_dropped(id);
         self.dropped.push(id);
         // The attempt fails, and the node then stops sharing its lease.
         self.leases.want(self.place(id));

@@ -242,7 +242,6 @@ impl TxnCatalog {
         for id in Vec::from_iter(self.role_changes.groups.keys().copied()) {
             self.forget(id);
             self.is_whole = false;
-            self.browsed_keys.clear();
         }
     }
 

@@ -31,7 +31,7 @@ impl StatementContext<'_> {
                 if name.schema.is_none() && always_installed::VIEWS.contains(&name.name.as_str()) {
                     let is_hidden =
                         |it: &Environment<'_>| Ok(resolve::is_hidden_relation(it.catalog, &table));
-                    if Box::pin(descriptors::bind(self, &[], false, is_hidden)).await?.0 {
+                    if Box::pin(descriptors::bind(self, &[], is_hidden)).await?.0 {
                         continue;
                     }
                 }

@@ -56,17 +56,14 @@ impl StatementContext<'_> {
         };
         let mut key = plan_cache::key(self, text, parameters, shape.clone());
         key.describe(&query.source_map, present);
-        let names_objects = has_names(text);
         if let Some(plan) = plan_cache::find(self, &key).await? {
-            let shows_names = self.load_names(&plan, names_objects).await?;
+            let shows_names = self.load_names(&plan, has_names(text)).await?;
             return Ok((plan, !shows_names));
         }
-        if names_objects {
-            self.prepare_for_names().await?;
-        }
+        let names_objects = self.load_named(text).await?;
         let options = plan_cache::options(self, text);
         let (mut plan, is_cacheable) =
-            self.bind_shaped(query, parameters, &shape, &options, names_objects).await?;
+            self.bind_shaped(query, parameters, &shape, &options).await?;
         let shows_names = self.load_names(&plan, names_objects).await?;
         if shows_names {
             plan.looks_up = plan.looks_up.max(CatalogPreload::Objects);
@@ -80,15 +77,8 @@ impl StatementContext<'_> {
         Ok((plan, may_keep && !shows_names))
     }
 
-    /// Lets the binder look up the objects that literals name without acquiring them.
-    pub(super) async fn prepare_for_names(&mut self) -> SqlResult<()> {
-        let OpenTxn { txn, catalog, .. } = &mut *self.open;
-        let what =
-            if catalog.prefers_keys() { CatalogPreload::Schemas } else { CatalogPreload::Objects };
-        catalog.load(txn, what).await
-    }
-
-    /// Loads the catalog if `text` mentions an OID alias type, and returns whether it does.
+    /// Browses the catalog if `text` mentions an OID alias type, and returns whether it does. The
+    /// binder then acquires no object that a literal only names, and so waits for no change of it.
     pub(super) async fn load_named(&mut self, text: &str) -> SqlResult<bool> {
         let has_names = has_names(text);
         if has_names {
@@ -119,8 +109,7 @@ impl StatementContext<'_> {
             let mut columns = table.iter().flat_map(|table| &table.columns);
             shows |= columns.any(|column| column.ty.holds_names());
         }
-        // A dry run finds out what to load when the parameters are known.
-        if shows && !descriptors::allows_dry_run(plan) {
+        if shows {
             self.open.catalog.browse(&mut self.open.txn).await?;
         }
         Ok(shows)
@@ -239,9 +228,7 @@ impl StatementContext<'_> {
     /// Binds a query.
     pub(super) async fn bind(&mut self, query: &Query, parameters: &[SqlType]) -> SqlResult<Plan> {
         let options = PlanOptions::default();
-        self.bind_shaped(query, parameters, &Shape::Plain, &options, false)
-            .await
-            .map(|(plan, _)| plan)
+        self.bind_shaped(query, parameters, &Shape::Plain, &options).await.map(|(plan, _)| plan)
     }
 
     /// Binds a query and returns whether `is_current` can validate its names later.
@@ -251,7 +238,6 @@ impl StatementContext<'_> {
         parameters: &[SqlType],
         shape: &Shape,
         options: &PlanOptions,
-        browses: bool,
     ) -> SqlResult<(Plan, bool)> {
         let output = match shape {
             Shape::Plain => Output::Plain,
@@ -274,9 +260,8 @@ impl StatementContext<'_> {
         };
         let (mut attempts, needed) = (0, self.open.catalog.looked_up());
         loop {
-            // The binder may have seen descriptors that were only browsed. Each round acquires one.
-            let (mut bound, absent) =
-                descriptors::bind_plan(self, parameters, browses, &plan).await?;
+            // The binder may have seen descriptors that were only browsed. Each attempt acquires one.
+            let (mut bound, absent) = descriptors::bind_plan(self, parameters, &plan).await?;
             // Naming a table, as in `pg_relation_size('t')`, needs no privilege and must block nobody.
             let mut unused = &self.open.catalog.looked_up() - &needed;
             for (id, _) in &bound.tables {
@@ -307,12 +292,12 @@ impl StatementContext<'_> {
         self.bind_with(&[], |environment| bind::bind_check(&expression, table, environment)).await
     }
 
-    /// Runs a binding closure, loading the descriptors that it needs.
+    /// Runs a binding closure, and acquires the descriptors that it has used.
     pub async fn bind_with<T>(
         &mut self,
         parameters: &[SqlType],
         bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        descriptors::bind(self, parameters, false, bind).await.map(|(bound, _)| bound)
+        descriptors::bind(self, parameters, bind).await.map(|(bound, _)| bound)
     }
 }

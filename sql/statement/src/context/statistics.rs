@@ -13,7 +13,7 @@ use sql_schema::statistics::{DEFAULT_TARGET, Record, Sampler, has_rows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Memory;
 use sql_values::stack::grow_stack;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 use super::transaction::OpenTxn;
 use super::{StatementContext, history, undefined};
@@ -155,10 +155,47 @@ fn skipped(table: &TableDescriptor, reason: &str) -> SqlError {
     SqlError::new(SqlState::WARNING, format!("skipping \"{}\" --- {reason}", table.name))
 }
 
+/// Returns the name or OID that an expression consists of, apart from conversions to OID types.
+fn given_key<'e>(expr: &'e Expr, params: &'e [Datum]) -> Option<&'e Datum> {
+    let value = match expr {
+        Expr::Const(value, _) => value,
+        Expr::Param(at, _) => params.get(*at)?,
+        Expr::Cast { input, ty: SqlType::Oid | SqlType::RegClass, .. } => given_key(input, params)?,
+        Expr::Call { function, args, ty: SqlType::Oid | SqlType::RegClass }
+            if matches!(&*function.name, "oid" | "regclass" | "to_regclass")
+                && let [input] = &args[..] =>
+        {
+            given_key(input, params)?
+        }
+        _ => return None,
+    };
+    matches!(value, Datum::Text(_) | Datum::Oid(_)).then_some(value)
+}
+
+/// Returns false if a [`given_key`] means neither a table nor one of its indexes. A text may be
+/// qualified, quoted or a number.
+fn may_select(key: &Datum, table: &TableDescriptor) -> bool {
+    let indexes = table.indexes.iter().map(|index| (index.oid, &index.name));
+    let mut relations = indexes.chain([(table.id.0, &table.name)]);
+    match key {
+        Datum::Oid(wanted) => relations.any(|(oid, _)| oid == *wanted),
+        Datum::Text(text) => {
+            let fold = |text: &str| text.replace('"', "").to_ascii_lowercase();
+            let text = fold(text);
+            text.trim().parse::<u32>().is_ok()
+                || relations.any(|(_, name)| !name.is_empty() && text.contains(&fold(name)))
+        }
+        _ => true,
+    }
+}
+
 /// The statistics that a plan reads through system tables.
 #[derive(Default)]
 struct Shown {
+    /// It reads the summaries of all tables.
     summaries: bool,
+    /// The names and OIDs that select the other tables whose summaries it reads.
+    summarized: Vec<Datum>,
     /// The names of the tables whose distributions it reads. `None` stands for all tables.
     distributions: BTreeSet<Option<Arc<str>>>,
 }
@@ -170,8 +207,14 @@ impl Shown {
                 let at = scan.columns.get(slot).and_then(|id| scan.table.position(*id));
                 at.map_or("", |at| scan.table.columns[at].name.as_str())
             };
-            self.summaries |=
-                (0..scan.columns.len()).any(|slot| SUMMARY_COLUMNS.contains(&column(slot)));
+            if (0..scan.columns.len()).any(|slot| SUMMARY_COLUMNS.contains(&column(slot))) {
+                let key = scan.equalities().into_iter().find_map(|(slot, value)| {
+                    let is_key = matches!(column(slot), "oid" | "relid" | "relname");
+                    given_key(value, params).filter(|_| is_key)
+                });
+                self.summaries |= key.is_none();
+                self.summarized.extend(key.cloned());
+            }
             if matches!(
                 scan.table.name.as_str(),
                 "pg_stats" | "pg_stats_ext" | "pg_stats_ext_exprs"
@@ -209,7 +252,7 @@ pub(super) async fn load(
     // The `pg_stat_get_…` functions read this view without a scan.
     let mut read = plan.tables.iter().filter_map(|(id, _)| system::table_by_id(*id));
     shown.summaries |= read.any(|table| table.name == Statistic::TABLES);
-    if !shown.summaries && shown.distributions.is_empty() {
+    if !shown.summaries && shown.summarized.is_empty() && shown.distributions.is_empty() {
         return Ok(BTreeMap::new());
     }
     let (mut tables, mut with_columns) = (Vec::new(), BTreeSet::new());
@@ -222,7 +265,7 @@ pub(super) async fn load(
             .any(|name| name.as_deref().is_none_or(|name| name == table.name))
         {
             with_columns.insert(table.id);
-        } else if !shown.summaries {
+        } else if !shown.summaries && !shown.summarized.iter().any(|key| may_select(key, table)) {
             continue;
         }
         tables.push(table.place());

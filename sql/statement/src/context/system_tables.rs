@@ -57,8 +57,6 @@ pub struct SystemData<'a> {
     pub schemas: OnceLock<BTreeMap<String, u32>>,
     /// The current role's privileges in the catalog's view of the roles, also for a superuser.
     pub authority: OnceLock<Arc<Authority>>,
-    /// The run only serves to find the descriptors that the query needs.
-    pub is_dry: bool,
     rows: SystemRows,
 }
 
@@ -121,7 +119,6 @@ pub(super) async fn load<'a>(
         bound,
         schemas,
         authority,
-        is_dry: false,
         rows,
     };
     Ok((tables, known_locks.map_or_else(OnceLock::new, OnceLock::from)))

@@ -15,23 +15,26 @@ async fn many_tables() -> Arc<LocalCluster> {
     cluster
 }
 
-/// Counts the requests so far that read up to the end of all descriptors.
+/// Counts the scans so far that read up to the end of all descriptors.
 fn whole_reads(cluster: &LocalCluster) -> usize {
-    cluster.sent().iter().filter(|batch| format!("{batch:?}").contains(r#"b"\x02e""#)).count()
+    let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+    let requests = requests.map(|request| format!("{request:?}"));
+    requests.filter(|it| it.contains("Scan") && it.contains(r#"b"\x02e""#)).count()
 }
 
 #[tokio::test(start_paused = true)]
-async fn lookups_by_name_or_oid_read_single_descriptors() {
+async fn a_followed_catalog_answers_as_a_scanned_one() {
     let cluster = many_tables().await;
     let engine = engine(&cluster);
-    let (mut keyed, mut whole) = (session(&engine), session(&engine));
+    let (mut keyed, mut whole) = (session(&engine), session(&crate::engine(&cluster)));
+    ok(&mut keyed, "select count(*) from pg_class").await;
     let setup = "create type mood as enum ('ok'); create type pair as (x int, m mood);
         create schema s; create table s.item (n int) inherits (t1);
         create table item (id serial primary key, m mood[], up int references item check (up > 0));
         comment on table item is 'things'; comment on column item.up is 'parent';
         create role clerk; grant select on item to clerk";
     ok(&mut whole, setup).await;
-    let before = whole_reads(&cluster);
+    let (mut whole, before) = (session(&crate::engine(&cluster)), whole_reads(&cluster));
     ok(&mut whole, "begin; select count(*) from pg_class").await;
     let after = whole_reads(&cluster);
     assert!(after > before);
@@ -68,9 +71,92 @@ async fn lookups_by_name_or_oid_read_single_descriptors() {
         assert_eq!(whole_reads(&cluster), after, "{query}");
         assert_eq!(rows, ok(&mut whole, query).await, "{query}");
     }
-    // Only a search of all tables finds an index by its OID alone.
     let oid = first(&mut keyed, "select 'item_pkey'::regclass::oid").await;
     assert_eq!(ok(&mut keyed, &format!("select {oid}::regclass")).await[0], "item_pkey");
+    assert_eq!(whole_reads(&cluster), after);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_query_about_one_table_reads_no_records_of_the_others() {
+    let cluster = many_tables().await;
+    let mut one = session(&engine(&cluster));
+    ok(&mut one, "insert into t7 values (1), (2); analyze t7").await;
+    ok(&mut one, "select count(*) from pg_class").await;
+    for condition in ["relname = 't7'", "oid = 't7'::regclass", "oid = to_regclass('public.T7')"] {
+        cluster.take_work();
+        let query = format!("select reltuples from pg_class where {condition}");
+        assert_eq!(first(&mut one, &query).await, "2");
+        let work = cluster.take_work();
+        assert!(work.lookups + work.scanned < TABLES / 2, "{condition}: {work:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_generated_constraint_name_reads_no_other_descriptor() {
+    let cluster = many_tables().await;
+    let (mut one, mut other) = (session(&engine(&cluster)), session(&engine(&cluster)));
+    ok(&mut one, "create table first (a int check (a > 0))").await;
+    ok(&mut other, "alter table t1 add constraint u_a_check check (a > 0)").await;
+    ok(&mut one, "select count(*) from pg_class").await;
+    cluster.take_work();
+    ok(&mut one, "create table u (a int check (a > 0))").await;
+    let work = cluster.take_work();
+    assert!(work.lookups + work.scanned < TABLES, "{work:?}");
+    let name =
+        |of: &str| format!("select conname from pg_constraint where conrelid = '{of}'::regclass");
+    assert_eq!(first(&mut one, &name("u")).await, "u_a_check1");
+    for level in ["serializable", "read committed"] {
+        ok(&mut one, &format!("begin isolation level {level}")).await;
+        ok(&mut one, "create table v (a int check (a > 0), constraint w_a_check check (a > 1))")
+            .await;
+        ok(&mut one, "savepoint s; alter table v add constraint w_a_check1 check (a > 2)").await;
+        ok(&mut one, "rollback to s; alter table u add constraint x_a_check check (a > 2)").await;
+        ok(&mut one, "alter table u drop constraint x_a_check").await;
+        ok(&mut one, "create table w (a int check (a > 0)); create table x (a int check (a > 0))")
+            .await;
+        assert_eq!(first(&mut one, &name("w")).await, "w_a_check1");
+        assert_eq!(first(&mut one, &name("x")).await, "x_a_check");
+        ok(&mut one, "rollback").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_transaction_sees_its_own_catalog_beside_a_newer_snapshot() {
+    let cluster = many_tables().await;
+    let engine = engine(&cluster);
+    let (mut old, mut new) = (session(&engine), session(&engine));
+    let list = "select string_agg(concat(relname, obj_description(oid)), ' ' order by relname)
+        from pg_class where relname in ('t1', 't2', 't3', 'made', 'moved', 'own')";
+    assert_eq!(first(&mut new, list).await, "t1 t2 t3");
+    ok(&mut old, "begin isolation level repeatable read; table t0").await;
+    ok(&mut new, "drop table t1; alter table t2 rename to moved; create table made ()").await;
+    ok(&mut new, "comment on table t3 is '!'").await;
+    assert_eq!(first(&mut new, list).await, "made moved t3!");
+    let before = whole_reads(&cluster);
+    assert_eq!(first(&mut old, list).await, "t1 t2 t3");
+    assert_eq!(whole_reads(&cluster), before);
+    ok(&mut old, "commit; begin; create table own (); drop table made").await;
+    assert_eq!(first(&mut old, list).await, "moved own t3!");
+    assert_eq!(first(&mut new, list).await, "made moved t3!");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_snapshot_decides_no_result_and_no_wait() {
+    let cluster = many_tables().await;
+    let (mut stale, mut other) = (session(&engine(&cluster)), session(&engine(&cluster)));
+    ok(&mut other, "insert into t1 values (1); insert into t2 values (2), (3)").await;
+    ok(&mut other, "create view v as table t1").await;
+    ok(&mut stale, "select count(*) from pg_class").await;
+    ok(&mut other, "create or replace view v as table t2").await;
+    ok(&mut other, "begin; lock table t1").await;
+    ok(&mut stale, "set lock_timeout = '1s'").await;
+    assert_eq!(first(&mut stale, "select sum(a) from v").await, "5");
+    ok(&mut other, "drop table t3; commit").await;
+    assert_eq!(state(&mut stale, "table t3").await, "42P01");
+    ok(&mut other, "alter table t4 add b int").await;
+    assert_eq!(first(&mut stale, "select count(b) from t4").await, "0");
+    ok(&mut other, "alter table t5 rename to gone; alter table t1 rename to t5").await;
+    assert_eq!(first(&mut stale, "table t5").await, "1");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,265 @@
+//! A node's latest [`Snapshot`] of one database.
+//!
+//! The first refresh scans the catalog. Later ones read only its changes, from a feed. Both read
+//! the records themselves, so they see the changes of every node and release. Statements start
+//! refreshes when they need one, and an idle node reads nothing.
+//!
+//! - NODE-SNAPSHOT-1. A [`Version`] has exactly the records that were committed up to its `as_of`.
+//!   It never has uncommitted ones.
+//! - NODE-SNAPSHOT-2. If a feed has made a version, `as_of` is at or above each commit that was
+//!   acknowledged before the refresh began, on any node.
+//! - NODE-SNAPSHOT-3. A refresh runs in the background, and a statement waits only briefly for it.
+//!   Every statement also works without a version, with more reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use rpds::RedBlackTreeSetSync as Set;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_rows::OrSql;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use tokio::sync::Notify;
+use txn::db::{Db, TxnOptions};
+use txn::feed::FeedOptions;
+use txn::{Env, Timestamp};
+
+use crate::nearby;
+use crate::snapshot::{Records, Snapshot};
+
+/// The most changed keys that a version remembers. An older transaction scans the catalog.
+const MAX_RECENT: usize = 4_096;
+/// An older version is refreshed by a scan, because the changes since then may outnumber the records.
+const MAX_FEED_AGE: Duration = Duration::from_secs(300);
+/// The pauses after a refresh that has failed, and after one that found the catalog too large.
+const AFTER_FAILURE: Duration = Duration::from_secs(1);
+const AFTER_EXCESS: Duration = Duration::from_secs(60);
+
+/// A snapshot with its timestamp (NODE-SNAPSHOT-1).
+#[derive(Clone)]
+pub(crate) struct Version {
+    pub(crate) snapshot: Snapshot,
+    pub(crate) as_of: Timestamp,
+    /// When its refresh began.
+    began: Timestamp,
+    /// The timestamps and keys of all changes after `complete_from`.
+    recent: Set<(Timestamp, Bytes)>,
+    complete_from: Timestamp,
+}
+
+impl Version {
+    /// Returns the keys that had other values at `ts`, unless the version has forgotten some.
+    pub(crate) fn changed_after(&self, ts: Timestamp) -> Option<BTreeSet<Bytes>> {
+        let later = self.recent.range((ts.next(), Bytes::new())..);
+        (self.complete_from <= ts).then(|| later.map(|(_, key)| key.clone()).collect())
+    }
+
+    fn remember(&mut self, ts: Timestamp, key: &[u8]) {
+        self.recent.insert_mut((ts, Bytes::copy_from_slice(key)));
+        if self.recent.size() > MAX_RECENT
+            && let Some(oldest) = self.recent.first().cloned()
+        {
+            self.recent.remove_mut(&oldest);
+            self.complete_from = self.complete_from.max(oldest.0);
+        }
+    }
+}
+
+/// Where a refresh reads.
+#[derive(Clone)]
+pub(crate) struct Source {
+    pub(crate) db: Db,
+    pub(crate) env: Env,
+    pub(crate) database: DatabaseId,
+    /// The most memory that the snapshots of all the node's databases may take.
+    pub(crate) max_bytes: usize,
+}
+
+impl Source {
+    /// Returns whether a nearby replica serves scans, while a feed would leave the region.
+    pub(crate) fn scans_nearby(&self) -> bool {
+        nearby::regions_of(&self.db, &self.env, self.database).is_some()
+    }
+
+    /// Applies the changes up to the present.
+    async fn follow(&self, version: &mut Version) -> SqlResult<()> {
+        let (records, to) = (Records::of(self.database), self.env.clock.now());
+        let mut feed =
+            self.db.subscribe_spans(records.spans(), version.as_of, FeedOptions::default());
+        let mut newest = BTreeMap::new();
+        while feed.resolved() < to {
+            for change in feed.catch_up(to).await.or_sql()?.changes {
+                version.remember(Timestamp::from_raw(change.ts), &change.key);
+                newest.insert(change.key, change.value);
+            }
+        }
+        for (key, value) in newest {
+            version.snapshot.apply(&records, &key, value.as_deref(), self.db.version())?;
+        }
+        version.as_of = feed.resolved();
+        Ok(())
+    }
+
+    /// Reads all records, and decodes those that differ from `snapshot`.
+    async fn scan(&self, mut snapshot: Snapshot, room: usize) -> SqlResult<Version> {
+        let (records, mut txn) = (Records::of(self.database), self.db.begin(TxnOptions::default()));
+        if self.scans_nearby() {
+            nearby::declare_catalog(&mut txn, self.database);
+        }
+        let admit = &mut |snapshot: &Snapshot| check_room(snapshot, room);
+        // The timestamp advances only within the uncertainty interval, so this loop ends.
+        loop {
+            let as_of = txn.read_ts();
+            snapshot.scan_descriptors(&mut txn, &records, admit).await?;
+            snapshot.scan_comments(&mut txn, &records, admit).await?;
+            if txn.read_ts() == as_of {
+                let recent = Set::default();
+                return Ok(Version { snapshot, as_of, began: as_of, recent, complete_from: as_of });
+            }
+        }
+    }
+
+    async fn read(&self, earlier: Option<Arc<Version>>, room: usize) -> SqlResult<Version> {
+        let (began, is_nearby) = (self.env.clock.now(), self.scans_nearby());
+        let mut next = earlier.as_deref().cloned();
+        next.take_if(|it| is_nearby || it.as_of.saturating_add(MAX_FEED_AGE) < began);
+        if let Some(version) = &mut next
+            && self.follow(version).await.is_err()
+        {
+            // Garbage collection may have removed the changes.
+            next = None;
+        }
+        let mut version = match next {
+            Some(version) => version,
+            None => {
+                self.scan(earlier.map(|it| it.snapshot.clone()).unwrap_or_default(), room).await?
+            }
+        };
+        // A commit can lie ahead of this node's clock. The answers above have moved the clock past
+        // those of the leaseholders, so a second read includes it (NODE-SNAPSHOT-2).
+        if self.db.has_peers() && !is_nearby {
+            self.follow(&mut version).await?;
+        }
+        check_room(&version.snapshot, room)?;
+        Ok(Version { began, ..version })
+    }
+}
+
+fn check_room(snapshot: &Snapshot, room: usize) -> SqlResult<()> {
+    if snapshot.bytes() > room {
+        return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "the catalog is too large to keep"));
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct State {
+    latest: Option<Arc<Version>>,
+    /// The monotonic time at which the running refresh began.
+    running_since: Option<Duration>,
+    /// No refresh begins before this monotonic time.
+    paused_until: Duration,
+}
+
+impl State {
+    fn bytes(&self) -> usize {
+        self.latest.as_ref().map_or(0, |version| version.snapshot.bytes())
+    }
+}
+
+/// See the module's documentation.
+#[derive(Default)]
+pub(crate) struct NodeSnapshot {
+    state: Mutex<State>,
+    finished: Notify,
+    /// The memory of the snapshots of all the node's databases.
+    node_bytes: Arc<AtomicUsize>,
+}
+
+impl NodeSnapshot {
+    /// Returns an empty one for another database of the same node.
+    pub(crate) fn for_other_database(&self) -> Arc<NodeSnapshot> {
+        let node_bytes = self.node_bytes.clone();
+        Arc::new(NodeSnapshot { state: Mutex::default(), finished: Notify::new(), node_bytes })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the latest version, which may be of any age.
+    pub(crate) fn latest(&self) -> Option<Arc<Version>> {
+        self.state().latest.clone()
+    }
+
+    /// Returns a version whose refresh began at or after `since`. Gives up on a refresh that has
+    /// run for `patience` (NODE-SNAPSHOT-3).
+    pub(crate) async fn refreshed(
+        self: &Arc<Self>,
+        source: &Source,
+        since: Timestamp,
+        patience: Duration,
+    ) -> Option<Arc<Version>> {
+        let recent = || self.latest().filter(|version| since <= version.began);
+        // The refresh that is running may have begun too early, but the next one has not.
+        for _ in 0..2 {
+            let finished = self.finished.notified();
+            if let Some(version) = recent() {
+                return Some(version);
+            }
+            let give_up = self.begin_refresh(source)? + patience;
+            let clock = &source.env.clock;
+            let left = give_up.checked_sub(clock.monotonic()).filter(|left| !left.is_zero())?;
+            clock.timeout(left, finished).await?;
+        }
+        recent()
+    }
+
+    /// Begins a refresh unless one is running, and returns when it began. Returns `None` during a
+    /// pause.
+    pub(crate) fn begin_refresh(self: &Arc<Self>, source: &Source) -> Option<Duration> {
+        let now = source.env.clock.monotonic();
+        let mut state = self.state();
+        if state.running_since.is_some() || now < state.paused_until {
+            return state.running_since;
+        }
+        state.running_since = Some(now);
+        drop(state);
+        let task = self.clone().refresh(source.clone());
+        source.env.tasks.spawn("catalog refresh", Box::pin(task));
+        Some(now)
+    }
+
+    async fn refresh(self: Arc<Self>, source: Source) {
+        let own = self.state().bytes();
+        let others = self.node_bytes.load(Ordering::Relaxed).saturating_sub(own);
+        let read = source.read(self.latest(), source.max_bytes.saturating_sub(others)).await;
+        let (now, mut state) = (source.env.clock.monotonic(), self.state());
+        let replaced = match read {
+            Ok(version) => state.latest.replace(Arc::new(version)),
+            Err(error) if error.state == SqlState::OUT_OF_MEMORY => {
+                state.paused_until = now + AFTER_EXCESS;
+                state.latest.take()
+            }
+            Err(_) => {
+                state.paused_until = now + AFTER_FAILURE;
+                None
+            }
+        };
+        self.node_bytes.fetch_add(state.bytes(), Ordering::Relaxed);
+        self.node_bytes.fetch_sub(own, Ordering::Relaxed);
+        state.running_since = None;
+        drop(state);
+        self.finished.notify_waiters();
+        // Freeing a large snapshot takes a while, so it happens outside the lock.
+        drop(replaced);
+    }
+}
+
+impl Drop for NodeSnapshot {
+    fn drop(&mut self) {
+        self.node_bytes.fetch_sub(self.state().bytes(), Ordering::Relaxed);
+    }
+}
