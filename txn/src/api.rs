@@ -316,6 +316,9 @@ pub struct BatchRequest {
     /// A statement to run, in place of requests.
     #[prost(message, optional, boxed, tag = "510")]
     pub call: Option<Box<StatementCall>>,
+    /// Spans whose sizes are wanted, in place of requests. From cluster version 5.
+    #[prost(message, repeated, tag = "2200")]
+    pub measured: Vec<Span>,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.

@@ -195,6 +195,10 @@ impl TaskScope for Tapped<dyn TaskScope> {
         self.inner.pacer()
     }
 
+    fn cpu_time_per_core(&self) -> std::time::Duration {
+        self.inner.cpu_time_per_core()
+    }
+
     fn hand_over(&self) {
         self.inner.hand_over();
     }

@@ -56,6 +56,7 @@ mod many_locks;
 mod monitoring;
 mod moved_rows;
 mod newer_writes;
+mod notifications;
 mod object_changes;
 mod object_numbers;
 mod object_oids;

@@ -59,6 +59,7 @@ mod garbage;
 mod handoff;
 mod intents;
 mod joint;
+mod live_sizes;
 mod lost_locks;
 mod markers;
 mod newest;
@@ -179,6 +180,7 @@ struct ServerState {
     grants: Grants,
     held: HeldLeases,
     dead: DeadSpans,
+    sizes: live_sizes::LiveSizes,
     columns: ColumnCache,
     host: OnceLock<Weak<dyn crate::api::StatementHost>>,
     processor: OnceLock<Arc<dyn ScanProcessor>>,
@@ -268,6 +270,7 @@ impl Server {
             grants: Grants::default(),
             held: HeldLeases::default(),
             dead: DeadSpans::default(),
+            sizes: live_sizes::LiveSizes::default(),
             columns,
             host: OnceLock::new(),
             processor: OnceLock::new(),
@@ -336,6 +339,10 @@ impl RangeService<BatchProtocol> for Server {
         request: Arc<BatchRequest>,
     ) -> BoxFuture<'static, Result<BatchResponse, RangeError>> {
         let inner = self.0.clone();
+        if !request.measured.is_empty() {
+            return async move { live_sizes::serve(&inner, range, &request.measured).await }
+                .boxed();
+        }
         if request.call.is_some() {
             let call = Arc::unwrap_or_clone(request).call.unwrap_or_default();
             return async move { call::serve(&inner, range, *call).await }.boxed();
@@ -423,6 +430,7 @@ impl RangeObserver for Server {
         inner.newest.follow(event);
         inner.recorded.follow(event);
         inner.recent.end_epoch(event);
+        inner.sizes.end_epoch(event);
         match event {
             RangeEvent::LeaseAcquired {
                 descriptor,

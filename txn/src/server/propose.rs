@@ -37,6 +37,8 @@ use crate::concurrency::{LatchGuard, Wake};
 struct PendingProposal {
     /// First, so that it is dropped before the latches.
     patched: Unconfirmed,
+    /// See [`super::live_sizes::LiveSizes::note`].
+    measured: Option<crate::api::Span>,
     inner: Arc<ServerState>,
     range: RangeId,
     /// Expiration of the lease under which the batch was evaluated.
@@ -101,6 +103,9 @@ impl ProposalCallbacks for PendingProposal {
 
     fn settled(mut self: Box<Self>, outcome: ProposalOutcome) {
         self.patched.settle(outcome == ProposalOutcome::Applied);
+        if let Some(span) = self.measured.take().filter(|_| outcome != ProposalOutcome::Applied) {
+            self.inner.sizes.forget(&span.start, &span.end);
+        }
         // The range must not count as intent-free on the strength of a scan that ran while this
         // batch was in flight (INTENTS-1).
         if self.has_intents && !self.inner.env.mutation(Mutant::IntentsUnderWay) {
@@ -190,6 +195,7 @@ impl ServerState {
         let inner = self.clone();
         let hanging = PendingProposal {
             patched,
+            measured: self.sizes.note(batch),
             inner,
             range,
             expiration,
