@@ -270,7 +270,7 @@ impl SizeLimits {
             Tenant::Role(role) => role,
             Tenant::Database(id) => {
                 let span = row::prefix_span(&row::database_prefix(DatabaseId(id)));
-                return txn.bytes_in(span).await.or_sql();
+                return Ok(txn.bytes_in(&[span]).await.or_sql()?.into_iter().sum());
             }
         };
         let mut size = 0;
@@ -278,10 +278,9 @@ impl SizeLimits {
             let all = descriptors_of(&mut txn, database.id).await?;
             let tables = all.iter().filter_map(Descriptor::relation);
             let owned = tables.filter(|table| table.is_stored() && table.rights.own.owner == role);
-            for span in Vec::from_iter(owned.map(|it| row::table_span(database.id.place(it.id)))) {
-                size += txn.bytes_in(span).await.or_sql()?;
-                self.env.pace().await;
-            }
+            let spans = Vec::from_iter(owned.map(|it| row::table_span(database.id.place(it.id))));
+            size += txn.bytes_in(&spans).await.or_sql()?.into_iter().sum::<u64>();
+            self.env.pace().await;
         }
         Ok(size)
     }

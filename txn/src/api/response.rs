@@ -48,6 +48,9 @@ pub struct BatchResponse {
     /// The answer to a [`StatementCall`](super::StatementCall).
     #[prost(message, optional, boxed, tag = "510")]
     pub reply: Option<Box<super::CallReply>>,
+    /// The size of each of [`BatchRequest::measured`](super::BatchRequest::measured).
+    #[prost(uint64, repeated, tag = "2200")]
+    pub sizes: Vec<u64>,
 }
 
 /// The answer to one request.

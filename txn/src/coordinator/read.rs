@@ -14,6 +14,7 @@
 
 mod concurrent;
 mod local;
+mod sizes;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -777,45 +778,6 @@ impl Txn {
     /// timestamp.
     pub fn track_read(&mut self, span: (Bytes, Bytes)) {
         self.note_read(span, None, std::iter::empty());
-    }
-
-    /// Returns the bytes of keys and values in a span. Fully covered segments contribute their
-    /// leaseholder's count, which includes uncollected versions. At most two partly covered ones
-    /// are scanned.
-    #[kv::boxed]
-    pub async fn bytes_in(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
-        let is_in_scope = self.scope.is_none_or(|scope| scope.includes(&span));
-        let (mut bytes, mut next) = (0, span.start);
-        while next < span.end {
-            let status = self.sender.routing().status(next.clone()).await;
-            let status = status.map_err(TxnError::from_send)?.segment_at(&next);
-            let range = status.descriptor;
-            let end = range.end.clone().min(span.end.clone());
-            bytes += match range.start == next && range.end == end {
-                true => status.bytes,
-                false if is_in_scope => self.bytes_read(next..end.clone()).await?,
-                // The versions at this transaction's timestamp may have been collected there.
-                false => {
-                    let mut present = Box::new(Txn::begin(self.sender.clone(), Default::default()));
-                    present.bytes_read(next..end.clone()).await?
-                }
-            };
-            next = end;
-        }
-        Ok(bytes)
-    }
-
-    async fn bytes_read(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
-        const BATCH_SIZE: usize = 1_000;
-        let (mut bytes, mut next) = (0, span.start);
-        loop {
-            let rows = self.scan(next, span.end.clone(), BATCH_SIZE).await?;
-            bytes += rows.iter().map(|row| (row.key.len() + row.value.len()) as u64).sum::<u64>();
-            match rows.last().filter(|_| rows.len() == BATCH_SIZE) {
-                Some(last) => next = successor(&last.key),
-                None => return Ok(bytes),
-            }
-        }
     }
 }
 

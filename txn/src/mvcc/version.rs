@@ -98,6 +98,11 @@ impl Version {
         VersionRef::of(stored).map(|seen| (seen.ts, seen.value.is_some()))
     }
 
+    /// Like [`Version::peek`], with the length of the value.
+    pub(crate) fn peek_len(stored: &[u8]) -> Result<(Timestamp, Option<usize>), EngineError> {
+        VersionRef::of(stored).map(|seen| (seen.ts, seen.value.map(<[u8]>::len)))
+    }
+
     /// The inverse of [`Version::encode`]; the payload shares the buffer.
     pub fn decode(mut stored: Bytes) -> Result<Self, EngineError> {
         let VersionRef { ts, local_ts, changed, value } = VersionRef::of(&stored)?;

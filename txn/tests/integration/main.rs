@@ -9,6 +9,7 @@ mod ingest;
 mod protection;
 mod recent_writes;
 mod scripts;
+mod sizes;
 
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;

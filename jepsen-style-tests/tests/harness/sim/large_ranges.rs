@@ -260,7 +260,8 @@ async fn a_small_table_in_a_large_range_shows_its_growth_at_once() {
         write(&gateway, FIRST, 5_001..5_100, 1 << 10).await;
         sleep(SECOND / 10).await;
         let table = key(FIRST, 0)..key(FIRST, 10_000);
-        let kib = gateway.db().begin(TxnOptions::default()).bytes_in(table).await.unwrap() >> 10;
+        let sizes = gateway.db().begin(TxnOptions::default()).bytes_in(&[table]).await.unwrap();
+        let kib = sizes[0] >> 10;
         assert!((195..210).contains(&kib), "{kib} KiB");
         stop(cluster).await;
     })

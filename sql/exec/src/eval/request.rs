@@ -96,7 +96,7 @@ impl Evaluator<'_> {
 
 impl Run<'_> {
     async fn size(&mut self, of: SizeTarget) -> SqlResult<Datum> {
-        let spans = match of {
+        let spans: Vec<_> = match of {
             SizeTarget::Nothing => return Ok(Datum::Null),
             SizeTarget::Indexes { database, table, indexes } => {
                 let place = DatabaseId(database).place(TableId(table));
@@ -107,10 +107,7 @@ impl Run<'_> {
                 vec![row::prefix_span(&row::database_prefix(DatabaseId(id)))]
             }
         };
-        let mut bytes = 0;
-        for span in spans {
-            bytes += self.txn.bytes_in(span).await.or_sql()?;
-        }
+        let bytes: u64 = self.txn.bytes_in(&spans).await.or_sql()?.into_iter().sum();
         Ok(Datum::Int8(i64::try_from(bytes).unwrap_or(i64::MAX)))
     }
 
