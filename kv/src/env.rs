@@ -11,6 +11,7 @@ mod pacer;
 
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
 
@@ -109,6 +110,12 @@ pub trait TaskScope: Send + Sync {
     /// The node's CPU pacer. Without one, background work only yields.
     fn pacer(&self) -> Option<&Arc<Pacer>> {
         None
+    }
+
+    /// Returns the CPU time that the node has used, divided by its cores. It keeps up with the
+    /// clock while they are all busy, and stays zero if it is unknown.
+    fn cpu_time_per_core(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Returns a delay that simulates thread preemption. Only the single-threaded simulator needs

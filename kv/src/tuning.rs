@@ -5,8 +5,8 @@ use std::time::Duration;
 /// When a range with too many requests is split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoadSplit {
-    /// Only if another node could serve one half and almost no request spans both, because a
-    /// transaction across ranges loses its one-phase commit.
+    /// Only if its leaseholder is short of CPU, another node could serve one half, and almost no
+    /// request spans both, because a transaction across ranges loses its one-phase commit.
     Auto,
     /// Whenever a key divides the load.
     Always,

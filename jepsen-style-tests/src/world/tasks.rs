@@ -1,10 +1,11 @@
 //! A simulated node's task scope, with crashes, pauses and per-task preemption.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kv::env::{Pacer, Rng, TaskScope};
+use tokio::time::Instant;
 
 use super::link::chance;
 use node::scope::ScopeHandle;
@@ -20,13 +21,19 @@ pub struct SimScope {
     handle: ScopeHandle,
     /// See [`SimScope::preempted`].
     preemptions: Option<(Arc<dyn Rng>, u16)>,
+    /// See [`SimScope::saturate_cpu`].
+    saturated_since: Arc<OnceLock<Instant>>,
 }
 
 impl SimScope {
     /// An empty scope. Tasks run on the runtime that is current when they are spawned.
     #[expect(clippy::new_without_default, reason = "a node's life begins explicitly")]
     pub fn new() -> Self {
-        SimScope { handle: ScopeHandle::new(None), preemptions: None }
+        SimScope {
+            handle: ScopeHandle::new(None),
+            preemptions: None,
+            saturated_since: Arc::default(),
+        }
     }
 
     /// Preempts tasks at each [`TaskScope::preemption`] point with probability `per_mille`.
@@ -57,6 +64,11 @@ impl SimScope {
         self.handle.resume();
     }
 
+    /// From now on, the node measures that all its cores are busy. Its tasks still take no time.
+    pub fn saturate_cpu(&self) {
+        self.saturated_since.get_or_init(Instant::now);
+    }
+
     /// How many tasks are alive.
     pub fn live(&self) -> usize {
         self.handle.live()
@@ -75,6 +87,10 @@ impl TaskScope for SimScope {
 
     fn pacer(&self) -> Option<&Arc<Pacer>> {
         self.handle.pacer()
+    }
+
+    fn cpu_time_per_core(&self) -> Duration {
+        self.saturated_since.get().map_or(Duration::ZERO, Instant::elapsed)
     }
 
     fn preemption(&self) -> Option<BoxFuture<'static, ()>> {

@@ -178,13 +178,15 @@ impl Affinity {
         });
     }
 
-    /// Estimates the commits per second that write both ranges.
-    pub fn shared_rate(&self, one: RangeId, other: RangeId) -> u64 {
-        let seen = |own: RangeId, theirs: RangeId| {
-            let partner = self.tallies.get(&own)?.partners.iter().find(|it| it.range == theirs)?;
-            Some(partner.commits)
+    /// Estimates the commits per second that write one of `left` and one of `right`, by the pair
+    /// that has the most.
+    pub fn shared_rate(&self, left: &[RangeId], right: &[RangeId]) -> u64 {
+        let seen = |own: &[RangeId], theirs: &[RangeId]| {
+            let tallies = own.iter().filter_map(|range| self.tallies.get(range));
+            let partners = tallies.flat_map(|tally| &tally.partners);
+            partners.filter(|it| theirs.contains(&it.range)).map(|it| it.commits).max()
         };
-        seen(one, other).max(seen(other, one)).unwrap_or(0) / ONE / DECAY_SECONDS
+        seen(left, right).max(seen(right, left)).unwrap_or(0) / ONE / DECAY_SECONDS
     }
 
     /// Updates the bonds, and returns the groups of ranges that are still committing.

@@ -5,8 +5,8 @@
 //! and merges them (`store::merges`). It resumes interrupted merges immediately.
 //!
 //! - SERVICE-MERGES-1. To avoid oscillating with splits, the pair must fit in a quarter of the size
-//!   limit and have few requests. Load-based splits last ten minutes, and manual splits
-//!   indefinitely.
+//!   limit and have few requests. Load-based splits last ten minutes, except inside a database
+//!   ([`super::rejoin`]), and manual splits indefinitely.
 //! - SERVICE-MERGES-2. A node merges one pair at a time, unfinished merges first.
 //! - SERVICE-MERGES-3. No merge crosses a zone configuration boundary.
 

@@ -120,9 +120,9 @@ impl NodeReports {
         self.received().affinity.groups(now)
     }
 
-    /// Estimates the commits per second that write both ranges.
-    pub(super) fn shared_rate(&self, one: RangeId, other: RangeId) -> u64 {
-        self.received().affinity.shared_rate(one, other)
+    /// Estimates the commits per second that write one of `left` and one of `right`.
+    pub(super) fn shared_rate(&self, left: &[RangeId], right: &[RangeId]) -> u64 {
+        self.received().affinity.shared_rate(left, right)
     }
 
     /// Records a lease transfer.

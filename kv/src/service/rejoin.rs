@@ -10,25 +10,37 @@ use super::{RangeError, Service, invalid};
 use crate::api::{Protocol, Routing};
 use crate::ids::RangeId;
 use crate::placement::RangeView;
-use crate::placement::boundaries::LoadRules;
+use crate::placement::boundaries::{LoadRules, MergeReason};
 use crate::range::descriptor::RangeDescriptor;
 
 /// How long a boundary must seem useless. A new planner has learned the rates by then.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// The same, if commits span the boundary. They are measured, and not inferred from missing reports.
+const COSTLY_PATIENCE: Duration = Duration::from_secs(3);
+/// A commit counts against a boundary if it writes one of this many ranges on each side.
+const REACH: usize = 8;
 /// The first delay after an attempt, which may fail only after it has moved replicas. It doubles.
 const RESPITE: Duration = Duration::from_secs(15);
 const RESPITE_MAX: Duration = Duration::from_secs(3_600);
 
-/// For each range that should merge leftwards: when to try, and the delay after that.
+/// The ranges that should merge leftwards.
 #[derive(Default)]
-pub(super) struct Rejoins(BTreeMap<RangeId, (Duration, Duration)>);
+pub(super) struct Rejoins(BTreeMap<RangeId, Rejoin>);
+
+#[derive(Clone, Copy)]
+struct Rejoin {
+    /// When to try.
+    due: Duration,
+    /// The delay after the next attempt.
+    respite: Duration,
+}
 
 impl Rejoins {
     /// Notes an attempt.
     pub(super) fn postpone(&mut self, right: RangeId, now: Duration) {
-        let later =
-            |due: &mut (Duration, Duration)| *due = (now + due.1, RESPITE_MAX.min(due.1 * 2));
-        self.0.entry(right).and_modify(later);
+        if let Some(Rejoin { due, respite }) = self.0.get_mut(&right) {
+            (*due, *respite) = (now + *respite, RESPITE_MAX.min(*respite * 2));
+        }
     }
 }
 
@@ -58,23 +70,35 @@ impl<P: Protocol> Service<P> {
     ) -> Vec<[(&'r RangeDescriptor, u64); 2]> {
         let now = self.store.clock().monotonic();
         let (before, mut pairs) = (std::mem::take(&mut rejoins.0), Vec::new());
-        for at in 1..views.len() {
-            let [left, right] = &mut views[at - 1..=at] else { continue };
-            let (one, other, id) = (left.stats, right.stats, right.range.id());
-            if one.holder.and(other.holder).is_none()
-                || !self.may_rejoin(left.range, right.range, one.bytes + other.bytes)
-            {
-                continue;
-            }
-            let requests = one.rates.requests + other.rates.requests;
-            let spanning = self.node_reports.shared_rate(left.range.id(), id);
-            if rules.merges(requests, one.rates.entries + other.rates.entries, spanning) {
+        let is_joinable = |left: &RangeView<'r>, right: &RangeView<'r>| {
+            left.stats.holder.and(right.stats.holder).is_some()
+                && self.may_rejoin(left.range, right.range, left.stats.bytes + right.stats.bytes)
+        };
+        for run in views.chunk_by_mut(is_joinable).filter(|run| run.len() > 1) {
+            let ids: Vec<RangeId> = run.iter().map(|view| view.range.id()).collect();
+            for at in 1..run.len() {
+                let [left, right] = &mut run[at - 1..=at] else { continue };
+                let (one, other) = (left.stats, right.stats);
+                // A row and its index entries may have other ranges between them.
+                let (lower, upper) = ids.split_at(at);
+                let near = (&lower[at.saturating_sub(REACH)..], &upper[..upper.len().min(REACH)]);
+                let Some(reason) = rules.merges(
+                    one.rates.requests + other.rates.requests,
+                    one.rates.entries + other.rates.entries,
+                    self.node_reports.shared_rate(near.0, near.1),
+                ) else {
+                    continue;
+                };
                 (left.stays_with_neighbours, right.stays_with_neighbours) = (true, true);
-                let due = before.get(&id).copied().unwrap_or((now + PATIENCE, RESPITE));
-                rejoins.0.insert(id, due);
-                pairs.extend(
-                    (due.0 <= now).then_some([(left.range, one.bytes), (right.range, other.bytes)]),
-                );
+                let new = Rejoin { due: now + PATIENCE, respite: RESPITE };
+                let mut rejoin = before.get(&ids[at]).copied().unwrap_or(new);
+                // After an attempt, the respite holds for any reason.
+                if reason == MergeReason::Costly && rejoin.respite == RESPITE {
+                    rejoin.due = rejoin.due.min(now + COSTLY_PATIENCE);
+                }
+                rejoins.0.insert(ids[at], rejoin);
+                let pair = [(left.range, one.bytes), (right.range, other.bytes)];
+                pairs.extend((rejoin.due <= now).then_some(pair));
             }
         }
         pairs.sort_by_key(|[left, right]| left.1 + right.1);

@@ -13,6 +13,7 @@
 
 pub(crate) mod after_poll;
 mod call;
+pub(crate) mod cpu;
 pub(crate) mod thread_timers;
 
 use std::collections::BTreeMap;
@@ -273,6 +274,12 @@ impl TaskScope for ScopeHandle {
 
     fn pacer(&self) -> Option<&Arc<Pacer>> {
         Some(&self.inner.pacer)
+    }
+
+    fn cpu_time_per_core(&self) -> Duration {
+        // A simulation must not depend on the machine that runs it.
+        let seconds = self.inner.runtime.as_ref().and_then(|_| cpu::cpu_seconds());
+        Duration::from_secs_f64(seconds.unwrap_or(0.0) / self.inner.pacer.cores() as f64)
     }
 
     fn hand_over(&self) {

@@ -147,10 +147,11 @@ async fn a_busy_range_splits_unless_commits_would_span_both_halves() {
         let at = holder(&cluster).await;
         let mut admin = WireClient::open(&cluster, at).await.unwrap();
         rows(&mut admin, "SET CLUSTER SETTING range.requests_max = 20").await;
+        cluster.node(at).unwrap().1.saturate_cpu();
         let db = cluster.node(at).unwrap().0.db().clone();
         let key = |n: u8| Bytes::from([KEY, &[n]].concat());
         for (writes, ranges) in [(true, 1), (false, 2)] {
-            for _ in 0..50 {
+            for _ in 0..270 {
                 let mut txn = db.begin(TxnOptions::default());
                 for n in 0..8 {
                     txn.get(key(n)).await.unwrap();
@@ -175,6 +176,7 @@ async fn busy_advisory_locks_split_the_system_range_and_stay_held() {
         let open = async |id| WireClient::open(&cluster, id).await.unwrap();
         let (mut owner, mut busy) = (open(a).await, open(b).await);
         rows(&mut owner, "SET CLUSTER SETTING range.requests_max = 60").await;
+        rows(&mut owner, "SET CLUSTER SETTING range.load_split = always").await;
         rows(&mut owner, "SELECT pg_advisory_lock(0), pg_advisory_lock(1000)").await;
         let db = cluster.node(a).unwrap().0.db().clone();
         let locks = Bytes::from_static(b"\x02a")..Bytes::from_static(b"\x02b");
@@ -204,6 +206,7 @@ async fn busy_notifications_split_between_buckets_and_arrive_once_in_order() {
         let open = async |id| WireClient::open(&cluster, id).await.unwrap();
         let (mut sender, mut listeners) = (open(a).await, [open(b).await, open(c).await]);
         rows(&mut sender, "SET CLUSTER SETTING range.requests_max = 12").await;
+        rows(&mut sender, "SET CLUSTER SETTING range.load_split = always").await;
         for listener in &mut listeners {
             rows(listener, "LISTEN c").await;
         }

@@ -32,6 +32,15 @@ fn scaled() -> StoreConfig {
     StoreConfig { range_bytes_max: SEGMENT, log_entries_max: 100, ..StoreConfig::recommended() }
 }
 
+/// A range counts as overloaded after six seconds instead of sixty.
+fn hasty(range_requests_max: u64) -> StoreConfig {
+    StoreConfig { range_requests_max, split_interval: SECOND / 10, ..scaled() }
+}
+
+fn saturate_cpus(cluster: &Cluster) {
+    NODES.into_iter().for_each(|id| cluster.node(id).unwrap().1.saturate_cpu());
+}
+
 async fn start(mut growth: Growth, store: StoreConfig, mutant: Option<Mutant>) -> Cluster {
     growth.store = Some(store);
     let cluster = Cluster::start_with(plain_seed(), mutant, None, Some(growth)).await;
@@ -349,8 +358,8 @@ async fn load_splits_a_database_only_where_it_cuts_no_commits() {
         for (other_row, mutant, splits) in
             [(1, None, true), (99, None, false), (99, Some(Mutant::SplitCutsCommits), true)]
         {
-            let store = StoreConfig { range_requests_max: 200, ..scaled() };
-            let cluster = start(Growth::of_size(3, false), store, mutant).await;
+            let cluster = start(Growth::of_size(3, false), hasty(200), mutant).await;
+            saturate_cpus(&cluster);
             let gateway = node(&cluster, holder(&cluster).await);
             // The commits are too rare to show in a sample of all requests.
             for _ in 0..8 {
@@ -370,8 +379,8 @@ async fn load_splits_a_database_only_where_it_cuts_no_commits() {
 #[tokio::test(start_paused = true)]
 async fn load_does_not_split_between_joined_rows() {
     in_the_world(async {
-        let store = StoreConfig { range_requests_max: 20, ..scaled() };
-        let cluster = start(Growth::of_size(3, false), store, None).await;
+        let cluster = start(Growth::of_size(3, false), hasty(10), None).await;
+        saturate_cpus(&cluster);
         let first = holder(&cluster).await;
         let mut local = WireClient::open(&cluster, first).await.unwrap();
         value(&mut local, "CREATE TABLE t (id int PRIMARY KEY, parent int)").await;
@@ -391,6 +400,75 @@ async fn load_does_not_split_between_joined_rows() {
             let ranges = local.query("SHOW RANGES FROM TABLE t").await.unwrap().rows;
             assert_eq!(ranges.len() > 1, splits, "{column} on {gateway}: {ranges:?}");
         }
+        stop(cluster).await;
+    })
+    .await;
+}
+
+/// Creates a table with indexes, and returns a client of its leaseholder.
+async fn indexed_table(cluster: &Cluster) -> WireClient {
+    let mut client = WireClient::open(cluster, holder(cluster).await).await.unwrap();
+    value(&mut client, "CREATE TABLE t (id int PRIMARY KEY, a int UNIQUE, b int UNIQUE)").await;
+    value(&mut client, "INSERT INTO t SELECT 1000 * n, n, n FROM generate_series(0, 49) n").await;
+    sleep(3 * SECOND).await;
+    client
+}
+
+/// Reads all over the table, 40 times a second. Returns the number of its ranges.
+async fn read_for(seconds: usize, client: &mut WireClient) -> usize {
+    for row in (0..50).cycle().step_by(7).take(40 * seconds) {
+        let pause = sleep(SECOND / 40);
+        value(client, &format!("SELECT a FROM t WHERE id = {}", 1_000 * row)).await;
+        pause.await;
+    }
+    client.query("SHOW RANGES FROM TABLE t").await.unwrap().rows.len()
+}
+
+/// Inserts a row near the start of the table. Returns the log entries that this took.
+async fn insert(cluster: &Cluster, client: &mut WireClient, id: u32) -> u64 {
+    let entries = || -> u64 {
+        let mut all: Vec<_> =
+            NODES.into_iter().flat_map(|id| node(cluster, id).store().applied_indexes()).collect();
+        all.sort_unstable();
+        // Keeps the highest index of each range.
+        let latest = BTreeMap::from_iter(all);
+        latest.range(FIRST_DATA_RANGE..).map(|(_, index)| index).sum()
+    };
+    let before = entries();
+    value(client, &format!("INSERT INTO t VALUES ({id}, -{id}, -{id})")).await;
+    sleep(SECOND / 20).await;
+    entries().saturating_sub(before)
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_leave_an_insert_at_one_entry_unless_the_leaseholder_stays_short_of_cpu() {
+    in_the_world(async {
+        let cluster = start(Growth::of_size(3, true), hasty(10), None).await;
+        let client = &mut indexed_table(&cluster).await;
+        assert_eq!(read_for(9, client).await, 1, "with CPU to spare");
+        assert_eq!(insert(&cluster, client, 1).await, 1);
+        sleep(SECOND).await;
+        saturate_cpus(&cluster);
+        assert_eq!(read_for(4, client).await, 1, "after a burst");
+        assert_eq!(insert(&cluster, client, 2).await, 1);
+        assert!(read_for(9, client).await > 1, "under a lasting overload");
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn commits_soon_undo_a_split_by_load() {
+    in_the_world(async {
+        let cluster = start(Growth::of_size(3, true), hasty(10), None).await;
+        let client = &mut indexed_table(&cluster).await;
+        saturate_cpus(&cluster);
+        assert!(read_for(8, client).await > 1);
+        let mut entries = Vec::new();
+        for id in 1..=200 {
+            entries.push(insert(&cluster, client, id).await);
+        }
+        assert!(entries[0] > 1 && entries[180..] == [1; 20], "{entries:?}");
         stop(cluster).await;
     })
     .await;

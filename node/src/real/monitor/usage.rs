@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-/// The unit of CPU times in `/proc` (`USER_HZ`).
-const TICKS_PER_SECOND: f64 = 100.0;
+pub(super) use crate::scope::cpu::cpu_seconds;
+use crate::scope::cpu::seconds_in;
+
 /// The threads that a node has once, whatever its cores: their names, and their labels in metrics.
 const SERIAL_THREADS: [(&str, &str); 5] = [
     ("consensus", "consensus"),
@@ -13,11 +14,6 @@ const SERIAL_THREADS: [(&str, &str); 5] = [
     ("sync", "sync"),
     ("fjall:worker", "flush"),
 ];
-
-/// Returns the user and system time of all threads.
-pub(super) fn cpu_seconds() -> Option<f64> {
-    seconds_in(&fs::read_to_string("/proc/self/stat").ok()?)
-}
 
 /// Returns the time of each serial thread. One that is always busy bounds the node's rate.
 pub(super) fn serial_thread_seconds() -> BTreeMap<&'static str, f64> {
@@ -31,13 +27,6 @@ pub(super) fn serial_thread_seconds() -> BTreeMap<&'static str, f64> {
         }
     }
     threads
-}
-
-fn seconds_in(stat: &str) -> Option<f64> {
-    // The command's name, in parentheses, may contain spaces.
-    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
-    let ticks: Option<f64> = times.map(|field| field.parse::<f64>().ok()).sum();
-    Some(ticks? / TICKS_PER_SECOND)
 }
 
 /// Returns the resident set size.
