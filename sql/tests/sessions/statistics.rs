@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql::memory::Memory;
 use sql::session::{Session, SqlEngine};
 use txn::db::TxnOptions;
-use txn_testing::LocalCluster;
+use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::transcript::Transcript;
 use super::{db, engine, first, ok, pause, session};
@@ -80,6 +80,41 @@ async fn a_loaded_table_is_counted_at_once_and_analyzed_soon() {
     ok(&mut two, "drop table t").await;
     pause(15_000).await;
     assert_eq!(stored_keys(&cluster).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_or_failed_analysis_during_a_load_is_not_the_last() {
+    for (fate, times, seconds) in [(SendFault::Late(5_000), 8, 15), (SendFault::Unreachable, 1, 80)]
+    {
+        let cluster = LocalCluster::new();
+        let mut one = automatic(&cluster);
+        ok(&mut one, CREATE).await;
+        load(&mut one, 1, 1_000).await;
+        let is_slow = fate != SendFault::Unreachable;
+        cluster.meet(FaultTrigger { request: "scan".into(), fate, times });
+        if is_slow {
+            pause(50_000).await;
+            load(&mut one, 1_001, 5_000).await;
+        }
+        pause(1_000 * seconds).await;
+        assert_eq!(first(&mut one, RELTUPLES).await, if is_slow { "5000" } else { "1000" });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_nodes_learn_of_a_load_while_its_table_rests() {
+    let cluster = LocalCluster::new();
+    let mut one = automatic(&cluster);
+    ok(&mut one, CREATE).await;
+    load(&mut one, 1, 1_000).await;
+    pause(10_000).await;
+    ok(&mut one, "update t set kind = 1").await;
+    pause(10_000).await;
+    load(&mut one, 1_001, 5_000).await;
+    pause(10_000).await;
+    let live = "select n_live_tup from pg_stat_user_tables where relname = 't'";
+    assert_eq!(first(&mut automatic(&cluster), live).await, "5000");
+    assert_eq!(first(&mut one, RELTUPLES).await, "1000");
 }
 
 #[tokio::test(start_paused = true)]

@@ -58,6 +58,8 @@ pub(super) struct Entry {
     pub(super) next_load: Duration,
     /// The monotonic time before which the refresh task leaves the table alone.
     pub(super) next_refresh: Duration,
+    /// The latest refreshes that have all failed.
+    pub(super) failures: u8,
     last_use: AtomicU64,
 }
 
@@ -69,6 +71,11 @@ impl Entry {
 
     pub(super) fn summary(&self) -> Summary {
         self.with_changes(self.record.summary)
+    }
+
+    /// True if the size has changed so much that other nodes should learn of it at once.
+    pub(super) fn has_new_size(&self) -> bool {
+        self.pending.changes.growth.unsigned_abs() >= MIN_ROWS + self.record.summary.rows() / 20
     }
 
     /// True if the table may need an analysis, or has enough changes to tell other nodes.
@@ -158,6 +165,7 @@ impl Cache {
                 lacks_columns: false,
                 next_load: Duration::ZERO,
                 next_refresh: Duration::ZERO,
+                failures: 0,
                 last_use: AtomicU64::new(0),
             }
         });

@@ -26,8 +26,10 @@ const TABLES_PER_ROUND: usize = 256;
 const INTERVAL: Duration = Duration::from_secs(60);
 /// After each page, a scan pauses this many times as long as the page took.
 const PAGE_PAUSE_FACTOR: u32 = 3;
-/// After an analysis, its table rests this many times as long as the analysis took.
+/// After an analysis, a table of stable size rests this many times as long as the analysis took.
 const REST_FACTOR: u32 = 5;
+/// A table whose refresh has failed this often in a row waits for its next use (STATISTICS-4).
+const ATTEMPTS: u8 = 3;
 /// A low scan rate, which determines how long other nodes leave a claimed table alone.
 const CLAIM_ROWS_PER_MS: u64 = 50;
 
@@ -65,10 +67,6 @@ impl Refresher {
             self.env.clock.sleep(SNAPSHOT_AGE).await;
             for (table, changes) in tables {
                 let next = Box::pin(self.refresh(table, changes, now.max(changes.latest))).await;
-                let next = next.unwrap_or_else(|error| {
-                    tracing::debug!(%error, table = table.id.0, "failed to refresh statistics");
-                    Next::OnUse
-                });
                 self.reschedule(table, next);
             }
         }
@@ -83,8 +81,9 @@ impl Refresher {
         }
         let now = self.env.clock.monotonic();
         let queued = cache.queue.iter().filter_map(|id| cache.get(*id));
-        let ready = queued.filter(|entry| entry.next_refresh <= now).map(|entry| entry.table);
-        let ready: Vec<_> = ready.take(TABLES_PER_ROUND).collect();
+        // A rest delays only the analysis. Other nodes plan with the stored count meanwhile.
+        let ready = queued.filter(|entry| entry.next_refresh <= now || entry.has_new_size());
+        let ready: Vec<_> = ready.map(|entry| entry.table).take(TABLES_PER_ROUND).collect();
         let mut due = Vec::new();
         for table in ready {
             cache.queue.remove(&table.id);
@@ -99,8 +98,15 @@ impl Refresher {
         Some(due)
     }
 
-    fn reschedule(&self, table: QualifiedTableId, next: Next) {
+    fn reschedule(&self, table: QualifiedTableId, next: SqlResult<Next>) {
         let mut cache = self.cache.lock();
+        let failures = &mut cache.entry(table).failures;
+        *failures = if next.is_ok() { 0 } else { failures.saturating_add(1) };
+        let next = next.unwrap_or_else(|error| {
+            tracing::debug!(%error, table = table.id.0, "failed to refresh statistics");
+            let retry = Next::At(self.now_ms() + INTERVAL.as_millis() as u64);
+            if *failures < ATTEMPTS { retry } else { Next::OnUse }
+        });
         let delay = match next {
             Next::At(ms) => Duration::from_millis(ms.saturating_sub(self.now_ms())),
             Next::OnUse => INTERVAL,
@@ -228,7 +234,9 @@ impl Refresher {
         let rows = analyzed.summary.rows();
         let is_stable =
             claimed.analyzed_rows.is_some_and(|old| old.abs_diff(rows) <= MIN_ROWS + old / 2);
-        let rest = (took * REST_FACTOR).max(if is_stable { INTERVAL } else { TICK });
+        // Otherwise a load may be going on, which has also slowed this scan. The writes that changed
+        // the size by half pay for one more.
+        let rest = if is_stable { (took * REST_FACTOR).max(INTERVAL) } else { TICK };
         analyzed.summary.automatic_ms = Some(self.now_ms());
         analyzed.summary.not_before_ms = self.now_ms() + rest.as_millis() as u64;
         let change = move |record: &mut Record| {
