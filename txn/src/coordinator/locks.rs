@@ -68,6 +68,9 @@ pub(super) struct EarlyReads {
 pub(super) struct HeldLocks {
     /// Locked keys, with the numbers of their locks.
     pub(super) keys: BTreeMap<Bytes, KeyNumbers>,
+    /// The keys that were requested under a savepoint, ascending by the number of the request. A
+    /// rollback visits only its end. It may also have keys that are no longer listed.
+    requests: Vec<(u32, Bytes)>,
     /// The locks of the last request are not in `keys` (`stored_locks`).
     pub(super) are_stored: bool,
     /// A lock table was full since the last flush.
@@ -99,6 +102,7 @@ impl HeldLocks {
     pub(super) fn new() -> Self {
         HeldLocks {
             keys: BTreeMap::new(),
+            requests: Vec::new(),
             are_stored: false,
             was_refused: false,
             kept: BTreeSet::new(),
@@ -119,17 +123,62 @@ impl HeldLocks {
     /// Lists a request for a lock, unless an earlier grant covers it.
     pub(super) fn add(&mut self, key: Bytes, strength: LockStrength) {
         let requested = LockNumbers { first: self.numbers.current, last: self.numbers.current };
+        let undoable = self.numbers.has_marks().then(|| key.clone());
         let numbers = self.keys.entry(key).or_insert(KeyNumbers::new(requested, [0; 4]));
         if numbers.of(strength).is_none() {
             numbers.requested.last = requested.last;
+            undoable.into_iter().for_each(|key| self.note_request(key));
         }
+    }
+
+    /// Notes that a key's last request has the current number.
+    fn note_request(&mut self, key: Bytes) {
+        match self.requests.len() > 2 * self.keys.len() {
+            true => self.list_requests(),
+            false => self.requests.push((self.numbers.current, key)),
+        }
+    }
+
+    /// Builds [`Self::requests`] from the listed keys.
+    fn list_requests(&mut self) {
+        let undoable = self.keys.iter().take_while(|_| self.numbers.has_marks());
+        self.requests = undoable.map(|(key, held)| (held.requested.last, key.clone())).collect();
+        self.requests.sort_by_key(|(number, _)| *number);
+    }
+
+    /// Forgets the locks with a number from `first` on. Returns their keys, ascending.
+    fn forget_since(&mut self, first: u32) -> Vec<Bytes> {
+        let later = self.requests.partition_point(|(number, _)| *number < first);
+        let mut keys: Vec<_> = self.requests.drain(later..).map(|(_, key)| key).collect();
+        keys.sort_unstable();
+        keys.retain(|key| {
+            let held = self.keys.get_mut(key).filter(|held| held.requested.last >= first);
+            let Some(held) = held else { return false };
+            held.requested.last = first - 1;
+            held.granted = held.granted.map(|it| if it < first { it } else { 0 });
+            if held.of(LockStrength::KeyShare).is_none() {
+                self.kept.remove(key);
+            }
+            if held.of(LockStrength::Update).is_none() {
+                self.exclusive.remove(key);
+            }
+            match held.requested.first < first {
+                true => self.requests.push((first - 1, key.clone())),
+                false => drop(self.keys.remove(key)),
+            }
+            true
+        });
+        keys
     }
 
     /// Notes the grant of a lock, if its key is listed.
     pub(super) fn note_granted(&mut self, key: &[u8], strength: LockStrength) {
         if let Some(numbers) = self.keys.get_mut(key).filter(|it| it.of(strength).is_none()) {
             numbers.granted[strength as usize] = self.numbers.current;
-            numbers.requested.last = self.numbers.current;
+            let before = std::mem::replace(&mut numbers.requested.last, self.numbers.current);
+            if before != self.numbers.current && self.numbers.has_marks() {
+                self.note_request(Bytes::copy_from_slice(key));
+            }
         }
     }
 
@@ -216,6 +265,7 @@ impl HeldLocks {
         (self.kept, self.exclusive) =
             (loan.kept.drain(..).collect(), loan.exclusive.drain(..).collect());
         self.numbers.continue_at(loan.lock_number);
+        self.list_requests();
         self.asynchronous.import(std::mem::take(&mut loan.grants));
         self.asynchronous.has_others = loan.has_other_locks;
         self.protection =
@@ -231,6 +281,7 @@ impl HeldLocks {
             self.keys.entry(key.clone()).or_insert(unknown).requested = *requested;
         }
         self.numbers.continue_at(loan.lock_number);
+        self.list_requests();
     }
 
     /// Forgets a lock that an intent has replaced.
@@ -278,22 +329,7 @@ impl HeldLocks {
         let spans = self.numbers.take_spans(savepoint);
         let Some(numbers) = self.numbers.roll_back(savepoint) else { return };
         self.asynchronous.roll_back(numbers.first);
-        let mut keys = Vec::new();
-        self.keys.retain(|key, held| {
-            if held.requested.last < numbers.first {
-                return true;
-            }
-            keys.push(key.clone());
-            held.requested.last = numbers.first - 1;
-            held.granted = held.granted.map(|it| if it < numbers.first { it } else { 0 });
-            if held.of(LockStrength::KeyShare).is_none() {
-                self.kept.remove(key);
-            }
-            if held.of(LockStrength::Update).is_none() {
-                self.exclusive.remove(key);
-            }
-            held.requested.first < numbers.first
-        });
+        let keys = self.forget_since(numbers.first);
         if !keys.is_empty() || !spans.is_empty() {
             let (txn_id, rolled_back) = (meta.id.clone(), Some(numbers));
             // A borrower has stored no write (LOAN-1). Its gateway uses the same sequence numbers
@@ -390,6 +426,10 @@ impl LockNumbering {
         self.current
     }
 
+    fn has_marks(&self) -> bool {
+        !self.marks.is_empty()
+    }
+
     /// Goes on at a number that another node may have used.
     pub(super) fn continue_at(&mut self, number: u32) {
         (self.current, self.used) = (number, true);
@@ -482,6 +522,33 @@ impl LockNumbering {
 mod tests {
     use super::*;
     use crate::coordinator::buffer::WriteBuffer;
+
+    #[test]
+    fn a_rollback_visits_only_the_locks_since_its_savepoint() {
+        let (mut buffer, mut locks) = (WriteBuffer::new(10, 10), HeldLocks::new());
+        let key = |n: u32| Bytes::from(n.to_be_bytes().to_vec());
+        let lock = |locks: &mut HeldLocks, n, strength| {
+            locks.numbers.take();
+            locks.add(key(n), strength);
+            locks.note_granted(&key(n), strength);
+        };
+        (0..1_000).for_each(|n| lock(&mut locks, n, LockStrength::KeyShare));
+        let [outer, inner] = [[2_000, 5], [1_500, 2_000]].map(|[new, upgraded]| {
+            let savepoint = buffer.savepoint().unwrap();
+            locks.numbers.mark(savepoint);
+            lock(&mut locks, new, LockStrength::KeyShare);
+            lock(&mut locks, upgraded, LockStrength::Update);
+            savepoint
+        });
+        assert_eq!(locks.requests.len(), 4);
+        for (savepoint, released) in [(inner, [1_500, 2_000]), (outer, [5, 2_000])] {
+            assert!(locks.has(&key(2_000), LockStrength::KeyShare));
+            let first = locks.numbers.roll_back(savepoint).unwrap().first;
+            assert_eq!(locks.forget_since(first), released.map(key));
+            assert!(!locks.has(&key(2_000), LockStrength::Update));
+        }
+        assert!(locks.keys.len() == 1_000 && locks.has(&key(5), LockStrength::KeyShare));
+    }
 
     #[test]
     fn a_savepoint_costs_a_number_only_if_something_is_locked() {
