@@ -123,6 +123,32 @@ async fn transactions_flush_when_their_buffers_exceed_the_share() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_sorted_writes_of_open_transactions_count_against_the_share() {
+    let (node, mut root) = node(256 * MIB).await;
+    node.memory.write_buffers().set_capacity(8 * MIB as u64);
+    ok(&mut root, "create table t (k int primary key, v text); grant all on t to public").await;
+    ok(&mut root, "insert into t select g, '' from generate_series(-3000, -1) g").await;
+    let (mut all, used) = (Vec::new(), || node.memory.write_buffers().used() as usize / MIB);
+    let insert = |from: usize| {
+        let keys = format!("generate_series({from}, {from} + 1399)");
+        format!("insert into t select g, repeat('x', 2000) from {keys} g")
+    };
+    let update = "update t set v = repeat('x', 800) where k < 0".to_owned();
+    // The third finds no room, and waits until its writes are intents.
+    for (statement, mib) in [(insert(0), 3), (update, 6), (insert(2_000), 6)] {
+        let mut ann = user(&node, "ann").await;
+        ok(&mut ann, &format!("begin; {statement}")).await;
+        assert_eq!(used(), mib, "{statement}");
+        all.push(ann);
+    }
+    for mut ann in all {
+        ok(&mut ann, "commit").await;
+    }
+    assert_eq!(first(&mut root, "select count(*) from t where v > ''").await, "5800");
+    assert_eq!(used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn temporary_tables_stop_their_creator_and_no_other_role() {
     let (node, mut root) = node(256 * MIB).await;
     node.limits.temporary_tables.set_capacity(16);

@@ -5,6 +5,8 @@
 //! - SORTED-2. An insert that its run has not written is *unconfirmed*. [`Txn::confirm_inserts`]
 //!   locks and reads its key, and then either writes it or reports it as a duplicate. A transaction
 //!   cannot commit with an unconfirmed insert.
+//! - SORTED-3. The writes that the gateway still has afterwards, in flight or buffered, count against
+//!   the budget (FLUSH-3). The transaction may stay idle with them.
 
 use std::sync::Arc;
 
@@ -55,7 +57,7 @@ impl Txn {
         if let Some(puts) = self.settle(puts)? {
             self.send_in_background(puts, false);
         }
-        Ok(())
+        self.make_room().await
     }
 
     /// False if the transaction has certainly deleted no key from `first` to `last`.
@@ -89,7 +91,9 @@ impl Txn {
     pub async fn confirm_inserts(&mut self) -> Result<Vec<TakenKey>, TxnError> {
         self.ensure_open()?;
         let taken = self.confirm_each_insert().await;
-        self.settle(taken)
+        let taken = self.settle(taken)?;
+        self.make_room().await?;
+        Ok(taken)
     }
 
     async fn confirm_each_insert(&mut self) -> Result<Vec<TakenKey>, TxnError> {
