@@ -27,8 +27,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
+use smallvec::SmallVec;
 
-use crate::apply_signal::ApplySignal;
 use crate::clock::Timestamp;
 use crate::engine::{EngineError, EngineSnapshot, FoundValue, Visit};
 use crate::failure::Failure;
@@ -56,8 +56,8 @@ pub type RangeEntry = (Bytes, Bytes, Bytes);
 #[derive(Clone)]
 pub struct RangeSnapshot {
     engine: Arc<dyn EngineSnapshot>,
-    /// The start and the end of the declared span, in one allocation.
-    bounds: Vec<u8>,
+    /// The start and the end of the declared span.
+    bounds: SmallVec<[u8; 64]>,
     start_len: usize,
     spans: Option<Arc<SpanEntries>>,
     write_bound: Option<(RangeId, Timestamp)>,
@@ -73,7 +73,8 @@ impl RangeSnapshot {
 
     /// Like [`RangeSnapshot::new`], with borrowed bounds.
     pub(crate) fn over(engine: Arc<dyn EngineSnapshot>, (start, end): (&[u8], &[u8])) -> Self {
-        let (bounds, start_len) = ([start, end].concat(), start.len());
+        let (mut bounds, start_len) = (SmallVec::from_slice(start), start.len());
+        bounds.extend_from_slice(end);
         RangeSnapshot { engine, bounds, start_len, spans: None, write_bound: None, admitted: None }
     }
 
@@ -395,10 +396,10 @@ pub enum ProposalOutcome {
     Unknown,
 }
 
-/// When a proposal starts a log write (STORE-DRIVER-7).
+/// When a proposal starts a log write (STORE-DRIVER-4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// As soon as possible.
+    /// As soon as possible, or with the other commits of a crowd (`store::gathering`).
     Immediate,
     /// After the proposer's task has made its other proposals.
     Grouped,
@@ -406,8 +407,8 @@ pub enum Urgency {
     Background,
 }
 
-/// Callbacks for a proposal, mainly to release latches. They run on store loops and must not block.
-/// If dropped uncalled, the batch was never proposed.
+/// Callbacks for a proposal, mainly to release latches. They run on whichever thread has the store's
+/// turn, and must not block. If dropped uncalled, the batch was never proposed.
 pub trait ProposalCallbacks: Send {
     /// Signals that the batch is in the log of the leader of `term`, and will apply unless another
     /// leader overwrites it. Called at most once, first (CERTAIN-1).
@@ -422,13 +423,13 @@ pub trait ProposalCallbacks: Send {
     fn has_successors(&self) -> bool {
         false
     }
-    /// Returns whether only latches depend on [`Self::settled`] once the batch is acknowledged. A
-    /// request that meets them must then use [`Ranges::apply_signal`].
-    fn may_defer_apply(&self) -> bool {
-        false
+    /// Returns whether other transactions wait for this one, so that it must not wait for more
+    /// commits (GATHERING-4). Called before the batch is queued.
+    fn is_contended(&self) -> bool {
+        self.required_term().is_some()
     }
-    /// Signals that the batch will apply but is not yet visible. Called at most once, before the
-    /// proposer is notified.
+    /// Signals that the batch will apply but is not yet visible. Called only if the proposer is
+    /// notified before [`Self::settled`], which is rare for a small batch (`store::apply::dispatch`).
     fn certain(&mut self);
     /// Delivers the final outcome.
     fn settled(self: Box<Self>, outcome: ProposalOutcome);
@@ -517,10 +518,6 @@ pub trait Ranges: Send + Sync {
     /// Returns true while bulk writers should wait for this node's compactions.
     fn is_congested(&self) -> bool {
         false
-    }
-    /// Returns the signal that ends the [deferral](ProposalCallbacks::may_defer_apply) of commits.
-    fn apply_signal(&self) -> Arc<ApplySignal> {
-        Arc::default()
     }
 
     /// Returns false if this node has no lease, valid or not, on the range of `key`.

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memchr::memchr;
+use smallvec::SmallVec;
 
 use crate::ids::RangeId;
 
@@ -55,53 +56,41 @@ pub fn engine_key(space: Space, key: &[u8], suffix: &[u8]) -> Bytes {
     let zeros = key.iter().filter(|byte| **byte == ESCAPE).count();
     // Allocate exactly: converting spare capacity to `Bytes` costs a second allocation.
     let mut out = Vec::with_capacity(key.len() + zeros + suffix.len() + 3);
-    out.push(space as u8);
-    let mut rest = key;
-    while zeros > 0
-        && let Some(zero) = memchr(ESCAPE, rest)
-    {
-        out.extend_from_slice(&rest[..=zero]);
-        out.push(ESCAPED_ZERO);
-        rest = &rest[zero + 1..];
-    }
-    out.extend_from_slice(rest);
-    out.extend_from_slice(&[ESCAPE, TERMINATOR]);
-    out.extend_from_slice(suffix);
+    write_engine_key(space, key, suffix, |part| out.extend_from_slice(part));
     out.into()
+}
+
+/// Passes the parts of an engine key to `put`.
+fn write_engine_key(space: Space, mut key: &[u8], suffix: &[u8], mut put: impl FnMut(&[u8])) {
+    put(&[space as u8]);
+    if has_escape(key) {
+        while let Some(zero) = memchr(ESCAPE, key) {
+            put(&key[..=zero]);
+            put(&[ESCAPED_ZERO]);
+            key = &key[zero + 1..];
+        }
+    }
+    put(key);
+    put(&[ESCAPE, TERMINATOR]);
+    put(suffix);
 }
 
 /// Overwrites `out` with the engine key of `key` without a suffix.
 pub fn engine_key_into(space: Space, key: &[u8], out: &mut Vec<u8>) {
     out.clear();
-    out.push(space as u8);
-    if has_escape(key) {
-        for byte in key {
-            out.push(*byte);
-            if *byte == ESCAPE {
-                out.push(ESCAPED_ZERO);
-            }
-        }
-    } else {
-        out.extend_from_slice(key);
-    }
-    out.extend_from_slice(&[ESCAPE, TERMINATOR]);
+    write_engine_key(space, key, &[], |part| out.extend_from_slice(part));
 }
 
-/// Calls `read` with the engine key of `suffix` under `key`. Most keys need no allocation.
+/// Calls `read` with the engine key of `suffix` under `key`. Only a long key needs an allocation.
 pub fn with_engine_key<T>(
     space: Space,
     key: &[u8],
     suffix: &[u8],
     read: impl FnOnce(&[u8]) -> T,
 ) -> T {
-    let (mut short, len) = ([0; 64], key.len() + 3);
-    if len > short.len() || !suffix.is_empty() || has_escape(key) {
-        return read(&engine_key(space, key, suffix));
-    }
-    short[0] = space as u8;
-    short[1..len - 2].copy_from_slice(key);
-    short[len - 2..len].copy_from_slice(&[ESCAPE, TERMINATOR]);
-    read(&short[..len])
+    let mut out = SmallVec::<[u8; 128]>::new();
+    write_engine_key(space, key, suffix, |part| out.extend_from_slice(part));
+    read(&out)
 }
 
 /// The length that an engine key has at most, for a user key and a suffix of these lengths.

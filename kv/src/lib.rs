@@ -11,8 +11,7 @@
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
 //!   ([`node_status`]) and offline dumps ([`inspect`]).
 //! - The [`regions`] of the nodes, and the distances between them.
-//! - The injected environment ([`env`](mod@env)), operations that callers share (`rounds`), and the
-//!   wakeup of the apply loop ([`apply_signal`]).
+//! - The injected environment ([`env`](mod@env)), and operations that callers share (`rounds`).
 //! - A Raft group (`raft`), and the [`store`] that runs many and implements the API in [`api`].
 //! - Diagnostics from every node ([`report`]).
 //! - Routing to the leaseholder ([`router`]) and request handling ([`service`]).
@@ -20,9 +19,9 @@
 //! A gateway's `router` sends a write to the leaseholder's `service`, which passes it to the
 //! transaction server. The server begins an evaluation in the `store`, with a valid lease and an
 //! `engine` snapshot, and proposes a batch. The `raft` group commits it once a majority has it in
-//! the `log`. The write is acknowledged as soon as no earlier entry can make it fail
-//! (CORE-5). Its latches block readers until the apply loop has run it through the `range` state
-//! machine into the engine.
+//! the `log`. The store then runs it through the `range` state machine into the engine, which
+//! releases its latches, and acknowledges it. If that must wait, the acknowledgement can come first
+//! (CORE-5).
 
 pub mod ids;
 pub mod keys;
@@ -50,7 +49,6 @@ pub mod rpc;
 pub mod inspect;
 pub mod node_status;
 
-pub mod apply_signal;
 pub mod regions;
 
 pub mod env;

@@ -228,9 +228,15 @@ pub fn store_config(seed: u64) -> StoreConfig {
     if append_batcher.below(2) == 0 {
         config.append_batch_period = Duration::from_millis(append_batcher.between(10, 80));
     }
-    // In half of the seeds, commits are applied late even just after a conflict.
-    if SeedRng::stream(seed, "prompt applies", 0).below(2) == 0 {
-        config.prompt_applies = 0;
+    // In half of the seeds, the apply loop applies every entry, so all certain ones are
+    // acknowledged first.
+    if SeedRng::stream(seed, "small entries", 0).below(2) == 0 {
+        config.small_entry_bytes = 0;
+    }
+    // In a third, commits are gathered at a lower load than in production.
+    let gathering = SeedRng::stream(seed, "commit window", 0);
+    if gathering.below(3) == 0 {
+        config.commit_window = Duration::from_millis(gathering.between(10, 40));
     }
     // In most seeds, ranges quiesce between writes.
     if rng.below(4) > 0 {

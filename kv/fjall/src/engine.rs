@@ -459,6 +459,10 @@ impl Drop for FjallEngine {
 }
 
 impl Engine for FjallEngine {
+    fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
+        (self.pressure.is_behind() || self.may_pause()).then(|| Box::pin(async {}) as _)
+    }
+
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
         batch.check()?;
         self.compactor.check()?;

@@ -185,8 +185,8 @@ pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, EngineEr
 
 /// An ordered, snapshot-readable store with durability points. Shared by all ranges of a node.
 pub trait Engine: Send + Sync {
-    /// Returns a future to await if the engine cannot accept a batch now. A real engine blocks
-    /// instead.
+    /// Returns a future to await first if a batch may have to wait now. A real engine's is ready,
+    /// and its [`Engine::apply`] blocks instead. This call must not block.
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }

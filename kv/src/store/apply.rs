@@ -1,20 +1,22 @@
-//! The apply loop: writes committed entries to the engine, emits events and answers proposers.
+//! Writes committed entries to the engine, emits events and answers proposers.
 //!
-//! It also stages and installs snapshots, interleaving installation batches with entries.
+//! A turn of the consensus loop applies small commits itself ([`dispatch`]). The *apply loop* applies
+//! all other entries. It also stages and installs snapshots, interleaving their batches with entries.
 
+pub(crate) mod dispatch;
 mod snapshots;
 mod subsumed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::FutureExt;
+use futures::future::{Either, OptionFuture, pending, select};
 use raft::eraftpb::Entry;
-use tokio::sync::mpsc;
-use tokio::sync::mpsc::error::TryRecvError;
+use tokio::sync::{Mutex, mpsc};
 
 use crate::api::{RangeEvent, RangeObserver};
 use crate::engine::{Engine, EngineBatch, EngineError, EngineOp};
@@ -63,17 +65,15 @@ pub struct ApplyTask {
     pub bytes: usize,
 }
 
-impl ApplyTask {
-    /// Returns false if the task has only batches whose application may wait.
-    pub(crate) fn is_awaited(&self) -> bool {
-        self.entries.iter().any(|(entry, waiter)| match waiter {
-            Some(waiter) => !waiter.may_defer_apply(),
-            None => !Command::is_batch(&entry.data),
-        })
+impl Work {
+    /// Acknowledges the batches that are certain to apply, because they have to wait (CORE-5).
+    pub fn acknowledge(&mut self) {
+        let Work::Apply(task) = self else { return };
+        task.entries.iter_mut().filter_map(|(_, it)| it.as_mut()).for_each(Waiter::committed);
     }
 }
 
-/// The apply loop's state.
+/// The applied state of a store.
 pub struct Applier {
     pub(crate) env: Env,
     pub(crate) store: StoreId,
@@ -83,9 +83,6 @@ pub struct Applier {
     pub states: BTreeMap<RangeId, RangeState>,
     pub(crate) shared: SharedRef,
     pub(crate) observer: Arc<dyn RangeObserver>,
-    pub(crate) tasks: mpsc::Receiver<Work>,
-    /// Parts of snapshots.
-    pub(crate) stages: mpsc::Receiver<Stage>,
     /// The snapshots being received, until they are installed or discarded.
     pub(crate) staging: BTreeMap<RangeId, Staging>,
     /// The snapshots being installed, with the store's count of losses when each began. The last
@@ -95,6 +92,20 @@ pub struct Applier {
     pub(crate) remains: PendingRemovals,
     /// Subsumed ranges, whose remaining entries are skipped.
     pub(crate) gone: BTreeSet<RangeId>,
+}
+
+/// The applier, which the turns share with the apply loop.
+struct ApplierLock {
+    applier: Mutex<Applier>,
+    /// The work items that the apply loop has been sent and has not finished.
+    unfinished: AtomicUsize,
+}
+
+/// The apply loop's inputs.
+struct Queues {
+    tasks: mpsc::Receiver<Work>,
+    /// Parts of snapshots.
+    stages: mpsc::Receiver<Stage>,
 }
 
 /// The loop's next action.
@@ -129,86 +140,86 @@ struct Done {
     begins_term: bool,
 }
 
-impl Applier {
-    /// Runs until the store fails or the consensus loop ends.
-    pub(crate) async fn run(mut self) {
-        let _stop = StopOnPanic { shared: self.shared.clone(), what: "apply" };
+impl ApplierLock {
+    /// Runs the apply loop until the store fails or the consensus loop ends.
+    async fn run(self: Arc<Self>, mut queues: Queues) {
         let (mut was_work, mut portion_at) = (false, Duration::ZERO);
         loop {
-            let next = self.next(was_work, portion_at).await;
+            let next = self.next(&mut queues, was_work, portion_at).await;
+            let mut applier = self.applier.lock().await;
+            // A failure is recorded before the lock is free, so no turn uses a half-applied state.
+            let stop = StopOnPanic { shared: applier.shared.clone(), what: "apply" };
             if matches!(next, Next::Portion) {
-                portion_at = self.env.clock.monotonic();
+                portion_at = applier.env.clock.monotonic();
             }
             was_work = matches!(next, Next::Work(_));
-            if let Some(backlog) = self.engine.backlog() {
+            if let Some(backlog) = applier.engine.backlog() {
                 backlog.await;
             }
             let done = match next {
-                Next::Work(first) => self.take(first).await,
-                Next::Stage(stage) => self.stage(stage),
-                Next::Portion => self.chunk(),
+                Next::Work(first) => applier.take(first, &mut queues.tasks).await,
+                Next::Stage(stage) => applier.stage(stage).map(|()| 0),
+                Next::Portion => applier.chunk().map(|()| 0),
                 Next::Over => return,
             };
-            if let Err(error) = done {
-                self.shared.fail((&error).into());
-                return;
-            }
-            if self.has_batches() {
-                // Yield during long background work.
-                self.env.tasks.give_way().await;
-            }
+            match done {
+                Ok(count) => self.unfinished.fetch_sub(count, Ordering::Release),
+                Err(error) => return stop.shared.fail((&error).into()),
+            };
+            // Yield during long background work.
+            let pause = applier.has_batches().then(|| applier.env.tasks.give_way());
+            drop(applier);
+            OptionFuture::from(pause).await;
         }
     }
 
     /// Picks the next action. Entries and snapshot work alternate, so that neither starves.
-    async fn next(&mut self, was_work: bool, portion_at: Duration) -> Next {
-        if was_work {
-            if let Ok(stage) = self.stages.try_recv() {
-                return Next::Stage(stage);
-            }
-            if self.is_portion_due(portion_at) {
-                return Next::Portion;
-            }
-        }
+    async fn next(&self, queues: &mut Queues, was_work: bool, portion_at: Duration) -> Next {
+        let Queues { tasks, stages } = queues;
         loop {
-            match self.tasks.try_recv() {
-                Ok(work) => return Next::Work(work),
-                // The consensus loop has ended.
-                Err(TryRecvError::Disconnected) => return Next::Over,
-                Err(TryRecvError::Empty) if self.is_portion_due(portion_at) => {
-                    return self.stages.try_recv().map_or(Next::Portion, Next::Stage);
+            let applier = self.applier.lock().await;
+            let is_portion_due = applier.is_portion_due(portion_at);
+            if was_work || is_portion_due && tasks.is_empty() && !tasks.is_closed() {
+                match stages.try_recv() {
+                    Ok(stage) => return Next::Stage(stage),
+                    Err(_) if is_portion_due => return Next::Portion,
+                    Err(_) => {}
                 }
-                Err(TryRecvError::Empty) => {}
             }
-            // Queuing work does not wake this loop (`store::apply_queue`).
-            let is_timed = self.has_batches() || self.staging.values().any(Staging::is_large);
-            let (clock, signal) = (&self.env.clock, &self.shared.apply_signal);
-            let woken = async move {
-                if is_timed {
-                    clock.timeout(POLL, signal.woken()).await;
-                } else {
-                    signal.woken().await;
+            let is_timed = applier.has_batches() || applier.staging.values().any(Staging::is_large);
+            let poll = if is_timed { applier.env.clock.sleep(POLL) } else { pending().boxed() };
+            drop(applier);
+            let (work, stage) = (pin!(tasks.recv()), pin!(stages.recv()));
+            match select(select(work, stage), poll).await {
+                // A queue closes when the consensus loop ends, or all handles are dropped.
+                Either::Left((Either::Left((work, _)), _)) => {
+                    return work.map_or(Next::Over, Next::Work);
                 }
-            };
-            match select(pin!(woken), pin!(self.stages.recv())).await {
-                Either::Left(_) => {}
-                Either::Right((Some(stage), _)) => return Next::Stage(stage),
-                // All handles were dropped.
-                Either::Right((None, _)) => return Next::Over,
+                Either::Left((Either::Right((stage, _)), _)) => {
+                    return stage.map_or(Next::Over, Next::Stage);
+                }
+                Either::Right(_) => {}
             }
         }
     }
+}
 
-    /// Processes queued work, combining entries into one engine batch.
-    async fn take(&mut self, first: Work) -> Result<(), EngineError> {
+impl Applier {
+    /// Processes queued work, combining entries into one engine batch. Returns the number of items.
+    async fn take(
+        &mut self,
+        first: Work,
+        queue: &mut mpsc::Receiver<Work>,
+    ) -> Result<usize, EngineError> {
         let mut next = Some(first);
         let (mut tasks, mut bytes) = (Vec::new(), 0);
         while let Some(Work::Apply(task)) = next {
             bytes += task.bytes;
             tasks.push(task);
             let is_full = tasks.len() >= TASKS_PER_BATCH_MAX || bytes >= BYTES_PER_BATCH_MAX;
-            next = if is_full { None } else { self.tasks.try_recv().ok() };
+            next = if is_full { None } else { queue.try_recv().ok() };
         }
+        let count = tasks.len() + usize::from(next.is_some());
         if !tasks.is_empty() {
             let mut done = self.apply(tasks)?;
             self.env.preemption().await;
@@ -220,21 +231,21 @@ impl Applier {
             }
             self.publish(done);
         }
-        match next {
-            Some(order) => self.work(order),
-            None => Ok(()),
-        }
+        next.map_or(Ok(()), |order| self.work(order)).map(|()| count)
+    }
+
+    /// Applies tasks in one engine batch, and answers their proposers.
+    fn apply_now(&mut self, tasks: Vec<ApplyTask>) -> Result<(), EngineError> {
+        let done = self.apply(tasks)?;
+        done.iter().for_each(|task| self.deliver_events(task));
+        self.publish(done);
+        Ok(())
     }
 
     /// Executes one work item.
     pub fn work(&mut self, work: Work) -> Result<(), EngineError> {
         match work {
-            Work::Apply(task) => {
-                let done = self.apply(vec![task])?;
-                done.iter().for_each(|task| self.deliver_events(task));
-                self.publish(done);
-                Ok(())
-            }
+            Work::Apply(task) => self.apply_now(vec![task]),
             Work::Install(staged) => self.install(*staged),
             Work::Discard(range) => self.discard(range),
             Work::Forget(range) => install::forget(&*self.engine, range),
@@ -319,9 +330,9 @@ impl Applier {
             if let Some(waiter) = waiter {
                 let result = match &outcome {
                     Ok(effects) => ProposalResult::Applied(effects.value),
-                    Err(rejection) if waiter.was_acknowledged() => {
-                        // Early acknowledgement guarantees success (CORE-5), and other logs have
-                        // the entry.
+                    Err(rejection) if waiter.is_certain => {
+                        // Its proposer or its dependents may have relied on its success (CORE-5),
+                        // and other logs have the entry.
                         let what = format!("{range} rejected an acknowledged write: {rejection:?}");
                         return Err(EngineError::Corrupt(what));
                     }

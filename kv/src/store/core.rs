@@ -19,9 +19,9 @@
 //!
 //! Acknowledgements:
 //!
-//! - CORE-5. As in CockroachDB, a batch is acknowledged at commit if it cannot fail to apply: all
-//!   unapplied entries before it are batches under the same lease. All other proposals are
-//!   acknowledged when applied ([`certain`]).
+//! - CORE-5. As in CockroachDB, a batch may be acknowledged before it is applied if it cannot fail
+//!   to apply: all unapplied entries before it are batches under the same lease ([`certain`]). That
+//!   happens only if its application has to wait, and in the order of the log.
 //!
 //! See also [`uninitialised`] replicas, [`snapshots`], membership ([`members`]) and quiescence
 //! ([`quiesce`]), the [`refill`] of damaged replicas, and [`full_followers`].
@@ -121,9 +121,10 @@ pub struct Effects {
     pub after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
     /// Work for the apply loop.
     pub apply: Vec<Work>,
-    /// The core has work to do during the write: followers may commit its entries, or more
-    /// dependent batches may follow.
-    pub(crate) needs_writer: bool,
+    /// Followers may commit the write's entries while it runs.
+    pub(crate) has_followers: bool,
+    /// Dependent batches may follow while it runs.
+    pub(crate) has_dependents: bool,
     /// A log is removed or reset, so this write must complete alone before anything else runs. Then
     /// call [`Core::logs_are_reset`] and dispatch the non-entry work in `apply`.
     pub is_alone: bool,
@@ -786,9 +787,7 @@ impl Core {
                 // (STORE-SNAPSHOT-8).
                 continue;
             }
-            // Acknowledge at commit, even before the local write is durable (CORE-5).
-            replica.group.newly_committed().for_each(Waiter::committed);
-            let mut write = None;
+            let (mut write, first_task) = (None, effects.apply.len());
             // A replica that awaits a refill applies nothing, so that it does not overtake the
             // snapshot.
             let is_held = self.refills.holds(range);
@@ -830,10 +829,10 @@ impl Core {
                     && !(turn.write.entries.is_empty() && self.env.mutation(Mutant::VotesUnsynced));
                 let persisting = |turn| Persisting { range, group: replica.number, turn };
                 effects.persisting.extend(turn.number.map(persisting));
-                effects.needs_writer |= !turn.write.entries.is_empty()
-                    && replica.group.is_leader()
-                    && (std::mem::take(&mut replica.has_dependents)
-                        || replica.group.has_followers());
+                if !turn.write.entries.is_empty() && replica.group.is_leader() {
+                    effects.has_followers |= replica.group.has_followers();
+                    effects.has_dependents |= std::mem::take(&mut replica.has_dependents);
+                }
                 is_turn = true;
                 if !turn.write.entries.is_empty() || turn.write.hard_state.is_some() {
                     write = Some(turn.write);
@@ -857,6 +856,7 @@ impl Core {
                     self.waiting.insert(range);
                 }
             }
+            replica.acknowledge_waiting(&mut effects.apply[first_task..]);
             if std::mem::take(&mut replica.commit_to_log) {
                 let write = write.get_or_insert_default();
                 write.hard_state = Some(replica.group.hard_state());
@@ -934,14 +934,13 @@ impl Core {
 /// Builds an apply task and charges it to the apply budget.
 fn apply_task(
     range: RangeId,
-    mut entries: Vec<(Entry, Option<Waiter>)>,
+    entries: Vec<(Entry, Option<Waiter>)>,
     replica: &mut Replica,
     applying: &mut Applying,
 ) -> Option<Work> {
     if entries.is_empty() {
         return None;
     }
-    entries.iter_mut().filter_map(|(_, waiter)| waiter.as_mut()).for_each(Waiter::committed);
     let bytes = entries.iter().map(|(entry, _)| bytes_of(entry)).sum();
     replica.applying += bytes;
     applying.add(bytes);

@@ -1,33 +1,20 @@
-//! Executes the core's effects in order, on the consensus loop or inline on a caller's thread.
+//! Runs the store's turns: executes the core's effects in order.
 //!
 //! ```text
-//!  one client   proposes ─▶ runs the turn inline: log, fsync, commit ─▶ continues
-//!  many         propose ─▶ the loop wakes ─▶ one turn, one fsync for all ─▶ they wake
+//!  one client   proposes ─▶ runs the turn itself: log, sync, commit, apply ─▶ continues
+//!  many         propose ─▶ the loop wakes ─▶ one append, sync and engine batch for all ─▶ they wake
 //! ```
 //!
-//! Under light load, thread wakeups are a write's main cost besides fsync. A caller that delivers a
-//! proposal, message or completed write therefore runs the next turn itself if the [`DriverLock`]
-//! lock is free.
-//!
-//! - STORE-DRIVER-1. Turns run one at a time, under the lock.
-//! - STORE-DRIVER-2. Only the loop awaits while holding the lock. Other callers leave unfinished
-//!   work in the [`Driver`] as [`DeferredEffects`] and wake the loop, which completes it first.
-//! - STORE-DRIVER-3. The loop handles inputs that arrive while the lock is held.
-//! - STORE-DRIVER-4. The loop runs all turns if recent ones had more than [`CROWD`] inputs, so that
-//!   they share fsyncs. It also does so after an fsync slower than [`BRIEF`], so that session
-//!   threads do not block on the disk.
-//! - STORE-DRIVER-5. Entries that nobody awaits share a wakeup of the apply loop
-//!   ([`super::apply_queue`]).
-//! - STORE-DRIVER-6. When many proposals are pending, a proposer yields before waking the loop, so
-//!   that other ready tasks' proposals share its turn, messages and fsync. With no ready tasks,
-//!   this adds no delay.
-//! - STORE-DRIVER-7. A commit on several ranges makes its proposals from one task, where inline
-//!   turns would sync them one after another. They yield as in STORE-DRIVER-6, and the first to
-//!   resume runs one turn for all. A background proposal waits up to [`BACKGROUND_DELAY`] for
-//!   another proposal's turn.
-//! - STORE-DRIVER-8. A message or a completed write gets an inline turn in a crowd too, because its
-//!   commits gain nothing by waiting. That turn leaves its write to the log writer, which shares
-//!   the fsyncs.
+//! - STORE-DRIVER-1. Turns run one at a time, under the [`DriverLock`]. The consensus loop handles
+//!   inputs that arrive while another thread holds it.
+//! - STORE-DRIVER-2. Only the loop awaits while holding the lock. Another thread leaves unfinished
+//!   work in the [`Driver`] as [`DeferredEffects`] and wakes the loop, which completes it first.
+//! - STORE-DRIVER-3. A thread that brings a message, a completed write or one of few proposals runs
+//!   the turn itself, which saves a thread switch. After a sync slower than [`BRIEF`] it does not, so
+//!   that it will not block on the disk.
+//! - STORE-DRIVER-4. Other proposals share a turn. They wait in a window ([`super::gathering`]), or
+//!   else until their thread has run its other ready tasks. Background work waits for a few
+//!   milliseconds.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -44,24 +31,19 @@ use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::log::{LogBatch, LogError, RaftLog};
 use crate::mutant::Mutant;
+use crate::range::command::CommandKind;
 use crate::rpc::{MAX_MESSAGE_BYTES, RaftMessage};
 use crate::store::append_batching::AppendBatcher;
 use crate::store::apply::Work;
-use crate::store::apply_queue::ApplyQueue;
+use crate::store::apply::dispatch::Dispatcher;
 use crate::store::core::{Core, Effects, Input};
 use crate::store::shared::{Shared, SharedRef, StopOnPanic};
 use crate::store::writer::{Write, Writes, bytes_in};
 
 /// Inputs taken in before the log is written.
 const INPUTS_PER_TURN_MAX: usize = 1_024;
-/// A turn with more inputs than this counts as busy.
-pub(super) const CROWD: usize = 3;
-/// Consecutive non-busy turns after which callers run turns inline.
-const CALM_TURNS: u32 = 8;
 /// Longest fsync acceptable on a session thread.
 const BRIEF: Duration = Duration::from_millis(1);
-/// How long a background proposal waits before it starts a turn (STORE-DRIVER-7).
-pub(super) const BACKGROUND_DELAY: Duration = Duration::from_millis(3);
 
 /// The state needed to run turns.
 pub(crate) struct Driver {
@@ -71,18 +53,16 @@ pub(crate) struct Driver {
     writes: Writes,
     shared: SharedRef,
     inputs: mpsc::Receiver<Input>,
-    apply: ApplyQueue,
+    /// Inputs that have left the queue. Between turns, the batches that wait in a window.
+    taken: Vec<Input>,
+    apply: Dispatcher,
     append_batcher: AppendBatcher,
     /// When the loop wakes to send the appends buffered in `append_batcher`.
     alarm: Option<Duration>,
     /// The rest of a turn.
     due: Option<DeferredEffects>,
-    /// Consecutive non-busy turns.
-    calm: u32,
     /// The last fsync here was a brief one.
     is_brief: bool,
-    /// The current turns run inline in a crowd (STORE-DRIVER-8).
-    is_relaying: bool,
 }
 
 /// The remainder of a turn after its messages and entries are dispatched.
@@ -107,15 +87,12 @@ impl DriverLock {
         (log, writes): (Arc<dyn RaftLog>, Writes),
         shared: SharedRef,
         inputs: mpsc::Receiver<Input>,
-        apply: mpsc::Sender<Work>,
+        apply: Dispatcher,
     ) -> Self {
         DriverLock(Mutex::new(Driver {
             append_batcher: AppendBatcher::new(core.config().append_batch_period),
-            apply: ApplyQueue::new(
-                apply,
-                shared.apply_signal.clone(),
-                core.config().prompt_applies,
-            ),
+            taken: Vec::new(),
+            apply,
             alarm: None,
             env,
             core,
@@ -124,9 +101,7 @@ impl DriverLock {
             shared,
             inputs,
             due: None,
-            calm: 0,
             is_brief: true,
-            is_relaying: false,
         }))
     }
 
@@ -136,13 +111,12 @@ impl DriverLock {
         let mut next_tick = env.clock.monotonic() + tick;
         let mut timer = env.clock.pace(tick);
         let mut alarm = pending().boxed();
+        let window = self.0.lock().await.core.config().commit_window;
+        let cores = env.tasks.pacer().map_or(1, |pacer| pacer.cores());
         loop {
             let notice = pin!(shared.wake.notified());
             let notice = select(&mut alarm, notice);
-            let (has_rung, has_alarmed) = match select(notice, &mut timer).await {
-                Either::Left((notice, _)) => (false, matches!(notice, Either::Left(_))),
-                Either::Right(_) => (true, false),
-            };
+            let has_rung = matches!(select(notice, &mut timer).await, Either::Right(_));
             let mut driver = self.0.lock().await;
             let now = env.clock.monotonic();
             // Under constant load, `select` never polls the timer.
@@ -151,15 +125,15 @@ impl DriverLock {
                 // A stall counts as one tick: a node that slept must listen before it campaigns.
                 next_tick = now + tick;
                 timer = env.clock.pace(tick);
+                shared.gathering.tick(now, window, cores);
             }
-            match driver.run_turns(is_tick).await {
+            let gathers = !shared.gathering.advance(now, window);
+            match driver.run_turns(is_tick, gathers).await {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => return shared.fail((&error).into()),
             }
-            if has_alarmed || driver.needs_alarm() {
-                alarm = driver.send_overdue();
-            }
+            alarm = driver.send_overdue();
         }
     }
 
@@ -170,31 +144,16 @@ impl DriverLock {
         }
     }
 
-    /// Like [`Self::offer_turn`], after a message or a completed write (STORE-DRIVER-8).
-    pub(crate) fn offer_relay(driver_lock: Option<&Weak<DriverLock>>, shared: &Shared) {
-        if !driver_lock.and_then(Weak::upgrade).is_some_and(|lock| lock.run_inline(true)) {
-            shared.wake.notify_one();
-        }
-    }
-
-    /// Tries to run a turn inline (STORE-DRIVER-2 to STORE-DRIVER-4). Returns false if the loop
-    /// must be woken.
+    /// Tries to run a turn inline (STORE-DRIVER-3). Returns false if the loop must be woken.
     pub fn take_turn(&self) -> bool {
-        self.run_inline(false)
-    }
-
-    fn run_inline(&self, may_relay: bool) -> bool {
         let Ok(mut driver) = self.0.try_lock() else { return false };
-        let is_crowded = driver.calm < CALM_TURNS || driver.inputs.len() > CROWD;
-        if !driver.is_ready() || is_crowded && !may_relay {
+        if !driver.is_ready() {
             return false;
         }
-        driver.is_relaying = is_crowded;
         let shared = driver.shared.clone();
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
-        let outcome = driver.run_turns(false).now_or_never();
-        driver.is_relaying = false;
-        match outcome {
+        let gathers = shared.gathering.deadline().is_some();
+        match driver.run_turns(false, gathers).now_or_never() {
             Some(Ok(goes_on)) => goes_on && !driver.needs_alarm(),
             Some(Err(error)) => {
                 shared.fail((&error).into());
@@ -216,7 +175,7 @@ impl Driver {
         self.append_batcher.due().is_some_and(|due| self.alarm.is_none_or(|alarm| due < alarm))
     }
 
-    /// Sends overdue appends and returns a timer for the next deadline.
+    /// Sends overdue appends and returns a timer for the next ones or the window (GATHERING-1).
     fn send_overdue(&mut self) -> BoxFuture<'static, ()> {
         let now = self.env.clock.monotonic();
         let is_committed = |range: RangeId, index: u64| self.core.is_committed(range, index);
@@ -224,12 +183,13 @@ impl Driver {
             self.env.transport.send_raft(node, messages);
         }
         self.alarm = self.append_batcher.next_check(now);
-        self.alarm.map_or_else(|| pending().boxed(), |due| self.env.clock.sleep(due - now))
+        let due = self.alarm.into_iter().chain(self.shared.gathering.deadline()).min();
+        due.map_or_else(|| pending().boxed(), |due| self.env.clock.sleep(due.saturating_sub(now)))
     }
 
-    /// Consumes inputs and runs turns. Returns false if the store has stopped. Cancel-safe
-    /// (STORE-DRIVER-2).
-    async fn run_turns(&mut self, is_tick: bool) -> Result<bool, LogError> {
+    /// Consumes inputs and runs turns. With `gathers`, batches go on waiting. Returns false if the
+    /// store has stopped. Cancel-safe (STORE-DRIVER-2).
+    async fn run_turns(&mut self, is_tick: bool, gathers: bool) -> Result<bool, LogError> {
         if self.shared.failure.get().is_some() {
             return Ok(false);
         }
@@ -240,27 +200,27 @@ impl Driver {
             return Ok(false);
         }
         self.finish().await?;
-        let mut inputs = Vec::new();
-        let is_over = loop {
+        while self.taken.len() < INPUTS_PER_TURN_MAX {
             match self.inputs.try_recv() {
-                Ok(input) => inputs.push(input),
-                Err(gone) => break gone == TryRecvError::Disconnected && inputs.is_empty(),
+                Ok(input) => self.taken.push(input),
+                Err(TryRecvError::Disconnected) if self.taken.is_empty() => return Ok(false),
+                Err(_) => break,
             }
-            if inputs.len() == INPUTS_PER_TURN_MAX {
-                self.shared.wake.notify_one();
-                break false;
-            }
-        };
-        if is_over {
-            return Ok(false);
         }
-        self.calm = if inputs.len() > CROWD { 0 } else { self.calm.saturating_add(1) };
+        let is_full = self.taken.len() == INPUTS_PER_TURN_MAX;
+        if is_full {
+            self.shared.wake.notify_one();
+        }
         // Read these after the inputs, whose senders may already have observed them.
         while let Some(written) = self.writes.try_next() {
             self.core.persisted(written.persisting);
         }
         self.core.notices()?;
-        for input in inputs {
+        // Any other command ends the wait, and keeps its place behind the earlier batches.
+        let is_message = |input: &Input| matches!(input, Input::Raft(..));
+        let gathers =
+            gathers && !is_full && self.taken.iter().all(|it| is_message(it) || is_batch(it));
+        for input in self.taken.extract_if(.., |input| !gathers || is_message(input)) {
             self.core.step(self.env.clock.now(), input)?;
         }
         if is_tick {
@@ -309,7 +269,8 @@ impl Driver {
             log: Some(effects.log),
             write,
             is_alone: effects.is_alone || !orders.is_empty(),
-            needs_writer: effects.needs_writer,
+            needs_writer: effects.has_followers
+                || effects.has_dependents && self.shared.gathering.deadline().is_none(),
             orders,
         });
         Ok(())
@@ -328,7 +289,7 @@ impl Driver {
                 return self.written();
             }
             self.log.append(log)?;
-            if !due.is_alone && (due.needs_writer || self.is_relaying || self.writes.is_busy()) {
+            if !due.is_alone && (due.needs_writer || self.writes.is_busy()) {
                 let due = self.due.take().expect("it was just there");
                 return self.writes.begin(due.write);
             }
@@ -368,6 +329,13 @@ impl Driver {
             self.core.persisted(written.persisting);
         }
         Ok(())
+    }
+}
+
+fn is_batch(input: &Input) -> bool {
+    match input {
+        Input::Propose(proposal) => matches!(proposal.command.kind, Some(CommandKind::Batch(_))),
+        _ => matches!(input, Input::ProposeJointly(_)),
     }
 }
 

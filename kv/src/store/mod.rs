@@ -1,21 +1,20 @@
 //! A node's store: its replicas and the loops that run them.
 //!
 //! ```text
-//!  messages, proposals, ticks       committed entries        results, events
-//!  ───────────────▶ consensus loop ──────────────▶ apply loop ──────────▶ waiters, observer
-//!                    │  ▲ completed writes           │ one engine batch   (shared: leaders,
-//!                    ▼  │                            ▼ per task            leases, bounds)
-//!                   writer ─▶ Raft log:            engine ◀── sync loop: durable indexes
-//!                             group fsync
+//!  messages, proposals, ticks ─▶ turn ─▶ messages
+//!                                 ├─▶ Raft log ─▶ one sync for all groups, here or by the writer
+//!                                 ├─▶ small commits ─────────────────▶ engine ─▶ proposers
+//!                                 └─▶ other entries ─▶ apply loop ─▶ engine ─▶ observer, proposers
 //! ```
 //!
 //! - The [`core`] is sans-I/O: it turns inputs and time into effects.
-//! - The *consensus loop* ([`driver`]) executes effects; under light load, callers do so inline. It
-//!   never waits for the engine: excess entries stay in the log ([`backpressure`]). A leader does
-//!   not wait for its own log either ([`writer`]). Appends that the quorum does not need are
-//!   batched ([`append_batching`]).
-//! - The *apply loop* ([`apply`]) owns the range states and the engine. Entries that nobody awaits
-//!   share its wakeups ([`apply_queue`]).
+//! - The *consensus loop* ([`driver`]) executes effects; a thread that brings an input may do so
+//!   itself. The commits of a crowd share a turn ([`gathering`]). A turn does not wait for an engine
+//!   that is behind: excess entries stay in the log ([`backpressure`]). A leader does not wait for
+//!   its own log either ([`writer`]). Appends that the quorum does not need are batched
+//!   ([`append_batching`]).
+//! - A turn applies small commits to the engine. The *apply loop* ([`apply`]) applies large entries,
+//!   changes of ranges, followers' batches and snapshots.
 //! - The *sync loop* ([`sync`]) syncs the engine periodically and reports durable indexes to the
 //!   log.
 //! - Leases are transferred when draining ([`lease_transfer`]) or to follow the workload
@@ -52,7 +51,6 @@
 mod accepted_loss;
 mod append_batching;
 pub(crate) mod apply;
-mod apply_queue;
 mod backpressure;
 mod clock_bound;
 mod closed_record;
@@ -65,6 +63,7 @@ mod disk_reserve;
 pub(crate) mod driver;
 mod fail_stop;
 mod follow_workload;
+mod gathering;
 mod handle;
 pub(crate) mod horizon;
 mod install_note;
@@ -126,6 +125,7 @@ pub use tuner::Tuner;
 /// The parts of a store, for tests that replace its loops.
 #[doc(hidden)]
 pub mod internals {
+    pub use crate::store::apply::dispatch::Dispatcher;
     pub use crate::store::apply::{Applier, ApplyTask, Work};
     pub use crate::store::closed_ts::ClosedTsSender;
     pub use crate::store::core::{Core, Effects, Input};
@@ -163,9 +163,11 @@ pub struct StoreConfig {
     /// The base period for which a busy leader batches appends to followers that the quorum does not
     /// need. Zero disables it.
     pub append_batch_period: Duration,
-    /// The most commits that are applied at once after requests have met latches. Later ones
-    /// are applied in groups.
-    pub prompt_applies: usize,
+    /// The longest that a commit of a crowd waits for others to share its turn.
+    pub commit_window: Duration,
+    /// The largest entry that a turn applies itself. The apply loop applies a larger one while its
+    /// client goes on.
+    pub small_entry_bytes: usize,
     /// Pause between two engine syncs.
     pub sync_interval: Duration,
     /// Log length above which the leader truncates.
@@ -216,7 +218,8 @@ impl StoreConfig {
             quiesce_after: Duration::from_secs(1),
             closed_lag: Duration::from_secs(3),
             append_batch_period: Duration::from_millis(8),
-            prompt_applies: 256,
+            commit_window: Duration::from_millis(2),
+            small_entry_bytes: 8 << 10,
             sync_interval: Duration::from_millis(500),
             log_entries_max: 4_096,
             log_bytes_max: 16 << 20,

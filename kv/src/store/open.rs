@@ -16,7 +16,7 @@ use crate::range::bootstrap::{self, IdentError, StoreIdent};
 use crate::range::lease::Holder;
 use crate::range::state::RangeState;
 use crate::store::apply::Applier;
-use crate::store::backpressure::{APPLY_TASKS_MAX, ORDERS_MAX};
+use crate::store::apply::dispatch::Dispatcher;
 use crate::store::clock_bound::{ClockBehind, ClockBound, has_had_peer};
 use crate::store::closed_ts::closed_ts_loop;
 use crate::store::core::{Core, Input};
@@ -93,7 +93,8 @@ pub struct Store {
     handle: StoreHandle,
     holder: Holder,
     ident: StoreIdent,
-    stages: mpsc::Receiver<Stage>,
+    /// The apply loop's queue of snapshot parts.
+    pub stages: mpsc::Receiver<Stage>,
     clock_bound: ClockBound,
     scrubber: Scrubber,
 }
@@ -241,38 +242,30 @@ impl Store {
         self.engine.clone()
     }
 
-    /// Returns the core and applier without starting their loops.
-    pub fn into_parts(
-        self,
-        observer: Arc<dyn RangeObserver>,
-        tasks: mpsc::Receiver<super::apply::Work>,
-    ) -> (Core, Applier, mpsc::Receiver<Input>) {
+    /// Moves the applied state into an applier, which reports to `observer`. Call this once.
+    pub fn take_applier(&mut self, observer: Arc<dyn RangeObserver>) -> Applier {
         let shared = self.handle.shared();
-        let _ = shared.observed_by.set(Arc::downgrade(&observer));
-        let applier = Applier {
-            env: self.env,
+        let is_first = shared.observed_by.set(Arc::downgrade(&observer)).is_ok();
+        debug_assert!(is_first, "a store has one applier");
+        Applier {
+            env: self.env.clone(),
             store: self.ident.store(),
             holder: self.holder,
-            engine: self.engine,
-            states: self.states,
+            engine: self.engine.clone(),
+            states: std::mem::take(&mut self.states),
             shared,
             observer,
-            tasks,
-            stages: self.stages,
             staging: BTreeMap::new(),
             installing: Vec::new(),
-            remains: self.remains,
+            remains: std::mem::take(&mut self.remains),
             gone: BTreeSet::new(),
-        };
-        (self.core, applier, self.inputs)
+        }
     }
 
     /// Starts the loops. `observer` receives lease and split events from here on.
-    pub fn start(self, observer: Arc<dyn RangeObserver>) {
-        let shared = self.handle.shared();
-        // A store is started once.
-        let _ = shared.observed_by.set(Arc::downgrade(&observer));
-        let (apply, tasks) = mpsc::channel(APPLY_TASKS_MAX + ORDERS_MAX);
+    pub fn start(mut self, observer: Arc<dyn RangeObserver>) {
+        let (shared, applier) = (self.handle.shared(), self.take_applier(observer));
+        let (apply, apply_loop) = Dispatcher::new(applier, self.stages, &self.config);
         let (writes, writer) = writer(self.env.clone(), self.log.clone(), shared.clone());
         let purge = purge_loop(self.env.clone(), self.log.clone(), shared.clone());
         let log = (self.log, writes);
@@ -281,23 +274,8 @@ impl Store {
         let driver_lock = Arc::new(driver_lock);
         let _ = self.handle.driver_lock.set(Arc::downgrade(&driver_lock));
         let (beside, shared_ref) = (Arc::downgrade(&driver_lock), shared.clone());
-        let writer = writer.run(move || DriverLock::offer_relay(Some(&beside), &shared_ref));
+        let writer = writer.run(move || DriverLock::offer_turn(Some(&beside), &shared_ref));
         let consensus = driver_lock.run(self.env.clone(), shared.clone(), self.config.tick);
-        let applier = Applier {
-            env: self.env.clone(),
-            store: self.ident.store(),
-            holder: self.holder,
-            engine: self.engine.clone(),
-            states: self.states,
-            shared: shared.clone(),
-            observer,
-            tasks,
-            stages: self.stages,
-            staging: BTreeMap::new(),
-            installing: Vec::new(),
-            remains: self.remains,
-            gone: BTreeSet::new(),
-        };
         let (env, engine) = (self.env.clone(), self.engine.clone());
         let send = send_loop(env, engine, shared.clone(), self.config.clone());
         self.env.tasks.spawn("snapshots", Box::pin(send));
@@ -326,7 +304,7 @@ impl Store {
         );
         self.env.tasks.spawn_blocking_loop("consensus", Box::pin(consensus));
         self.env.tasks.spawn_blocking_loop("log", Box::pin(writer));
-        self.env.tasks.spawn_blocking_loop("apply", Box::pin(applier.run()));
+        self.env.tasks.spawn_blocking_loop("apply", Box::pin(apply_loop));
         self.env.tasks.spawn_blocking_loop("sync", Box::pin(sync));
         self.env.tasks.spawn_blocking_loop("reclaim", Box::pin(reclaim));
         self.env.tasks.spawn_blocking_loop("purge", Box::pin(purge));

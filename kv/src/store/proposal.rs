@@ -5,7 +5,7 @@ use tokio::sync::oneshot;
 
 use crate::api::{ProposalCallbacks, ProposalOutcome};
 use crate::ids::RangeId;
-use crate::range::command::Command;
+use crate::range::command::{Command, CommandKind};
 use crate::range::rejection::Rejection;
 use crate::range::tracker::Slot;
 use crate::store::backpressure::Reservation;
@@ -59,10 +59,11 @@ impl Waiter {
         self.callbacks.as_ref().is_some_and(|callbacks| callbacks.has_successors())
     }
 
-    /// Returns true if the proposal is acknowledged, and only latches await its application.
-    pub(crate) fn may_defer_apply(&self) -> bool {
-        self.was_acknowledged()
-            && self.callbacks.as_ref().is_some_and(|callbacks| callbacks.may_defer_apply())
+    /// Returns the bytes that the proposal copies, if it is a short batch of single keys.
+    pub(crate) fn copied_bytes(&self) -> Option<usize> {
+        let Some(CommandKind::Batch(batch)) = &self.command.as_ref()?.kind else { return None };
+        let copies = batch.ops.iter().filter_map(|op| op.copied);
+        batch.bulk.is_none().then(|| copies.map(|copy| copy.len as usize).sum())
     }
 
     /// Acknowledges the proposal at commit if it is certain to apply.
@@ -76,11 +77,6 @@ impl Waiter {
             // The proposer may have stopped waiting.
             let _ = answer.send(ProposalResult::Applied(0));
         }
-    }
-
-    /// Returns true if success was already acknowledged.
-    pub(crate) fn was_acknowledged(&self) -> bool {
-        self.answer.is_none()
     }
 
     /// Delivers the final outcome.

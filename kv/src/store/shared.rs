@@ -33,7 +33,6 @@ use self::store_liveness::StoreLiveness;
 use self::topology::Topology;
 use self::views::Views;
 use crate::api::RangeObserver;
-use crate::apply_signal::ApplySignal;
 use crate::engine::EngineError;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId, ReplicaId};
@@ -45,6 +44,7 @@ use crate::range::directory::Directory;
 use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::state::RangeState;
 use crate::store::backpressure::Credits;
+use crate::store::gathering::Gathering;
 use crate::sync::{Mutex, ShardedLock};
 use crate::tuning::Overrides;
 
@@ -88,7 +88,7 @@ pub struct Shared {
     pub(crate) installed: AtomicU64,
     /// Wakes the consensus loop.
     pub wake: Notify,
-    pub(crate) apply_signal: Arc<ApplySignal>,
+    pub(super) gathering: Gathering,
     /// The core awaits apply budget. Otherwise apply notices need not wake it.
     awaits_room: AtomicBool,
     /// The dominant remote requester of each range.
@@ -358,8 +358,15 @@ impl Shared {
         &self,
         leaders: impl Iterator<Item = (RangeId, Option<ReplicaId>)>,
     ) {
-        let mut table = self.table_mut();
-        leaders.for_each(|(range, leader)| table.publish_leader(range, leader));
+        // Most turns change no leader, and a write locks every shard of the table.
+        let table = self.table();
+        let is_new = |(range, leader): &_| table.get(*range).is_some_and(|it| it.leader != *leader);
+        let changed: Vec<_> = leaders.filter(is_new).collect();
+        drop(table);
+        if !changed.is_empty() {
+            let mut table = self.table_mut();
+            changed.into_iter().for_each(|(range, leader)| table.publish_leader(range, leader));
+        }
     }
 
     pub(crate) fn views(&self) -> MutexGuard<'_, Views> {

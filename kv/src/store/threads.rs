@@ -7,7 +7,6 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use raft::eraftpb::Entry;
-use tokio::sync::mpsc;
 
 use crate::api::{Access, LeaseTransferState, RangeEvent, RangeObserver, Ranges};
 use crate::ids::RangeId;
@@ -19,8 +18,9 @@ use crate::range::lease::Lease;
 use crate::range::merge::MergeSource;
 use crate::sim::disk::SimDisk;
 use crate::sim::store::{batch, store, store_with};
-use crate::store::StoreHandle;
+use crate::store::apply::dispatch::Dispatcher;
 use crate::store::apply::{ApplyTask, Work};
+use crate::store::{StoreConfig, StoreHandle};
 use crate::sync::{Mutex, explore};
 
 const SCHEDULES: usize = 100;
@@ -66,16 +66,16 @@ fn work(range: RangeId, index: u64, kind: CommandKind) -> Work {
 /// Applies the commands in one pass, each as a task of its own, while another thread reads [`KEY`].
 fn race(range: RangeId, commands: fn(&StoreHandle) -> Vec<CommandKind>) {
     explore(SCHEDULES, move || {
-        let (store, observer) = (store().0, Arc::new(Observer::default()));
+        let (mut store, observer) = (store().0, Arc::new(Observer::default()));
         let handle = store.handle();
-        let (queue, tasks) = mpsc::channel(8);
+        let applier = store.take_applier(observer.clone());
+        let (mut queue, apply_loop) =
+            Dispatcher::new(applier, store.stages, &StoreConfig::recommended());
         let first = handle.shared.published(range).unwrap().applied_index + 1;
-        for (index, kind) in (first..).zip(commands(&handle)) {
-            assert!(queue.try_send(work(range, index, kind)).is_ok());
-        }
+        let tasks = (first..).zip(commands(&handle)).map(|(index, kind)| work(range, index, kind));
+        queue.send(tasks.collect());
         drop(queue);
-        let (_core, applier, _inputs) = store.into_parts(observer.clone(), tasks);
-        let applying = shuttle::thread::spawn(|| applier.run().now_or_never().unwrap());
+        let applying = shuttle::thread::spawn(|| apply_loop.now_or_never().unwrap());
         let read = || {
             let eval = handle.begin_here(&Access::read((KEY, b"l"), handle.clock().now()));
             (eval.map(|eval| eval.descriptor.generation), *observer.0.lock().unwrap())
@@ -119,17 +119,13 @@ fn a_merged_range_is_not_served_before_its_event() {
 #[test]
 fn a_paused_read_resumes_only_while_its_range_is_unchanged() {
     for mutant in [None, Some(Mutant::ResumedReadIsStale)] {
-        let store = store_with(SimDisk::new(), mutant).0;
+        let mut store = store_with(SimDisk::new(), mutant).0;
         let handle = store.handle();
-        let (queue, tasks) = mpsc::channel(8);
-        let (_core, applier, _inputs) = store.into_parts(Arc::new(Observer::default()), tasks);
-        let mut applying = Box::pin(applier.run());
+        let mut applier = store.take_applier(Arc::new(Observer::default()));
         let published = || handle.shared.published(FIRST_DATA_RANGE).unwrap();
         let mut apply = |kind| {
             let index = published().applied_index + 1;
-            assert!(queue.try_send(work(FIRST_DATA_RANGE, index, kind)).is_ok());
-            handle.shared.apply_signal.wake();
-            assert!(applying.as_mut().now_or_never().is_none());
+            applier.work(work(FIRST_DATA_RANGE, index, kind)).unwrap();
             assert_eq!(published().applied_index, index);
         };
         apply(lease(&handle));

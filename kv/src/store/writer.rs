@@ -11,11 +11,11 @@
 //! - STORE-WRITER-1. Writes complete in order.
 //! - STORE-WRITER-2. The core is notified before the write's messages are sent, so it is current
 //!   when responses arrive.
-//! - STORE-WRITER-3. If the writer is idle, the consensus loop itself flushes writes that followers
-//!   cannot commit without it. This saves two thread switches. It does not flush a dependent batch,
-//!   or one whose proposer expects successors. They must be appended meanwhile to share the next
-//!   flush, and a session's thread that blocked in the flush would also hold back the tasks that it
-//!   has woken.
+//! - STORE-WRITER-3. If the writer is idle, a turn itself flushes writes that followers cannot
+//!   commit without it. This saves two thread switches. Outside a window ([`super::gathering`]), it
+//!   does not flush a dependent batch, or one whose proposer expects successors. They must be
+//!   appended meanwhile to share the next flush, and a session's thread that blocked in the flush
+//!   would also hold back the tasks that it has woken.
 //! - STORE-WRITER-4. A log reset or removal is written alone
 //!   ([`Effects::is_alone`](super::core::Effects)).
 //! - STORE-WRITER-5. During a disk stall ([`super::stall`]), the loop waits for the writer. A

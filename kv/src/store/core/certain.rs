@@ -11,6 +11,7 @@
 use super::Replica;
 use crate::env::Env;
 use crate::mutant::Mutant;
+use crate::store::apply::Work;
 use crate::store::proposal::Waiter;
 
 impl Replica {
@@ -30,6 +31,16 @@ impl Replica {
         waiter.required_term().is_none_or(|term| {
             term == self.group.term() || env.mutation(Mutant::DependentIgnoresTerm)
         })
+    }
+
+    /// Acknowledges the committed batches that cannot be applied yet, because the local write is
+    /// not durable or the apply budget is spent (CORE-5). `earlier` is the group's work of this turn.
+    pub(super) fn acknowledge_waiting(&mut self, earlier: &mut [Work]) {
+        let mut waiting = self.group.newly_committed().peekable();
+        if waiting.peek().is_some() {
+            earlier.iter_mut().for_each(Work::acknowledge);
+            waiting.for_each(Waiter::committed);
+        }
     }
 
     /// Handles the batch that was just appended at `index`.

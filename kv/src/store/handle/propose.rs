@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use prost::Message;
+use smallvec::SmallVec;
 
 use super::StoreHandle;
 use crate::api::{Eval, JointPart, ProposalCallbacks, ProposeError, Urgency, WriteBatch};
@@ -20,9 +21,13 @@ use crate::range::tracker::Slot;
 use crate::rpc::RangeErrorReason;
 use crate::store::backpressure::Reservation;
 use crate::store::core::Input;
-use crate::store::driver::{BACKGROUND_DELAY, CROWD};
+use crate::store::gathering::Arrival;
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 
+/// With more proposers than this, none of them runs a turn (STORE-DRIVER-3).
+const CROWD: usize = 3;
+/// How long a background proposal waits before it starts a turn (STORE-DRIVER-4).
+const BACKGROUND_DELAY: Duration = Duration::from_millis(3);
 /// The longest pause after one proposal. With a run's other delays, it stays below a request's timeout.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// A timer would lengthen a shorter pause.
@@ -38,6 +43,9 @@ fn pause(bytes: usize, rate: u64) -> Option<Duration> {
     let pause = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
     (pause >= PAUSE_MIN).then_some(pause.min(PAUSE_MAX))
 }
+
+/// One value for each range of a proposal.
+type Parts<T> = SmallVec<[T; 1]>;
 
 /// A [`Proposal`] that can still be dropped without an unknown outcome.
 pub(super) struct Prepared {
@@ -63,7 +71,7 @@ impl StoreHandle {
             let size = |batch: &WriteBatch| batch.bytes() + OP_OVERHEAD * batch.ops.len();
             pause(parts.iter().map(|part| size(&part.batch)).sum(), rate)
         });
-        let (mut prepared, mut writes) = (Vec::with_capacity(parts.len()), Vec::new());
+        let (mut prepared, mut writes) = (Parts::new(), Parts::new());
         for JointPart { eval, batch, write_ts, callbacks } in parts {
             let (range, callbacks) = (eval.descriptor.id(), Some(callbacks));
             let command = match batch_command(&self.env, &eval, batch, write_ts) {
@@ -95,7 +103,7 @@ impl StoreHandle {
     }
 
     /// Replicates one command, or those of several ranges together (`core::joint`).
-    pub(super) async fn replicate(&self, mut parts: Vec<Prepared>) -> Result<u64, ProposeError> {
+    pub(super) async fn replicate(&self, mut parts: Parts<Prepared>) -> Result<u64, ProposeError> {
         let Some(range) = parts.first().map(|first| first.range) else { return Ok(0) };
         let rejected = |reason| self.rejected(range, reason);
         for Prepared { command, queued, .. } in &mut parts {
@@ -119,8 +127,10 @@ impl StoreHandle {
         let Ok(place) = self.inputs.try_reserve() else {
             return Err(rejected(RangeErrorReason::Unavailable));
         };
-        let urgency = parts[0].callbacks.as_ref().map_or(Urgency::Immediate, |it| it.urgency());
-        let (mut proposals, mut results) = (Vec::with_capacity(parts.len()), Vec::new());
+        let callbacks = parts[0].callbacks.as_deref();
+        let urgency = callbacks.map_or(Urgency::Immediate, ProposalCallbacks::urgency);
+        let is_contended = callbacks.is_some_and(ProposalCallbacks::is_contended);
+        let (mut proposals, mut results) = (Parts::new(), Parts::new());
         for Prepared { range, command, slot, callbacks, queued } in parts {
             let span = command.kind.as_ref().and_then(CommandKind::span);
             let (waiter, result) = Waiter::new(callbacks);
@@ -131,28 +141,36 @@ impl StoreHandle {
         let (span, mut result) = (proposals[0].span.clone(), results.swap_remove(0));
         place.send(match results.is_empty() {
             true => Input::Propose(Box::new(proposals.remove(0))),
-            false => Input::ProposeJointly(proposals),
+            false => Input::ProposeJointly(proposals.into_vec()),
         });
         let _round = self.remote_round(range);
-        let proposers = (urgency != Urgency::Background).then(|| self.proposers.clone());
+        let _counted = (urgency != Urgency::Background).then(|| self.proposers.clone());
+        let proposers = Arc::strong_count(&self.proposers) - 1;
+        let arrival = match urgency {
+            Urgency::Immediate => self.shared.gathering.arrive(proposers, is_contended),
+            Urgency::Grouped | Urgency::Background => Arrival::Alone,
+        };
         let mut early = None;
-        // Background work waits briefly to share the turn and the sync of another proposal. The
-        // guard wakes the loop if none came, even if this future is dropped.
-        if proposers.is_none() {
-            let turn = WakeGuard(self);
-            early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
-            turn.take_inline();
-        } else if Arc::strong_count(&self.proposers) > CROWD + 1 {
-            // Yield so that other proposals can share the turn (STORE-DRIVER-6).
-            let _turn = WakeGuard(self);
-            self.env.tasks.give_way().await;
-        } else if urgency == Urgency::Grouped {
-            // The commit's first proposal to resume runs one turn for all (STORE-DRIVER-7).
-            let turn = WakeGuard(self);
-            self.env.tasks.give_way().await;
-            turn.take_inline();
-        } else {
-            self.take_turn();
+        match arrival {
+            Arrival::Gathered => {}
+            Arrival::Last => self.shared.wake.notify_one(),
+            Arrival::Alone if urgency == Urgency::Immediate && proposers <= CROWD => {
+                self.take_turn();
+            }
+            // Other proposals get a chance to share the turn (STORE-DRIVER-4). The guard wakes the
+            // loop if no turn has come, even if this future is dropped.
+            Arrival::Alone => {
+                let turn = WakeGuard(self);
+                match urgency {
+                    Urgency::Background => {
+                        early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
+                    }
+                    _ => self.env.tasks.give_way().await,
+                }
+                if proposers <= CROWD && turn.has_inputs() {
+                    self.take_turn();
+                }
+            }
         }
         let result = match early {
             Some(result) => result,
@@ -248,13 +266,6 @@ struct WakeGuard<'h>(&'h StoreHandle);
 impl WakeGuard<'_> {
     fn has_inputs(&self) -> bool {
         self.0.inputs.capacity() < self.0.inputs.max_capacity()
-    }
-
-    /// Runs the turn on this thread if the driver allows it, which saves the loop's wakeup.
-    fn take_inline(self) {
-        if self.has_inputs() {
-            self.0.take_turn();
-        }
     }
 }
 

@@ -20,7 +20,6 @@ use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
 use kv_sim::store::store_with;
 use raft::eraftpb::Entry;
-use tokio::sync::mpsc;
 
 pub(super) struct Unobserved;
 
@@ -43,9 +42,9 @@ struct Replica {
 impl Replica {
     fn new(mutant: Option<Mutant>) -> Replica {
         let disk = SimDisk::new();
-        let store = store_with(disk.clone(), mutant).0;
+        let mut store = store_with(disk.clone(), mutant).0;
         let (handle, engine) = (store.handle(), store.engine());
-        let (_, mut applier, _) = store.into_parts(Arc::new(Unobserved), mpsc::channel(1).1);
+        let mut applier = store.take_applier(Arc::new(Unobserved));
         applier.states.get_mut(&FIRST_DATA_RANGE).expect("it exists").lease =
             Some(Lease::default());
         Replica { disk, handle, engine, applier }

@@ -1,5 +1,6 @@
 //! Tests that take the steps of a store's loops themselves.
 
+mod commits;
 mod copies;
 mod replication;
 mod scripts;

@@ -22,25 +22,26 @@ use kv::range::state::RangeState;
 use kv::range::tracker::Tracker;
 use kv::rpc::{LogEntry, MAX_MESSAGE_BYTES, RaftMessage, RangeErrorReason};
 use kv::store::internals::{
-    ApplyTask, DriverLock, Input, InstallNote, Proposal, ProposalResult, Staged, Waiter, Work,
-    check_size, load_merge_tombstones, note_merge_tombstone, writer,
+    ApplyTask, Input, InstallNote, Proposal, ProposalResult, Staged, Waiter, Work, check_size,
+    load_merge_tombstones, note_merge_tombstone,
 };
-use kv::store::{QueuedBytes, Store, StoreHandle};
+use kv::store::{QueuedBytes, Store};
 use kv_sim::damage::damaged;
-use kv_sim::disk::{SimDisk, Stall};
+use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
 use kv_sim::store::{batch, store, store_with};
 use protobuf::ProtobufEnum;
 use raft::eraftpb::MessageType;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
-/// Runs turns until idle and returns the apply tasks.
+/// Runs turns until idle and returns the tasks, as they are queued for the apply loop.
 fn turn(store: &mut Store, log: &SimLog) -> Vec<ApplyTask> {
     let mut apply = Vec::new();
-    while let Some(effects) = store.core.turn().unwrap() {
+    while let Some(mut effects) = store.core.turn().unwrap() {
         log.write(effects.log, effects.must_sync).now_or_never().expect("no latency").unwrap();
         store.core.persisted(effects.persisting);
+        effects.apply.iter_mut().for_each(Work::acknowledge);
         apply.extend(effects.apply.into_iter().map(|work| match work {
             Work::Apply(task) => task,
             _ => unreachable!("no snapshots here"),
@@ -413,67 +414,6 @@ fn urgency_decides_when_a_proposal_wakes_the_loop() {
 }
 
 #[test]
-fn proposer_runs_the_turn_inline_under_light_load() {
-    let disk = SimDisk::new();
-    let (mut store, log, _) = store_with(disk.clone(), None);
-    elect(&mut store, &log);
-    let handle = store.handle();
-    let env = handle.env.clone();
-    let shared = handle.shared();
-    let (writes, _writer) = writer(env.clone(), log.clone(), shared.clone());
-    let (apply, mut tasks) = mpsc::channel(100);
-    let driver_lock = DriverLock::new(
-        env.clone(),
-        store.core,
-        (log, writes),
-        shared.clone(),
-        store.inputs,
-        apply,
-    );
-    let driver_lock = Arc::new(driver_lock);
-    let mut consensus =
-        Box::pin(driver_lock.clone().run(env, shared.clone(), Duration::from_secs(1)));
-    let mut wake_loop = || {
-        shared.wake.notify_one();
-        assert!((&mut consensus).now_or_never().is_none(), "it goes on");
-    };
-    let propose = |count| {
-        for _ in 0..count {
-            let kind = Some(CommandKind::Batch(batch(1).into()));
-            let command = Command { kind, ..Command::default() };
-            let proposal = Proposal::of_store(FIRST_DATA_RANGE, command, Waiter::new(None).0);
-            assert!(handle.inputs.try_send(Input::Propose(Box::new(proposal))).is_ok());
-        }
-    };
-    let mut committed = || -> usize {
-        let tasks = std::iter::from_fn(|| tasks.try_recv().ok());
-        tasks.map(|work| if let Work::Apply(task) = work { task.entries.len() } else { 0 }).sum()
-    };
-    propose(1);
-    assert!(!driver_lock.take_turn(), "many may come");
-    (0..8).for_each(|_| wake_loop());
-    assert_eq!(committed(), 1);
-    propose(1);
-    assert!(driver_lock.take_turn());
-    assert_eq!(committed(), 1, "without the loop");
-    // An inline turn that would block is left to the loop (STORE-DRIVER-2).
-    disk.set_stalled(Some(Stall::All));
-    propose(1);
-    assert!(!driver_lock.take_turn());
-    assert_eq!(committed(), 0);
-    disk.set_stalled(None);
-    wake_loop();
-    assert_eq!(committed(), 1, "the loop has done the rest");
-    // Under load, the loop runs all turns (STORE-DRIVER-4).
-    propose(4);
-    assert!(!driver_lock.take_turn());
-    wake_loop();
-    assert_eq!(committed(), 4);
-    propose(1);
-    assert!(!driver_lock.take_turn());
-}
-
-#[test]
 fn far_future_clock_does_not_advance_the_store() {
     let is_dragged = |mutant| {
         let handle = store_with(SimDisk::new(), mutant).0.handle();
@@ -530,96 +470,4 @@ fn a_joint_proposal_with_an_uncertain_part_appends_nothing() {
         store.core.step(Timestamp::ZERO, Input::ProposeJointly(parts.into())).unwrap();
         assert_eq!(turn(&mut store, &log).len(), usize::from(mutant.is_some()));
     }
-}
-
-/// The callbacks of a small commit, and whether it has successors.
-struct SmallCommit(bool);
-
-impl ProposalCallbacks for SmallCommit {
-    fn has_successors(&self) -> bool {
-        self.0
-    }
-    fn may_defer_apply(&self) -> bool {
-        true
-    }
-    fn certain(&mut self) {}
-    fn settled(self: Box<Self>, _: ProposalOutcome) {}
-}
-
-/// Returns a leaseholder, and a function that runs the turn for a batch of it. That returns whether
-/// the batch was acknowledged, and whether the apply loop was woken.
-fn committing() -> (StoreHandle, impl FnMut(Box<dyn ProposalCallbacks>) -> (bool, bool)) {
-    let (mut store, log, _) = store();
-    elect(&mut store, &log);
-    let handle = store.handle();
-    let (env, shared) = (handle.env.clone(), handle.shared());
-    // The first batch of a term is certain only once the earlier entries are applied.
-    propose(&mut store, CommandKind::Batch(batch(1).into()));
-    let task = turn(&mut store, &log).remove(0);
-    let mut state = (*shared.published(FIRST_DATA_RANGE).expect("it was opened")).clone();
-    state.lease = Some(Lease { sequence: 7, ..Lease::default() });
-    state.applied_index = task.entries.last().expect("no task is empty").0.index;
-    shared.notify(|notices| notices.applied(FIRST_DATA_RANGE, &Arc::new(state), task.bytes, None));
-    let (writes, idle_writer) = writer(env.clone(), log.clone(), shared.clone());
-    let (apply, tasks) = mpsc::channel(1_000);
-    let lock = DriverLock::new(
-        env.clone(),
-        store.core,
-        (log, writes),
-        shared.clone(),
-        store.inputs,
-        apply,
-    );
-    let mut consensus = Box::pin(Arc::new(lock).run(env, shared.clone(), Duration::from_secs(1)));
-    let proposer = handle.clone();
-    let commit = move |callbacks: Box<dyn ProposalCallbacks>| {
-        let _open = (&idle_writer, &tasks);
-        let kind = Some(CommandKind::Batch(batch(1).into()));
-        let command = Command { lease_sequence: 7, write_ts: 9, kind, ..Command::default() };
-        let (waiter, mut result) = Waiter::new(Some(callbacks));
-        let span = Some(("k".into(), "k".into()));
-        let proposal = Proposal { span, ..Proposal::of_store(FIRST_DATA_RANGE, command, waiter) };
-        assert!(proposer.inputs.try_send(Input::Propose(Box::new(proposal))).is_ok());
-        shared.wake.notify_one();
-        assert!((&mut consensus).now_or_never().is_none(), "it goes on");
-        (result.try_recv().is_ok(), proposer.apply_signal().woken().now_or_never().is_some())
-    };
-    (handle, commit)
-}
-
-#[test]
-fn commits_share_wakeups_of_the_apply_loop_until_a_request_meets_one() {
-    let (handle, mut commit) = committing();
-    assert_eq!(commit(Box::new(())), (true, true), "its callbacks allow no deferral");
-    let mut wakeups = |commits| {
-        let outcomes = (0..commits).map(|_| commit(Box::new(SmallCommit(false))));
-        outcomes.inspect(|(is_acknowledged, _)| assert!(is_acknowledged)).filter(|it| it.1).count()
-    };
-    assert_eq!(wakeups(65), 2);
-    let signal = handle.apply_signal();
-    let demand = signal.demand();
-    assert!(signal.woken().now_or_never().is_some(), "one commit was deferred");
-    assert_eq!(wakeups(300), 300, "a request waits");
-    drop(demand);
-    assert_eq!(wakeups(10), 0);
-    let conflict = || {
-        drop(signal.demand());
-        signal.woken().now_or_never();
-    };
-    conflict();
-    assert_eq!(wakeups(10), 0, "one conflict does not suspend deferral");
-    for _ in 0..10 {
-        conflict();
-        assert_eq!(wakeups(1), 1);
-    }
-    assert_eq!((wakeups(255), wakeups(20)), (255, 0));
-    conflict();
-    assert_eq!((wakeups(64), wakeups(10)), (64, 0), "conflicts have become rare");
-}
-
-#[test]
-fn a_commit_with_successors_leaves_its_sync_to_the_writer() {
-    let (_handle, mut commit) = committing();
-    assert!(commit(Box::new(SmallCommit(false))).0);
-    assert!(!commit(Box::new(SmallCommit(true))).0, "the writer does not run here");
 }

@@ -328,12 +328,11 @@ impl World {
             mutant: self.mutant,
         };
         let engine = Arc::new(SimEngine::open(disk).unwrap());
-        let store =
+        let mut store =
             Store::open(env, self.config.clone(), engine.clone(), log.clone()).expect("it opens");
         let (handle, watched, watcher) = (store.handle(), store.engine(), self.watcher(id));
         // Tasks go to the applier by hand.
-        let (_, tasks) = mpsc::channel(1);
-        let (core, applier, inputs) = store.into_parts(watcher, tasks);
+        let (applier, Store { core, inputs, .. }) = (store.take_applier(watcher), store);
         self.reachable.lock().unwrap().insert(id, handle.clone());
         self.nodes.insert(
             id,
@@ -425,7 +424,8 @@ impl World {
                         node.core.logs_are_reset()?;
                         mail.extend(after_sync.into_iter().map(|(to, mail)| (from, to, mail)));
                     }
-                    for work in effects.apply {
+                    for mut work in effects.apply {
+                        work.acknowledge();
                         match &mut node.held {
                             Some(held) => held.push(work),
                             None => node.applier.work(work)?,

@@ -14,7 +14,7 @@ use kv::store::internals::{Applier, Stage, Work};
 use kv::store::{Store, StoreConfig};
 use kv_sim::disk::SimDisk;
 use kv_sim::store::{frozen_env, store_with};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 use super::copies::Unobserved;
 use super::scripts::World;
@@ -37,9 +37,9 @@ fn is_refused(applier: &mut Applier, part: SnapshotPart) -> bool {
 #[test]
 fn a_small_snapshot_waits_for_an_installation_that_deletes_its_keys() {
     for mutant in [None, Some(Mutant::InstallationsOverlap)] {
-        let store = store_with(SimDisk::new(), mutant).0;
+        let mut store = store_with(SimDisk::new(), mutant).0;
         let shared = store.handle().shared();
-        let applier = &mut store.into_parts(Arc::new(Unobserved), mpsc::channel(1).1).1;
+        let applier = &mut store.take_applier(Arc::new(Unobserved));
         let whole = applier.states[&FIRST_DATA_RANGE].descriptor.clone();
         let middle = Bytes::from_static(&[DATA_PREFIX, b'm']);
         let left = first_part(RangeDescriptor { end: middle.clone(), ..whole.clone() }, 1);
@@ -73,7 +73,7 @@ fn a_stream_in_place_leaves_only_its_own_keys_and_none_if_it_breaks() {
     let stored = |engine: &dyn Engine| -> Vec<Bytes> {
         engine.snapshot().scan(key(1)..key(99)).map(|entry| entry.unwrap().0).collect()
     };
-    let start = |store: Store| store.into_parts(Arc::new(Unobserved), mpsc::channel(1).1).1;
+    let start = |mut store: Store| store.take_applier(Arc::new(Unobserved));
     for (restarts, mutant) in
         [(true, None), (false, None), (false, Some(Mutant::StreamMeetsRemoval))]
     {

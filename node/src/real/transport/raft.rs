@@ -4,8 +4,10 @@
 //!   cannot delay them.
 //! - TRANSPORT-RAFT-2. Queues are bounded in bytes. Without space or a connection, messages are
 //!   dropped and Raft retransmits.
+//! - TRANSPORT-RAFT-3. Frames that have arrived together are delivered together. The receiving
+//!   thread may sync the log for each delivery, and the next frames arrive meanwhile.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use kv::ids::NodeId;
 use kv::rpc::{MAX_MESSAGE_BYTES, RaftMessage};
@@ -16,11 +18,53 @@ use super::dialer::LinkHandler;
 use super::proto::Frame;
 use super::wire::divide;
 use super::writer::FrameWriter;
+use crate::inbound::InboundSlot;
+use crate::scope::after_poll;
 
 /// Limit on queued append bytes: two maximum-size messages. A single frame may exceed it.
 const MAX_APPEND_BYTES: usize = 64 << 20;
 /// Bytes of all other messages that may wait for a peer.
 const MAX_URGENT_BYTES: usize = 4 << 20;
+/// Received bytes that are delivered without waiting for more.
+const MAX_DELIVERY_BYTES: usize = 256 << 10;
+
+/// The receiving end of a link (TRANSPORT-RAFT-3).
+pub(super) struct Deliveries {
+    slot: InboundSlot,
+    peer: NodeId,
+    /// The undelivered messages, and their size.
+    received: Mutex<(Vec<RaftMessage>, usize)>,
+}
+
+impl Deliveries {
+    pub(super) fn new(slot: InboundSlot, peer: NodeId) -> Arc<Self> {
+        Arc::new(Deliveries { slot, peer, received: Mutex::default() })
+    }
+
+    /// Delivers the messages once the link's task has read all that has arrived.
+    pub(super) fn push(self: &Arc<Self>, messages: Vec<RaftMessage>) {
+        let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_first = received.0.is_empty();
+        received.1 += messages.iter().map(Message::encoded_len).sum::<usize>();
+        received.0.extend(messages);
+        let is_full = received.1 >= MAX_DELIVERY_BYTES;
+        drop(received);
+        if is_full {
+            self.deliver();
+        } else if is_first {
+            let deliveries = self.clone();
+            after_poll::run(move || deliveries.deliver());
+        }
+    }
+
+    fn deliver(&self) {
+        let (messages, _) =
+            std::mem::take(&mut *self.received.lock().unwrap_or_else(PoisonError::into_inner));
+        if let Some(inbound) = self.slot.get().filter(|_| !messages.is_empty()) {
+            inbound.raft(self.peer, messages);
+        }
+    }
+}
 
 /// The senders' end of the two lanes.
 pub(super) struct RaftLinks {

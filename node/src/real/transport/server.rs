@@ -16,6 +16,7 @@ use super::Shared;
 use super::frame::{LinkError, encode};
 use super::link::Link;
 use super::proto::{Call, Frame, Opened, Opening, Outcome, Purpose, Reply};
+use super::raft::Deliveries;
 use super::routes::{Arrival, Routes};
 use super::wire::removed;
 use super::writer::FrameWriter;
@@ -227,12 +228,10 @@ impl Acceptor {
 
     /// Delivers a peer's Raft messages until the link closes.
     async fn deliver_raft(&self, peer: NodeId, mut link: Link) -> LinkError {
+        let deliveries = Deliveries::new(self.shared.slot.clone(), peer);
         let deliver = |frame: Frame, admitted| {
-            if admitted
-                && !frame.messages.is_empty()
-                && let Some(inbound) = self.shared.slot.get()
-            {
-                inbound.raft(peer, frame.messages);
+            if admitted && !frame.messages.is_empty() {
+                deliveries.push(frame.messages);
             }
         };
         link.run(&self.shared, peer, Purpose::Raft, false, &|| false, deliver).await

@@ -1,0 +1,150 @@
+//! Tests of where a commit's turn runs, and of what its proposer may rely on.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use kv::api::{Access, ProposalCallbacks, ProposalOutcome, Ranges};
+use kv::clock::{Clock, TimeSource};
+use kv::env::{Env, TaskScope};
+use kv::ids::NodeId;
+use kv::range::bootstrap::{FIRST_DATA_RANGE, StoreIdent, bootstrap};
+use kv::store::{Store, StoreConfig, StoreHandle};
+use kv_sim::disk::{SimDisk, Stall};
+use kv_sim::engine::SimEngine;
+use kv_sim::log::SimLog;
+use kv_sim::store::{batch, frozen_env};
+use tokio::time::{Instant, sleep};
+
+use super::copies::Unobserved;
+
+const MS: Duration = Duration::from_millis(1);
+
+/// Tokio's paused time, and a store's tasks by name.
+struct World(Instant, Mutex<BTreeMap<&'static str, BoxFuture<'static, ()>>>);
+
+impl TimeSource for World {
+    fn wall_ms(&self) -> u64 {
+        1_800_000_000_000 + self.monotonic().as_millis() as u64
+    }
+    fn monotonic(&self) -> Duration {
+        self.0.elapsed()
+    }
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(sleep(duration))
+    }
+}
+
+impl TaskScope for World {
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        self.1.lock().unwrap().insert(name, task);
+    }
+}
+
+/// Runs `test` beside the loops of a store that has its leases.
+async fn with_store(test: impl AsyncFnOnce(&StoreHandle, &SimDisk)) {
+    let (world, disk) = (Arc::new(World(Instant::now(), Mutex::default())), SimDisk::new());
+    let engine = SimEngine::open(disk.clone()).unwrap();
+    bootstrap(&engine, &StoreIdent::first(1, NodeId(1)), &[NodeId(1)]).await.unwrap();
+    let env =
+        Env { clock: Clock::new(world.clone(), 500 * MS), tasks: world.clone(), ..frozen_env() };
+    let config = StoreConfig { commit_window: 20 * MS, ..StoreConfig::recommended() };
+    let log = Arc::new(SimLog::open(disk.clone(), false).unwrap());
+    let store = Store::open(env, config, Arc::new(engine), log).unwrap();
+    let handle = store.handle();
+    store.start(Arc::new(Unobserved));
+    let task = |name| world.1.lock().unwrap().remove(name).unwrap();
+    let loops = join_all(["consensus", "log", "apply", "support"].map(task));
+    let test = async {
+        sleep(5_000 * MS).await;
+        commit(&handle, 1, false).await;
+        test(&handle, &disk).await;
+    };
+    futures::future::select(Box::pin(test), loops).await;
+    assert!(handle.failure().is_none());
+}
+
+/// Records its calls, and says whether its commit has successors.
+struct Calls(Arc<Mutex<Vec<&'static str>>>, bool);
+
+impl ProposalCallbacks for Calls {
+    fn has_successors(&self) -> bool {
+        self.1
+    }
+    fn certain(&mut self) {
+        self.0.lock().unwrap().push("certain");
+    }
+    fn settled(self: Box<Self>, outcome: ProposalOutcome) {
+        assert_eq!(outcome, ProposalOutcome::Applied);
+        self.0.lock().unwrap().push("applied");
+    }
+}
+
+/// Commits a value. Returns the first callback, and whether the proposer's own poll sufficed.
+async fn commit(store: &StoreHandle, bytes: usize, has_successors: bool) -> (&'static str, bool) {
+    let (ts, calls) = (store.env.clock.now(), Arc::<Mutex<Vec<_>>>::default());
+    let access = Access { min_write_ts: Some(ts), ..Access::read((b"k", b"l"), ts) };
+    let eval = store.begin(FIRST_DATA_RANGE, &access).unwrap();
+    let callbacks = Box::new(Calls(calls.clone(), has_successors));
+    let mut proposal = store.propose(eval, batch(bytes), ts, callbacks);
+    let first = futures::poll!(&mut proposal).map(Result::unwrap);
+    if first.is_pending() {
+        proposal.await.unwrap();
+    }
+    (calls.lock().unwrap()[0], first.is_ready())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_is_applied_before_its_acknowledgement_unless_that_would_wait() {
+    with_store(async |store, disk| {
+        assert_eq!(commit(store, 100, false).await, ("applied", true));
+        assert_eq!(commit(store, 100, true).await, ("applied", false), "STORE-WRITER-3");
+        assert_eq!(commit(store, 10_000, false).await, ("certain", true));
+        assert_eq!(commit(store, 100, false).await, ("certain", true), "DISPATCH-1");
+        sleep(MS).await;
+        assert_eq!(commit(store, 100, false).await, ("applied", true));
+        disk.set_stalled(Some(Stall::Engine));
+        assert_eq!(commit(store, 100, false).await, ("certain", true), "DISPATCH-2");
+        disk.set_stalled(Some(Stall::All));
+        let resume = async {
+            sleep(MS).await;
+            disk.set_stalled(None);
+        };
+        assert!(!futures::join!(commit(store, 100, false), resume).0.1, "STORE-DRIVER-2");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowd_shares_its_syncs_and_a_lone_client_never_waits() {
+    with_store(async |store, disk| {
+        // Each client is elsewhere for 9 ms. The store learns their number from a short stall.
+        let client = async |number: u32| {
+            for round in 0..60 {
+                sleep(MS * if round == 0 { number } else { 9 }).await;
+                let begun = Instant::now();
+                commit(store, 100, false).await;
+                assert!(begun.elapsed() <= 21 * MS, "GATHERING-1");
+            }
+        };
+        let syncs = async {
+            disk.set_stalled(Some(Stall::All));
+            sleep(10 * MS).await;
+            disk.set_stalled(None);
+            sleep(200 * MS).await;
+            let (before, entries) = (disk.syncs(), || store.applied_indexes().pop().unwrap().1);
+            let first = entries();
+            sleep(300 * MS).await;
+            (disk.syncs() - before, entries() - first)
+        };
+        let (_, (syncs, commits)) = futures::join!(join_all((0..9).map(client)), syncs);
+        assert!(commits > 200 && 3 * syncs < commits, "{syncs} syncs for {commits} commits");
+        sleep(200 * MS).await;
+        for _ in 0..500 {
+            sleep(MS).await;
+            assert_eq!(commit(store, 100, false).await, ("applied", true));
+        }
+    })
+    .await;
+}
