@@ -20,7 +20,6 @@ use crate::api::{
     Access, DiskShortage, Eval, HeldRange, JointPart, PausedRead, ProposeError, RangeSnapshot,
     Ranges,
 };
-use crate::apply_signal::ApplySignal;
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
 use crate::env::{Admission, Env, Event};
@@ -151,7 +150,7 @@ impl StoreHandle {
         }
         // Raft retransmits as needed.
         let _ = self.inputs.try_send(Input::Raft(messages, taken));
-        DriverLock::offer_relay(self.driver_lock.get(), &self.shared);
+        self.take_turn();
     }
 
     /// Runs a turn inline after queuing an input, or else wakes the consensus loop.
@@ -546,7 +545,8 @@ impl StoreHandle {
         };
         let command =
             Command { lease_sequence: lease.sequence, kind: Some(kind), ..Command::default() };
-        self.replicate(vec![Prepared { range, command, slot, callbacks: None, queued: None }]).await
+        self.replicate([Prepared { range, command, slot, callbacks: None, queued: None }].into())
+            .await
     }
 
     /// Checks the lease: the first half of [`Ranges::begin`].
@@ -776,10 +776,6 @@ impl Ranges for StoreHandle {
 
     fn is_congested(&self) -> bool {
         self.engine.is_congested()
-    }
-
-    fn apply_signal(&self) -> Arc<ApplySignal> {
-        self.shared.apply_signal.clone()
     }
 
     fn may_serve(&self, key: &[u8]) -> bool {
