@@ -36,6 +36,7 @@ impl<'p> Authorized<'p> {
 }
 
 /// The proof that one plan has passed a check.
+#[derive(Clone)]
 pub struct Approval(Weak<dyn Any + Send + Sync>);
 
 impl Approval {

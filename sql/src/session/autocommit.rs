@@ -1,13 +1,13 @@
-//! Runs a prepared query that is a whole transaction under its permit
+//! Runs a prepared query that is a whole transaction with only a snapshot
 //! (`sql_statement::context::autocommit`), or by repeating its call. The session stays idle meanwhile.
 
 use std::pin::pin;
 use std::sync::Arc;
 
 use sql_exec::sink::ResultSink;
-use sql_parse::Statement;
+use sql_parse::{Query, Statement};
 use sql_plan::Plan;
-use sql_statement::context::autocommit::{self, Permit, Permits};
+use sql_statement::context::autocommit::{self, LoneQuery};
 use sql_statement::context::remote::{self, Site};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -19,24 +19,26 @@ use super::reply::{report_parameters, statement_timeout, unknown_cursor};
 
 /// How a query runs without a transaction of its session.
 enum Shortcut {
-    Permit(Arc<Permit>),
+    Here(LoneQuery),
     Call(Site),
 }
 
 impl Session {
     fn find_shortcut(&self, prepared: &Prepared) -> Option<(Arc<Plan>, Shortcut)> {
         let params = &self.portals.get("")?.params;
-        let stays = |plan: &Plan| {
-            !self.may_call() || remote::other_site(&session_context!(self), plan, params).is_none()
+        let Some(Statement::Query(query)) = prepared.statement() else { return None };
+        let generic = prepared.plan(query, self.settings.present()).filter(|plan| !plan.writes)?;
+        let session = session_context!(self);
+        let stays = |lone: &LoneQuery| {
+            !self.may_call() || remote::other_site(&session, &lone.plan, params).is_none()
         };
-        if let Some((plan, permit)) = prepared.permitted_plan(params).filter(|it| stays(&it.0)) {
-            return Some((plan, Shortcut::Permit(permit)));
+        if let Some(lone) = LoneQuery::find(&session, generic.clone(), params).filter(stays) {
+            return Some((lone.plan.clone(), Shortcut::Here(lone)));
         }
-        let statement = prepared.statement().filter(|_| self.calls.has_kept_calls());
-        let Some(Statement::Query(query)) = statement else { return None };
-        let generic = prepared.plan(self.settings.present())?;
-        let (plan, site) =
-            self.calls.repeatable(&session_context!(self), query, generic, params)?;
+        if !self.calls.has_kept_calls() {
+            return None;
+        }
+        let (plan, site) = self.calls.repeatable(&session, query, generic, params)?;
         // The call may be that of a statement which was prepared after the result type changed.
         (prepared.shown() == &plan.columns[..]).then_some((plan, Shortcut::Call(site)))
     }
@@ -56,13 +58,13 @@ impl Session {
             let (session, blank, calls) =
                 (session_context!(self), &mut self.blank, &mut self.calls);
             let send = pin!(async {
-                let permit = match shortcut {
-                    Shortcut::Permit(permit) => permit,
+                let lone = match shortcut {
+                    Shortcut::Here(lone) => lone,
                     Shortcut::Call(site) => {
                         return remote::repeat(&session, calls, &plan, site, params, sink).await;
                     }
                 };
-                let Some(rows) = permit.read(&session, blank, &plan, params).await? else {
+                let Some(rows) = lone.read(&session, blank, params).await? else {
                     return Ok(None);
                 };
                 for at in 0..rows.len() {
@@ -89,7 +91,7 @@ impl Session {
                 report_parameters(sink, &self.end_transaction(true))?;
                 return Ok(Some(count));
             }
-            Ok(None) => prepared.keep_permit(&plan, None),
+            Ok(None) => {}
             // Rows are sent only after the last read, so the client has seen none.
             Err(error) if error.is_retryable() => self.recorder.retry_statement(&error),
             Err(error) => return Err(error),
@@ -100,18 +102,17 @@ impl Session {
     }
 
     /// Lets later executions of a statement that has just run alone do without a transaction.
-    pub(super) async fn issue_permit(
+    pub(super) async fn remember_lone_query(
         &mut self,
-        prepared: &Prepared,
+        (prepared, query): (&Prepared, &Query),
         plan: &Plan,
         params: &[Datum],
     ) -> SqlResult<()> {
-        let generic = prepared.plan(self.settings.present());
-        if !generic.is_some_and(|generic| Permits::can_find(generic, params, plan)) {
-            return Ok(());
+        match prepared.plan(query, self.settings.present()) {
+            Some(generic) => {
+                autocommit::remember(&mut self.statement_context()?, generic, params, plan).await
+            }
+            None => Ok(()),
         }
-        let permit = autocommit::issue(&mut self.statement_context()?, plan).await?;
-        prepared.keep_permit(plan, permit);
-        Ok(())
     }
 }

@@ -85,7 +85,7 @@ impl Session {
         // Unsent notices must not accompany a later statement, which may be another client's.
         drop(self.resources.advisory.notices());
         self.horizon.note_error(&self.engine, &self.state, &error);
-        (self.running.procedure, self.running.wants_permit) = (None, false);
+        (self.running.procedure, self.running.is_lone_query) = (None, false);
         nested_ddl::adopt_temporary(self);
         plpgsql::take_back_cursors(self);
         self.running.commits_apart = false;
@@ -185,10 +185,7 @@ impl Session {
         self.resources.transaction_id.release();
         self.resources.listening.end(committed);
         self.portals.end_transaction(committed);
-        if std::mem::take(&mut self.has_changed_schemas) {
-            self.settings.set_schema_of_user(None);
-        }
-        self.settings.end_transaction(committed)
+        self.end_settings(committed)
     }
 
     /// Commits the open transaction. The session is idle afterwards, even on failure.

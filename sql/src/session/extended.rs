@@ -266,7 +266,7 @@ impl Session {
             return Ok(Step::Done);
         }
         self.open_for(unopened);
-        self.running.wants_permit = is_alone;
+        self.running.is_lone_query = is_alone;
         pin_in_place(|| self.execute_query((name, &prepared, statement), max, last, sink)).await
     }
 

@@ -158,8 +158,8 @@ struct RunningStatement {
     /// When it began, in microseconds since 2000.
     started: i64,
     changes_schema: bool,
-    /// It is a whole transaction that Bind has left to Execute, and so may earn a permit.
-    wants_permit: bool,
+    /// It is a whole transaction that Bind has left to Execute.
+    is_lone_query: bool,
     /// It is committing a transaction other than the session's.
     commits_apart: bool,
     /// It is its own transaction despite being in a block. Its failure fails the block.
@@ -193,8 +193,6 @@ pub struct Session {
     schema_locks: SchemaLocks,
     /// The transaction has made or dropped schemas.
     has_changed_schemas: bool,
-    /// Watches the schema `$user` since its last lookup.
-    user_schema: Option<sql_schema::schema_notices::SchemaWatch>,
     transaction_timer: transaction_timeout::TransactionTimer,
     statements: Statements,
     portals: Portals,
@@ -265,7 +263,6 @@ impl Session {
             blank: BlankState::default(),
             schema_locks: SchemaLocks::default(),
             has_changed_schemas: false,
-            user_schema: None,
             transaction_timer: transaction_timeout::TransactionTimer::default(),
             portals: Portals::default(),
             query: SimpleQuery::none(),

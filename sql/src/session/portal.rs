@@ -19,7 +19,6 @@ use sql_plan::{CursorSource, OutputColumn, Plan};
 use sql_rows::Row;
 use sql_statement::boxed::pin_in_place;
 use sql_statement::clock_literals;
-use sql_statement::context::autocommit::{Permit, Permits};
 use sql_statement::context::footprint::needs_values;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
@@ -110,7 +109,6 @@ struct OwnPlan {
     shadows: u64,
     version: PostgresVersion,
     without: Option<sql_planner::DisabledOptimization>,
-    permits: Permits,
 }
 
 impl Prepared {
@@ -155,20 +153,6 @@ impl Prepared {
         self.plan.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the cached plan for these values if it has a permit, which covers the settings too.
-    pub(super) fn permitted_plan(&self, params: &[Datum]) -> Option<(Arc<Plan>, Arc<Permit>)> {
-        let own = self.own_plan();
-        let own = own.as_ref()?;
-        own.permits.find(own.plan.upgrade()?, params)
-    }
-
-    /// Replaces the permit of the cached plan, or of one of its variants.
-    pub(super) fn keep_permit(&self, plan: &Plan, permit: Option<Permit>) {
-        if let Some(own) = self.own_plan().as_mut() {
-            own.permits.keep(plan, permit);
-        }
-    }
-
     /// Makes literals such as `'now'` keep the start time of the preparing transaction.
     pub(super) fn fix_clock(&mut self, session: &Session) {
         if let (Some(parsed), State::Open(open)) = (&mut self.parsed, &session.state) {
@@ -208,8 +192,12 @@ impl Prepared {
         ENTRY_BYTES + texts + size_of_val(&self.types[..]) + columns.sum::<usize>()
     }
 
-    /// Returns the cached plan if the settings match. The caller must check its table versions.
-    pub(super) fn plan(&self, present: &ParsedSettings) -> Option<Arc<Plan>> {
+    /// Returns the cached plan of its `query` if the settings match. That plan has the described
+    /// columns. The caller must check its table versions.
+    pub(super) fn plan(&self, query: &Query, present: &ParsedSettings) -> Option<Arc<Plan>> {
+        if has_earlier_format(query, present) {
+            return None;
+        }
         let own = self.own_plan();
         let own = own.as_ref()?;
         let search_path = &present.search_path;
@@ -230,7 +218,6 @@ impl Prepared {
             shadows: present.shadows,
             version: present.version,
             without: present.without,
-            permits: Permits::default(),
         });
         *self.own_plan() = own;
     }
@@ -480,8 +467,7 @@ pub(super) async fn plan_of(
         return Ok(plan.clone());
     }
     let present = cx.session.settings.present();
-    let is_usual = query.source_map.earlier_format(&present.time_zone, present.style).is_none();
-    if let Some(plan) = prepared.plan(present).filter(|_| is_usual)
+    if let Some(plan) = prepared.plan(query, present)
         && cx.may_reuse(&plan).await?
     {
         return Ok(plan);
@@ -492,8 +478,16 @@ pub(super) async fn plan_of(
     if query.source_map.literal_format.is_some() {
         *prepared.read_under() = LiteralContext::of(&plan, present);
     }
-    prepared.keep(&plan, (is_plain && is_usual).then_some(present));
+    let may_keep = is_plain
+        && !has_earlier_format(query, present)
+        && check_same(prepared, query, &plan).is_ok();
+    prepared.keep(&plan, may_keep.then_some(present));
     Ok(plan)
+}
+
+/// True if the query's literals were read under other settings than the present ones.
+fn has_earlier_format(query: &Query, present: &ParsedSettings) -> bool {
+    query.source_map.earlier_format(&present.time_zone, present.style).is_some()
 }
 
 /// Like [`plan_of`], for a run with these parameters. Acquires only the partitions that it uses.
@@ -728,13 +722,13 @@ impl Session {
         let Some(Statement::Query(query)) = prepared.statement() else {
             return Err(SqlError::internal("a portal without a query"));
         };
-        let wants_permit = std::mem::take(&mut self.running.wants_permit);
+        let is_lone_query = std::mem::take(&mut self.running.is_lone_query);
         let (plan, positioned) = self.plan_for(prepared, query, params).await?;
         let params = positioned.as_deref().unwrap_or(params);
         self.spare_lock(&plan, sink);
         let mut called = None;
         if self.may_call() {
-            let mode = Mode { types: &prepared.types, params, last: wants_permit };
+            let mode = Mode { types: &prepared.types, params, last: is_lone_query };
             let request = self.request((query, prepared.text(), &plan), mode, sink);
             called = self.call(request, sink).await?.ok();
         }
@@ -743,8 +737,8 @@ impl Session {
             None => self.statement_context()?.run(&plan, params, sink).await?,
         };
         self.apply_loads(false).await?;
-        if wants_permit && !plan.writes && called.is_none() {
-            self.issue_permit(prepared, &plan, params).await?;
+        if is_lone_query && !plan.writes && called.is_none() {
+            self.remember_lone_query((prepared, query), &plan, params).await?;
         }
         if let Some(portal) = self.portals.get_mut(name) {
             portal.broken = false;

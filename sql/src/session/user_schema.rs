@@ -4,8 +4,6 @@ use std::ops::ControlFlow;
 
 use futures::future::join;
 use sql_parse::{Parsed, Query, Statement, name, walk};
-use sql_schema::schema_notices::SchemaWatch;
-use sql_schema::store::schema_exists;
 use sql_statement::context::transaction::State;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
@@ -18,10 +16,28 @@ const MAX_NAMES: usize = 64;
 impl Session {
     /// True for a new session, role or name, and after any session has created or dropped the schema.
     pub(super) fn lacks_schema_of_user(&self) -> bool {
-        self.settings.lacks_schema_of_user()
+        let known = self.resources.user_schemas.known(self.settings.user());
+        known.is_none()
+            || known != self.settings.schema_of_user()
             || self.client.login.has_renames()
-            || self.user_schema.as_ref().is_some_and(SchemaWatch::has_changed)
             || self.has_changed_schema_of_user()
+    }
+
+    /// Ends the transaction's settings, and returns the changes to report.
+    pub(super) fn end_settings(&mut self, committed: bool) -> Vec<(String, String)> {
+        if std::mem::take(&mut self.has_changed_schemas) {
+            // A commit whose outcome is unknown sends no notice.
+            self.resources.user_schemas.clear();
+            self.settings.set_schema_of_user(None);
+        }
+        let was_known = self.settings.schema_of_user().is_some();
+        let changes = self.settings.end_transaction(committed);
+        if was_known && self.settings.schema_of_user().is_none() {
+            // The session has returned to an earlier role.
+            let known = self.resources.user_schemas.known(self.settings.user());
+            self.settings.set_schema_of_user(known);
+        }
+        changes
     }
 
     fn has_changed_schema_of_user(&self) -> bool {
@@ -41,12 +57,9 @@ impl Session {
             self.settings.set_schema_of_user(Some(oid.is_some()));
             self.has_changed_schemas = true;
         } else if self.lacks_schema_of_user() {
-            let (engine, user) = (&self.engine, self.settings.user());
-            // The watch begins first, so that a change during the lookup causes another one.
-            let watch = engine.leases.watch_schema(engine.database, user);
-            let exists = schema_exists(&engine.db, engine.database, user).await?;
+            let exists =
+                self.resources.user_schemas.find(&self.engine, self.settings.user()).await?;
             self.settings.set_schema_of_user(Some(exists));
-            self.user_schema = Some(watch);
         }
         Ok(())
     }

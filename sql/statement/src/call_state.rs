@@ -1,7 +1,7 @@
 //! State that all function calls of a transaction share, including the call stack that errors and
 //! notices report as their context.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::descriptor::event_trigger::TriggerEvent;
@@ -37,8 +37,6 @@ pub struct Shared {
     pub(crate) guards: BTreeSet<u32>,
     /// The row types of the tables whose triggers have fired last.
     row_types: Vec<(TableId, Loaded<CompositeType>)>,
-    /// By role name, whether a schema of that name exists.
-    pub(crate) user_schemas: BTreeMap<String, bool>,
     /// The DDL that the running statement's functions have run and not rolled back.
     pub schema_changes: Vec<LoggedChange>,
     /// The schedules that the transaction has created, some of which it may have rolled back.

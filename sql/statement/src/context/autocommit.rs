@@ -1,12 +1,10 @@
 //! Repeats a short query that is a whole transaction, with a snapshot and nothing else.
 //!
-//! - AUTOCOMMIT-1. An ordinary execution that has passed every check issues a [`Permit`]. It stands
-//!   for one plan, the settings, and the versions of the plan's descriptors and of the roles. These
-//!   are all inputs of the checks (EPOCH-1 to EPOCH-3), since a permit never leaves its session.
-//! - AUTOCOMMIT-2. A read under a permit has no side effects, and keeps its rows until the catalog
-//!   has confirmed the versions. If anything has changed, the statement runs in the ordinary way.
+//! - AUTOCOMMIT-1. The query needs the checks of an ordinary execution by the same roles, and a
+//!   period in which they hold (EPOCH-4). Each execution tests the other settings itself.
+//! - AUTOCOMMIT-2. The query has no side effects, and keeps its rows until the catalog has confirmed
+//!   the period. If anything has changed, the statement runs in the ordinary way.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::CatalogPreload;
@@ -16,108 +14,113 @@ use sql_exec::{Approval, RowList, ShortQuery};
 use sql_plan::Plan;
 use sql_rows::OrSql;
 use sql_schema::store::CatalogEpoch;
-use sql_system::settings::SettingsEpoch;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::db::{Isolation, Txn, TxnOptions};
 
+use super::epoch::Epoch;
 use super::short::{self, Caller};
 use super::transaction::{OpenTxn, of_txn};
-use super::{SessionContext, StatementContext, epoch, requirements, variants};
+use super::{SessionContext, StatementContext, epoch, requirements, row_security, variants};
 use crate::boxed::pin_in_place;
 
-/// The most variants of one prepared statement that have a permit.
-const MAX_PERMITS: usize = 512;
-
-/// The proof that a session may run a plan, for as long as nothing changes (AUTOCOMMIT-1).
-pub struct Permit {
-    settings: SettingsEpoch,
-    catalog: CatalogEpoch,
+/// A plan that the session has checked, and may run without a transaction while `catalog` lasts.
+pub struct LoneQuery {
+    /// The variant for the execution's parameters.
+    pub plan: Arc<Plan>,
     approval: Approval,
+    catalog: Arc<CatalogEpoch>,
 }
 
-/// The permits of a prepared statement's plan and its variants, by address. A permit refuses another
-/// plan at the same address.
-#[derive(Default)]
-pub struct Permits(BTreeMap<usize, Arc<Permit>>);
-
-impl Permits {
-    /// True if [`Self::find`] would look for the permit of `plan`.
-    pub fn can_find(generic: Arc<Plan>, params: &[Datum], plan: &Plan) -> bool {
-        ShortQuery::suffices_for(plan)
-            && variants::known(generic, params).is_some_and(|known| std::ptr::eq(&*known, plan))
-    }
-
-    /// Returns the plan for these values, if it has a permit.
-    pub fn find(&self, generic: Arc<Plan>, params: &[Datum]) -> Option<(Arc<Plan>, Arc<Permit>)> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let plan = variants::known(generic, params)?;
-        let permit = self.0.get(&Arc::as_ptr(&plan).addr())?.clone();
-        Some((plan, permit))
-    }
-
-    /// Replaces or removes the permit of a plan.
-    pub fn keep(&mut self, plan: &Plan, permit: Option<Permit>) {
-        let address = std::ptr::from_ref(plan).addr();
-        self.0.remove(&address);
-        if self.0.len() >= MAX_PERMITS {
-            self.0.clear();
-        }
-        self.0.extend(permit.map(|permit| (address, Arc::new(permit))));
-    }
-}
-
-/// The transaction state that built-in functions see under a permit. It never reads or writes, so a
+/// The transaction state that built-in functions see in such a query. It never reads or writes, so a
 /// session needs only one.
 #[derive(Default)]
 pub struct BlankState(Option<Box<OpenTxn>>);
 
-/// Issues a permit for the plan of the client's statement, which has just been checked and run as
-/// the first of its transaction. Returns `None` if the plan needs an ordinary transaction.
+/// Lets later executions of the client's statement do without a transaction, if `plan` allows that. It
+/// is the variant of `generic` that has just been checked and run as the first of its transaction.
 #[txn::boxed]
-pub async fn issue(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<Option<Permit>> {
+pub async fn remember(
+    cx: &mut StatementContext<'_>,
+    generic: Arc<Plan>,
+    params: &[Datum],
+    plan: &Plan,
+) -> SqlResult<()> {
     let (identity, present) = (cx.session.identity, cx.session.settings.present());
     let catalog = &cx.open.catalog;
-    // A session with `debug_plan_without` is the reference of a test.
     if !ShortQuery::suffices_for(plan)
+        || !variants::known(generic, params).is_some_and(|known| std::ptr::eq(&*known, plan))
         || plan.looks_up > CatalogPreload::Nothing
-        || present.without.is_some()
-        || present.commit_wait
         || cx.open.past().is_some()
-        || !epoch::lists_inputs(cx, plan)
         || !plan
             .tables
             .iter()
             .all(|(id, version)| id.0 >= FIRST_USER_OID && catalog.sees_committed(*id, *version))
     {
-        return Ok(None);
+        return Ok(());
     }
     let mut tables = plan.tables.clone();
+    let mut roles = None;
     // The bootstrap role reads the roles only for a view or an aggregate of another owner.
     if !identity.is_first(present) || catalog.known_by_id(ROLES).is_some() {
-        let version = cx.open.catalog.roles_version(&mut cx.open.txn).await?;
-        let Some(version) = version else { return Ok(None) };
+        roles = cx.open.catalog.roles_version(&mut cx.open.txn).await?;
+        let Some(version) = roles else { return Ok(()) };
         tables.push((ROLES, version));
     }
-    let Some(catalog) = cx.open.catalog.epoch(&tables, &plan.absent_names) else { return Ok(None) };
-    let (authorized, _) = requirements::authorize(cx, plan).await?;
-    let settings = present.epoch.clone();
-    Ok(authorized.approval().map(|approval| Permit { settings, catalog, approval }))
+    let Some(period) = cx.open.catalog.epoch(&tables, &plan.absent_names) else { return Ok(()) };
+    let epoch = Epoch::new(cx, roles);
+    let authorized = requirements::authorize(cx, plan).await?;
+    epoch::note_period(cx, authorized, epoch, period);
+    Ok(())
 }
 
-impl Permit {
-    /// Runs and commits the plan. Returns `None` if the permit has expired or the program gives up.
+impl LoneQuery {
+    /// Returns the query if AUTOCOMMIT-1 admits it. `generic` must be the statement's plan under the
+    /// session's search path.
+    pub fn find(
+        session: &SessionContext<'_>,
+        generic: Arc<Plan>,
+        params: &[Datum],
+    ) -> Option<Self> {
+        let present = session.settings.present();
+        let options = &generic.options;
+        // A session with `debug_plan_without` is the reference of a test.
+        if generic.writes
+            || present.without.is_some()
+            || present.commit_wait
+            || options.stamp != present.planning.stamp()
+            || options.depends_on_tolerance && !options.tolerates_stale_entries
+            || row_security::check_setting(session.settings, &generic).is_err()
+        {
+            return None;
+        }
+        let plan = variants::known(generic, params)?;
+        let (approval, catalog) = epoch::without_transaction(session, &plan)?;
+        Some(LoneQuery { plan, approval, catalog })
+    }
+
+    /// Runs and commits the plan. Returns `None` if the period has ended or the program gives up.
     pub async fn read(
         &self,
         session: &SessionContext<'_>,
         blank: &mut BlankState,
-        plan: &Plan,
         params: &[Datum],
     ) -> SqlResult<Option<RowList>> {
-        let (engine, present) = (session.engine, session.settings.present());
-        if self.settings != present.epoch || !self.catalog.keeps_statistics(&plan.statistics) {
+        let rows = self.try_read(session, blank, params).await?;
+        if rows.is_none() {
+            epoch::forget_period(session, &self.plan);
+        }
+        Ok(rows)
+    }
+
+    async fn try_read(
+        &self,
+        session: &SessionContext<'_>,
+        blank: &mut BlankState,
+        params: &[Datum],
+    ) -> SqlResult<Option<RowList>> {
+        let (engine, present, plan) = (session.engine, session.settings.present(), &*self.plan);
+        if !self.catalog.keeps_statistics(&plan.statistics) {
             return Ok(None);
         }
         let query = self.approval.renew(plan).and_then(ShortQuery::of);

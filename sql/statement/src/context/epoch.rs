@@ -2,13 +2,15 @@
 //! a repeated execution compares one [`Epoch`] instead.
 //!
 //! - EPOCH-1. Nothing announces a change. An epoch is computed from what the running statement
-//!   sees: the versions of the plan's descriptors and of the roles, and the identity of the parsed
-//!   settings. A commit cannot change a descriptor without raising its version, nor a SET the
-//!   settings without parsing them anew.
+//!   sees: the session's roles, and the versions of the plan's descriptors and of the roles. A
+//!   commit cannot change a descriptor without raising its version. No other setting takes part, so
+//!   a request that assumes a role again finds the checks of that role's last request.
 //! - EPOCH-2. A statement has no epoch if a version may not identify what it sees: in a transaction
 //!   that changes the catalog or reads the past, and without a lease. It then makes every check.
 //! - EPOCH-3. Only a check that has passed is remembered, under the epoch that preceded it, and
 //!   only if the plan lists every descriptor that the check has read.
+//! - EPOCH-4. A transaction learns the versions from its leases. A query that is a whole transaction
+//!   takes no lease, and relies on a period in which the node vouches for the same versions.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -19,24 +21,76 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::Authority;
 use sql_exec::{Approval, Authorized};
 use sql_plan::Plan;
-use sql_system::settings::SettingsEpoch;
+use sql_schema::store::CatalogEpoch;
 use sql_values::error::SqlResult;
 
-use super::StatementContext;
 use super::exemption::Exemption;
+use super::{SessionContext, StatementContext};
 
-/// The most plans whose checks a session remembers.
+/// The most pairs of a plan and a role whose checks a session remembers.
 const MAX_PLANS: usize = 512;
+
+/// A role that a setting names, with its OID once a check has resolved the name.
+#[derive(PartialEq)]
+struct NamedRole {
+    name: Arc<str>,
+    oid: Option<u32>,
+}
+
+/// All that the checks of a plan take from the session.
+#[derive(PartialEq)]
+struct Actor {
+    login: u32,
+    session_role: Option<NamedRole>,
+    role: Option<NamedRole>,
+    definer: Option<u32>,
+    exemption: Exemption,
+}
+
+impl Actor {
+    fn of(session: &SessionContext<'_>, exemption: Exemption) -> Actor {
+        let present = session.settings.present();
+        let named = |key: &str, name: &Option<Arc<str>>| {
+            name.clone().map(|name| NamedRole { name, oid: present.role_ids.get(key) })
+        };
+        Actor {
+            login: session.identity.connected.role(),
+            session_role: named("session_authorization", &present.session_role),
+            role: named("role", &present.role),
+            definer: session.identity.definer.map(|definer| definer.role),
+            exemption,
+        }
+    }
+
+    /// Returns the place of this actor's checks of a plan, which has none before its first run. Other
+    /// actors may share the place.
+    fn key(&self, plan: &Plan) -> Option<Key> {
+        let assumed = self.role.as_ref().or(self.session_role.as_ref()).and_then(|role| role.oid);
+        let program = Arc::as_ptr(plan.compiled.identity()?).addr();
+        Some(Key { program, role: self.definer.or(assumed).unwrap_or(self.login) })
+    }
+}
 
 /// All that the checks of a plan depend on, apart from the descriptors of the plan's own versions.
 #[derive(PartialEq)]
 pub(super) struct Epoch {
-    settings: SettingsEpoch,
+    actor: Actor,
     /// The version of the roles, which also have the privileges on schemas.
     roles: Option<u64>,
-    login: u32,
-    definer: Option<u32>,
-    exemption: Exemption,
+}
+
+impl Epoch {
+    /// Returns the epoch of a statement that sees this version of the roles.
+    pub(super) fn new(cx: &StatementContext<'_>, roles: Option<u64>) -> Epoch {
+        Epoch { actor: Actor::of(&cx.session, cx.exemption), roles }
+    }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    /// The address of the plan's program.
+    program: usize,
+    role: u32,
 }
 
 /// The checks that a plan has passed in one epoch.
@@ -47,20 +101,21 @@ struct Passed {
     resolves_alike: bool,
     /// With the current role's privileges, or `None` for a superuser.
     privileges: Option<(Approval, Option<Arc<Authority>>)>,
+    /// While this lasts, the catalog has the versions of the epoch (EPOCH-4).
+    period: Option<Arc<CatalogEpoch>>,
 }
 
-/// A session's checks, by the address of the plan's program.
+/// A session's checks.
 #[derive(Default)]
-pub(super) struct PassedChecks(Mutex<BTreeMap<usize, Passed>>);
+pub(super) struct PassedChecks(Mutex<BTreeMap<Key, Passed>>);
 
 impl PassedChecks {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, Passed>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Passed>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn find<T>(&self, plan: &Plan, epoch: &Epoch, read: impl FnOnce(&Passed) -> T) -> Option<T> {
-        let address = Arc::as_ptr(plan.compiled.identity()?).addr();
-        self.lock().get(&address).filter(|passed| passed.epoch == *epoch).map(read)
+        self.lock().get(&epoch.actor.key(plan)?).filter(|passed| passed.epoch == *epoch).map(read)
     }
 
     /// True if the role would bind the plan in the same way.
@@ -99,13 +154,42 @@ pub(super) async fn of(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<
     {
         return Ok(None);
     }
-    Ok(Some(Epoch {
-        roles: cx.open.catalog.roles_version(&mut cx.open.txn).await?,
-        settings: present.epoch.clone(),
-        login: identity.connected.role(),
-        definer: identity.definer.map(|definer| definer.role),
-        exemption: cx.exemption,
-    }))
+    let roles = cx.open.catalog.roles_version(&mut cx.open.txn).await?;
+    Ok(Some(Epoch::new(cx, roles)))
+}
+
+/// Returns the result of a plan's checks for a session without a transaction, and the period in which
+/// it holds (EPOCH-4). That period may have ended.
+pub(super) fn without_transaction(
+    session: &SessionContext<'_>,
+    plan: &Plan,
+) -> Option<(Approval, Arc<CatalogEpoch>)> {
+    let actor = Actor::of(session, Exemption::None);
+    let all = session.resources.checks.lock();
+    let passed = all.get(&actor.key(plan)?).filter(|passed| passed.epoch.actor == actor)?;
+    Some((passed.privileges.as_ref()?.0.clone(), passed.period.clone()?))
+}
+
+/// Records the period of a plan that has passed all checks in `epoch`.
+pub(super) fn note_period(
+    cx: &StatementContext<'_>,
+    (plan, bound): (Authorized<'_>, Option<Arc<Authority>>),
+    epoch: Epoch,
+    period: CatalogEpoch,
+) {
+    note(cx, &plan, epoch, |passed| {
+        passed.privileges = plan.approval().map(|it| (it, bound));
+        passed.period = Some(Arc::new(period));
+    });
+}
+
+/// Makes the plan's next execution use a transaction.
+pub(super) fn forget_period(session: &SessionContext<'_>, plan: &Plan) {
+    if let Some(key) = Actor::of(session, Exemption::None).key(plan)
+        && let Some(passed) = session.resources.checks.lock().get_mut(&key)
+    {
+        passed.period = None;
+    }
 }
 
 /// Records that the role would bind the plan in the same way.
@@ -125,8 +209,9 @@ pub(super) fn note_authorized(
 
 fn note(cx: &StatementContext<'_>, plan: &Plan, epoch: Epoch, change: impl FnOnce(&mut Passed)) {
     let Some(program) = plan.compiled.identity().filter(|_| lists_inputs(cx, plan)) else { return };
-    let (mut all, address) = (cx.session.resources.checks.lock(), Arc::as_ptr(program).addr());
-    if let Some(passed) = all.get_mut(&address).filter(|passed| passed.epoch == epoch) {
+    let Some(key) = epoch.actor.key(plan) else { return };
+    let mut all = cx.session.resources.checks.lock();
+    if let Some(passed) = all.get_mut(&key).filter(|passed| passed.epoch == epoch) {
         return change(passed);
     }
     if all.len() >= MAX_PLANS {
@@ -136,14 +221,15 @@ fn note(cx: &StatementContext<'_>, plan: &Plan, epoch: Epoch, change: impl FnOnc
         }
     }
     let program = Arc::downgrade(program);
-    let mut passed = Passed { program, epoch, resolves_alike: false, privileges: None };
+    let mut passed =
+        Passed { program, epoch, resolves_alike: false, privileges: None, period: None };
     change(&mut passed);
-    all.insert(address, passed);
+    all.insert(key, passed);
 }
 
 /// True if the plan has a version for every descriptor that its checks read (EPOCH-3). Who may use
 /// a temporary table depends on the session as well.
-pub(super) fn lists_inputs(cx: &StatementContext<'_>, plan: &Plan) -> bool {
+fn lists_inputs(cx: &StatementContext<'_>, plan: &Plan) -> bool {
     let is_listed = |id: TableId| {
         id.0 < FIRST_USER_OID
             || plan.tables.iter().any(|(listed, _)| *listed == id)

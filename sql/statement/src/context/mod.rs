@@ -66,6 +66,7 @@ pub mod transaction_id;
 pub(crate) mod triggers;
 mod unattended;
 pub mod usage;
+pub mod user_schemas;
 mod variants;
 mod warm_up;
 
@@ -142,6 +143,8 @@ pub struct SessionResources {
     pub first_runs: FirstRuns,
     /// The aliases of the `ctid` values that the session has received in binary, made on first use.
     pub row_aliases: std::sync::OnceLock<sql_values::types::tid::aliases::RowAliases>,
+    /// The roles that have a schema of their name.
+    pub user_schemas: user_schemas::UserSchemas,
     /// The checks that plans have passed.
     checks: epoch::PassedChecks,
     /// Compiled PL/pgSQL functions.
@@ -168,6 +171,7 @@ impl SessionResources {
             listening: Listening::new(database, memory),
             first_runs: FirstRuns::default(),
             row_aliases: Default::default(),
+            user_schemas: Default::default(),
             checks: epoch::PassedChecks::default(),
             functions: Functions::new(memory),
             guest: None,

@@ -95,7 +95,7 @@ async fn check_current_grants<'p>(
     cx: &mut StatementContext<'_>,
     plan: &'p Plan,
 ) -> SqlResult<(Authorized<'p>, Option<Arc<Authority>>)> {
-    row_security::check_setting(cx, plan)?;
+    row_security::check_setting(cx.session.settings, plan)?;
     if plan.writes && cx.session.identity.connected.is_unattended {
         Box::pin(unattended::check_plan(cx, plan)).await?;
     }

@@ -12,6 +12,7 @@ use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_plan::Plan;
 use sql_schema::store::{TxnCatalog, concurrent_change};
+use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::exemption::Exemption;
@@ -90,17 +91,15 @@ pub(super) async fn is_current(cx: &mut StatementContext<'_>, plan: &Plan) -> Sq
 }
 
 /// Fails with 42501 if policies restrict the plan although `row_security` is off.
-pub(super) fn check_setting(cx: &StatementContext<'_>, plan: &Plan) -> SqlResult<()> {
+pub(super) fn check_setting(settings: &Settings, plan: &Plan) -> SqlResult<()> {
     match plan.row_security.iter().find(|applied| applied.positions.is_some()) {
-        Some(applied) if cx.session.settings.get("row_security").as_deref() == Some("off") => {
-            Err(SqlError::new(
-                SqlState::INSUFFICIENT_PRIVILEGE,
-                format!(
-                    "query would be affected by row-level security policy for table \"{}\"",
-                    applied.source.name
-                ),
-            ))
-        }
+        Some(applied) if settings.configured("row_security") == Some("off") => Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!(
+                "query would be affected by row-level security policy for table \"{}\"",
+                applied.source.name
+            ),
+        )),
         _ => Ok(()),
     }
 }

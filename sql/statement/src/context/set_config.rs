@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use sql_catalog::function::SettingChange;
 use sql_rows::OrSql;
-use sql_schema::store::schema_exists;
 use sql_system::settings::{Assignment, Settings, is_for_superusers};
 use sql_values::error::SqlResult;
 use txn::api::Decline;
@@ -33,15 +32,9 @@ pub(crate) fn using<'w>(
     StatementContext { arguments, ..cx.with_settings(settings) }
 }
 
-/// True if a schema has the name of this role. Reads the answer once in a transaction.
+/// True if a schema has the name of this role.
 async fn has_schema(cx: &mut StatementContext<'_>, role: &str) -> SqlResult<bool> {
-    let known = cx.open.call_state.lock().user_schemas.get(role).copied();
-    if let Some(exists) = known {
-        return Ok(exists);
-    }
-    let exists = schema_exists(&cx.session.engine.db, cx.session.engine.database, role).await?;
-    cx.open.call_state.lock().user_schemas.insert(role.to_owned(), exists);
-    Ok(exists)
+    cx.session.resources.user_schemas.find(cx.session.engine, role).await
 }
 
 /// Fails with 42501 if only superusers may change the setting and the current role is not one.

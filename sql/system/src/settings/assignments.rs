@@ -260,6 +260,7 @@ impl Settings {
         (settings.present.role, settings.has_schema) = (Some(user.into()), Some(has_schema));
         settings.present.search_path = settings.search_path().into();
         (settings.present.role, settings.has_schema) = (self.present.role.clone(), self.has_schema);
+        settings.has_foreign_path = true;
         settings
     }
 }

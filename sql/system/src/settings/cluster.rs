@@ -136,7 +136,7 @@ fn node_setting(name: &str) -> Option<&'static NodeSetting> {
 }
 
 fn definition(name: &str) -> SqlResult<&'static SettingDef> {
-    let key = canonical(name);
+    let key = canonical(name).into_owned();
     if let Some(setting) = node_setting(&key) {
         return Ok(&setting.def);
     }
@@ -160,7 +160,7 @@ fn definition(name: &str) -> SqlResult<&'static SettingDef> {
 /// Validates a change, and returns the name and value to store.
 pub fn validate(name: &str, value: Option<&str>) -> SqlResult<(String, Option<String>)> {
     let def = definition(name)?;
-    let key = canonical(def.name);
+    let key = canonical(def.name).into_owned();
     let checked = value.map(|text| match (node_setting(&key), def.kind) {
         (None, _) => super::check(&key, text, None),
         // A bare number of bytes would silently count as kilobytes. SHOW prints zero without a unit.
@@ -204,7 +204,7 @@ pub fn describe(settings: &ClusterSettings) -> Vec<Described> {
     let values = settings.values();
     let of_sessions = KNOWN.iter().chain(NEWER).filter(|def| {
         node_setting(def.name).is_none()
-            && (COMMON_DEFAULTS.contains(&def.name) || values.contains_key(&canonical(def.name)))
+            && (COMMON_DEFAULTS.contains(&def.name) || values.contains_key(&*canonical(def.name)))
     });
     let all = NODE_SETTINGS.iter().map(|setting| &setting.def).chain(of_sessions);
     all.map(|def| described(settings, def)).collect()
@@ -216,7 +216,7 @@ pub fn value_of(settings: &ClusterSettings, name: &str) -> SqlResult<String> {
 }
 
 fn described(settings: &ClusterSettings, def: &SettingDef) -> Described {
-    let value = settings.values().get(&canonical(def.name)).cloned();
+    let value = settings.values().get(&*canonical(def.name)).cloned();
     let default = settings.default_of(def.name).unwrap_or_else(|| def.default.to_owned());
     Described {
         name: def.name,

@@ -16,7 +16,7 @@ pub struct Keepalive {
 }
 
 impl Keepalive {
-    pub(super) fn from_settings(get: impl Fn(&str) -> Option<String>) -> Self {
+    pub(super) fn from_settings<'v>(get: impl Fn(&str) -> Option<&'v str>) -> Self {
         let number = |name| get(name).and_then(|value| value.parse::<u32>().ok()).unwrap_or(0);
         let timeout_ms = number("tcp_user_timeout");
         Keepalive {

@@ -11,6 +11,7 @@ pub mod fixed;
 mod keepalive;
 mod list;
 mod newer;
+mod parsed;
 mod planning;
 mod roles;
 mod stored;
@@ -18,21 +19,17 @@ mod transfer;
 mod value;
 mod values;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, LazyLock};
 
-use sql_catalog::resolve::search_order;
 use sql_catalog::system::PostgresVersion;
-use sql_parse::{IsolationLevel, Name, TEMPORARY_SCHEMA};
-use sql_planner::DisabledOptimization;
-use sql_values::encoding::Encoding;
+use sql_parse::TEMPORARY_SCHEMA;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::{quoted_identifier, schemas_in_path};
-use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
-use sql_values::types::TextStyle;
+use sql_values::memory::Pool;
 
-use list::{KNOWN, Kind, SettingDef, Unit};
+use list::{KNOWN, Kind, SettingDef};
 use newer::NEWER;
 use value::{LEVELS, MAX_AMOUNT};
 use values::{Value, Values};
@@ -41,6 +38,7 @@ pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, Substitution, i
 pub use epoch::SettingsEpoch;
 pub use faults::FaultRates;
 pub use keepalive::Keepalive;
+pub use parsed::{Modes, ParsedSettings, StableReads};
 pub use planning::Planning;
 pub use roles::{MAINTENANCE_PATH, RoleIds};
 pub use value::{level_name, level_named};
@@ -107,100 +105,11 @@ pub struct Settings {
     user: String,
     /// Whether the `$user` schema exists, if known.
     has_schema: Option<bool>,
+    /// `$user` in the parsed search path stands for another role ([`Settings::with_path_of`]).
+    has_foreign_path: bool,
     /// The session may set `inject_faults`.
     allows_faults: bool,
     present: ParsedSettings,
-}
-
-/// Which blocks poll other nodes before their first plain read, so that later ones cannot fail.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum StableReads {
-    /// A SERIALIZABLE block does so only if it is declared READ ONLY.
-    Off,
-    /// All do, but one that begins with a read in its region polls only that region.
-    #[default]
-    On,
-    /// All poll the whole cluster.
-    Always,
-}
-
-/// Parsed values that every statement needs, recomputed when a setting changes.
-#[derive(Clone, Debug, Default)]
-pub struct ParsedSettings {
-    /// Changes with any setting.
-    pub epoch: SettingsEpoch,
-    /// Text formatting options.
-    pub style: TextStyle,
-    /// The time zone, as an IANA name.
-    pub time_zone: Arc<str>,
-    /// The reported version of PostgreSQL.
-    pub version: PostgresVersion,
-    /// The client's `application_name`.
-    pub application: Arc<str>,
-    /// Schemas in which unqualified names are looked up.
-    pub search_path: Arc<[String]>,
-    /// The session's temporary schema, if it has one.
-    pub temporary: Option<Arc<str>>,
-    /// Incremented when temporary objects are created or dropped, which can change name resolution.
-    pub shadows: u64,
-    /// Bytes that an operator may hold before it spills.
-    pub work_mem: usize,
-    /// The number of rows from which bulk work is ingested. Zero means never.
-    pub ingest_threshold: usize,
-    /// The largest block of sequence values that a node keeps for itself. Zero means none.
-    /// `None`, for -1, leaves the choice to the database.
-    pub sequence_node_cache: Option<u64>,
-    /// How long a statement may take.
-    pub statement_timeout: Option<Duration>,
-    /// How long a transaction may take.
-    pub transaction_timeout: Option<Duration>,
-    /// How long a statement waits for a lock.
-    pub lock_timeout: Option<Duration>,
-    /// How long the client may be silent in a transaction.
-    pub idle_in_transaction_timeout: Option<Duration>,
-    /// How long the client may be silent outside a transaction.
-    pub idle_session_timeout: Option<Duration>,
-    /// How long the consumer of a replication stream may be silent.
-    pub wal_sender_timeout: Option<Duration>,
-    /// The `client_encoding`.
-    pub encoding: Encoding,
-    /// `log_min_duration_statement`, unless it is off.
-    pub log_min_duration: Option<Duration>,
-    /// `pg_stat_statements.track` is not `none`.
-    pub tracks_statements: bool,
-    /// The options of the client's socket.
-    pub keepalive: Keepalive,
-    /// The role from SET SESSION AUTHORIZATION.
-    pub session_role: Option<Arc<str>>,
-    /// The role from SET ROLE.
-    pub role: Option<Arc<str>>,
-    /// The OIDs of those two roles.
-    pub role_ids: RoleIds,
-    /// A superuser's plans run as the owner of their table, in the restricted mode.
-    pub run_as_owner: bool,
-    /// A schema change commits the open transaction and runs in its own.
-    pub autocommit_before_ddl: bool,
-    /// Acknowledge a commit only once no later transaction can be ordered before it.
-    pub commit_wait: bool,
-    /// `stable_reads`.
-    pub stable_reads: StableReads,
-    is_replica: bool,
-    /// READ COMMITTED replicates each row lock before granting it.
-    pub synchronous_locks: bool,
-    /// Optimizations disabled by `debug_plan_without`.
-    pub without: Option<DisabledOptimization>,
-    /// `remote_execution` or `scan_pushdown` is `off`.
-    pub never_runs_remotely: bool,
-    /// `remote_execution` is `always`.
-    pub always_runs_remotely: bool,
-    /// The settings and hints that steer the optimizer.
-    pub planning: Planning,
-    /// `scan_pushdown` is `always`.
-    pub always_pushes_down: bool,
-    /// `inject_faults`, unless it is off.
-    pub faults: Option<FaultRates>,
-    /// Default transaction modes.
-    pub modes: Modes,
 }
 
 /// A savepoint's copy of the settings.
@@ -221,44 +130,9 @@ impl Saved {
     }
 }
 
-/// How a transaction runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Modes {
-    /// It may not write.
-    pub read_only: bool,
-    /// The isolation level.
-    pub isolation: IsolationLevel,
-    /// DEFERRABLE, which causes no wait in Meridian.
-    pub deferrable: bool,
-}
-
 /// Formats a Boolean setting.
 pub fn on_or_off(value: bool) -> &'static str {
     if value { "on" } else { "off" }
-}
-
-impl ParsedSettings {
-    /// Resolves `pg_temp` to the session's temporary schema.
-    pub fn resolve_temporary<'s>(&'s self, schema: &'s str) -> &'s str {
-        match &self.temporary {
-            Some(own) if schema == TEMPORARY_SCHEMA => own,
-            _ => schema,
-        }
-    }
-
-    /// The schemas in which a name is looked up.
-    pub fn schemas_of(&self, name: &Name) -> Vec<String> {
-        match &name.schema {
-            Some(schema) => vec![self.resolve_temporary(schema).to_owned()],
-            None => search_order(&self.search_path, &name.name).cloned().collect(),
-        }
-    }
-}
-
-impl Default for Modes {
-    fn default() -> Self {
-        Modes { read_only: false, isolation: IsolationLevel::Serializable, deferrable: false }
-    }
 }
 
 impl Settings {
@@ -267,7 +141,7 @@ impl Settings {
         let mut settings = Settings { user: user.to_owned(), ..Settings::default() };
         settings.start.insert("session_authorization".into(), user.into());
         for (name, value) in startup {
-            let key = canonical(name);
+            let key = canonical(name).into_owned();
             let value = check(&key, value, settings.get(&key).as_deref())?;
             settings.start.insert(key, value);
         }
@@ -301,10 +175,12 @@ impl Settings {
     /// A setting's value.
     pub fn get(&self, name: &str) -> Option<String> {
         let key = canonical(name);
-        let value = self.assigned(&key).or_else(|| self.reset_value(&key)).cloned();
-        value
-            .or_else(|| self.definition(&key).map(|known| self.default_of(known).to_owned()))
-            .or_else(|| self.fixed_value(&key))
+        self.value(&key).map(str::to_owned).or_else(|| self.fixed_value(&key))
+    }
+
+    /// Returns the value of a setting that is not [`fixed`]. `key` is a [`canonical`] name.
+    fn value(&self, key: &str) -> Option<&str> {
+        self.configured(key).or_else(|| self.definition(key).map(|known| self.default_of(known)))
     }
 
     /// Returns the settings that exist in the reported version.
@@ -315,7 +191,8 @@ impl Settings {
     }
 
     fn definition(&self, name: &str) -> Option<&'static SettingDef> {
-        self.definitions().find(|known| known.name.eq_ignore_ascii_case(name))
+        let (known, is_newer) = entry(name)?;
+        (!is_newer || self.present.version != PostgresVersion::V15).then_some(known)
     }
 
     fn default_of(&self, known: &SettingDef) -> &'static str {
@@ -330,23 +207,6 @@ impl Settings {
         self.start.get(key).or_else(|| self.cluster.get(key))
     }
 
-    fn is_on(&self, name: &str) -> bool {
-        self.get(name).as_deref() == Some("on")
-    }
-
-    /// Returns a timeout, or `None` if it is disabled.
-    fn time(&self, name: &str) -> Option<Duration> {
-        let millis = value::in_base(Unit::Time, &self.get(name)?)?;
-        (millis > 0).then(|| Duration::from_millis(millis))
-    }
-
-    /// Returns a memory setting in bytes.
-    fn bytes(&self, name: &str) -> usize {
-        let kib = self.get(name).and_then(|value| value::in_base(Unit::Memory, &value));
-        kib.and_then(|kib| usize::try_from(kib).ok()?.checked_mul(1 << 10))
-            .unwrap_or(DEFAULT_STATEMENT_BYTES)
-    }
-
     /// Sets a value, or resets it given `None`. Returns the change to report.
     pub fn set(
         &mut self,
@@ -356,26 +216,26 @@ impl Settings {
     ) -> SqlResult<Option<Change>> {
         let key = canonical(name);
         let kept = Value::charged(self.assignable(name, value)?, self.memory.as_ref())?;
-        let reported = if key == VERSION { "server_version".to_owned() } else { key.clone() };
-        let old = self.get(&reported);
+        let reported = reported_for(&key);
+        let old = reported.and_then(|known| self.get(known.name));
         self.before.get_or_insert_with(|| self.session.clone());
-        if !self.start.contains_key(&key) && find(&key).is_none() {
+        if !self.start.contains_key(&*key) && find(&key).is_none() {
             // As in PostgreSQL, a custom setting stays defined, but empty, after a rollback or
             // reset.
             Self::check_room(self.start.len())?;
-            self.start.insert(key.clone(), String::new());
+            self.start.insert(key.to_string(), String::new());
         }
         if local {
-            self.local.insert(key.clone(), kept);
+            self.local.insert(key.to_string(), kept);
         } else {
-            self.local.remove(&key);
+            self.local.remove(&*key);
             match value {
-                Some(_) => self.session.insert(key.clone(), kept),
-                None => self.session.remove(&key),
+                Some(_) => self.session.insert(key.to_string(), kept),
+                None => self.session.remove(&*key),
             };
         }
-        self.derive();
-        Ok(self.change(&reported, old))
+        self.derive_after([&*key]);
+        Ok(reported.and_then(|known| self.change(known, old)))
     }
 
     /// Validates and normalizes a value. `None` yields the session's initial value.
@@ -384,7 +244,7 @@ impl Settings {
         match (value, self.reset_value(&key), find(&key)) {
             (_, _, Some(_)) if self.definition(&key).is_none() => Err(unrecognized(&key)),
             (Some(value), ..) => {
-                let value = check(&key, value, self.get(&key).as_deref())?;
+                let value = check(&key, value, self.value(&key))?;
                 self.check_faults_allowed(&key, &value).map(|()| value)
             }
             (None, Some(first), _) => Ok(first.clone()),
@@ -414,7 +274,7 @@ impl Settings {
     /// A setting's name as SHOW writes it.
     pub fn name_of(name: &str) -> String {
         let key = canonical(name);
-        find(&key).map_or(key, |known| known.name.to_owned())
+        find(&key).map_or(&*key, |known| known.name).to_owned()
     }
 
     /// Returns whether the setting changes the session's role.
@@ -429,7 +289,7 @@ impl Settings {
 
     /// Returns the value of a transaction mode setting.
     pub fn of_transaction(&self, name: &str, modes: Modes) -> Option<String> {
-        match canonical(name).as_str() {
+        match &*canonical(name) {
             "transaction_isolation" => Some(level_name(modes.isolation).to_owned()),
             "transaction_read_only" => Some(on_or_off(modes.read_only).to_owned()),
             "transaction_deferrable" => Some(on_or_off(modes.deferrable).to_owned()),
@@ -457,99 +317,6 @@ impl Settings {
     fn present_mut(&mut self) -> &mut ParsedSettings {
         self.present.epoch = SettingsEpoch::default();
         &mut self.present
-    }
-
-    fn derive(&mut self) {
-        let before = self.user().to_owned();
-        let mut style = self.present.style;
-        for name in
-            ["datestyle", "intervalstyle", "bytea_output", "extra_float_digits", "xmloption"]
-        {
-            style.set(name, &self.get(name).unwrap_or_default());
-        }
-        self.present = ParsedSettings {
-            epoch: SettingsEpoch::default(),
-            style,
-            time_zone: self.get("timezone").unwrap_or_default().into(),
-            version: match self.get(VERSION).as_deref() {
-                Some("18") => PostgresVersion::V18,
-                _ => PostgresVersion::V15,
-            },
-            application: self.get("application_name").unwrap_or_default().into(),
-            search_path: self.search_path().into(),
-            temporary: self.present.temporary.clone(),
-            shadows: self.present.shadows,
-            work_mem: if self.is_on("debug_force_spill") { 0 } else { self.bytes("work_mem") },
-            ingest_threshold: self
-                .get("ingest_threshold")
-                .and_then(|rows| rows.parse().ok())
-                .unwrap_or(0),
-            sequence_node_cache: self
-                .get("sequence_node_cache")
-                .and_then(|values| values.parse().ok()),
-            statement_timeout: self.time("statement_timeout"),
-            transaction_timeout: self.time("transaction_timeout"),
-            lock_timeout: self.time("lock_timeout"),
-            log_min_duration: self
-                .get("log_min_duration_statement")
-                .and_then(|value| value::in_base(Unit::Time, &value))
-                .map(Duration::from_millis),
-            tracks_statements: self.get("pg_stat_statements.track").as_deref() != Some("none"),
-            idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
-            idle_session_timeout: self.time("idle_session_timeout"),
-            wal_sender_timeout: self.time("wal_sender_timeout"),
-            encoding: self
-                .get("client_encoding")
-                .and_then(|name| Encoding::named(&name))
-                .unwrap_or_default(),
-            keepalive: Keepalive::from_settings(|name| self.get(name)),
-            session_role: self.assigned_shared("session_authorization"),
-            role: self
-                .assigned_shared("role")
-                .or_else(|| self.default_role())
-                .filter(|role| **role != *"none"),
-            role_ids: self.role_ids(),
-            run_as_owner: self.is_on("run_as_owner"),
-            autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
-            commit_wait: self.is_on("commit_wait"),
-            stable_reads: match self.get("stable_reads").as_deref() {
-                Some("off") => StableReads::Off,
-                Some("always") => StableReads::Always,
-                _ => StableReads::On,
-            },
-            is_replica: self.has_replica_role(),
-            synchronous_locks: self.is_on("synchronous_locks"),
-            without: match self.get("debug_plan_without").as_deref() {
-                Some("rules") => Some(DisabledOptimization::Rules),
-                Some("direct_operators") => Some(DisabledOptimization::DirectOperators),
-                Some("statistics") => Some(DisabledOptimization::Statistics),
-                Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
-                _ => None,
-            },
-            never_runs_remotely: ["remote_execution", "scan_pushdown"]
-                .into_iter()
-                .any(|name| self.configured(name).is_some_and(|value| value == "off")),
-            always_runs_remotely: self
-                .configured("remote_execution")
-                .is_some_and(|value| value == "always"),
-            planning: self.present.planning.updated(&|key| {
-                self.assigned(key).or_else(|| self.reset_value(key)).map(String::as_str)
-            }),
-            always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
-            faults: self
-                .configured(faults::INJECT_FAULTS)
-                .and_then(|value| FaultRates::parse(value).ok()?),
-            modes: Modes {
-                read_only: self.is_on("default_transaction_read_only"),
-                isolation: self.isolation(),
-                deferrable: self.is_on("default_transaction_deferrable"),
-            },
-        };
-        // Resolve `$user` again after a role change.
-        if before != self.user() {
-            self.has_schema = None;
-            self.present.search_path = self.search_path().into();
-        }
     }
 
     /// Records whether the login role is a superuser.
@@ -595,23 +362,17 @@ impl Settings {
             let first = if key == "role" { "none" } else { &self.user };
             self.local.insert(key.to_owned(), Value::short(first));
         }
-        self.derive();
+        self.derive_after(["role"]);
     }
 
-    fn isolation(&self) -> IsolationLevel {
-        let name = self.get("default_transaction_isolation").unwrap_or_default();
-        level_named(&name).unwrap_or(IsolationLevel::Serializable)
-    }
-
-    fn change(&self, key: &str, old: Option<String>) -> Option<Change> {
-        let known = find(key).filter(|known| known.reported)?;
-        let new = self.get(key)?;
+    fn change(&self, known: &SettingDef, old: Option<String>) -> Option<Change> {
+        let new = self.get(known.name)?;
         (old.as_ref() != Some(&new)).then(|| (known.name.to_owned(), new))
     }
 
-    /// Returns whether the `$user` schema still needs a lookup.
-    pub fn lacks_schema_of_user(&self) -> bool {
-        self.has_schema.is_none()
+    /// Returns whether the `$user` schema exists, or `None` if that needs a lookup.
+    pub fn schema_of_user(&self) -> Option<bool> {
+        self.has_schema
     }
 
     /// Records whether the `$user` schema exists. `None` forces a new lookup.
@@ -674,11 +435,31 @@ impl Settings {
     }
 
     fn replace(&mut self, session: Values, local: Values) -> Vec<Change> {
-        let old = self.clone();
-        (self.session, self.local) = (session, local);
-        self.derive();
-        let reported = KNOWN.iter().filter(|known| known.reported);
-        reported.filter_map(|known| self.change(known.name, old.get(known.name))).collect()
+        let old_session = std::mem::replace(&mut self.session, session);
+        let old_local = std::mem::replace(&mut self.local, local);
+        let old = |key: &str| old_local.get(key).or_else(|| old_session.get(key));
+        let new = |key: &str| self.local.get(key).or_else(|| self.session.get(key));
+        let keys = [&old_session, &old_local, &self.session, &self.local].map(Values::keys);
+        // Equal names of roles must be replaced too, because each value remembers its own OID.
+        let differs = |key: &&String| Self::is_role(key) || old(key) != new(key);
+        let changed: BTreeSet<String> =
+            keys.into_iter().flatten().filter(differs).cloned().collect();
+        let is_reported = |known: &&SettingDef| {
+            known.reported
+                && changed
+                    .iter()
+                    .filter_map(|key| reported_for(key))
+                    .any(|it| it.name == known.name)
+        };
+        // The parsed settings are still the old ones, and with them the defaults of the version.
+        let old_value = |known: &'static SettingDef| {
+            let key = canonical(known.name);
+            let value = old(&key).map(Value::text).or_else(|| self.reset_value(&key));
+            (known, value.map_or(self.default_of(known), String::as_str).to_owned())
+        };
+        let reported: Vec<_> = KNOWN.iter().filter(is_reported).map(old_value).collect();
+        self.derive_after(changed.iter().map(String::as_str));
+        reported.into_iter().filter_map(|(known, old)| self.change(known, Some(old))).collect()
     }
 
     /// Returns the settings reported at connection start.
@@ -753,41 +534,42 @@ impl Settings {
             reset: in_base(start),
         }
     }
+}
 
-    fn search_path(&self) -> Vec<String> {
-        let text = self.get("search_path").unwrap_or_default();
-        let parts = schemas_in_path(&text);
-        let temporary = self.present.temporary.as_deref().map(str::to_owned);
-        let named = parts.iter().filter_map(|part| match part.as_str() {
-            "$user" => (self.has_schema == Some(true)).then(|| self.user().to_owned()),
-            TEMPORARY_SCHEMA => temporary.clone(),
-            part => Some(part.to_owned()),
-        });
-        let mut path: Vec<String> = named.collect();
-        if !path.iter().any(|schema| schema == "pg_catalog") {
-            path.insert(0, "pg_catalog".into());
-        }
-        // The temporary schema comes first unless the path lists it.
-        if let Some(temporary) = temporary
-            && !path.contains(&temporary)
-        {
-            path.insert(0, temporary);
-        }
-        path
-    }
+/// Returns a setting's definition, and whether only newer versions of PostgreSQL have it.
+fn entry(name: &str) -> Option<(&'static SettingDef, bool)> {
+    static BY_KEY: LazyLock<BTreeMap<String, (&'static SettingDef, bool)>> = LazyLock::new(|| {
+        let newer = NEWER.iter().map(|known| (known, true));
+        let all = newer.chain(KNOWN.iter().map(|known| (known, false)));
+        all.map(|it| (it.0.name.to_ascii_lowercase(), it)).collect()
+    });
+    BY_KEY.get(&*lowercase(name)).copied()
 }
 
 fn find(name: &str) -> Option<&'static SettingDef> {
-    KNOWN.iter().chain(NEWER).find(|known| known.name.eq_ignore_ascii_case(name))
+    entry(name).map(|(known, _)| known)
+}
+
+/// Returns the setting that the client hears of when `key` changes.
+fn reported_for(key: &str) -> Option<&'static SettingDef> {
+    find(if key == VERSION { "server_version" } else { key }).filter(|known| known.reported)
+}
+
+fn lowercase(name: &str) -> Cow<'_, str> {
+    match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        true => Cow::Owned(name.to_ascii_lowercase()),
+        false => Cow::Borrowed(name),
+    }
 }
 
 /// Lowercases a setting name and maps special forms such as `TIME ZONE`.
-fn canonical(name: &str) -> String {
-    match name.to_ascii_lowercase().as_str() {
+fn canonical(name: &str) -> Cow<'_, str> {
+    let lower = lowercase(name);
+    match &*lower {
         "time zone" | "time_zone" => "timezone".into(),
         "transaction isolation level" => "transaction_isolation".into(),
         "names" => "client_encoding".into(),
-        lower => lower.into(),
+        _ => lower,
     }
 }
 

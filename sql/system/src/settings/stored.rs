@@ -55,7 +55,7 @@ impl Settings {
     /// invalid values so that they cannot prevent logins.
     pub fn apply_stored(&mut self, defaults: &[&StoredSetting]) {
         for default in defaults {
-            let key = canonical(&default.name);
+            let key = canonical(&default.name).into_owned();
             // A limit belongs to all sessions together.
             if self.start.contains_key(&key) || Limit::named(&key).is_some() {
                 continue;

@@ -37,7 +37,7 @@ use super::records;
 use super::wire::{self, Assigned, Call, Identity, Output, SequenceValue, UsedTable, Written};
 use crate::admission::SessionScheduler;
 use crate::context::authority::{LoginIdentity, SessionIdentity};
-use crate::context::autocommit::{self, BlankState, Permits};
+use crate::context::autocommit::{self, BlankState, LoneQuery};
 use crate::context::explain::explain;
 use crate::context::prepared::{PreparedStatement, SessionStatements, type_with_oid};
 use crate::context::schema_change::DdlRunner;
@@ -192,7 +192,7 @@ impl StandIn {
         (limit / 2).min(self.settings.present().lock_timeout.unwrap_or(Duration::MAX) / 4)
     }
 
-    /// True if a call could run under a permit, as a session's own short query does.
+    /// True if a call could run without a transaction, as a session's own short query does.
     fn may_read_alone(&self, call: &Call) -> bool {
         call.may_end
             && call.explain.is_none()
@@ -200,17 +200,18 @@ impl StandIn {
             && self.temporary.is_none()
     }
 
-    /// Runs a query under its permit (REMOTE-4). Returns `None` if it must run in the ordinary way.
+    /// Runs a query without a transaction (REMOTE-4). Returns `None` if it must run in the ordinary way.
     async fn read_alone(&mut self, call: &Call, parsed: &Arc<Parsed>) -> Option<CallReply> {
         let kept = self.plans.find(parsed, call)?;
         let params = wire::take_values(&mut &call.params[..], &kept.types).ok()?;
-        let (plan, permit) = kept.permits.find(kept.plan.upgrade()?, &params)?;
-        (wire::fingerprint(&plan) == call.fingerprint).then_some(())?;
+        let generic = kept.plan.upgrade()?;
         let absent = Absent(Arc::default(), OnceLock::new());
+        let query = LoneQuery::find(&self.context(call, &absent), generic, &params)?;
+        (wire::fingerprint(&query.plan) == call.fingerprint).then_some(())?;
         let (limit, mut blank) = (self.admit(call, &absent.0), std::mem::take(&mut self.blank));
         let read = {
             let session = self.context(call, &absent);
-            let read = pin!(permit.read(&session, &mut blank, &plan, &params));
+            let read = pin!(query.read(&session, &mut blank, &params));
             session.engine.env.clock.timeout(limit, read).await
         };
         self.blank = blank;
@@ -221,14 +222,10 @@ impl StandIn {
             // The gateway waits for the rest.
             None => return Some(CallReply::default()),
             Some(Ok(Some(rows))) => rows,
-            Some(Ok(None)) => {
-                self.plans.find(parsed, call)?.permits.keep(&plan, None);
-                return None;
-            }
-            Some(Err(_)) => return None,
+            Some(Ok(None) | Err(_)) => return None,
         };
         let mut sink = Collector::new(None, &absent.0);
-        sink.describe(&plan);
+        sink.describe(&query.plan);
         (0..rows.len()).try_for_each(|at| sink.row(rows.row(at))).ok()?;
         let mut output = Output { count: rows.len() as u64, ..sink.finish() };
         output.notices.extend(notices.into_iter().map(Into::into));
@@ -457,7 +454,7 @@ impl Host {
         cx: &mut StatementContext<'_>,
         (call, parsed): (&Call, &Arc<Parsed>),
         plans: &mut KeptPlans,
-        wants_permit: bool,
+        is_lone_query: bool,
         sink: &mut Collector<'_>,
     ) -> SqlResult<u64> {
         let clock = &self.engine.env.clock;
@@ -482,11 +479,10 @@ impl Host {
             sink.describe(&plan);
             count = cx.run(&plan, &params, sink).await?;
         }
-        if let Some(kept) = plans.find(parsed, call).filter(|_| wants_permit)
-            && kept.plan.upgrade().is_some_and(|it| Permits::can_find(it, &params, &plan))
+        if let Some(kept) = plans.find(parsed, call).filter(|_| is_lone_query)
+            && let Some(generic) = kept.plan.upgrade()
         {
-            let permit = autocommit::issue(cx, &plan).await?;
-            kept.permits.keep(&plan, permit);
+            autocommit::remember(cx, generic, &params, &plan).await?;
         }
         if sink.terms.may_commit() && cx.open.constraints.are_waiting() {
             cx.settle_all().await?;

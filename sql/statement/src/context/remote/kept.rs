@@ -1,4 +1,4 @@
-//! The plans and permits that a host keeps for one identity, as a session does for its prepared
+//! The plans that a host keeps for one identity, as a session does for its prepared
 //! statements. An identity's settings never change.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,6 @@ use sql_plan::Plan;
 use sql_values::types::SqlType;
 
 use super::wire::Call;
-use crate::context::autocommit::Permits;
 
 /// The most statements of one identity.
 const MAX_KEPT: usize = 256;
@@ -21,7 +20,6 @@ pub(super) struct KeptPlan {
     _parsed: Weak<Parsed>,
     pub(super) types: Vec<SqlType>,
     pub(super) plan: Weak<Plan>,
-    pub(super) permits: Permits,
 }
 
 /// Plans by the address of their syntax tree.
@@ -48,7 +46,6 @@ impl KeptPlans {
             _parsed: Arc::downgrade(parsed),
             types: types.to_vec(),
             plan: Arc::downgrade(plan),
-            permits: Permits::default(),
         };
         self.0.insert(Arc::as_ptr(parsed).addr(), kept);
     }

@@ -1,0 +1,50 @@
+//! Remembers for a session which of its roles have a schema of their name, which `$user` in the
+//! search path then stands for.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use sql_schema::schema_notices::SchemaWatch;
+use sql_schema::store::schema_exists;
+use sql_values::error::SqlResult;
+
+use crate::engine::SqlEngine;
+
+/// The most roles that a session remembers.
+const MAX_ROLES: usize = 256;
+
+/// By role name, whether a committed schema has that name. An answer lasts until a notice ends it.
+#[derive(Default)]
+pub struct UserSchemas(Mutex<BTreeMap<String, (bool, SchemaWatch)>>);
+
+impl UserSchemas {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (bool, SchemaWatch)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the answer if it needs no read.
+    pub fn known(&self, role: &str) -> Option<bool> {
+        self.lock().get(role).filter(|(_, watch)| !watch.has_changed()).map(|(exists, _)| *exists)
+    }
+
+    /// Returns the answer. A read uses a separate transaction, so that it fixes no snapshot.
+    pub async fn find(&self, engine: &SqlEngine, role: &str) -> SqlResult<bool> {
+        if let Some(exists) = self.known(role) {
+            return Ok(exists);
+        }
+        // The watch begins first, so that a change during the lookup causes another one.
+        let watch = engine.leases.watch_schema(engine.database, role);
+        let exists = schema_exists(&engine.db, engine.database, role).await?;
+        let mut all = self.lock();
+        if all.len() >= MAX_ROLES {
+            all.clear();
+        }
+        all.insert(role.to_owned(), (exists, watch));
+        Ok(exists)
+    }
+
+    /// Forgets all answers.
+    pub fn clear(&self) {
+        self.lock().clear();
+    }
+}
