@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult, SqlState};
 use sql::plan::OutputColumn;
-use sql::session::{Notice, ResultSink};
+use sql::session::{Notice, ResultSink, always_ready};
 use sql::types::{Datum, SqlType, TextStyle};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -203,7 +203,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
 
     fn ready(&mut self) -> BoxFuture<'_, SqlResult<()>> {
         if !self.is_full() {
-            return Box::pin(std::future::ready(Ok(())));
+            return always_ready();
         }
         Box::pin(async {
             self.wire.flush().await;

@@ -188,6 +188,16 @@ fn key_of(table: &TableDescriptor, row: &[Datum], columns: &[ColumnId]) -> Box<[
     columns.iter().map(|id| value(id).unwrap_or(Datum::Null)).collect()
 }
 
+/// True if an update has left these columns equal, so that their keys need no copies.
+fn keeps(table: &TableDescriptor, old: &[Datum], new: &[Datum], columns: &[ColumnId]) -> bool {
+    // Equal floats may not be identical (`is_unchanged`).
+    let is_kept = |at: usize| match (old.get(at), new.get(at)) {
+        (Some(Datum::Float4(_) | Datum::Float8(_)), _) => false,
+        (old, new) => old == new,
+    };
+    columns.iter().all(|id| table.position(*id).is_some_and(is_kept))
+}
+
 /// Returns whether a referenced key is identical after an update. `-0` equals `0`, but differs.
 fn is_unchanged(before: &[Datum], after: Option<&[Datum]>) -> bool {
     let is_identical = |pair: (&Datum, &Datum)| match pair {
@@ -621,13 +631,22 @@ impl ChangeLog {
             return Ok(());
         }
         let key_of = |row: &[Datum], columns: &[ColumnId]| key_of(table, row, columns);
+        let is_kept = |columns: &[ColumnId]| {
+            old.zip(new).is_some_and(|(old, new)| keeps(table, old, new, columns))
+        };
         for reference in table.references.iter().filter(|key| self.enforces(table, key.oid)) {
+            if is_kept(&reference.columns) {
+                continue;
+            }
             let Some(before) = old.map(|row| key_of(row, &reference.columns)) else { break };
             let after = new.map(|row| key_of(row, &reference.columns));
             self.note_referenced((table, reference), before, after)?;
         }
         let Some(new) = new else { return Ok(()) };
         let note_new = |side, oid, columns: &[ColumnId], counts: &dyn Fn(&[Datum]) -> bool| {
+            if is_kept(columns) {
+                return Ok(());
+            }
             let after = key_of(new, columns);
             if !counts(&after) || old.is_some_and(|row| key_of(row, columns) == after) {
                 return Ok(());

@@ -33,6 +33,7 @@ use crate::pending::{BufferedWrites, Pending};
 use crate::profile::{Measurement, Profile};
 use crate::result_cache::SubqueryResult;
 use crate::spill::Spool;
+use crate::store::Encoder;
 
 /// What a scan needs of a virtual table.
 #[derive(Debug, Default)]
@@ -255,6 +256,8 @@ pub struct ExecContext<'a> {
     pub routines: &'a dyn Routines,
     /// Records changes for the constraint checks at the end of the statement.
     pub changes: &'a ChangeLog,
+    /// Encodes the keys and rows that the statement writes.
+    pub encoder: Encoder<'a>,
     /// True on the first attempt of a single-statement transaction that will be retried after a
     /// serialization failure. Its constraint checks and referential actions inherit this.
     pub may_repeat: bool,
@@ -279,6 +282,7 @@ impl<'a> ExecContext<'a> {
             locks: &Unavailable,
             routines: &Unavailable,
             changes,
+            encoder: Encoder(None),
             may_repeat: false,
             may_restart: false,
             may_restart_caller: false,

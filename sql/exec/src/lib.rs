@@ -27,6 +27,7 @@
 //! Not implemented: streaming aggregation.
 
 pub mod sink;
+mod tag;
 
 pub mod search;
 pub mod store;
@@ -105,6 +106,7 @@ use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use pushdown::scan_processor;
 pub use repeated::{is_independent_insert, run_repeated};
+pub use tag::Tag;
 pub use write::unique_violation;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column
@@ -237,26 +239,6 @@ pub async fn run_each(
     let written = written?;
     run.shared.pending.apply(run.txn).await.map_err(|error| (0, error))?;
     Ok(written)
-}
-
-/// Returns a statement's CommandComplete tag.
-pub fn tag(plan: &Plan, affected: u64) -> String {
-    let verb = match &plan.root {
-        Node::Insert(_) => "INSERT 0 ",
-        Node::Update(_) => "UPDATE ",
-        Node::Delete(_) => "DELETE ",
-        Node::Merge(_) => "MERGE ",
-        _ => "SELECT ",
-    };
-    counted_tag(verb, affected)
-}
-
-/// Returns a CommandComplete tag that consists of `start` and a row count.
-pub fn counted_tag(start: &str, rows: u64) -> String {
-    let mut tag = String::with_capacity(32);
-    tag.push_str(start);
-    sql_values::types::push_decimal(&mut tag, rows);
-    tag
 }
 
 fn has_modification(plan: &Plan) -> bool {
@@ -649,7 +631,7 @@ impl Execution {
                 run.trace_locks(&plan.root);
                 if is_write {
                     let measurement = run.begin_measuring();
-                    let mut done = op::complete_write(&plan.root, Some(program), &mut run).await?;
+                    let done = op::complete_write(&plan.root, Some(program), &mut run).await?;
                     self.written = Some(done.affected);
                     if !program.is_single_row && !done.fits(MAX_SHORT_BYTES) {
                         let mut op = Op::open(&plan.root);
@@ -659,7 +641,7 @@ impl Execution {
                         (self.state, self.started) = (State::Operators(op), true);
                         return Ok(Output::Rows(Vec::new()));
                     }
-                    let rows: Vec<Row> = done.returned().collect();
+                    let rows = done.into_rows();
                     run.end_measuring(measurement, &plan.root, 1, rows.len());
                     rows
                 } else {

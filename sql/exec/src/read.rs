@@ -253,7 +253,11 @@ pub(crate) async fn point_row(
     let how = ReadMode::of(node, run);
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
-    let key = match resolved.and_then(|it| it.key((node, index), run.ctx.params, &mut |_| None)) {
+    let encode = |scan: &ResolvedScan| {
+        let push = |key: &mut Vec<u8>| scan.push_key(key, node, run.ctx.params, &mut |_| None);
+        run.ctx.encoder.with(|buffer| buffer.point_key(&scan.encoder, index, push))
+    };
+    let key = match resolved.and_then(encode) {
         Some(key) => key,
         None => match keys(node, index, run).await?.pop() {
             Some(Keys::Point(key)) => key,

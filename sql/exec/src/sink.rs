@@ -121,7 +121,13 @@ pub trait ResultSink: Send {
     fn ready(&mut self) -> futures::future::BoxFuture<'_, SqlResult<()>> {
         match self.wrapped() {
             Some(sink) => sink.ready(),
-            None => Box::pin(std::future::ready(Ok(()))),
+            None => always_ready(),
         }
     }
+}
+
+/// Returns the result of [`ResultSink::ready`] for a sink that need not wait. The future has no size,
+/// so its box allocates nothing.
+pub fn always_ready<'f>() -> futures::future::BoxFuture<'f, SqlResult<()>> {
+    Box::pin(std::future::poll_fn(|_| std::task::Poll::Ready(Ok(()))))
 }

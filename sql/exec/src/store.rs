@@ -1,17 +1,65 @@
 //! Maps rows to index entries. Wraps [`row`] so that operators treat primary and secondary
 //! indexes alike.
 
+use std::sync::{Mutex, PoisonError};
+
 use bytes::Bytes;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
-use sql_rows::row;
+use sql_rows::row::{self, EntryBuffer};
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
+
+/// Encodes the keys and entries of writes, in buffers that a session keeps for all its statements.
+#[derive(Clone, Copy)]
+pub struct Encoder<'a>(pub Option<&'a Mutex<EntryBuffer>>);
+
+impl Encoder<'_> {
+    pub(crate) fn with<T>(self, encode: impl FnOnce(&mut EntryBuffer) -> T) -> T {
+        match self.0 {
+            Some(buffer) => encode(&mut buffer.lock().unwrap_or_else(PoisonError::into_inner)),
+            None => encode(&mut EntryBuffer::default()),
+        }
+    }
+
+    /// Like [`entry`]. A stored row also gets the column `xmin`, if given.
+    pub(crate) fn entry(
+        self,
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        row: &[Datum],
+        xmin: Option<Datum>,
+    ) -> SqlResult<Entry> {
+        let (key, value) = self.with(|buffer| buffer.entry(table, index, row, xmin.as_ref()))?;
+        Ok(Entry { key, value, exclusive: is_exclusive(table, index, row) })
+    }
+
+    /// Like [`entry_key`].
+    pub(crate) fn key(
+        self,
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        row: &[Datum],
+    ) -> SqlResult<Bytes> {
+        self.with(|buffer| buffer.key(table, index, row))
+    }
+
+    /// Returns the key of a row's entry in an index, if the entry is exclusive.
+    pub(crate) fn exclusive_key(
+        self,
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        row: &[Datum],
+    ) -> SqlResult<Option<Bytes>> {
+        is_exclusive(table, index, row).then(|| self.key(table, index, row)).transpose()
+    }
+}
 
 /// Returns the key of the row that `values` of a foreign key reference, if that is known without a
 /// read or a cast.
 pub fn parent_key<'v>(
+    encoder: Encoder<'_>,
     table: &TableDescriptor,
     key: &ForeignKeyDescriptor,
     parent: &TableDescriptor,
@@ -27,7 +75,7 @@ pub fn parent_key<'v>(
             || types.iter().all(|ty| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8));
         referenced[to] = values.next().filter(|value| is_alike && !value.is_null())?.clone();
     }
-    row::primary_key(parent, primary, &referenced).ok()
+    encoder.key(parent, primary, &referenced).ok()
 }
 
 /// Converts a plan's row lock to the transaction layer's type.
@@ -182,18 +230,6 @@ pub(crate) fn is_exclusive(
 pub fn is_random(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
     let is_row_id = |id| table.position(id).is_some_and(|at| table.columns[at].is_row_id());
     index.key.iter().all(|(id, _)| is_row_id(*id))
-}
-
-/// The key of a row's entry in an index, if the entry is exclusive.
-pub(crate) fn exclusive_key(
-    table: &TableDescriptor,
-    index: &IndexDescriptor,
-    row: &[Datum],
-) -> SqlResult<Option<Bytes>> {
-    if !is_exclusive(table, index, row) {
-        return Ok(None);
-    }
-    entry_key(table, index, row).map(Some)
 }
 
 /// The error for an entry whose row is not there.

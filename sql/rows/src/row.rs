@@ -21,6 +21,7 @@
 //! - ROW-5: decoding never panics and never allocates more than the input could fill.
 
 mod buckets;
+mod buffer;
 mod encoder;
 mod entry;
 mod key;
@@ -33,6 +34,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub use buckets::in_buckets;
+pub use buffer::EntryBuffer;
 pub use encoder::KeyEncoder;
 pub use entry::EntryLayout;
 pub use key::{decode_key_datum, encode_key_datum};
@@ -84,23 +86,32 @@ fn corrupted(what: &str) -> SqlError {
 /// Returns the key prefix of a database's tables.
 pub fn database_prefix(database: DatabaseId) -> Vec<u8> {
     let mut out = Vec::with_capacity(32);
+    append_database_prefix(&mut out, database);
+    out
+}
+
+fn append_database_prefix(out: &mut Vec<u8>, database: DatabaseId) {
     if database == DatabaseId::FIRST {
         out.push(DATA_PREFIX);
     } else {
         out.push(DATABASES_PREFIX);
-        ordered::put_integer(&mut out, database.0);
+        ordered::put_integer(out, database.0);
     }
-    out
 }
 
 /// Returns a table's key prefix.
 pub fn table_prefix(table: QualifiedTableId) -> Vec<u8> {
-    let mut out = match table.id < FIRST_USER_TABLE {
-        true => vec![SYSTEM_PREFIX],
-        false => database_prefix(table.database),
-    };
-    ordered::put_integer(&mut out, table.id.0);
+    let mut out = Vec::with_capacity(32);
+    append_table_prefix(&mut out, table);
     out
+}
+
+fn append_table_prefix(out: &mut Vec<u8>, table: QualifiedTableId) {
+    match table.id < FIRST_USER_TABLE {
+        true => out.push(SYSTEM_PREFIX),
+        false => append_database_prefix(out, table.database),
+    }
+    ordered::put_integer(out, table.id.0);
 }
 
 /// Returns the prefix of a system catalog's data that lies among a database's tables.
@@ -143,9 +154,14 @@ pub fn colocated_span(key: &[u8]) -> Option<Range<Bytes>> {
 
 /// Returns an index's key prefix.
 pub fn index_prefix(table: QualifiedTableId, index: IndexId) -> Vec<u8> {
-    let mut out = table_prefix(table);
-    ordered::put_integer(&mut out, index.0);
+    let mut out = Vec::with_capacity(32);
+    append_index_prefix(&mut out, table, index);
     out
+}
+
+fn append_index_prefix(out: &mut Vec<u8>, table: QualifiedTableId, index: IndexId) {
+    append_table_prefix(out, table);
+    ordered::put_integer(out, index.0);
 }
 
 /// Returns the index that a key of a user table belongs to, if any.
@@ -290,10 +306,21 @@ pub fn primary_key(
     row: &[Datum],
 ) -> SqlResult<Bytes> {
     let mut out = index_prefix(table.place(), index.id);
-    let start = out.len();
-    append_columns(&mut out, table, index, row)?;
-    buckets::insert(&mut out, start, index);
+    append_primary_key(table, index, row, &mut out)?;
     Ok(out.into())
+}
+
+/// Like [`primary_key`], into a buffer that holds the [`index_prefix`].
+fn append_primary_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+    key: &mut Vec<u8>,
+) -> SqlResult<()> {
+    let start = key.len();
+    append_columns(key, table, index, row)?;
+    buckets::insert(key, start, index);
+    Ok(())
 }
 
 /// Returns the key and value of a row's entry in an ordered secondary index.

@@ -103,7 +103,7 @@ pub(super) async fn insert(
     let cx = &mut session.statement_context()?;
     let count = past_rows::insert(cx, statement.1, &mut rows, mode.params).await?;
     session.apply_loads(false).await?;
-    Ok(sql_exec::counted_tag("INSERT 0 ", count))
+    Ok(sql_exec::Tag::insert(count).to_string())
 }
 
 /// Returns CREATE TABLE AS with its time evaluated, if it has one.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use sql_auth::redact;
 use sql_parse::IsolationLevel;
 use sql_rows::notes::{self, CommitNote};
-use sql_statement::boxed::pin_in_place;
 use sql_statement::context::conflict;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_values::accounts;
@@ -354,13 +353,12 @@ impl Session {
         report_parameters(sink, &changes)
     }
 
-    /// Commits an implicit transaction. Large or rarely used futures are boxed, here and elsewhere,
-    /// because a future is as large as its largest state and is copied when moved.
+    /// Commits an implicit transaction.
     pub(super) async fn finish_implicit(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         match &self.state {
             State::Open(open) if !open.explicit => {
                 let is_withheld = self.withholds_result();
-                let committed = pin_in_place(|| self.commit(sink)).await;
+                let committed = self.commit(sink).await;
                 if is_withheld && committed.is_err() && sink.can_discard() {
                     sink.discard();
                 }

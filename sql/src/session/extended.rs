@@ -3,9 +3,9 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use sql_exec::Tag;
 use sql_parse::{QueryKind, Statement};
 use sql_plan::OutputColumn;
-use sql_statement::boxed::pin_in_place;
 use sql_statement::context::transaction::State;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -262,12 +262,12 @@ impl Session {
             if self.resources.advisory.is_used() {
                 self.settle_locks().await;
             }
-            sink.complete(&sql_exec::counted_tag("SELECT ", count))?;
+            sink.complete(&Tag::select(count))?;
             return Ok(Step::Done);
         }
         self.open_for(unopened);
         self.running.is_lone_query = is_alone;
-        pin_in_place(|| self.execute_query((name, &prepared, statement), max, last, sink)).await
+        self.execute_query((name, &prepared, statement), max, last, sink).await
     }
 
     /// Opens the transaction that Bind has left to Execute, if it has.
@@ -373,7 +373,7 @@ impl Session {
         max: Option<usize>,
         last: bool,
         sink: &mut dyn ResultSink,
-    ) -> SqlResult<Option<String>> {
+    ) -> SqlResult<Option<Tag>> {
         let statement = self.portals.get(name).and_then(|portal| portal.prepared.statement());
         let kind = match statement {
             Some(Statement::Query(query)) => Some(query.kind),
@@ -397,9 +397,9 @@ impl Session {
             (None, ran) => ran.as_ref().map(|(plan, count)| (plan, *count)),
         });
         let tag = match done {
-            _ if kind == Some(QueryKind::Call) => "CALL".into(),
-            Some((plan, written)) if plan.writes => sql_exec::tag(plan, written),
-            _ => sql_exec::counted_tag("SELECT ", given),
+            _ if kind == Some(QueryKind::Call) => Tag::call(),
+            Some((plan, written)) if plan.writes => Tag::of(plan, written),
+            _ => Tag::select(given),
         };
         if last || as_of::is_single_statement(self) {
             self.finish_implicit(sink).await?;
@@ -416,12 +416,14 @@ impl Session {
         // A portal that runs at once hands its parameters over itself.
         let portal = self.portals.get(name).filter(|portal| !portal.runs_at_once(max));
         self.retry.portal_params = portal.map(|portal| portal.params.clone());
-        let Some(limit) = self.start_timer() else {
-            return self.take_rows(name, max, sink).await;
+        let timer = self.start_timer();
+        let timer =
+            timer.map(|limit| (limit, self.engine.env.clock.clone(), self.interrupt.clone()));
+        let taken = {
+            let run = pin!(self.take_rows(name, max, sink));
+            let Some((limit, clock, interrupt)) = timer else { return run.await };
+            super::timeout::within(&clock, &interrupt, limit, run).await
         };
-        let (clock, interrupt) = (self.engine.env.clock.clone(), self.interrupt.clone());
-        let run = Box::pin(self.take_rows(name, max, sink));
-        let taken = super::timeout::within(&clock, &interrupt, limit, run).await;
         self.interrupt.set_timeout(None);
         taken.unwrap_or_else(|| Err(self.timed_out()))
     }

@@ -103,7 +103,7 @@ pub use portal::Description;
 pub use replication::{SlotStatus, StandbyStatus, StreamMessage, slot_statuses};
 pub use retry::MAX_SCOPE_ATTEMPTS;
 pub use root_password::set_initial_root_password;
-pub use sql_exec::sink::{Notice, ResultSink, check_row_size};
+pub use sql_exec::sink::{Notice, ResultSink, always_ready, check_row_size};
 pub use sql_monitoring::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };

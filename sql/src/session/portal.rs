@@ -17,7 +17,6 @@ use sql_exec::Execution;
 use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
 use sql_plan::{CursorSource, OutputColumn, Plan};
 use sql_rows::Row;
-use sql_statement::boxed::pin_in_place;
 use sql_statement::clock_literals;
 use sql_statement::context::footprint::needs_values;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
@@ -664,7 +663,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<(u64, bool)> {
         if self.portals.get(name).is_some_and(|portal| portal.runs_at_once(max)) {
-            return Ok((pin_in_place(|| self.run_at_once(name, sink)).await?, false));
+            return Ok((self.run_at_once(name, sink).await?, false));
         }
         let mut portal = self.portals.take(name)?;
         let max = max.map(|max| max as u64);

@@ -464,7 +464,7 @@ impl Session {
         self.apply_loads(false).await?;
         Ok(match query.kind {
             QueryKind::Call => "CALL".into(),
-            _ => sql_exec::tag(&plan, affected),
+            _ => sql_exec::Tag::of(&plan, affected).to_string(),
         })
     }
 
@@ -507,7 +507,7 @@ impl Session {
         let cx = &mut self.statement_context()?;
         let affected = nested::run_prepared(cx, plan.clone(), arguments, sink).await?;
         self.apply_loads(false).await?;
-        Ok(sql_exec::tag(&plan, affected))
+        Ok(sql_exec::Tag::of(&plan, affected).to_string())
     }
 
     /// Sends the notices that functions raised.

@@ -1,6 +1,7 @@
 //! Prepared statements run as compiled programs, and repeat their checks when anything has changed.
 
-mod permits;
+mod lone_queries;
+mod requests;
 mod subqueries;
 
 use std::sync::Arc;
@@ -34,8 +35,16 @@ async fn send(
     value: &Value,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
+    send_all(client, name, std::slice::from_ref(value), sink).await
+}
+
+async fn send_all(
+    client: &mut Session,
+    name: &str,
+    values: &[Value],
+    sink: &mut dyn ResultSink,
+) -> SqlResult<()> {
     // These are the calls of a connection.
-    let values = std::slice::from_ref(value);
     match client.bind_at_once(name, values, true) {
         Some(bound) => bound?,
         None => client.bind("", name, values).await?,

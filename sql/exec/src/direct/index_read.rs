@@ -55,7 +55,11 @@ impl<'p> IndexRead<'p> {
     /// Returns the key of a point lookup whose values need no conversion.
     fn point_key(&self, frame: &mut Frame<'_>) -> Option<Bytes> {
         let params = frame.inputs.params;
-        self.resolved.key((self.scan, self.index), params, &mut |it| frame.value(it, &[]).ok())
+        let resolved = &self.resolved;
+        resolved.is_point.then_some(())?;
+        resolved.encoder.key(self.index, |key| {
+            resolved.push_key(key, self.scan, params, &mut |it| frame.value(it, &[]).ok())
+        })
     }
 
     /// Returns the keys of a single span whose values need no conversion, intersection or bucket.

@@ -58,7 +58,7 @@ pub(crate) async fn complete_write(
             matches!(node, Node::Update(it) if it.returning.is_none() || run.txn.is_optimistic())
                 .then_some(node);
         if let Some(row) = one_row(update, (input_of(node)?, program.scan.as_ref()), run).await? {
-            written.write_all(node, vec![row], run).await.map_err(|(_, error)| error)?;
+            written.write_all(node, &mut [row], run).await.map_err(|(_, error)| error)?;
         }
     } else {
         pin_in_place(|| write_batches(node, &mut written, run)).await?;
@@ -159,7 +159,7 @@ async fn write_batch(
             Box::pin(run.run_ahead(&lookups, &batch, 0)).await?;
         }
     }
-    written.write_all(node, rows, run).await.map_err(|(_, error)| error)?;
+    written.write_all(node, &mut rows, run).await.map_err(|(_, error)| error)?;
     end
 }
 
@@ -192,7 +192,7 @@ pub(crate) async fn write_each(
         match row {
             Ok(Some(row)) if singly => {
                 written
-                    .write_all(root, vec![row], run)
+                    .write_all(root, &mut [row], run)
                     .await
                     .map_err(|(_, error)| (number, error))?;
             }
@@ -211,7 +211,7 @@ pub(crate) async fn write_each(
             }
         }
     }
-    written.write_all(root, rows, run).await?;
+    written.write_all(root, &mut rows, run).await?;
     run.end_write(root).await.map_err(|error| (0, error))?;
     match failed {
         Some(failed) => Err(failed),

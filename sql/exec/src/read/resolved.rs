@@ -1,7 +1,6 @@
 //! The key encoder and the decoders of a scan, resolved once for a plan.
 
-use bytes::Bytes;
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor};
+use sql_catalog::descriptor::ColumnId;
 use sql_plan::{Expr, KeyValues, node};
 use sql_rows::row::{EntryLayout, KeyEncoder, Row, RowDecoder};
 use sql_values::error::SqlResult;
@@ -21,7 +20,7 @@ pub(crate) struct ResolvedScan {
     /// The conversion of a value to a key may need the session's time zone.
     pub(crate) needs_zone: bool,
     pub(crate) width: usize,
-    is_point: bool,
+    pub(crate) is_point: bool,
 }
 
 impl ResolvedScan {
@@ -62,16 +61,16 @@ impl ResolvedScan {
             if index.unique && span.is_point(index.key.len()))
     }
 
-    /// Returns the scan's only key, if its values need no conversion. `compute` evaluates those
-    /// that are neither constants nor parameters.
-    pub(crate) fn key(
+    /// Appends the columns of the scan's only key, if its values need no conversion. `compute`
+    /// evaluates those that are neither constants nor parameters.
+    pub(crate) fn push_key(
         &self,
-        (scan, index): (&node::Scan, &IndexDescriptor),
+        key: &mut Vec<u8>,
+        scan: &node::Scan,
         params: &[Datum],
         compute: &mut dyn FnMut(&Expr) -> Option<Datum>,
-    ) -> Option<Bytes> {
+    ) -> Option<()> {
         let span = scan.spans.first().filter(|_| self.is_point)?;
-        let mut key = self.encoder.begin();
         for (at, (given, ty)) in span.prefix.iter().zip(self.encoder.types()).enumerate() {
             let value = match given {
                 KeyValues::One(Expr::Const(value, _)) => value,
@@ -80,9 +79,9 @@ impl ResolvedScan {
                 _ => return None,
             };
             is_key_as_given(*ty, value).then_some(())?;
-            self.encoder.push(&mut key, at, value).ok()?;
+            self.encoder.push(key, at, value).ok()?;
         }
-        Some(self.encoder.finish(key, index))
+        Some(())
     }
 
     /// Decodes the scan's `width` columns.

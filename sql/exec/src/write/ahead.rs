@@ -80,7 +80,8 @@ pub(super) async fn lock_row(
 }
 
 fn locks_of(run: &Run<'_>, table: &TableDescriptor, row: &[Datum]) -> Vec<(Bytes, RowLock)> {
-    let key = |index: &IndexDescriptor| store::exclusive_key(table, index, row).ok().flatten();
+    let encoder = run.ctx.encoder;
+    let key = |index: &IndexDescriptor| encoder.exclusive_key(table, index, row).ok().flatten();
     let mut wanted: Vec<_> = table.maintained().filter_map(key).map(|key| (key, WRITE)).collect();
     wanted.retain(|(key, _)| run.shared.pending.known(key).is_none());
     let changes = run.ctx.changes;
@@ -88,8 +89,8 @@ fn locks_of(run: &Run<'_>, table: &TableDescriptor, row: &[Datum]) -> Vec<(Bytes
         let is_known = |oid: u32| oid == key.oid || Some(oid) == key.parent;
         if let Some((_, parent)) = changes.parents.iter().find(|(oid, _)| is_known(*oid)) {
             let values = key.columns.iter().map_while(|id| row.get(table.position(*id)?));
-            wanted
-                .extend(store::parent_key(table, key, parent, values).map(|key| (key, KEY_SHARE)));
+            let referenced = store::parent_key(encoder, table, key, parent, values);
+            wanted.extend(referenced.map(|key| (key, KEY_SHARE)));
         }
     }
     wanted

@@ -41,7 +41,12 @@ pub(super) fn claims<'k>(
     let mut claims = Vec::new();
     for whole in keys.parent.global_keys() {
         let Some(index) = table.part_of(whole) else { continue };
-        let Some(key) = store::exclusive_key(table, index, new)? else { continue };
+        let Some(key) = store::is_exclusive(table, index, new)
+            .then(|| store::entry_key(table, index, new))
+            .transpose()?
+        else {
+            continue;
+        };
         if let Some(old) = old
             && store::entry_key(table, index, old)? == key
         {
@@ -74,10 +79,10 @@ pub(super) async fn lock(
         return Ok(());
     }
     let mut values = Vec::new();
-    for claim in claims {
-        let mut keys: Vec<_> = claim.others.iter().chain([&claim.own]).cloned().collect();
-        keys.sort_by(|a, b| a.key.cmp(&b.key));
-        values.push(keys);
+    for (row, claim) in claims.iter().enumerate() {
+        let start = values.len();
+        values.extend(claim.others.iter().chain([&claim.own]).map(|key| key.clone().of_row(row)));
+        values[start..].sort_by(|a, b| a.unique.key.cmp(&b.unique.key));
     }
     run.prefetch(values, if_taken).await
 }

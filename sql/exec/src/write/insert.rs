@@ -102,19 +102,20 @@ impl Run<'_> {
             && table.indexes.len() > 2
         {
             // A single row has learned only now that it needs its other keys.
-            let others: Vec<_> = table.maintained().filter(|index| index.id != arbiter).collect();
-            self.prefetch(keys_of(table, others, [&row]), IfTaken::Fail).await?;
+            let keys = keys_of(self, table, |index| index.id != arbiter, [(0, &row)]);
+            self.prefetch(keys, IfTaken::Fail).await?;
         }
         for index in table.maintained() {
             if !index.is_ordered() {
                 search_entries::replace(self, (table, index), [None, Some(&row), None])?;
                 continue;
             }
-            let mut entry = store::entry(table, index, &row)?;
             // An UPDATE inserts a row that changes its partition.
-            if policies.stage == PolicyStage::Updated {
-                entry.value = xmin::append(self.txn, (table, index), entry.value)?;
-            }
+            let xmin = match policies.stage {
+                PolicyStage::Updated => xmin::of_update(self.txn, table, index),
+                _ => None,
+            };
+            let mut entry = self.ctx.encoder.entry(table, index, &row, xmin)?;
             // Arbiter indexes were checked above.
             let is_arbiter = on_conflict.is_some() && arbiter.is_none_or(|id| id == index.id);
             let is_open = entry.exclusive && !is_arbiter;
@@ -155,20 +156,22 @@ impl Run<'_> {
         arbiter: Option<IndexId>,
         if_taken: IfTaken,
     ) -> SqlResult<Option<(&'t IndexDescriptor, Bytes, Bytes)>> {
-        let mut keys = Vec::new();
+        // Most tables have one arbiter, whose key needs no list.
+        let (mut last, mut keys) = (None, Vec::new());
         for index in table.maintained() {
-            if !index.unique || arbiter.is_some_and(|id| id != index.id) {
-                continue;
+            if arbiter.is_none_or(|id| id == index.id)
+                && let Some(key) = self.ctx.encoder.exclusive_key(table, index, row)?
+            {
+                keys.extend(last.replace(UniqueKey { table, index, key }));
             }
-            let key = store::exclusive_key(table, index, row)?;
-            keys.extend(key.map(|key| UniqueKey { table, index, key }));
         }
-        if keys.len() > 1 {
-            self.prefetch(vec![keys.clone()], if_taken).await?;
+        if !keys.is_empty() {
+            keys.extend(last.take());
+            self.prefetch(keys.iter().map(|key| key.clone().of_row(0)).collect(), if_taken).await?;
             // A skipped row must not claim its free keys.
             keys.sort_by_key(|key| !self.is_taken(key));
         }
-        for key in keys {
+        for key in keys.into_iter().chain(last) {
             if let Some(value) = self.claim(&key, if_taken).await? {
                 return Ok(Some((key.index, key.key, value)));
             }

@@ -228,7 +228,7 @@ impl Run<'_> {
         let (Some(set), Some(index)) = (set, index) else { return Ok(()) };
         let (mut keys, mut proposed) = (Vec::new(), Vec::new());
         for row in rows {
-            if let Ok(Some(key)) = store::exclusive_key(table, index, row) {
+            if let Ok(Some(key)) = self.ctx.encoder.exclusive_key(table, index, row) {
                 keys.push(key);
                 proposed.push(row);
             }

@@ -88,17 +88,17 @@ impl WriteResult {
         WriteResult { affected: 0, spilled: None, next_block: 0, returned: VecDeque::new(), held }
     }
 
-    /// Writes a batch of input rows. An error carries the zero-based index of the failing row.
+    /// Consumes a batch of input rows. An error carries the zero-based index of the failing row.
     pub(crate) async fn write_all(
         &mut self,
         node: &Node,
-        mut rows: Vec<Row>,
+        rows: &mut [Row],
         run: &mut Run<'_>,
     ) -> Result<(), (usize, SqlError)> {
         if let Node::Insert(insert) = node
             && let Some(mut load) = run.shared.load.take()
         {
-            let is_loaded = Box::pin(ingest::load_batch(&mut load, insert, &mut rows, run)).await;
+            let is_loaded = Box::pin(ingest::load_batch(&mut load, insert, rows, run)).await;
             run.shared.load = Some(load);
             if is_loaded? {
                 self.affected += rows.len() as u64;
@@ -108,21 +108,21 @@ impl WriteResult {
         run.shared.locks_for_removal = lock::locks_for_removal(node);
         let timing = match node {
             Node::Insert(insert) if run.txn.may_lock_ahead() => {
-                Box::pin(ahead::begin(run, insert, &rows)).await.map_err(|error| (0, error))?
+                Box::pin(ahead::begin(run, insert, rows)).await.map_err(|error| (0, error))?
             }
             _ => Timing::Never,
         };
         run.shared.locks_row_ahead =
             matches!(timing, Timing::AfterTriggers | Timing::AfterConflicts);
         if timing != Timing::AfterTriggers {
-            prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
+            prefetch_rows(run, node, rows).await.map_err(|error| (0, error))?;
         }
         if run.txn.last_change() > 0 && run.txn.has_sent_writes() {
-            Box::pin(run.prefetch_own_rows(node, &rows)).await.map_err(|error| (0, error))?;
+            Box::pin(run.prefetch_own_rows(node, rows)).await.map_err(|error| (0, error))?;
         }
-        for (number, row) in rows.into_iter().enumerate() {
+        for (number, row) in rows.iter_mut().enumerate() {
             run.step().await.map_err(|error| (number, error))?;
-            let written = self.write(node, row, run).await;
+            let written = self.write(node, std::mem::take(row), run).await;
             written.map_err(|error| (number, run.shared.pending.first_violation(error)))?;
         }
         if run.shared.recorder.is_some() {
@@ -215,8 +215,14 @@ impl WriteResult {
         self.spilled.is_none() && self.held.bytes() <= bytes
     }
 
+    /// Returns the RETURNING rows, of which none may have spilled.
+    pub(crate) fn into_rows(self) -> Vec<Row> {
+        debug_assert!(self.spilled.is_none(), "spilled rows need `next_returned`");
+        self.returned.into()
+    }
+
     /// Drains the RETURNING rows that have not spilled, in order.
-    pub(crate) fn returned(&mut self) -> impl Iterator<Item = Row> {
+    fn returned(&mut self) -> impl Iterator<Item = Row> {
         std::iter::from_fn(|| self.returned.pop_front())
     }
 }

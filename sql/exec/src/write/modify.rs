@@ -114,7 +114,7 @@ impl Run<'_> {
                     search_entries::replace(self, (table, index), rows)?;
                     continue;
                 }
-                let key = store::entry_key(table, index, row)?;
+                let key = self.ctx.encoder.key(table, index, row)?;
                 if table.holds_rows(index) {
                     successor = self.successor((table, index), &key).await?;
                 }
@@ -262,10 +262,11 @@ impl Run<'_> {
                 self.write_copy((table, index), Some(old), new)?;
                 continue;
             }
-            let after = store::entry(table, index, new)?;
+            let xmin = xmin::of_update(self.txn, table, index);
+            let after = self.ctx.encoder.entry(table, index, new, xmin)?;
             let before = match keeps_key {
                 true => after.key.clone(),
-                false => store::entry_key(table, index, old)?,
+                false => self.ctx.encoder.key(table, index, old)?,
             };
             if table.holds_rows(index) {
                 successor = self.successor((table, index), &before).await?;
@@ -315,7 +316,6 @@ impl Run<'_> {
                 .await?;
             }
             self.write_copy((table, index), None, new)?;
-            let value = xmin::append(self.txn, (table, index), value)?;
             if position == 0 && notes::is_recorded(self.txn, table) {
                 // The row's place depends on whether it contests a key of a later index.
                 unrecorded = Some(Box::new((after.key, value)));
@@ -356,15 +356,18 @@ impl Run<'_> {
         if pending.is_empty() {
             return Ok(false);
         }
-        let key = row_key(table, row)?;
+        let key = self.ctx.encoder.key(table, primary(table)?, row)?;
         Ok(pending.contains(&key) && !pending.is_contested(&key))
     }
 }
 
 /// Returns a row's key in the primary index.
 pub(super) fn row_key(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
-    let primary = table.primary().ok_or_else(|| SqlError::internal("table has no primary key"))?;
-    store::entry_key(table, primary, row)
+    store::entry_key(table, primary(table)?, row)
+}
+
+fn primary(table: &TableDescriptor) -> SqlResult<&IndexDescriptor> {
+    table.primary().ok_or_else(|| SqlError::internal("table has no primary key"))
 }
 
 /// The table's columns at the head of an input row.

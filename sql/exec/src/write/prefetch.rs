@@ -15,7 +15,7 @@ use sql_values::types::Datum;
 
 use super::global_key;
 use super::modify::{lies_in, row_key, stored_part};
-use super::unique::{IfTaken, RowKeys, UniqueKey};
+use super::unique::{IfTaken, RowKey, UniqueKey};
 use crate::context::Run;
 use crate::store;
 
@@ -64,7 +64,7 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
             Ok(())
         }
         Node::Insert(node::Insert { table, on_conflict: None, .. }) => {
-            let keys = keys_of(table, table.maintained(), rows);
+            let keys = keys_of(run, table, |_| true, rows.iter().enumerate());
             run.prefetch(keys, IfTaken::Fail).await
         }
         Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
@@ -83,7 +83,7 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
                 return Ok(());
             }
             let keys = moved_keys(run, table, assignments, rows).await;
-            run.prefetch(vec![keys], IfTaken::Fail).await
+            run.prefetch(keys, IfTaken::Fail).await
         }
         Node::Merge(node::Merge { table, .. }) => prefetch_written(run, table, rows).await,
         _ => Ok(()),
@@ -143,9 +143,9 @@ async fn prefetch_placed(
         return Ok(());
     }
     let mut keys = Vec::new();
-    for row in rows {
+    for (number, row) in rows.iter().enumerate() {
         if let Ok((leaf, row)) = run.placed(table, leaves, row).await {
-            keys.extend(keys_of(&leaf.table, leaf.table.maintained(), [&row]));
+            keys.extend(keys_of(run, &leaf.table, |_| true, [(number, &row)]));
         }
     }
     run.prefetch(keys, if_taken).await
@@ -176,12 +176,13 @@ async fn prefetch_moved(
         }
         let table = &*leaf.table;
         for index in table.maintained().filter(|index| index.unique) {
-            let key = |row: &[Datum]| store::exclusive_key(table, index, row).ok().flatten();
+            let key =
+                |row: &[Datum]| run.ctx.encoder.exclusive_key(table, index, row).ok().flatten();
             let claimed = key(&new).filter(|after| key(&old).as_ref() != Some(after));
-            keys.extend(claimed.map(|key| UniqueKey { table, index, key }));
+            keys.extend(claimed.map(|key| UniqueKey { table, index, key }.of_row(0)));
         }
     }
-    run.prefetch(vec![keys], IfTaken::Fail).await
+    run.prefetch(keys, IfTaken::Fail).await
 }
 
 /// Finds rows that an earlier flush has written, so that none is written twice (WRITE-3).
@@ -208,13 +209,18 @@ async fn prefetch_conflicts(
     conflict: &OnConflict,
     rows: &[Row],
 ) -> SqlResult<()> {
-    let (arbiters, others): (Vec<_>, Vec<_>) =
-        table.maintained().partition(|index| conflict.is_arbiter(index.id));
-    let decisive = keys_of(table, arbiters.iter().copied(), rows);
+    let is_arbiter = |index: &IndexDescriptor| conflict.is_arbiter(index.id);
+    let decisive = keys_of(run, table, is_arbiter, rows.iter().enumerate());
+    if table.maintained().all(|index| !index.unique || is_arbiter(index)) {
+        return run.prefetch(decisive, IfTaken::of(Some(conflict))).await;
+    }
     run.prefetch(decisive.clone(), IfTaken::of(Some(conflict))).await?;
-    let is_free = |key: &UniqueKey<'_>| run.shared.pending.known(&key.key) == Some(&None);
-    let new = rows.iter().zip(&decisive).filter(|(_, keys)| keys.iter().all(is_free));
-    let keys = keys_of(table, others.iter().copied(), new.map(|(row, _)| row));
+    let mut is_new = vec![true; rows.len()];
+    for RowKey { row, unique } in &decisive {
+        is_new[*row] &= run.shared.pending.known(&unique.key) == Some(&None);
+    }
+    let new = rows.iter().enumerate().filter(|(number, _)| is_new[*number]);
+    let keys = keys_of(run, table, |index| !is_arbiter(index), new);
     run.prefetch(keys, IfTaken::Fail).await
 }
 
@@ -225,7 +231,7 @@ async fn moved_keys<'t>(
     table: &'t TableDescriptor,
     assignments: &[(usize, Expr)],
     rows: &[Row],
-) -> Vec<UniqueKey<'t>> {
+) -> Vec<RowKey<'t>> {
     let is_assigned = |index: &&IndexDescriptor| {
         let mut columns = index.key.iter().filter_map(|(id, _)| table.position(*id));
         let is_moved = columns.any(|column| assignments.iter().any(|(at, _)| *at == column));
@@ -245,25 +251,29 @@ async fn moved_keys<'t>(
             continue;
         }
         for index in &moved {
-            let key = |row: &[Datum]| store::exclusive_key(table, index, row).ok().flatten();
+            let key =
+                |row: &[Datum]| run.ctx.encoder.exclusive_key(table, index, row).ok().flatten();
             let claimed = key(&new).filter(|after| key(old).as_ref() != Some(after));
-            keys.extend(claimed.map(|key| UniqueKey { table, index, key }));
+            keys.extend(claimed.map(|key| UniqueKey { table, index, key }.of_row(0)));
         }
     }
     keys
 }
 
-/// Returns the rows' keys that need uniqueness checks in the given indexes.
+/// Returns the keys of numbered rows that need uniqueness checks in the wanted indexes.
 pub(super) fn keys_of<'t, 'r>(
+    run: &Run<'_>,
     table: &'t TableDescriptor,
-    indexes: impl IntoIterator<Item = &'t IndexDescriptor> + Clone,
-    rows: impl IntoIterator<Item = &'r Row>,
-) -> Vec<RowKeys<'t>> {
-    let of_row = |row: &'r Row| {
-        let key = |index| {
-            Some(UniqueKey { table, index, key: store::exclusive_key(table, index, row).ok()?? })
-        };
-        indexes.clone().into_iter().filter_map(key).collect()
-    };
-    rows.into_iter().map(of_row).collect()
+    is_wanted: impl Fn(&IndexDescriptor) -> bool,
+    rows: impl IntoIterator<Item = (usize, &'r Row)>,
+) -> Vec<RowKey<'t>> {
+    let mut keys = Vec::new();
+    for (number, row) in rows {
+        for index in table.maintained().filter(|index| is_wanted(index)) {
+            if let Ok(Some(key)) = run.ctx.encoder.exclusive_key(table, index, row) {
+                keys.push(UniqueKey { table, index, key }.of_row(number));
+            }
+        }
+    }
+    keys
 }

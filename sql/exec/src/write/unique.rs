@@ -39,7 +39,11 @@ pub(super) struct UniqueKey<'t> {
     pub(super) key: Bytes,
 }
 
-impl UniqueKey<'_> {
+impl<'t> UniqueKey<'t> {
+    pub(super) fn of_row(self, row: usize) -> RowKey<'t> {
+        RowKey { row, unique: self }
+    }
+
     fn is_primary(&self) -> bool {
         self.table.holds_rows(self.index)
     }
@@ -69,8 +73,18 @@ impl IfTaken {
     }
 }
 
-/// The keys of one row.
-pub(super) type RowKeys<'t> = Vec<UniqueKey<'t>>;
+/// A key in a list that has the keys of each row next to each other.
+#[derive(Clone)]
+pub(super) struct RowKey<'t> {
+    /// The same for the keys of one row, and for no others.
+    pub(super) row: usize,
+    pub(super) unique: UniqueKey<'t>,
+}
+
+/// Divides a list into the keys of each row.
+fn by_row<'k, 't>(keys: &'k [RowKey<'t>]) -> impl Iterator<Item = &'k [RowKey<'t>]> {
+    keys.chunk_by(|a, b| a.row == b.row)
+}
 
 impl Run<'_> {
     /// Claims a key, and returns its value if it is taken.
@@ -84,7 +98,7 @@ impl Run<'_> {
             known => known.is_none(),
         };
         if is_unknown && (if_taken == IfTaken::Skip || !self.needs_only_lock(key, if_taken)) {
-            Box::pin(self.claim_all(vec![vec![key.clone()]], if_taken)).await?;
+            Box::pin(self.claim_all(vec![key.clone().of_row(0)], if_taken)).await?;
         }
         self.locked_as(&key.key, self.for_claim(WRITE, if_taken)).await
     }
@@ -100,14 +114,14 @@ impl Run<'_> {
     /// Claims the keys of rows in batches, so that [`Run::claim`] needs no request per key.
     pub(super) async fn prefetch(
         &mut self,
-        rows: Vec<RowKeys<'_>>,
+        keys: Vec<RowKey<'_>>,
         if_taken: IfTaken,
     ) -> SqlResult<()> {
         // A single key is read on demand.
-        if rows.iter().map(Vec::len).sum::<usize>() < 2 {
+        if keys.len() < 2 {
             return Ok(());
         }
-        Box::pin(self.claim_all(rows, if_taken)).await
+        Box::pin(self.claim_all(keys, if_taken)).await
     }
 
     /// True if the batch has found the key taken, or the statement has written it.
@@ -138,17 +152,16 @@ impl Run<'_> {
         self.ctx.may_repeat || self.shared.pending.has_written_through()
     }
 
-    async fn claim_all(&mut self, rows: Vec<RowKeys<'_>>, if_taken: IfTaken) -> SqlResult<()> {
+    async fn claim_all(&mut self, keys: Vec<RowKey<'_>>, if_taken: IfTaken) -> SqlResult<()> {
         // A plain read would miss the statement's flushed writes.
         let may_read = if_taken == IfTaken::Skip
             && !self.shared.pending.has_written_through()
             && self.shared.rekeyed.is_empty();
-        let optional =
-            rows.iter().flatten().filter(|it| may_read && self.stays_locked(it, if_taken));
-        let optional: Vec<Bytes> = optional.map(|it| it.key.clone()).collect();
+        let optional = keys.iter().filter(|it| may_read && self.stays_locked(&it.unique, if_taken));
+        let optional: Vec<Bytes> = optional.map(|it| it.unique.key.clone()).collect();
         if !optional.is_empty() {
             let survived = self.txn.survive_deadlocks(true);
-            let claimed = self.lock_all(rows.clone(), if_taken).await;
+            let claimed = self.lock_all(keys.clone(), if_taken).await;
             self.txn.survive_deadlocks(survived);
             if claimed.is_ok() || !self.txn.take_survived_deadlock() {
                 return claimed;
@@ -159,74 +172,99 @@ impl Run<'_> {
                 self.shared.pending.know(key, value)?;
             }
         }
-        self.lock_all(rows, if_taken).await
+        self.lock_all(keys, if_taken).await
     }
 
-    async fn lock_all(&mut self, mut rows: Vec<RowKeys<'_>>, if_taken: IfTaken) -> SqlResult<()> {
+    async fn lock_all(&mut self, mut keys: Vec<RowKey<'_>>, if_taken: IfTaken) -> SqlResult<()> {
         if if_taken != IfTaken::Fail {
             self.lock_rekeyed().await?;
         }
-        // Only DO NOTHING needs to know which keys belong together.
-        if if_taken != IfTaken::Skip {
-            rows = rows.into_iter().flatten().map(|key| vec![key]).collect();
+        // Statements that wait in the same order do not deadlock. Only DO NOTHING needs to know which
+        // keys belong together.
+        if if_taken == IfTaken::Skip {
+            let mut rows: Vec<_> = by_row(&keys).collect();
+            rows.sort_by_key(|&row| row.last().map(|it| &it.unique.key));
+            keys = rows.concat();
+        } else {
+            keys.iter_mut().enumerate().for_each(|(number, key)| key.row = number);
+            keys.sort_by(|a, b| a.unique.key.cmp(&b.unique.key));
         }
-        // Statements that wait in the same order do not deadlock.
-        rows.sort_by(|a, b| a.last().map(|it| &it.key).cmp(&b.last().map(|it| &it.key)));
-        let outdated = self.lock_sorted(&rows, if_taken).await?;
+        let outdated = self.lock_sorted(&keys, if_taken).await?;
         if !outdated.is_empty() {
             outdated.iter().for_each(|key| self.shared.pending.forget_key(key));
-            Box::pin(self.lock_sorted(&rows, if_taken)).await?;
+            Box::pin(self.lock_sorted(&keys, if_taken)).await?;
         }
         Ok(())
+    }
+
+    /// Returns the unknown keys of the rows that have no taken one.
+    fn undecided<'t>(&self, keys: &[RowKey<'t>]) -> Vec<RowKey<'t>> {
+        let mut open = Vec::new();
+        for row in by_row(keys) {
+            let start = open.len();
+            for key in row {
+                match self.shared.pending.known(&key.unique.key) {
+                    None => open.push(key.clone()),
+                    Some(None) => {}
+                    Some(Some(_)) => {
+                        open.truncate(start);
+                        break;
+                    }
+                }
+            }
+        }
+        open
     }
 
     /// Decides rows in order. Returns the taken keys that may be free after a later wait (UNIQUE-4).
     async fn lock_sorted(
         &mut self,
-        rows: &[RowKeys<'_>],
+        keys: &[RowKey<'_>],
         if_taken: IfTaken,
     ) -> SqlResult<Vec<Bytes>> {
-        let mut outdated = Vec::new();
-        let mut parts: Vec<_> =
-            rows.chunks(self.txn.page_rows(PREFETCHED_KEYS)).rev().map(<[_]>::to_vec).collect();
-        while let Some(mut part) = parts.pop() {
-            self.step().await?;
-            part.retain_mut(|keys| {
-                let is_decided = keys.iter().any(|key| self.is_taken(key));
-                keys.retain(|it| self.shared.pending.known(&it.key).is_none());
-                !is_decided && !keys.is_empty()
-            });
-            if part.is_empty() {
-                continue;
-            }
-            if !self.try_claim(&part, if_taken).await? {
-                if !self.shared.rekeyed.is_empty() {
-                    self.lock_rekeyed().await?;
-                } else if let [keys] = &part[..] {
-                    if if_taken == IfTaken::Skip && self.txn.isolation() == Isolation::ReadCommitted
-                    {
-                        let taken = rows.iter().flatten().filter(|key| self.is_taken(key));
-                        outdated = taken.map(|it| it.key.clone()).collect();
+        let (most, mut outdated) = (self.txn.page_rows(PREFETCHED_KEYS), Vec::new());
+        let mut rest = keys;
+        // The halves of a page that have been set aside, the next one last.
+        let mut later = Vec::new();
+        while !rest.is_empty() {
+            let (page, after) = rest.split_at(by_row(rest).take(most).map(<[_]>::len).sum());
+            rest = after;
+            let mut next = Some(self.undecided(page));
+            while let Some(mut part) = next {
+                self.step().await?;
+                if !part.is_empty() && !self.try_claim(&part, if_taken).await? {
+                    let rows = by_row(&part).count();
+                    if !self.shared.rekeyed.is_empty() {
+                        self.lock_rekeyed().await?;
+                    } else if rows == 1 {
+                        if if_taken == IfTaken::Skip
+                            && self.txn.isolation() == Isolation::ReadCommitted
+                        {
+                            let taken = keys.iter().filter(|it| self.is_taken(&it.unique));
+                            outdated = taken.map(|it| it.unique.key.clone()).collect();
+                        }
+                        self.wait_and_claim(&part, if_taken).await?;
+                    } else {
+                        let half = by_row(&part).take(rows / 2).map(<[_]>::len).sum();
+                        later.push(part.split_off(half));
                     }
-                    self.wait_and_claim(keys, if_taken).await?;
-                } else {
-                    parts.push(part.split_off(part.len() / 2));
                 }
+                // The next round lacks the keys that are decided by now.
+                let remaining = if part.is_empty() { later.pop() } else { Some(part) };
+                next = remaining.map(|part| self.undecided(&part));
             }
-            // The next round drops the keys that are decided by now.
-            parts.push(part);
         }
         Ok(outdated)
     }
 
     /// Decides at least one row. Returns false, without effect, if that needs a wait (UNIQUE-2).
-    async fn try_claim(&mut self, rows: &[RowKeys<'_>], if_taken: IfTaken) -> SqlResult<bool> {
-        let mut keys: Vec<Bytes> = rows.iter().flatten().map(|it| it.key.clone()).collect();
+    async fn try_claim(&mut self, part: &[RowKey<'_>], if_taken: IfTaken) -> SqlResult<bool> {
+        let mut keys: Vec<Bytes> = part.iter().map(|it| it.unique.key.clone()).collect();
         if self.are_absent(&keys, if_taken == IfTaken::Fail).await? {
             self.ctx.changes.note_unlocked();
             return self.know_all(&keys, vec![None; keys.len()]).map(|()| true);
         }
-        if rows.iter().flatten().all(|key| self.needs_only_lock(key, if_taken)) {
+        if part.iter().all(|it| self.needs_only_lock(&it.unique, if_taken)) {
             let values =
                 self.lock_newest(&keys, self.for_claim(WRITE, if_taken), None).await.or_sql()?;
             return self.know_all(&keys, values).map(|()| true);
@@ -239,8 +277,8 @@ impl Run<'_> {
         let mut locks = self.txn.begin_locks().or_sql()?;
         let mut values = self.try_lock(&keys, lock, &mut locks).await?;
         let mut owners = Vec::new();
-        for (key, value) in rows.iter().flatten().zip(values.iter().flatten()) {
-            owners.extend(key.row_of(value.as_ref())?);
+        for (key, value) in part.iter().zip(values.iter().flatten()) {
+            owners.extend(key.unique.row_of(value.as_ref())?);
         }
         if if_taken == IfTaken::Update && !owners.is_empty() {
             match self.try_lock(&owners, WRITE, &mut locks).await? {
@@ -252,9 +290,13 @@ impl Run<'_> {
             return self.txn.give_up_locks(locks, &[]).await.or_sql().map(|()| false);
         };
         let (mut skipped, mut rest) = (Vec::new(), values.iter());
-        for row in rows {
-            let first_taken =
-                row.iter().zip(&mut rest).filter(|it| it.1.is_some()).reduce(|a, _| a);
+        for row in by_row(part) {
+            let first_taken = row
+                .iter()
+                .map(|it| &it.unique)
+                .zip(&mut rest)
+                .filter(|it| it.1.is_some())
+                .reduce(|a, _| a);
             let unlocked = first_taken.filter(|(key, _)| !self.stays_locked(key, if_taken));
             skipped.extend(unlocked.map(|(it, value)| (it.key.clone(), value.clone())));
         }
@@ -293,11 +335,11 @@ impl Run<'_> {
     }
 
     /// Decides one row, waiting for the writers of its keys.
-    async fn wait_and_claim(&mut self, keys: &[UniqueKey<'_>], if_taken: IfTaken) -> SqlResult<()> {
+    async fn wait_and_claim(&mut self, keys: &[RowKey<'_>], if_taken: IfTaken) -> SqlResult<()> {
         // DO NOTHING first waits without any claim, and passes the holders of shared locks.
         let passes: &[RowLock] = if if_taken == IfTaken::Skip { &[SHARE, WRITE] } else { &[WRITE] };
         for lock in passes {
-            for key in keys {
+            for RowKey { unique: key, .. } in keys {
                 let stays = self.stays_locked(key, if_taken);
                 let own = self.for_claim(if stays { WRITE } else { *lock }, if_taken);
                 let (locks, value) = self.lock_in_order(key, own, if_taken).await?;

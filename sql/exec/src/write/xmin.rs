@@ -1,13 +1,10 @@
 //! Stores the writing transaction's `xmin` in rows.
 //!
 //! If the statement reads `xmin`, its descriptors list the column and [`assign`] sets it. Otherwise
-//! [`append`] adds it to updated rows, and inserted rows have none.
+//! updated rows get [`of_update`] as a further column, and inserted rows have none.
 
-use bytes::Bytes;
 use sql_catalog::descriptor::layout::XMIN;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_rows::row;
-use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::db::Txn;
 
@@ -26,14 +23,11 @@ pub(super) fn assign(txn: &Txn, table: &TableDescriptor, row: &mut [Datum]) {
     }
 }
 
-/// Completes the value of an updated row's index entry.
-pub(super) fn append(
+/// Returns the `xmin` that an updated row's entry in an index needs besides the row's columns.
+pub(super) fn of_update(
     txn: &Txn,
-    (table, index): (&TableDescriptor, &IndexDescriptor),
-    value: Bytes,
-) -> SqlResult<Bytes> {
-    if !table.holds_rows(index) || table.position(XMIN).is_some() {
-        return Ok(value);
-    }
-    row::append_column(value, XMIN, &of(txn))
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> Option<Datum> {
+    (table.holds_rows(index) && table.position(XMIN).is_none()).then(|| of(txn))
 }

@@ -57,7 +57,7 @@ async fn output_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String>
             lines.push(cells.join("|"));
         }
         if plan.columns.is_empty() {
-            lines.push(sql_exec::tag(&plan, execution.affected()));
+            lines.push(sql_exec::Tag::of(&plan, execution.affected()).to_string());
         }
         Ok(lines)
     };

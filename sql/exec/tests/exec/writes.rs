@@ -1,5 +1,5 @@
 use sql_catalog::descriptor::IndexId;
-use sql_exec::{Execution, tag};
+use sql_exec::{Execution, Tag};
 use sql_plan::{Expr, Node, OnConflict, WriteRules, node};
 use sql_rows::{Row, from_txn};
 use sql_values::error::SqlState;
@@ -247,7 +247,7 @@ async fn a_portal_over_a_write_has_written_before_its_first_row() {
     let rest =
         execution.next_rows(authorized(&plan), &mut txn, &session.context(), 5).await.unwrap();
     assert_eq!((rest, execution.is_done()), (vec![vec![Datum::text("b")]], true));
-    assert_eq!(tag(&plan, execution.affected()), "INSERT 0 2");
+    assert_eq!(&*Tag::of(&plan, execution.affected()), "INSERT 0 2");
 }
 
 /// Builds a bulk insert of consecutive keys.

@@ -37,21 +37,31 @@ impl KeyEncoder {
         &self.types
     }
 
-    /// Begins a key.
-    pub fn begin(&self) -> Vec<u8> {
-        let mut key = Vec::with_capacity(self.prefix.len() + COLUMN_BYTES * self.types.len());
-        key.extend_from_slice(&self.prefix);
-        key
-    }
-
     /// Appends the value of the key column at position `at`.
     pub fn push(&self, key: &mut Vec<u8>, at: usize, value: &Datum) -> SqlResult<()> {
         encode_column(key, self.types[at], value, self.descending[at], self.is_canonical)
     }
 
-    /// Completes a key that has all its columns.
-    pub fn finish(&self, mut key: Vec<u8>, index: &IndexDescriptor) -> Bytes {
-        buckets::insert(&mut key, self.prefix.len(), index);
-        key.into()
+    /// Returns the key whose columns `push` appends with [`Self::push`], unless that gives up.
+    pub fn key(
+        &self,
+        index: &IndexDescriptor,
+        push: impl FnOnce(&mut Vec<u8>) -> Option<()>,
+    ) -> Option<Bytes> {
+        let mut key = Vec::with_capacity(self.prefix.len() + COLUMN_BYTES * self.types.len());
+        self.encode(&mut key, index, push).map(|()| key.into())
+    }
+
+    /// Like [`Self::key`], into an empty buffer.
+    pub(super) fn encode(
+        &self,
+        key: &mut Vec<u8>,
+        index: &IndexDescriptor,
+        push: impl FnOnce(&mut Vec<u8>) -> Option<()>,
+    ) -> Option<()> {
+        key.extend_from_slice(&self.prefix);
+        push(key)?;
+        buckets::insert(key, self.prefix.len(), index);
+        Some(())
     }
 }

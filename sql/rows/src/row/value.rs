@@ -65,8 +65,16 @@ const WITH_REFERENCES: u8 = 2;
 
 /// Encodes a row. `row` has all columns, in table order, and may end with an `xmin` to keep.
 pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
+    let mut out = BytesMut::with_capacity(16 * row.len() + 1);
+    put_row(&mut out, table, row)?;
+    Ok(out.freeze())
+}
+
+/// Like [`encode_row`], into an empty buffer.
+pub(super) fn put_row(out: &mut BytesMut, table: &TableDescriptor, row: &[Datum]) -> SqlResult<()> {
     if let Some((columns, [xmin @ Datum::Oid(_)])) = row.split_at_checked(table.columns.len()) {
-        return append_column(encode_row(table, columns)?, XMIN, xmin);
+        put_row(out, table, columns)?;
+        return put_column(out, XMIN, xmin);
     }
     if row.len() != table.columns.len() {
         return Err(SqlError::internal(format!(
@@ -76,13 +84,18 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
             table.columns.len()
         )));
     }
-    let mut out = BytesMut::with_capacity(16 * row.len() + 1);
     out.put_u8(VALUE_VERSION);
     for (column, value) in table.columns.iter().zip(row) {
-        put_varint(&mut out, u64::from(table.layout.stored(column.id).0));
-        put_datum(&mut out, value, MAX_DEPTH)?;
+        put_column(out, table.layout.stored(column.id), value)?;
     }
-    Ok(out.freeze())
+    Ok(())
+}
+
+/// Appends a value under a stored ID.
+#[inline]
+pub(super) fn put_column(out: &mut BytesMut, column: ColumnId, value: &Datum) -> SqlResult<()> {
+    put_varint(out, u64::from(column.0));
+    put_datum(out, value, MAX_DEPTH)
 }
 
 /// Builds a row from the stored IDs and the values of some columns.
@@ -92,8 +105,7 @@ pub(super) fn of_values<'v>(
     let mut out = BytesMut::with_capacity(64);
     out.put_u8(VALUE_VERSION);
     for (column, value) in columns {
-        put_varint(&mut out, u64::from(column.0));
-        put_datum(&mut out, value, MAX_DEPTH)?;
+        put_column(&mut out, column, value)?;
     }
     Ok(out.freeze())
 }
@@ -115,8 +127,7 @@ pub fn of_encoded<'v>(columns: impl Iterator<Item = (ColumnId, &'v [u8])>) -> By
 /// Appends a column that an encoded row lacks.
 pub fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<Bytes> {
     let mut out = BytesMut::from(row);
-    put_varint(&mut out, u64::from(column.0));
-    put_datum(&mut out, value, MAX_DEPTH)?;
+    put_column(&mut out, column, value)?;
     Ok(out.freeze())
 }
 

@@ -34,12 +34,16 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::locality::TableLocality;
-use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{
+    ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
+};
 use sql_exec::changes::{AffectedConstraint, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
 use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
 use sql_rows::{OrSql, Row};
+use sql_schema::level::Level;
+use sql_schema::store::TableUse;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
@@ -134,6 +138,28 @@ fn is_divisible(changes: &ConstraintChanges) -> bool {
     changes.has_several_turns() && !is_exchange
 }
 
+/// A foreign key with the tables on both sides.
+#[derive(Clone, Copy)]
+struct Sides<'t> {
+    referring: &'t Arc<TableDescriptor>,
+    key: &'t ForeignKeyDescriptor,
+    referred: &'t Arc<TableDescriptor>,
+}
+
+impl Sides<'_> {
+    fn link(self) -> Link {
+        Link {
+            key: self.key.clone(),
+            referring: Columns { table: self.referring.clone(), ids: self.key.columns.clone() },
+            referred: Columns {
+                table: self.referred.clone(),
+                ids: self.key.target_columns.clone(),
+            },
+            is_validated: false,
+        }
+    }
+}
+
 /// A foreign key with the columns on both sides.
 struct Link {
     key: ForeignKeyDescriptor,
@@ -171,7 +197,7 @@ impl StatementContext<'_> {
     /// Runs the pending immediate constraint checks that precede all pending triggers.
     pub(crate) async fn look_at_constraints(&mut self) -> SqlResult<()> {
         while let Some(queued) = self.open.constraints.next() {
-            if let Err(error) = Box::pin(self.look_at(queued.clone())).await {
+            if let Err(error) = self.look_at(&queued).await {
                 // A trigger may mend the violation before the turn of its row (CONSTRAINTS-6).
                 if is_divisible(&queued) && error.state.as_str().starts_with("23") {
                     self.open.constraints.divide(&queued);
@@ -266,92 +292,130 @@ impl StatementContext<'_> {
         self.open.call_state.hold_deferred(&self.session.engine.memory, changes.uncharged())
     }
 
-    async fn look_at(&mut self, queued: Arc<ConstraintChanges>) -> SqlResult<()> {
-        let AffectedConstraint { side, oid, table } = queued.concern;
-        // A dropped table needs no check.
-        let Some(table) = self.open.catalog.table_of_constraint(&mut self.open.txn, table).await?
-        else {
-            return Ok(());
+    /// Returns a table if the transaction or the node has a lease for it, so that nothing can wait.
+    fn table_at_once(&mut self, id: TableId, level: Level) -> Option<Arc<TableDescriptor>> {
+        let (engine, open) = (self.session.engine, &mut *self.open);
+        let version = match open.catalog.known_by_id(id) {
+            Some(known) => known.version,
+            None => engine.leases.peek(engine.database.place(id))?.version,
         };
-        if side == Side::Unique {
-            let Some(index) = table.maintained().find(|index| index.oid == oid) else {
-                return Ok(());
-            };
-            if self.open.constraints.is_deferred(oid, index.deferral) {
-                self.hold_deferred(&queued)?;
-                self.open.constraints.later.push(queued);
-                return Ok(());
-            }
-            let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
-            if index.is_exclusion() {
-                let commits_next = self.open.alone && !self.calls.is_nested();
-                if ExclusionCheck::is_provisional(commits_next, &self.open.txn) {
-                    self.hold_deferred(&queued)?;
-                    self.open.constraints.unconfirmed.push((table.clone(), queued.clone()));
-                }
-                let (pool, interrupt) = (&self.memory(), self.session.interrupt);
-                let check = ExclusionCheck { table: &table, index, pool, interrupt };
-                let found =
-                    Box::pin(check.written(&keys, commits_next, &mut self.open.txn)).await?;
-                return found
-                    .map_or(Ok(()), |it| Err(check.violation(&it, false, &self.key_format())));
-            }
-            let mut block = 0;
-            while let Some(rows) = queued.earlier_keys(block)? {
-                let keys: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
-                self.forbid_twice(&table, index, &keys, false).await?;
-                block += 1;
-            }
-            let keys = match self.open.constraints.has_withdrawn_keys {
-                true => Box::pin(self.without_withdrawn(&table, index, keys)).await?,
-                false => keys,
-            };
-            let locks = !keys.is_empty() && queued.count() <= MAX_LOCKED_KEYS;
-            return self.forbid_twice(&table, index, &keys, locks).await;
+        if !open.catalog.acquire_shared(&mut open.txn, &[TableUse { id, version, level }]) {
+            return None;
         }
-        let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid).cloned() else {
+        open.catalog.known_by_id(id)?.relation().cloned()
+    }
+
+    async fn referenced_table(
+        &mut self,
+        key: &ForeignKeyDescriptor,
+    ) -> SqlResult<Arc<TableDescriptor>> {
+        if let Some(target) = self.table_at_once(key.target, Level::Structure) {
+            return Ok(target);
+        }
+        let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
+        target.ok_or_else(|| SqlError::internal("referenced table not found"))
+    }
+
+    /// Enforces or defers one constraint. Only the checks that need queries are boxed.
+    async fn look_at(&mut self, queued: &Arc<ConstraintChanges>) -> SqlResult<()> {
+        let AffectedConstraint { side, oid, table } = queued.concern;
+        let table = match self.table_at_once(table, Level::Writes) {
+            None => self.open.catalog.table_of_constraint(&mut self.open.txn, table).await?,
+            leased => leased,
+        };
+        // A dropped table needs no check.
+        let Some(table) = table else { return Ok(()) };
+        if side == Side::Unique {
+            return Box::pin(self.check_unique(table, queued.clone())).await;
+        }
+        let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid) else {
             return Ok(());
         };
-        let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
-        let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
+        let target = self.referenced_table(key).await?;
+        let sides = Sides { referring: &table, key, referred: &target };
+        if side == Side::Referenced {
+            return Box::pin(self.check_removals(sides, queued)).await;
+        }
+        if self.open.constraints.is_deferred(oid, key.deferral) {
+            self.hold_deferred(queued)?;
+            self.open.constraints.later.push(queued.clone());
+            return Ok(());
+        }
+        let (mut checked, mut block) = (CheckedKeys::default(), 0);
+        while let Some(rows) = queued.earlier_keys(block)? {
+            let keys: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
+            self.require_referred(sides, &keys, &mut checked, true).await?;
+            block += 1;
+        }
+        let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+        self.require_referred(sides, &keys, &mut checked, true).await
+    }
+
+    /// Checks or defers a deferrable unique constraint or an exclusion constraint.
+    async fn check_unique(
+        &mut self,
+        table: Arc<TableDescriptor>,
+        queued: Arc<ConstraintChanges>,
+    ) -> SqlResult<()> {
+        let oid = queued.concern.oid;
+        let Some(index) = table.maintained().find(|index| index.oid == oid) else {
+            return Ok(());
+        };
+        if self.open.constraints.is_deferred(oid, index.deferral) {
+            self.hold_deferred(&queued)?;
+            self.open.constraints.later.push(queued);
+            return Ok(());
+        }
+        let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+        if index.is_exclusion() {
+            let commits_next = self.open.alone && !self.calls.is_nested();
+            if ExclusionCheck::is_provisional(commits_next, &self.open.txn) {
+                self.hold_deferred(&queued)?;
+                self.open.constraints.unconfirmed.push((table.clone(), queued.clone()));
+            }
+            let (pool, interrupt) = (&self.memory(), self.session.interrupt);
+            let check = ExclusionCheck { table: &table, index, pool, interrupt };
+            let found = Box::pin(check.written(&keys, commits_next, &mut self.open.txn)).await?;
+            return found.map_or(Ok(()), |it| Err(check.violation(&it, false, &self.key_format())));
+        }
+        let mut block = 0;
+        while let Some(rows) = queued.earlier_keys(block)? {
+            let keys: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
+            self.forbid_twice(&table, index, &keys, false).await?;
+            block += 1;
+        }
+        let keys = match self.open.constraints.has_withdrawn_keys {
+            true => Box::pin(self.without_withdrawn(&table, index, keys)).await?,
+            false => keys,
+        };
+        let locks = !keys.is_empty() && queued.count() <= MAX_LOCKED_KEYS;
+        self.forbid_twice(&table, index, &keys, locks).await
+    }
+
+    /// Runs or defers the actions of a foreign key for the referenced keys that a statement has removed.
+    async fn check_removals(
+        &mut self,
+        sides: Sides<'_>,
+        queued: &ConstraintChanges,
+    ) -> SqlResult<()> {
+        let key = sides.key;
         // A validation waits for the writers of children, whose deferred checks would wait for it.
-        let is_validated = side == Side::Referenced
-            && key.deferral == Deferral::Never
+        let is_validated = key.deferral == Deferral::Never
             && self.open.is_read_committed()
             && self.open.alone
             && !self.calls.is_nested()
             && self.open.txn.failed_attempts() == 0
             && self.open.restarts == 0
-            && is_easy_to_validate(&table, &key.columns, queued.count());
-        let link = Link {
-            is_validated,
-            referring: Columns { table, ids: key.columns.clone() },
-            referred: Columns { table: target, ids: key.target_columns.clone() },
-            key,
-        };
-        let is_deferred = self.open.constraints.is_deferred(oid, link.key.deferral);
-        if side == Side::Referring {
-            if is_deferred {
-                self.hold_deferred(&queued)?;
-                self.open.constraints.later.push(queued);
-                return Ok(());
-            }
-            let (mut checked, mut block) = (CheckedKeys::default(), 0);
-            while let Some(rows) = queued.earlier_keys(block)? {
-                let keys: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
-                self.require_referred(&link, &keys, &mut checked, true).await?;
-                block += 1;
-            }
-            let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
-            return self.require_referred(&link, &keys, &mut checked, true).await;
-        }
+            && is_easy_to_validate(sides.referring, &key.columns, queued.count());
+        let link = Link { is_validated, ..sides.link() };
+        let is_deferred = self.open.constraints.is_deferred(key.oid, key.deferral);
         let actions = [(link.key.on_delete, true), (link.key.on_update, false)];
         let writes = |(action, is_deleted): &(ReferentialAction, bool)| {
             !matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict)
                 && queued.only(*is_deleted).is_some()
         };
-        if is_divisible(&queued) && actions.iter().any(writes) {
-            self.open.constraints.divide(&queued);
+        if is_divisible(queued) && actions.iter().any(writes) {
+            self.open.constraints.divide(queued);
             return Ok(());
         }
         for (action, is_deleted) in actions {
@@ -359,7 +423,7 @@ impl StatementContext<'_> {
                 continue;
             };
             if action == ReferentialAction::NoAction && is_deferred {
-                self.hold_deferred(&queued)?;
+                self.hold_deferred(queued)?;
                 self.open.constraints.later.push(Arc::new(part));
                 continue;
             }
@@ -530,8 +594,7 @@ impl StatementContext<'_> {
         rows: &[Vec<Datum>],
         holds: bool,
     ) -> SqlResult<()> {
-        let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
-        let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
+        let target = self.referenced_table(key).await?;
         let places: Vec<usize> = key.columns.iter().filter_map(|id| table.position(*id)).collect();
         let keys: Vec<Vec<Datum>> =
             rows.iter().map(|row| places.iter().map(|at| row[*at].clone()).collect()).collect();
@@ -540,28 +603,36 @@ impl StatementContext<'_> {
             false => !values.iter().any(Datum::is_null),
         };
         let keys: Vec<&Key> = keys.iter().map(Vec::as_slice).filter(refers).collect();
-        let link = Link {
-            referring: Columns { table: table.clone(), ids: key.columns.clone() },
-            referred: Columns { table: target, ids: key.target_columns.clone() },
-            key: key.clone(),
-            is_validated: false,
-        };
-        self.require_referred(&link, &keys, &mut CheckedKeys::default(), holds).await
+        let sides = Sides { referring: table, key, referred: &target };
+        self.require_referred(sides, &keys, &mut CheckedKeys::default(), holds).await
     }
 
     /// Fails with 23503 if a referenced key is missing. Protects the existing ones if `holds`.
     async fn require_referred(
         &mut self,
-        link: &Link,
+        sides: Sides<'_>,
         keys: &[&Key],
         checked: &mut CheckedKeys,
         holds: bool,
     ) -> SqlResult<()> {
-        let sides = (&*link.referring.table, &link.key, &*link.referred.table);
-        let may_be_stale = holds && self.may_be_stale(link, keys.len());
-        if holds && super::parents::lock(self, sides, keys, !may_be_stale).await? {
+        let Sides { referring, key, referred } = sides;
+        let may_be_stale = holds && self.may_be_stale(referring.id, key, keys.len());
+        let tables = (&**referring, key, &**referred);
+        if holds && super::parents::lock(self, tables, keys, !may_be_stale).await? {
             return Ok(());
         }
+        Box::pin(self.query_referred(&sides.link(), keys, checked, holds, may_be_stale)).await
+    }
+
+    /// Like [`Self::require_referred`], by queries.
+    async fn query_referred(
+        &mut self,
+        link: &Link,
+        keys: &[&Key],
+        checked: &mut CheckedKeys,
+        holds: bool,
+        may_be_stale: bool,
+    ) -> SqlResult<()> {
         let types = link.referring.types();
         let mut distinct = Vec::new();
         for key in keys {

@@ -59,7 +59,7 @@ impl StatementContext<'_> {
             Err(error) => Err(Box::pin(self.redact(error)).await),
             done => done,
         };
-        if plan.writes && is_all && done.is_ok() {
+        if plan.writes && is_all && done.is_ok() && !self.open.constraints.end_if_idle() {
             // AFTER triggers run when the client may have received the statement's rows.
             let sends_rows = !plan.columns.is_empty() && !exec::is_single_row(plan);
             let may_restart = (self.calls.is_nested() || !sends_rows) && self.may_restart_client();
@@ -307,6 +307,7 @@ impl StatementContext<'_> {
             locks: &locks,
             routines: &routines,
             changes: &changes,
+            encoder: session.resources.encoder(),
             may_repeat,
             may_restart,
             may_restart_caller,

@@ -70,7 +70,7 @@ pub mod user_schemas;
 mod variants;
 mod warm_up;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
@@ -79,8 +79,10 @@ use sql_exec::Execution;
 use sql_exec::bulk::Load;
 use sql_exec::profile::Profile;
 use sql_exec::sink::ResultSink;
+use sql_exec::store::Encoder;
 use sql_planner::bind::Arguments;
 use sql_rows::Row;
+use sql_rows::row::EntryBuffer;
 use sql_schema::store::SchemaLocks;
 use sql_schema::temporary::TemporarySchema;
 use sql_system::settings::{ParsedSettings, Settings};
@@ -145,6 +147,8 @@ pub struct SessionResources {
     pub row_aliases: std::sync::OnceLock<sql_values::types::tid::aliases::RowAliases>,
     /// The roles that have a schema of their name.
     pub user_schemas: user_schemas::UserSchemas,
+    /// The space in which statements encode their writes.
+    entries: Mutex<EntryBuffer>,
     /// The checks that plans have passed.
     checks: epoch::PassedChecks,
     /// Compiled PL/pgSQL functions.
@@ -172,10 +176,15 @@ impl SessionResources {
             first_runs: FirstRuns::default(),
             row_aliases: Default::default(),
             user_schemas: Default::default(),
+            entries: Mutex::default(),
             checks: epoch::PassedChecks::default(),
             functions: Functions::new(memory),
             guest: None,
         }
+    }
+
+    fn encoder(&self) -> Encoder<'_> {
+        Encoder(Some(&self.entries))
     }
 
     /// True after `setseed`.

@@ -36,7 +36,9 @@ pub(super) async fn lock(
     {
         return Ok(false);
     }
-    let keys = references.iter().map(|values| parent_key(table, key, parent, values.iter()));
+    let encoder = cx.session.resources.encoder();
+    let keys =
+        references.iter().map(|values| parent_key(encoder, table, key, parent, values.iter()));
     let Some(mut keys) = keys.collect::<Option<Vec<_>>>() else { return Ok(false) };
     keys.sort_unstable();
     keys.dedup();

@@ -103,6 +103,13 @@ impl Constraints {
         self.now.front().is_some_and(precedes)
     }
 
+    /// Ends the statement and returns true, unless it has queued a check or a trigger.
+    pub(crate) fn end_if_idle(&mut self) -> bool {
+        self.now.is_empty()
+            && self.triggers.next_number().is_none()
+            && self.triggers.next().is_none()
+    }
+
     /// Takes the first queued constraint, unless a trigger precedes it.
     pub(super) fn next(&mut self) -> Option<Arc<ConstraintChanges>> {
         self.has_turn().then(|| self.now.pop_front())?

@@ -11,7 +11,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{Deferral, IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
+use sql_catalog::descriptor::{Deferral, IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::store::reuse_marker;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
@@ -48,14 +49,18 @@ fn row_keys(table: &TableDescriptor, rows: &[Row]) -> Option<Vec<Bytes>> {
 
 impl StatementContext<'_> {
     /// True if the transaction may have removed some of the references that it has recorded.
-    pub(super) fn may_be_stale(&self, link: &Link, keys: usize) -> bool {
-        link.key.deferral != Deferral::Never
+    pub(super) fn may_be_stale(
+        &self,
+        referring: TableId,
+        key: &ForeignKeyDescriptor,
+        keys: usize,
+    ) -> bool {
+        key.deferral != Deferral::Never
             && keys <= MAX_KEYS
             && self.open.is_read_committed()
             && self.open.catalog.statistics.changes().any(|(table, changes)| {
                 // Only inserts add to both counts.
-                table == link.referring.table.id
-                    && u64::try_from(changes.growth) != Ok(changes.modified)
+                table == referring && u64::try_from(changes.growth) != Ok(changes.modified)
             })
     }
 

@@ -1,4 +1,4 @@
-//! A prepared query that is a whole transaction runs under a permit, until anything changes.
+//! A prepared query that is a whole transaction runs without leases, until anything changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ async fn two_nodes() -> (Arc<LocalCluster>, Arc<SqlEngine>, Session) {
     (cluster, here, other)
 }
 
-/// Prepares a query as `q`, and repeats it until it has a permit.
+/// Prepares a query as `q`, and repeats it until it needs no transaction.
 async fn warm_up(client: &mut Session, query: &str) {
     client.close_statement("q");
     client.parse("q", query, &[]).await.expect("accepted");
@@ -41,7 +41,7 @@ fn delay_read(cluster: &LocalCluster, millis: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_on_another_node_ends_a_permit() {
+async fn a_change_on_another_node_reaches_a_lone_query() {
     for (role, query, change, expected) in [
         ("reader", QUERY, "revoke select on t from reader", "42501"),
         ("keeper", QUERY, "revoke team from keeper", "42501"),
@@ -73,7 +73,7 @@ async fn a_change_on_another_node_ends_a_permit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_permit_ends_with_its_leases() {
+async fn a_lone_query_is_checked_again_after_its_leases_end() {
     let (_cluster, here, mut other) = two_nodes().await;
     let client = &mut session(&here);
     ok(client, "set role reader").await;
@@ -99,7 +99,7 @@ async fn a_read_that_a_change_overtakes_runs_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_under_a_permit_is_shown_counted_and_stopped_like_any_other() {
+async fn a_lone_query_is_shown_counted_and_stopped_like_any_other() {
     let (cluster, here, _other) = two_nodes().await;
     let (client, admin) = (&mut session(&here).with_connection_id(1), &mut session(&here));
     ok(admin, "create extension pg_stat_statements").await;
@@ -132,7 +132,7 @@ async fn a_read_under_a_permit_is_shown_counted_and_stopped_like_any_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn functions_see_the_session_under_a_permit() {
+async fn functions_see_the_session_in_a_lone_query() {
     let (_cluster, here, _other) = two_nodes().await;
     let client = &mut session(&here);
     ok(client, "set role reader; set app.tenant = 7; set timezone = 'Asia/Tokyo'").await;
@@ -152,7 +152,7 @@ async fn functions_see_the_session_under_a_permit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_variant_has_its_own_permit() {
+async fn each_variant_runs_as_a_lone_query() {
     let partitions = "create table p (id int primary key, n int) partition by list (id);
         create table rest partition of p default;
         do $$ begin for i in 2..9 loop
@@ -175,9 +175,51 @@ async fn each_variant_has_its_own_permit() {
         delay_read(&cluster, 3_000);
         let (read, ()) = futures::join!(execute(client, "q", 1), async {
             pause(1).await;
-            // Without a permit, the read would hold a lease for which this waits.
+            // In a transaction, the read would hold a lease for which this waits.
             assert_eq!(outcome(&mut other, change, 2_000).await, "00000", "{query}");
         });
         assert_eq!(read, ["11", "SELECT 1"], "{query}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_query_follows_the_settings_that_its_checks_depend_on() {
+    let (cluster, here, mut other) = two_nodes().await;
+    let schema = "create role stranger; create role limited; grant select on t to limited;
+        alter table t enable row level security;
+        create policy own on t to reader using (n >= current_setting('app.least')::int);
+        create schema s; create table s.t as select 1 id, 12 n;
+        grant usage on schema s to reader; grant select on s.t to reader";
+    ok(&mut other, schema).await;
+    let client = &mut session(&here);
+    ok(client, "set role reader; set app.least = 0").await;
+    warm_up(client, QUERY).await;
+    for (change, expected, undo) in [
+        ("set app.least = 11", "SELECT 0", "set app.least = 0"),
+        ("set role stranger", "42501", "set role reader"),
+        ("set role limited", "SELECT 0", "set role reader"),
+        (
+            "set session authorization stranger",
+            "42501",
+            "reset session authorization; set role reader",
+        ),
+        ("set row_security = off", "42501", "reset row_security"),
+        ("set search_path = s", "12", "reset search_path"),
+    ] {
+        for (statement, expected) in [(change, expected), (undo, "10")] {
+            ok(client, statement).await;
+            for _ in 0..3 {
+                assert_eq!(execute(client, "q", 1).await[0], expected, "{statement}");
+            }
+        }
+    }
+
+    // The first execution after another setting has changed still takes no lease.
+    ok(client, "set app.least = 1").await;
+    delay_read(&cluster, 3_000);
+    let (read, ()) = futures::join!(execute(client, "q", 1), async {
+        pause(1).await;
+        assert_eq!(outcome(&mut other, "drop table t cascade", 2_000).await, "00000");
+    });
+    assert_eq!(read, ["42P01"]);
 }
