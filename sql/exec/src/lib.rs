@@ -66,10 +66,11 @@ mod eval;
 mod large;
 
 mod deferred;
-mod moves;
 pub mod scalar;
 mod spans;
 mod system_rows;
+
+mod changed;
 
 mod pushdown;
 mod read;
@@ -95,13 +96,13 @@ use txn::db::{StatementSnapshot, Txn, WriteView};
 use crate::sink::ResultSink;
 pub use authorized::{Approval, Authorized, PrivilegeCheck};
 pub use batch::{Batch, MAX_ROWS};
+pub use changed::MAX_WATCHED_ATTEMPTS;
 pub use context::{
     AdvisoryLocks, ExecContext, OpenSet, Routines, ScanHints, Sequences, VirtualTables,
 };
 use context::{Run, Shared};
 use direct::Program;
 pub use direct::{Inputs, MAX_SHORT_BYTES, RowList, ShortQuery};
-pub use moves::MAX_WATCHED_ATTEMPTS;
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use pushdown::scan_processor;
@@ -668,7 +669,7 @@ impl Execution {
                 if self.wanted != Some(0)
                     && let Some(batch) = op.next(&plan.root, &mut run).await?
                 {
-                    moves::check_watched(&mut run).await?;
+                    changed::check_watched(&mut run).await?;
                     run.shared.has_output = true;
                     let wanted = self.wanted;
                     self.wanted = wanted.map(|wanted| wanted.saturating_sub(batch.len()));
@@ -683,7 +684,7 @@ impl Execution {
             }
             State::Ended => return Ok(Output::Rows(Vec::new())),
         };
-        moves::check_watched(&mut run).await?;
+        changed::check_watched(&mut run).await?;
         run.shared.pending.apply(run.txn).await?;
         if let Some(start) = run.shared.start.take() {
             run.txn.release(start).or_sql()?;

@@ -4,7 +4,6 @@ pub(crate) mod ahead;
 mod blind;
 mod entries;
 mod found;
-pub(crate) mod locking;
 mod lookups;
 mod matching;
 mod merge;
@@ -12,7 +11,6 @@ mod nearest;
 mod partial;
 mod posting_list;
 mod postings;
-pub(crate) mod recheck;
 mod resolved;
 mod searches;
 
@@ -26,7 +24,7 @@ use sql_values::types::{Datum, SqlType};
 use txn::db::Isolation;
 use txn::rows::Rows;
 
-pub(crate) use self::entries::{EntryDecoder, index_of};
+pub(crate) use self::entries::EntryDecoder;
 pub(crate) use self::found::FoundRows;
 pub(crate) use self::lookups::{FIRST_LOOKUPS, LookupQueue, next_count};
 pub(crate) use self::matching::{Candidates, Matcher};
@@ -34,12 +32,13 @@ pub(crate) use self::merge::{Merge, page_of};
 pub(crate) use self::resolved::ResolvedScan;
 pub(crate) use self::searches::run_search;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
+use crate::changed::{self, Lookup};
 use crate::context::Run;
-pub(crate) use crate::spans::{Keys, inputs, keys};
-use crate::{moves, store};
+pub(crate) use crate::spans::{Keys, index_of, inputs, keys};
+use crate::store;
 
 /// After this many failed attempts, a statement locks all that it scans, so that it makes progress.
-/// One with a snapshot of its own tests its join again instead (`op::recheck`).
+/// One with a snapshot of its own tests its join again instead ([`changed::JoinLocks`]).
 const MAX_OPTIMISTIC_ATTEMPTS: u32 = 3;
 
 /// Whether a change of a row that the statement has only read would reach the client as 40001.
@@ -107,48 +106,44 @@ impl ReadMode {
 }
 
 async fn point(
-    key: Bytes,
+    key: &Bytes,
     how: ReadMode,
     update: Option<&Node>,
     run: &mut Run<'_>,
-) -> SqlResult<Option<(Bytes, Bytes)>> {
+) -> SqlResult<Option<Bytes>> {
     // A retryable statement need not lock an uncontended key, unless it must exclude FOR KEY SHARE.
     let is_weak = |lock: RowLock| lock.strength != sql_plan::LockStrength::Update;
     let is_free = matches!(how, ReadMode::Locked(lock) if is_weak(lock)) && run.ctx.may_repeat;
-    if is_free && let Some(value) = run.txn.get_unlocked(&key).or_sql()? {
+    if is_free && let Some(value) = run.txn.get_unlocked(key).or_sql()? {
         // A row that is not written may justify another write, as the parent of a new child does.
         let is_shared = matches!(how, ReadMode::Locked(lock) if lock.strength > sql_plan::LockStrength::NoKeyUpdate);
         if is_shared || run.shared.has_ctes {
             run.txn.keep_unlocked(key.clone());
         }
-        return Ok(value.map(|value| (key, value)));
+        return Ok(value);
     }
     let value = match how {
         ReadMode::Locked(lock) if run.txn.has_snapshot() && !run.shared.is_single_read => {
-            let mut values = Box::pin(locking::keys(std::slice::from_ref(&key), lock, run)).await?;
-            Ok(values.pop().flatten())
+            return Box::pin(Lookup::lock_at_snapshot(key, lock, run)).await;
         }
         ReadMode::Locked(lock) => match update {
             Some(update) => blind::lock_row(update, key.clone(), lock, run).await,
-            None => run.txn.get_locked(key.clone(), locking::of_row(lock, run)).await,
+            None => run.txn.get_locked(key.clone(), changed::of_row(lock, run)).await,
         },
         ReadMode::Plain | ReadMode::Looking(_) => run.txn.get(key.clone()).await,
     };
-    Ok(value.or_sql()?.map(|value| (key, value)))
+    value.or_sql()
 }
 
 /// Reads the keys and returns the entries that exist, in the order of `keys`.
 pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Rows> {
     let values = many(&keys, how, run).await?;
-    Ok(locking::found(keys, values))
+    Ok(changed::found(keys, values))
 }
 
 async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     match how {
-        ReadMode::Locked(lock) => {
-            let values = locking::keys(keys, lock, run).await?;
-            moves::check_keys(keys, &values, lock, run).await.map(|()| values)
-        }
+        ReadMode::Locked(lock) => return changed::lock_keys(keys, lock, run).await,
         // A single key can take the local fast path.
         ReadMode::Plain if matches!(keys, [key] if key.len() <= row::MAX_KEY_LEN) => {
             run.txn.get(keys[0].clone()).await.map(|value| vec![value])
@@ -246,7 +241,7 @@ pub(crate) async fn point_row(
 ) -> SqlResult<Option<Row>> {
     let node::Scan { table, index, columns, .. } = node;
     if !run.shared.replaced.is_empty()
-        && let Some(row) = Box::pin(recheck::replaced(node, run)).await?
+        && let Some(row) = Box::pin(changed::row_of_recheck(node, run)).await?
     {
         return Ok(row);
     }
@@ -265,49 +260,31 @@ pub(crate) async fn point_row(
         },
     };
     let named = |error| of_table(error, &table.name);
-    let mut movable = None;
-    if let ReadMode::Locked(lock) = how
-        && !run.shared.is_single_read
-        && table.holds_rows(index)
-        && moves::may_match(node)
-    {
-        moves::watch(node, lock, run);
-        movable = Some(([key.clone()], lock));
-    }
-    let batch = match how {
-        ReadMode::Locked(lock) if !table.holds_rows(index) => moves::begin_entry_batch(lock, run),
-        _ => None,
-    };
+    let lock = if let ReadMode::Locked(lock) = how { Some(lock) } else { None };
+    let lookup = Lookup::begin(node, index, lock, run);
     if let Some(matcher) = Matcher::of(node, run) {
         let mut keys = vec![key];
         if !table.holds_rows(index) {
             keys = row_keys(table, index, &Box::pin(points(keys, ReadMode::Plain, run)).await?)?;
         }
-        let selected = batch.map(|batch| (keys.clone(), batch));
+        let selected = if table.holds_rows(index) { Vec::new() } else { keys.clone() };
         let matched = Box::pin(matcher.lock(Candidates::Points(keys), 1, 1, run)).await;
         let matched = matched.map_err(named)?;
         run.ctx.changes.count_reads(node, 1, matched.page.len());
         let rows = matched.rows;
         let Some((_, stored)) = rows.iter().next() else {
-            run.shared.has_skipped_replaced |=
-                !table.holds_rows(index) && !run.shared.superseded.0.is_empty();
-            if let Some((keys, batch)) = selected {
-                Box::pin(moves::free_unused(keys, batch, run)).await?;
-            }
-            return Ok(None);
+            return lookup.end_unmatched(selected, run).await.map(|()| None);
         };
         return run.decode(table, Some(columns), stored).await.map(Some);
     }
-    let entry = point(key, how.of_entries(table, index), update, run).await.map_err(named)?;
-    run.ctx.changes.count_reads(node, 1, entry.is_some().into());
-    if let Some((keys, lock)) = movable {
-        let values = [entry.as_ref().map(|(_, value)| value.clone())];
-        moves::check_keys(&keys, &values, lock, run).await.or_sql()?;
-    }
-    let Some(entry) = entry else {
+    let value = point(&key, how.of_entries(table, index), update, run).await.map_err(named)?;
+    run.ctx.changes.count_reads(node, 1, value.is_some().into());
+    lookup.check(&key, &value, run).await?;
+    let Some(value) = value else {
         return Ok(None);
     };
-    let is_locked = matches!(how, ReadMode::Locked(_));
+    let entry = (key, value);
+    let is_locked = lock.is_some();
     // A statement that reads nothing else may as well have begun after its wait.
     let is_current = run.shared.is_single_read || !run.txn.is_snapshot_behind();
     let row = if table.holds_rows(index) && (!is_locked || is_current && !run.shared.is_paused) {
@@ -320,19 +297,13 @@ pub(crate) async fn point_row(
         let entries = [entry.clone()].into_iter().collect();
         let mut rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
         if is_locked {
-            rows = Box::pin(recheck::page(node, rows, run)).await?;
-            rows = Box::pin(recheck::without_own_changes(rows, run)).await?;
+            rows = Box::pin(changed::used_rows(node, rows, run)).await?;
         }
         // SKIP LOCKED may have skipped the row, or it has lost the entry.
         let Some((_, stored)) = rows.iter().next() else {
-            if is_locked && run.shared.is_single_read && (run.shared.writes || batch.is_some()) {
+            if is_locked && lookup.minds_loss(run) {
                 let keys = row_keys(table, index, &[entry].into_iter().collect())?;
-                if run.shared.writes {
-                    Box::pin(recheck::note_lost(&keys, run)).await?;
-                }
-                if let Some(batch) = batch {
-                    Box::pin(moves::free_unused(keys, batch, run)).await?;
-                }
+                Box::pin(lookup.end_lost(keys, run)).await?;
             }
             return Ok(None);
         };

@@ -7,9 +7,10 @@ use sql_catalog::descriptor::family::KeyRestriction;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, IndexSpan, KeyRange, KeyValues, node};
 use sql_rows::row;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::{Datum, Form, SqlType};
+use txn::mvcc::Order;
 
 use crate::context::Run;
 
@@ -209,4 +210,17 @@ pub(crate) fn inputs_within(choice: &node::Choice, ranges: Vec<KeyRange>) -> Vec
     let may_have =
         |input: &usize| asked.iter().any(|asked| family.may_have(choice.places[*input], asked));
     (0..choice.places.len()).filter(may_have).collect()
+}
+
+/// Returns the index that a scan reads.
+pub(crate) fn index_of(scan: &node::Scan) -> SqlResult<&IndexDescriptor> {
+    scan.table.index(scan.index).ok_or_else(|| SqlError::internal("no such index"))
+}
+
+/// Returns the part of a span that a scan in this order reads after the key `last`.
+pub(crate) fn rest_after(span: &Range<Bytes>, last: Bytes, order: Order) -> Range<Bytes> {
+    match order {
+        Order::Ascending => row::after(&last)..span.end.clone(),
+        Order::Descending => span.start.clone()..last,
+    }
 }

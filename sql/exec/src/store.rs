@@ -190,7 +190,7 @@ pub(crate) fn changes_key(table: &TableDescriptor, old: &[Datum], new: &[Datum])
     key_columns(table).any(|at| old.get(at) != new.get(at))
 }
 
-/// The part of a table's span that holds its markers (`moves`). No index has this ID.
+/// The part of a table's span that holds its markers (`changed::moves`). No index has this ID.
 pub(crate) const MARKERS: IndexId = IndexId(0);
 
 /// Returns the marker of a row's key. Markers have the order of their keys.

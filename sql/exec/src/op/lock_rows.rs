@@ -19,8 +19,9 @@ use txn::rows::Rows;
 use super::Op;
 use super::limit::bound;
 use crate::batch::{Batch, MAX_ROWS};
+use crate::changed;
 use crate::context::Run;
-use crate::read::{self, ReadMode, recheck};
+use crate::read::{self, ReadMode};
 
 /// Maximum number of passes over the input.
 const LOOKS: u32 = 16;
@@ -105,7 +106,7 @@ impl LockRows {
                 let keys: Vec<Bytes> = self.found.drain(..most.min(self.found.len())).collect();
                 let rows = read::points(keys, ReadMode::Locked(node.lock), run).await;
                 let rows = rows.map_err(|error| of_table(error, &node.table.name))?;
-                self.rows = recheck::without_own_changes(rows, run).await?;
+                self.rows = changed::without_own_changes(rows, run).await?;
             }
             let batch = read::batch(
                 &mut self.rows,

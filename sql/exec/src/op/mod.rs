@@ -37,7 +37,6 @@ mod ordered;
 mod parts;
 mod project;
 mod pushed_joins;
-mod recheck;
 mod recursive_union;
 mod sample;
 mod scan;

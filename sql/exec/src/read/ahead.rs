@@ -11,12 +11,11 @@ use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use txn::rows::Rows;
 
-use super::entries::index_of;
 use super::matching::Matcher;
 use super::{ReadMode, row_keys};
 use crate::context::Run;
-use crate::spans::{self, Keys};
-use crate::store;
+use crate::spans::{self, Keys, index_of};
+use crate::{changed, store};
 
 /// The most keys and spans of one round, and the most locks.
 const MAX_LOOKUPS: usize = 512;
@@ -85,7 +84,7 @@ pub(crate) async fn request(inner: &Node, outer: Vec<Row>, run: &mut Run<'_>) ->
                 (ReadMode::Locked(lock), Keys::Point(key))
                     if lookup.is_of_rows && Matcher::of(lookup.scan, run).is_none() =>
                 {
-                    locks.push((key.clone(), super::locking::of_row(lock, run)));
+                    locks.push((key.clone(), changed::of_row(lock, run)));
                 }
                 // Such a scan waits for the writers of its span, whom a read would push instead.
                 (ReadMode::Locked(_), _)
@@ -118,7 +117,7 @@ pub(crate) async fn request(inner: &Node, outer: Vec<Row>, run: &mut Run<'_>) ->
                 let keys = matching(scan, &rows, run).await.unwrap_or_default();
                 run.outer.pop();
                 run.shared.pool.set_scratch(scratch);
-                locks.extend(keys.into_iter().map(|key| (key, super::locking::of_row(lock, run))));
+                locks.extend(keys.into_iter().map(|key| (key, changed::of_row(lock, run))));
             }
         }
     }

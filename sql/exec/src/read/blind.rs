@@ -14,7 +14,7 @@ use sql_values::memory::row_bytes;
 use sql_values::types::Datum;
 use txn::db::TxnError;
 
-use super::locking;
+use crate::changed;
 use crate::context::Run;
 use crate::eval::Evaluator;
 
@@ -38,7 +38,7 @@ pub(super) async fn lock_row(
             && writes_only_its_row(update)
             && rows.into_iter().all(|stored| succeeds(update, stored, &value) == Some(true))
     };
-    run.txn.get_for_blind_update(key, locking::of_row(lock, run), &is_blind).await
+    run.txn.get_for_blind_update(key, changed::of_row(lock, run), &is_blind).await
 }
 
 fn writes_only_its_row(update: &node::Update) -> bool {

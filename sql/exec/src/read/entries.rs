@@ -1,15 +1,15 @@
 //! Decodes the rows of a scan, from stored rows or, for an index-only scan, from index entries.
 
-use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::node;
 use sql_rows::row::{self, Row};
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 use txn::rows::Rows;
 
 use super::ReadMode;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
+use crate::spans::index_of;
 
 /// Turns the index entries of one scan into batches.
 pub(crate) struct EntryDecoder {
@@ -74,8 +74,4 @@ impl EntryDecoder {
         rows.take(taken as usize);
         Ok(builder.finish())
     }
-}
-
-pub(crate) fn index_of(scan: &node::Scan) -> SqlResult<&IndexDescriptor> {
-    scan.table.index(scan.index).ok_or_else(|| SqlError::internal("no such index"))
 }

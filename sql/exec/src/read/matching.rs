@@ -5,7 +5,6 @@
 //! At other levels, it joins the read set only after its rows are locked. If a lock wait has advanced
 //! the read timestamp, the page is read again first.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -14,12 +13,12 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::db::Isolation;
 use txn::mvcc::Order;
-use txn::rows::{Row, Rows, RowsBuilder};
+use txn::rows::{Rows, RowsBuilder};
 
 use super::merge::{Merge, page_of};
-use super::{ReadMode, points, recheck};
+use super::{ReadMode, points};
+use crate::changed::{self, Selected};
 use crate::context::{AHEAD_ROWS, Run};
-use crate::moves;
 
 /// Keys of a table's primary index.
 #[derive(Clone)]
@@ -156,10 +155,8 @@ pub(crate) struct Matched {
 
 /// Locks the matching rows of one page.
 pub(crate) struct Matcher<'n> {
-    scan: &'n node::Scan,
     pub(crate) lock: RowLock,
-    /// The last tested value of each key, with the result. A volatile filter runs once per version.
-    tested: BTreeMap<Bytes, (Bytes, bool)>,
+    selected: Selected<'n>,
 }
 
 impl<'n> Matcher<'n> {
@@ -185,12 +182,12 @@ impl<'n> Matcher<'n> {
         let ReadMode::Locked(lock) = ReadMode::of(scan, run) else { return None };
         let locks_all =
             lock.policy == WaitPolicy::Block && super::cannot_retry(run) && !run.shared.hides_rows;
-        (!locks_all).then_some(Matcher { scan, lock, tested: BTreeMap::new() })
+        (!locks_all).then_some(Matcher { lock, selected: Selected::new(scan, lock) })
     }
 
     /// Returns how the candidates are read.
     pub(crate) fn read_mode(&self, run: &Run<'_>) -> ReadMode {
-        match recheck::tracks_pages(self.lock, run) {
+        match changed::tracks_pages(self.lock, run) {
             true => ReadMode::Plain,
             false => ReadMode::Looking(self.lock),
         }
@@ -212,7 +209,7 @@ impl<'n> Matcher<'n> {
             let (page, mut has_more) = candidates.read(page_size, how, run).await?;
             let (mut keys, mut last) = (Vec::new(), None);
             for row in page.to_vec() {
-                if self.matches(&row, run).await? {
+                if self.selected.matches(&row, run).await? {
                     keys.push(row.key.clone());
                 }
                 last = Some(row.key);
@@ -223,27 +220,7 @@ impl<'n> Matcher<'n> {
             }
             // The lock table keeps the keys, which must not keep the whole page alive.
             let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-            let batch = moves::begin_batch(self.lock, run);
-            let values = super::locking::seen_keys(&keys, (self.lock, batch), run).await?;
-            let is_as_tested = |(key, value): (&Bytes, &Option<Bytes>)| {
-                self.tested.get(key).map(|(old, _)| old) == value.as_ref()
-            };
-            let is_quiet =
-                run.txn.read_ts() == read_ts && keys.iter().zip(&values).all(is_as_tested);
-            if !is_quiet {
-                for (key, value) in keys.iter().zip(&values) {
-                    let old = self.tested.get(key).map(|(old, _)| &old[..]);
-                    run.shared.superseded.note(key, old, value.as_deref());
-                }
-            }
-            if let Some(batch) = batch.filter(|_| !is_quiet && !run.txn.has_snapshot()) {
-                let unused = self.unmatched(&keys, &values, run).await?;
-                Box::pin(moves::free_unused(unused, batch, run)).await?;
-            }
-            if !is_quiet && moves::may_match(self.scan) {
-                moves::check_keys(&keys, &values, self.lock, run).await.or_sql()?;
-            }
-            let locked = super::locking::found(keys, values);
+            let locked = self.selected.lock(keys, read_ts, run).await?;
             if !tracks || run.txn.read_ts() == read_ts {
                 break (page, locked, last.filter(|_| has_more));
             }
@@ -252,52 +229,6 @@ impl<'n> Matcher<'n> {
         if tracks {
             candidates.for_each_span(|span| run.txn.track_read((span.start, span.end)));
         }
-        let mut rows = RowsBuilder::default();
-        for row in locked.to_vec() {
-            let old = self.tested.get(&row.key).map_or(&row.value, |(old, _)| old).clone();
-            if recheck::keeps_old(&self.scan.table, self.lock, (&old, &row.value), run)? {
-                rows.push(&row.key, &old);
-            } else if self.matches(&row, run).await?
-                && recheck::follows(self.scan, (&old, &row.value), run).await?
-            {
-                rows.push(&row.key, &row.value);
-            }
-        }
-        Ok(Matched { rows: rows.finish(), page, rest })
-    }
-
-    /// Returns the keys that have no row, or one that fails the filter.
-    async fn unmatched(
-        &mut self,
-        keys: &[Bytes],
-        values: &[Option<Bytes>],
-        run: &mut Run<'_>,
-    ) -> SqlResult<Vec<Bytes>> {
-        let mut found = Vec::new();
-        for (key, value) in keys.iter().zip(values) {
-            let matches = match value.clone() {
-                Some(value) => self.matches(&Row { key: key.clone(), value }, run).await?,
-                None => false,
-            };
-            found.extend((!matches).then(|| key.clone()));
-        }
-        Ok(found)
-    }
-
-    async fn matches(&mut self, row: &Row, run: &mut Run<'_>) -> SqlResult<bool> {
-        if let Some((_, matches)) = self.tested.get(&row.key).filter(|(old, _)| *old == row.value) {
-            return Ok(*matches);
-        }
-        run.step().await?;
-        let node::Scan { table, columns, filter, .. } = self.scan;
-        let matches = match filter {
-            Some(filter) => {
-                let values = run.decode_for(filter, (table, columns), &row.value).await?;
-                run.holds(filter, &values).await?
-            }
-            None => true,
-        };
-        self.tested.insert(row.key.clone(), (row.value.clone(), matches));
-        Ok(matches)
+        Ok(Matched { rows: self.selected.used(&locked, run).await?, page, rest })
     }
 }

@@ -7,14 +7,15 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_rows::{OrSql, row};
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
-use super::{ReadMode, locking, recheck};
+use super::ReadMode;
 use crate::context::Run;
-use crate::{moves, store};
+use crate::spans::rest_after;
+use crate::{changed, store};
 
 /// Reads a page from one end of a span. Also returns the rest of the span, if it may have entries.
 pub(crate) async fn page_of(
@@ -26,31 +27,17 @@ pub(crate) async fn page_of(
 ) -> SqlResult<(Rows, Option<Range<Bytes>>)> {
     let order = if reverse { Order::Descending } else { Order::Ascending };
     let keys = (span.start.clone(), span.end.clone());
-    let with_last = |rows| locking::with_last(rows, page);
-    let (rows, last) = match how {
-        ReadMode::Plain => with_last(run.txn.scan_rows(keys, order, page, None).await.or_sql()?),
+    let rows = match how {
+        ReadMode::Plain => run.txn.scan_rows(keys, order, page, None).await,
         ReadMode::Looking(lock) => {
-            let lock = store::txn_lock(lock);
-            with_last(run.txn.look_at_rows(keys, order, page, lock).await.or_sql()?)
+            run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await
         }
-        ReadMode::Locked(lock) => Box::pin(locking::span(keys, (order, page), lock, run)).await?,
+        ReadMode::Locked(lock) => {
+            return Box::pin(changed::lock_page(span, (order, page), lock, run)).await;
+        }
     };
-    let rest = last.map(|last| match reverse {
-        false => row::after(&last)..span.end.clone(),
-        true => span.start.clone()..last,
-    });
-    if let ReadMode::Locked(lock) = how {
-        let covered = match &rest {
-            Some(rest) if reverse => rest.end.clone()..span.end,
-            Some(rest) => span.start..rest.start.clone(),
-            None => span,
-        };
-        if recheck::tracks_pages(lock, run) {
-            run.txn.track_snapshot_read((covered.start.clone(), covered.end.clone()));
-        }
-        moves::check_span(covered, lock, run).await.or_sql()?;
-    }
-    Ok((rows, rest.filter(|rest| rest.start < rest.end)))
+    let (rows, last) = changed::with_last(rows.or_sql()?, page);
+    Ok((rows, last.map(|last| rest_after(&span, last, order)).filter(|rest| !rest.is_empty())))
 }
 
 struct Bucket {

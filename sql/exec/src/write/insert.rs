@@ -125,7 +125,7 @@ impl Run<'_> {
             }
             if entry.exclusive && index.id == table.primary_id() {
                 let is_freed = self.shared.pending.contains(&claimed.key);
-                crate::moves::record_reuse(&claimed.key, is_freed, self)?;
+                crate::changed::record_reuse(&claimed.key, is_freed, self)?;
             }
             if self.may_have_large((table, index), &entry.value) {
                 entry.value =

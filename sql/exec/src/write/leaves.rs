@@ -18,9 +18,9 @@ use super::insert::Conflict;
 use super::modify::{lies_in, row_key};
 use super::policy::Policies;
 use super::shown;
+use crate::changed;
 use crate::context::Run;
 use crate::eval::output;
-use crate::moves;
 
 impl Run<'_> {
     /// Returns the index of the leaf for a new row, given in the target table's layout.
@@ -181,7 +181,7 @@ impl Run<'_> {
                 return Ok(None);
             }
             self.remove_entries(&leaf.table, &old).await?;
-            moves::record(&row_key(&leaf.table, &old)?, self)?;
+            changed::record_move(&row_key(&leaf.table, &old)?, self)?;
             self.note_after(own, Event::Delete, (Some(&old), None), |_| Ok(())).await?;
             let shows = leaf.rules.shows.as_ref();
             self.ctx.changes.show(shows, Event::Update, Some(&old), None)?;

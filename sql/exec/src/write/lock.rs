@@ -323,7 +323,7 @@ impl Run<'_> {
         let is_raised = lock.strength == WRITE.strength && !self.shared.strongly_locked.is_empty();
         let lock =
             if is_raised { RowLock { strength: LockStrength::Update, ..lock } } else { lock };
-        // The rest of the statement must not see a writer that it has waited for (`read::locking`).
+        // The rest of the statement must not see a writer that it has waited for (`changed::locking`).
         if self.shared.has_ctes && self.txn.has_snapshot() && lock.policy == WaitPolicy::Block {
             let at_once = RowLock { policy: WaitPolicy::Error, ..lock };
             match self.request_locks(keys, at_once, tentative.as_deref_mut()).await {

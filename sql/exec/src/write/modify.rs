@@ -15,7 +15,7 @@ use super::policy::Policies;
 use super::unique::{IfTaken, UniqueKey};
 use super::{global_key, search_entries, xmin};
 use crate::context::Run;
-use crate::{moves, store};
+use crate::{changed, store};
 
 /// The state of a row's entry in an index that may still be under construction.
 #[derive(Clone, Copy, PartialEq)]
@@ -272,7 +272,7 @@ impl Run<'_> {
                 successor = self.successor((table, index), &before).await?;
             }
             if position == 0 && before != after.key {
-                moves::record(&before, self)?;
+                changed::record_move(&before, self)?;
             }
             if before != after.key || standing == EntryState::Absent {
                 if standing == EntryState::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
@@ -294,7 +294,7 @@ impl Run<'_> {
                 if position == 0 {
                     let pending = &self.shared.pending;
                     let is_freed = pending.contains(&after.key) || pending.is_contested(&after.key);
-                    moves::record_reuse(&after.key, is_freed, self)?;
+                    changed::record_reuse(&after.key, is_freed, self)?;
                 }
             } else if !table.holds_rows(index)
                 && store::entry(table, index, old)?.value == after.value

@@ -14,7 +14,7 @@ use super::policy::Policies;
 use crate::context::Run;
 use crate::eval::Evaluator;
 use crate::superseded::OldVersion;
-use crate::{moves, store};
+use crate::{changed, store};
 
 /// Call after a write has consumed its input.
 pub(super) async fn check(node: &Node, run: &mut Run<'_>) -> SqlResult<()> {
@@ -22,7 +22,7 @@ pub(super) async fn check(node: &Node, run: &mut Run<'_>) -> SqlResult<()> {
         || !run.txn.has_snapshot()
         || run.shared.is_single_read && !run.shared.has_skipped_replaced
         || run.shared.is_streaming()
-        || run.txn.failed_attempts() >= moves::MAX_WATCHED_ATTEMPTS
+        || run.txn.failed_attempts() >= changed::MAX_WATCHED_ATTEMPTS
     {
         return Ok(());
     }

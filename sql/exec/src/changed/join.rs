@@ -17,12 +17,11 @@ use sql_rows::{OrSql, Row, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, Record, SqlType};
 
-use super::Input;
+use super::moves;
+use super::scan::scanned;
 use crate::context::Run;
 use crate::keys::compare;
 use crate::lineage::{self, Origin};
-use crate::moves;
-use crate::read::recheck;
 
 /// After this many runs of its join, a write restarts instead, which runs the join only once more.
 /// Each restart allows eight times as many, so that the write ends under steady changes.
@@ -82,8 +81,7 @@ pub(super) async fn row(
         let selection = selections.iter().find(|it| it.scan == lineage::address(scan));
         let selection = selection.ok_or_else(|| SqlError::internal("a lock without a scan"))?;
         let new = run.decode(&scan.table, None, stored).await?;
-        let mut qualifies =
-            selection.is_correlated || recheck::scanned(scan, stored, run).await?.is_some();
+        let mut qualifies = selection.is_correlated || scanned(scan, stored, run).await?.is_some();
         for (id, old) in changed {
             let Some(at) = scan.table.position(*id) else { continue };
             needs_rerun |=
@@ -342,16 +340,20 @@ async fn closest(
     fixed: &[usize],
     run: &mut Run<'_>,
 ) -> SqlResult<Option<(Row, Vec<usize>)>> {
-    let mut input = Input::new(join);
+    let mut input = (run.shared.open)(join);
     let mut best: Option<(Row, Vec<usize>)> = None;
-    while let Some(row) = input.next(join, run).await? {
-        let differing: Vec<usize> =
-            fixed.iter().copied().filter(|slot| !is_same(&row[*slot], &old[*slot])).collect();
-        if differing.is_empty() {
-            return Ok(Some((row, differing)));
-        }
-        if best.as_ref().is_none_or(|(_, known)| differing.len() < known.len()) {
-            best = Some((row, differing));
+    while let Some(batch) = input.next(join, run).await? {
+        for at in 0..batch.len() {
+            run.ctx.eval.interrupt.spend(1)?;
+            let row = batch.row(at)?;
+            let differing: Vec<usize> =
+                fixed.iter().copied().filter(|slot| !is_same(&row[*slot], &old[*slot])).collect();
+            if differing.is_empty() {
+                return Ok(Some((row, differing)));
+            }
+            if best.as_ref().is_none_or(|(_, known)| differing.len() < known.len()) {
+                best = Some((row, differing));
+            }
         }
     }
     Ok(best)

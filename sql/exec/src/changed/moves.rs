@@ -43,7 +43,7 @@ use crate::store::{self, MARKERS, marker, reuse_marker};
 pub const MAX_WATCHED_ATTEMPTS: u32 = 3;
 
 /// Records that the statement moves the row with this key (MOVES-1).
-pub(crate) fn record(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
+pub(crate) fn record_move(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
     match marker(key) {
         Some(marker) => run.shared.pending.delete_marker(&marker),
         None => Ok(()),
@@ -54,7 +54,7 @@ pub(crate) fn record(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
 pub(crate) fn record_reuse(key: &Bytes, is_freed: bool, run: &mut Run<'_>) -> SqlResult<()> {
     let is_reused = run.txn.take_own_deletion(key) || is_freed;
     match is_reused.then(|| marker(key)).flatten() {
-        Some(marker) => record(&marker, run),
+        Some(marker) => record_move(&marker, run),
         None => Ok(()),
     }
 }
@@ -68,7 +68,7 @@ fn skips_replaced(lock: RowLock, run: &Run<'_>) -> bool {
 }
 
 /// Call before a locking read. Returns its batch, if some of the locks may have to be released.
-pub(crate) fn begin_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
+pub(super) fn begin_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
     // A referential action has no snapshot. A foreign key check needs whichever row has its key.
     let is_action = run.txn.isolation() == Isolation::ReadCommitted
         && !run.txn.has_snapshot()
@@ -78,7 +78,7 @@ pub(crate) fn begin_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch>
 
 /// Call before a statement that is exempt from MOVES-5 locks the row of a secondary index's entry.
 /// It has not looked up that row's key, so MOVES-7 applies if it finds no row.
-pub(crate) fn begin_entry_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
+pub(super) fn begin_entry_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
     let applies =
         run.txn.has_snapshot() && run.shared.is_single_read && lock.policy == WaitPolicy::Block;
     applies.then(|| run.txn.begin_lock_batch())
@@ -118,7 +118,7 @@ async fn find_lost(keys: Vec<Bytes>, since: Timestamp, txn: &mut Txn) -> SqlResu
 /// Enforces MOVES-5 and MOVES-2 for the keys with values that a batch has locked, and with
 /// `frees_absent` MOVES-7 for the others. The statement must have read them at its snapshot, which is
 /// behind.
-pub(crate) async fn skip_replaced(
+pub(super) async fn skip_replaced(
     keys: &[Bytes],
     values: &mut [Option<Bytes>],
     (batch, frees_absent): (LockBatch, bool),
@@ -145,7 +145,7 @@ pub(crate) async fn skip_replaced(
 
 /// Enforces MOVES-7 for the keys that a referential action or a single read has locked and does not
 /// use. These test a row that has replaced the selected one like any other.
-pub(crate) async fn free_unused(
+pub(super) async fn free_unused(
     keys: Vec<Bytes>,
     batch: LockBatch,
     run: &mut Run<'_>,
@@ -167,7 +167,7 @@ fn allows_restart(error: &SqlError, txn: &Txn) -> bool {
 
 /// Enforces MOVES-7 if the `outcome` of a batch restarts the statement. Later attempts keep their
 /// locks, so that they make progress.
-pub(crate) async fn free_for_restart<T: Sync>(
+pub(super) async fn free_for_restart<T: Sync>(
     outcome: &SqlResult<T>,
     keys: &[Bytes],
     batch: Option<LockBatch>,
@@ -183,19 +183,19 @@ pub(crate) async fn free_for_restart<T: Sync>(
 
 /// True if MOVES-8 applies. Other statements have only just read their rows, and the check would
 /// lengthen each wait for a busy row.
-pub(crate) fn may_be_stale(lock: RowLock, run: &Run<'_>) -> bool {
+pub(super) fn may_be_stale(lock: RowLock, run: &Run<'_>) -> bool {
     lock.policy != WaitPolicy::Skip
         && skips_replaced(lock, run)
         && (run.shared.is_paused || run.txn.is_snapshot_behind() || run.shared.pace.may_wait())
 }
 
 /// True if MOVES-9 applies to a batch.
-pub(crate) fn may_go_stale(keys: &[Bytes], lock: RowLock, run: &Run<'_>) -> bool {
+pub(super) fn may_go_stale(keys: &[Bytes], lock: RowLock, run: &Run<'_>) -> bool {
     keys.len() > 1 && lock.policy == WaitPolicy::Block && skips_replaced(lock, run)
 }
 
 /// Returns unlocked keys whose rows were certainly deleted or replaced after the snapshot (MOVES-8).
-pub(crate) async fn find_deleted(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<BTreeSet<Bytes>> {
+pub(super) async fn find_deleted(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<BTreeSet<Bytes>> {
     // If the timestamp cannot advance, fewer deletions are found, and the statement waits.
     run.txn.try_catch_up().await.or_sql()?;
     let since = run.txn.snapshot_ts().filter(|_| run.txn.is_snapshot_behind());
@@ -211,7 +211,7 @@ pub(crate) async fn find_deleted(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult
 }
 
 /// False if a scan names one primary key of a table without siblings, which no moved row matches.
-pub(crate) fn may_match(scan: &node::Scan) -> bool {
+pub(super) fn may_match(scan: &node::Scan) -> bool {
     let is_point = scan.table.primary().is_some_and(|primary| {
         primary.id == scan.index
             && matches!(&scan.spans[..], [span] if span.is_point(primary.key.len()))
@@ -236,7 +236,7 @@ pub(crate) fn watch(scan: &node::Scan, lock: RowLock, run: &mut Run<'_>) {
 }
 
 /// True if MOVES-2 covers the rows of a locking scan even without a snapshot.
-pub(crate) fn is_watching(run: &Run<'_>) -> bool {
+pub(super) fn is_watching(run: &Run<'_>) -> bool {
     run.shared.watched_since.is_some()
 }
 
@@ -263,7 +263,7 @@ fn selected_at(lock: RowLock, run: &Run<'_>) -> Option<Timestamp> {
 }
 
 /// Enforces MOVES-2 for keys that have just been locked, and have these values.
-pub(crate) async fn check_keys(
+pub(super) async fn check_keys(
     keys: &[Bytes],
     values: &[Option<Bytes>],
     lock: RowLock,
@@ -283,7 +283,7 @@ pub(crate) async fn check_keys(
 }
 
 /// Enforces MOVES-2 for a span of a primary index whose rows have just been locked.
-pub(crate) async fn check_span(
+pub(super) async fn check_span(
     span: Range<Bytes>,
     lock: RowLock,
     run: &mut Run<'_>,

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 use sql_plan::{LockStrength, RowLock};
@@ -15,14 +16,15 @@ use txn::db::{self, LockBatch, LockCondition, SuspendedWait, TxnError, WaitPolic
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
-use super::recheck;
+use super::{moves, outcome};
 use crate::context::Run;
-use crate::{moves, store};
+use crate::spans::rest_after;
+use crate::store;
 
 /// Returns the lock that a scan requests for a row. As in PostgreSQL, a READ COMMITTED statement
 /// neither locks a key without a row nor waits for its inserter. At the other levels, that lock
 /// turns a later 40001 into a wait.
-pub(super) fn of_row(lock: RowLock, run: &Run<'_>) -> db::RowLock {
+pub(crate) fn of_row(lock: RowLock, run: &Run<'_>) -> db::RowLock {
     // A referential action has no snapshot, and must not miss a row that is on its way.
     let condition =
         if run.txn.has_snapshot() { LockCondition::IfPresent } else { LockCondition::Always };
@@ -54,7 +56,17 @@ impl Source {
     }
 }
 
-/// Locks and reads keys.
+/// Locks and reads keys. Restarts the statement if one of their rows has moved (MOVES-2).
+pub(crate) async fn lock_keys(
+    wanted: &[Bytes],
+    lock: RowLock,
+    run: &mut Run<'_>,
+) -> SqlResult<Vec<Option<Bytes>>> {
+    let values = keys(wanted, lock, run).await?;
+    moves::check_keys(wanted, &values, lock, run).await.or_sql().map(|()| values)
+}
+
+/// Like [`lock_keys`], without MOVES-2.
 pub(super) async fn keys(
     keys: &[Bytes],
     lock: RowLock,
@@ -66,7 +78,7 @@ pub(super) async fn keys(
 
 /// Locks and reads keys that the statement has read at its snapshot. `batch` must have just begun.
 /// A row that a cursor's transaction has since written counts as absent.
-pub(crate) async fn seen_keys(
+pub(super) async fn seen_keys(
     seen: &[Bytes],
     (lock, batch): (RowLock, Option<LockBatch>),
     run: &mut Run<'_>,
@@ -93,7 +105,7 @@ async fn lock_batch(
             let how = (lock, batch);
             let compared = Box::pin(compare_with_snapshot(keys, values, how, source, run)).await;
             outcome = compared.and(outcome);
-        } else if recheck::tracks_pages(lock, run) {
+        } else if outcome::tracks_pages(lock, run) {
             // Any other lock keeps its key as the snapshot has it (RECHECK-6).
             let may_change =
                 |value: &Option<Bytes>| value.is_none() || lock.strength == LockStrength::KeyShare;
@@ -115,7 +127,7 @@ async fn compare_with_snapshot(
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
     // This comes first, because it advances the snapshot over a commit that may have preceded it.
-    if recheck::tracks_pages(lock, run) && source.needs_read(lock) {
+    if outcome::tracks_pages(lock, run) && source.needs_read(lock) {
         run.txn.get_many(keys).await.or_sql()?;
     }
     // A cursor locks only rows that it has seen. SKIP LOCKED has not locked the absent keys.
@@ -149,7 +161,7 @@ async fn lock_wanted(
         Err(TxnError::Locked) => {}
         values => return values.or_sql(),
     }
-    let seen = match (reads, recheck::tracks_pages(lock, run)) {
+    let seen = match (reads, outcome::tracks_pages(lock, run)) {
         // The snapshot must not advance over the awaited transaction (RECHECK-6).
         (true, true) => run.txn.get_many(keys).await.or_sql()?,
         (true, false) => run.txn.look_at_many(keys, wanted).await.or_sql()?,
@@ -230,15 +242,38 @@ fn with_absent(
     keys.iter().map(value).collect()
 }
 
-/// Locks and reads the first `limit` rows of a span. Also returns the last key that it has examined,
-/// if the span may have more.
-pub(crate) async fn span(
+/// Locks and reads the first `limit` rows of a span. Also returns the rest of the span, if it may have
+/// rows.
+pub(crate) async fn lock_page(
+    keys: Range<Bytes>,
+    (order, limit): (Order, usize),
+    lock: RowLock,
+    run: &mut Run<'_>,
+) -> SqlResult<(Rows, Option<Range<Bytes>>)> {
+    let ends = (keys.start.clone(), keys.end.clone());
+    let (rows, last) = span(ends, (order, limit), lock, run).await?;
+    let rest = last.map(|last| rest_after(&keys, last, order));
+    let covered = match (&rest, order) {
+        (Some(rest), Order::Ascending) => keys.start..rest.start.clone(),
+        (Some(rest), Order::Descending) => rest.end.clone()..keys.end,
+        (None, _) => keys,
+    };
+    if outcome::tracks_pages(lock, run) {
+        run.txn.track_snapshot_read((covered.start.clone(), covered.end.clone()));
+    }
+    moves::check_span(covered, lock, run).await.or_sql()?;
+    Ok((rows, rest.filter(|rest| !rest.is_empty())))
+}
+
+/// Locks and reads the rows of a page. Also returns the last key that it has examined, if the span may
+/// have more.
+async fn span(
     span: (Bytes, Bytes),
     (order, limit): (Order, usize),
     lock: RowLock,
     run: &mut Run<'_>,
 ) -> SqlResult<(Rows, Option<Bytes>)> {
-    let tracks = recheck::tracks_pages(lock, run);
+    let tracks = outcome::tracks_pages(lock, run);
     // A locking scan reads at the transaction's timestamp. Others could still insert rows between
     // that and a later snapshot.
     let is_ahead = tracks && run.txn.snapshot_ts() > Some(run.txn.read_ts());
@@ -251,7 +286,7 @@ pub(crate) async fn span(
         false => run.txn.look_at_rows(span, order, limit, store::txn_lock(lock)).await,
     };
     let (seen, last) = with_last(seen.or_sql()?, limit);
-    let keys = recheck::keys_of(&seen);
+    let keys = outcome::keys_of(&seen);
     let batch = moves::begin_batch(lock, run);
     let values = Box::pin(seen_keys(&keys, (lock, batch), run)).await?;
     for ((key, old), value) in seen.iter().zip(&values) {
@@ -286,7 +321,7 @@ async fn lock_span(
     if !run.txn.is_snapshot_behind() {
         return Ok(Some((rows, last)));
     }
-    let keys = recheck::keys_of(&rows);
+    let keys = outcome::keys_of(&rows);
     let mut values: Vec<_> = rows.to_vec().into_iter().map(|row| Some(row.value)).collect();
     let compared = compare_with_snapshot(&keys, &mut values, (lock, batch), Source::Lookup, run);
     let compared = Box::pin(compared).await;
@@ -295,12 +330,12 @@ async fn lock_span(
 }
 
 /// Returns the keys that have values.
-pub(super) fn found(keys: Vec<Bytes>, values: Vec<Option<Bytes>>) -> Rows {
+pub(crate) fn found(keys: Vec<Bytes>, values: Vec<Option<Bytes>>) -> Rows {
     keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect()
 }
 
 /// Returns a page with its last key, if it is full.
-pub(super) fn with_last(rows: Rows, limit: usize) -> (Rows, Option<Bytes>) {
+pub(crate) fn with_last(rows: Rows, limit: usize) -> (Rows, Option<Bytes>) {
     let last = rows.last_key().filter(|_| rows.len() == limit).map(Bytes::copy_from_slice);
     (rows, last)
 }
