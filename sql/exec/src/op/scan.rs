@@ -23,12 +23,12 @@ use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
+use crate::changed;
 use crate::context::Run;
-use crate::moves;
 use crate::pushdown::{JoinFilter, PushedScan, Reduction, Step};
 use crate::read::{
     self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, Merge, ReadMode,
-    next_count, page_of, recheck,
+    next_count, page_of,
 };
 
 /// Entries of the first page.
@@ -119,7 +119,7 @@ impl Scan {
             return Ok(None);
         }
         if !run.shared.replaced.is_empty()
-            && let Some(row) = Box::pin(recheck::replaced(node, run)).await?
+            && let Some(row) = Box::pin(changed::row_of_recheck(node, run)).await?
         {
             self.is_replaced = true;
             let mut builder = BatchBuilder::new(&node.types(), &run.shared.pool);
@@ -141,7 +141,7 @@ impl Scan {
             none => {
                 run.ctx.changes.count_reads(node, 1, 0);
                 if let ReadMode::Locked(lock) = how {
-                    moves::watch(node, lock, run);
+                    changed::watch(node, lock, run);
                 }
                 let mut keys = read::keys(node, index, run).await?;
                 if let Some(search) = &node.search
@@ -446,8 +446,7 @@ impl ScanState {
         let demand = run.shared.demand.try_into().unwrap_or(usize::MAX);
         let entries = self.read.take(self.fetch.min(demand));
         let rows = self.decoder.fetch(node, entries, how, run).await?;
-        let rows = Box::pin(recheck::page(node, rows, run)).await?;
-        Box::pin(recheck::without_own_changes(rows, run)).await
+        Box::pin(changed::used_rows(node, rows, run)).await
     }
 
     /// Fills `rows` with the matching rows of the next page. False at the end.
@@ -469,7 +468,7 @@ impl ScanState {
             },
             None if self.merge.is_some() => {
                 match self.page(matcher.read_mode(run), false, run).await? {
-                    Some(rows) => Candidates::Points(recheck::keys_of(&rows)),
+                    Some(rows) => Candidates::Points(changed::keys_of(&rows)),
                     None => return Ok(false),
                 }
             }
