@@ -42,7 +42,7 @@ impl StatementContext<'_> {
         &mut self,
         params: &[Datum],
         plan: &Plan,
-        mut mode: RunMode<'_>,
+        mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
         let is_all = !matches!(mode, RunMode::Each(..) | RunMode::Load(_));
         if snapshots::is_first_read(&self.open.txn, plan) {
@@ -222,8 +222,7 @@ impl StatementContext<'_> {
         let is_repeated = matches!(mode, RunMode::Repeat(_));
         let last_time =
             AtomicI64::new(if is_copy || is_repeated { open.copy_clock } else { i64::MIN });
-        let (tables, known_locks) =
-            system_tables::load(session, open, plan, params, bound).await?;
+        let (tables, known_locks) = system_tables::load(session, open, plan, params, bound).await?;
         if session.temporary.is_some() {
             open.record_temporary_use(plan.tables.iter().map(|(id, _)| *id));
         }
