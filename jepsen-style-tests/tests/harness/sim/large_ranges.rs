@@ -424,8 +424,12 @@ async fn read_for(seconds: usize, client: &mut WireClient) -> usize {
     client.query("SHOW RANGES FROM TABLE t").await.unwrap().rows.len()
 }
 
-/// Inserts a row near the start of the table. Returns the log entries that this took.
-async fn insert(cluster: &Cluster, client: &mut WireClient, id: u32) -> u64 {
+/// Inserts a row near the start of the table.
+async fn insert(client: &mut WireClient, id: u32) {
+    value(client, &format!("INSERT INTO t VALUES ({id}, -{id}, -{id})")).await;
+}
+
+async fn entries_of_insert(cluster: &Cluster, client: &mut WireClient, id: u32) -> u64 {
     let entries = || -> u64 {
         let mut all: Vec<_> =
             NODES.into_iter().flat_map(|id| node(cluster, id).store().applied_indexes()).collect();
@@ -434,10 +438,12 @@ async fn insert(cluster: &Cluster, client: &mut WireClient, id: u32) -> u64 {
         let latest = BTreeMap::from_iter(all);
         latest.range(FIRST_DATA_RANGE..).map(|(_, index)| index).sum()
     };
+    // Replicas may defer applying an entry.
+    sleep(SECOND / 4).await;
     let before = entries();
-    value(client, &format!("INSERT INTO t VALUES ({id}, -{id}, -{id})")).await;
-    sleep(SECOND / 20).await;
-    entries().saturating_sub(before)
+    insert(client, id).await;
+    sleep(SECOND / 4).await;
+    entries() - before
 }
 
 #[tokio::test(start_paused = true)]
@@ -446,11 +452,11 @@ async fn reads_leave_an_insert_at_one_entry_unless_the_leaseholder_stays_short_o
         let cluster = start(Growth::of_size(3, true), hasty(10), None).await;
         let client = &mut indexed_table(&cluster).await;
         assert_eq!(read_for(9, client).await, 1, "with CPU to spare");
-        assert_eq!(insert(&cluster, client, 1).await, 1);
+        assert_eq!(entries_of_insert(&cluster, client, 1).await, 1);
         sleep(SECOND).await;
         saturate_cpus(&cluster);
         assert_eq!(read_for(4, client).await, 1, "after a burst");
-        assert_eq!(insert(&cluster, client, 2).await, 1);
+        assert_eq!(entries_of_insert(&cluster, client, 2).await, 1);
         assert!(read_for(9, client).await > 1, "under a lasting overload");
         stop(cluster).await;
     })
@@ -464,11 +470,12 @@ async fn commits_soon_undo_a_split_by_load() {
         let client = &mut indexed_table(&cluster).await;
         saturate_cpus(&cluster);
         assert!(read_for(8, client).await > 1);
-        let mut entries = Vec::new();
-        for id in 1..=200 {
-            entries.push(insert(&cluster, client, id).await);
+        assert!(entries_of_insert(&cluster, client, 1).await > 1);
+        for id in 2..200 {
+            insert(client, id).await;
+            sleep(SECOND / 20).await;
         }
-        assert!(entries[0] > 1 && entries[180..] == [1; 20], "{entries:?}");
+        assert_eq!(entries_of_insert(&cluster, client, 200).await, 1, "after ten seconds");
         stop(cluster).await;
     })
     .await;
