@@ -88,6 +88,7 @@ impl LoneQuery {
         if generic.writes
             || present.without.is_some()
             || present.commit_wait
+            || present.run_as_owner
             || options.stamp != present.planning.stamp()
             || options.depends_on_tolerance && !options.tolerates_stale_entries
             || row_security::check_setting(session.settings, &generic).is_err()

@@ -223,3 +223,16 @@ async fn a_lone_query_follows_the_settings_that_its_checks_depend_on() {
     });
     assert_eq!(read, ["42P01"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_query_follows_run_as_owner() {
+    let (_cluster, here, mut other) = two_nodes().await;
+    ok(&mut other, "alter table t owner to reader").await;
+    let client = &mut session(&here);
+    warm_up(client, "select current_user::text from t where id = $1").await;
+    ok(client, "set run_as_owner = on").await;
+    for _ in 0..3 {
+        pause(10).await;
+        assert_eq!(execute(client, "q", 1).await[0], "reader");
+    }
+}
