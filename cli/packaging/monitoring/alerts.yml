@@ -149,12 +149,10 @@ groups:
           description: "Take and schedule a backup."
 
       - alert: MeridianBackupFailed
-        expr: >-
-          max by (job) (meridian_backup_last_failure_timestamp_seconds)
-          > max by (job) (meridian_backup_last_success_timestamp_seconds)
+        expr: max by (job) (meridian_backup_failing) == 1
         labels: { severity: warning }
         annotations:
-          summary: "The latest backup failed"
+          summary: "The last backup, or the last run of a backup schedule, has failed"
           description: "Read its error in `SHOW JOBS`."
 
       - alert: MeridianJobFailed

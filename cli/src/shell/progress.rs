@@ -132,13 +132,16 @@ fn describe_job(job: &Row, user: &str) -> Option<String> {
         Some(rows),
         _,
         None,
-        ..,
+        rest @ ..,
     ] = &job[..]
     else {
         return None;
     };
     let (step, rows) = (step.as_ref().unwrap_or(status), HumanCount(rows.parse().ok()?));
     let is_own = owner == user && !matches!(kind.as_str(), "ROW LEVEL TTL" | "SCHEDULED STATEMENT");
-    is_own
-        .then(|| format!("job {id}: {step}, {rows} rows ({})", printable(text).replace('\n', " ")))
+    // `fraction_completed` is null for work of unknown size.
+    let fraction = rest.get(5).and_then(|fraction| fraction.as_ref()?.parse::<f64>().ok());
+    let share = fraction.map(|it| format!(", about {:.0}%", 100.0 * it)).unwrap_or_default();
+    let text = printable(text).replace('\n', " ");
+    is_own.then(|| format!("job {id}: {step}, {rows} rows{share} ({text})"))
 }

@@ -374,7 +374,9 @@ impl Scenario {
 
     async fn check(&self) -> Result<()> {
         for job in self.retry_until_ok(async || self.ended_jobs().await).await? {
+            // A fault may fail a statement before its job starts. A job that has started outlasts it.
             let is_excused = job[1] == "SCHEMA CHANGE"
+                || job[6] == "never started"
                 || ["nearly full", "garbage-collected"].iter().any(|why| job[11].contains(why));
             ensure!(job[5] != "failed" || is_excused, "a job failed: {job:?}");
         }

@@ -42,6 +42,8 @@ pub type RequestSpan = (Bytes, Bytes);
 #[derive(Debug, Default)]
 pub(crate) struct Sample {
     requests: AtomicU64,
+    /// The requests that [`Sample::take`] has returned. It changes under the lock of `sample`.
+    taken: AtomicU64,
     sample: Mutex<Vec<RequestSpan>>,
 }
 
@@ -68,9 +70,16 @@ impl Sample {
 
     /// How many requests there were since this was called last, and a sample of them.
     pub(crate) fn take(&self) -> (u64, Vec<RequestSpan>) {
-        let requests = self.requests.swap(0, Ordering::Relaxed);
         let mut sample = self.sample.lock().expect("lock poisoned");
+        let requests = self.requests.swap(0, Ordering::Relaxed);
+        self.taken.fetch_add(requests, Ordering::Relaxed);
         (requests, std::mem::take(&mut *sample))
+    }
+
+    /// Returns the number of requests since the store was opened, which never falls.
+    pub(crate) fn total(&self) -> u64 {
+        let _sample = self.sample.lock().expect("lock poisoned");
+        self.taken.load(Ordering::Relaxed) + self.requests.load(Ordering::Relaxed)
     }
 
     /// Returns the sample so far.

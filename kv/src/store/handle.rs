@@ -582,11 +582,11 @@ impl StoreHandle {
         }
         if !access.is_feed {
             published.load.note(start, end);
+            self.shared.key_sample.note(start);
         }
         if access.min_write_ts.is_some() {
             published.load.writes.note(start, end);
         }
-        self.shared.key_sample.note(start);
         self.env.observe(|| {
             Event::Admitted(Admission {
                 range,

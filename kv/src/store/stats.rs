@@ -142,9 +142,16 @@ pub fn take_key_sample(store: &StoreHandle) -> (u64, Vec<Vec<u8>>) {
     store.shared.key_sample.take()
 }
 
-/// Returns the requests that each local replica has served as leaseholder.
+/// Returns all evaluations that each local replica has begun as leaseholder.
 pub fn requests(store: &StoreHandle) -> Vec<(RangeId, u64)> {
     store.shared.table().iter().map(|(range, state)| (range, state.tracker.begun())).collect()
+}
+
+/// Returns the requests of each local replica that the key sample counts. Both omit the store's own
+/// commands, change feeds, and requests that only continue a wait.
+pub fn traffic(store: &StoreHandle) -> Vec<(RangeId, u64)> {
+    let table = store.shared.table();
+    table.iter().map(|(range, state)| (range, state.load.requests.total())).collect()
 }
 
 /// Returns the counters from which placement estimates the load of each range that is leased here.
@@ -181,7 +188,7 @@ pub fn ranges(store: &StoreHandle) -> Vec<RangeStats> {
         }
     };
     let mut all: Vec<RangeStats> = local.iter().map(describe).collect();
-    if all.iter().any(|range| range.is_counted_here && range.descriptor.id() == META_RANGE) {
+    if counts_meta_range(&all) {
         let directory = shared.directory();
         let lost = directory.from(&[]).filter(|range| first_voter(range).is_none());
         all.extend(lost.map(|range| RangeStats {
@@ -195,6 +202,16 @@ pub fn ranges(store: &StoreHandle) -> Vec<RangeStats> {
         }));
     }
     all
+}
+
+/// Returns the number of ranges in the directory, if this node counts the meta range among `ranges`.
+/// A sum of the nodes' counts can be wrong while they disagree about a range's leader.
+pub fn cluster_ranges(store: &StoreHandle, ranges: &[RangeStats]) -> Option<u64> {
+    counts_meta_range(ranges).then(|| store.shared.directory().len() as u64)
+}
+
+fn counts_meta_range(ranges: &[RangeStats]) -> bool {
+    ranges.iter().any(|range| range.is_counted_here && range.descriptor.id() == META_RANGE)
 }
 
 /// Classifies a range that could have `possible` voters.

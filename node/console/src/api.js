@@ -52,6 +52,9 @@ export const post = (path, body = {}) =>
 /** @param {unknown} error */
 export const needsLogin = (error) => error instanceof Refusal && error.status === 401;
 
+/** @param {unknown} error */
+export const isNotFound = (error) => error instanceof Refusal && error.status === 404;
+
 /**
  * Describes a failed request in a sentence.
  * @param {unknown} error

@@ -1,16 +1,16 @@
 // Live line charts with one line for each node.
 
 import { get, now } from './api.js';
+import { announce, clamp, followKeys } from './cursor.js';
 import { el, patch, svg } from './dom.js';
-import { bytes, compact, latency, nodeName, percent, plural, timeOfDay } from './format.js';
+import { bytes, compact, latency, nodeName, percent, timeOfDay } from './format.js';
 import { linesOf, merge, stepOf } from './series.js';
 import { card, nodeColor } from './widgets.js';
 
 /** @typedef {import('./series.js').Line} Line */
 
 const HEIGHT = 170;
-const MARGIN = { left: 68, right: 20, top: 8, bottom: 24 };
-const LABEL = { width: 60, height: 14 };
+export const MARGIN = { left: 68, right: 20, top: 8, bottom: 24 };
 const PERIODS = { 'Last 5 minutes': 300, 'Last 15 minutes': 900, 'Last hour': 3600 };
 /** The seconds that an update repeats, in case a node missed the previous one. */
 const OVERLAP = 10;
@@ -41,7 +41,7 @@ const MEASURES = {
  * @param {number} max
  * @param {boolean} isBinary
  */
-function ticks(max, isBinary) {
+export function ticks(max, isBinary) {
   const base = isBinary ? 2 : 10;
   const unit = base ** Math.floor(Math.log(max / 4) / Math.log(base));
   const step = unit * ([1, 2, 5].find((factor) => factor * unit * 4 >= max) ?? 10);
@@ -76,68 +76,6 @@ function colorOf(lines, index) {
   return repeats ? `${colors[index]} repeat-${Math.min(repeats, 2)}` : colors[index];
 }
 
-/**
- * Draws a statement's mean latency in each of the last `count` periods, and marks new plans.
- * @param {StatementPeriod[]} periods
- * @param {{title: string, seconds: number, count: number, changes: number[], room: number}} options
- *   `changes` ascend, and `room` is the available width in pixels.
- */
-export function latencyBars(periods, { title, seconds, count, changes, room }) {
-  const width = Math.max(180, room - MARGIN.left - MARGIN.right);
-  const start = (Math.floor(now() / seconds) + 1 - count) * seconds;
-  const shown = periods.filter(({ time }) => time >= start);
-  const levels = ticks(Math.max(0.0001, ...shown.map(({ mean }) => mean)), false);
-  const scale = (HEIGHT - MARGIN.top - MARGIN.bottom) / levels[levels.length - 1];
-  const x = (/** @type {number} */ time) =>
-    MARGIN.left + ((time - start) / seconds / count) * width;
-  const y = (/** @type {number} */ value) => HEIGHT - MARGIN.bottom - value * scale;
-  const viewBox = `0 ${-LABEL.height} ${MARGIN.left + width + MARGIN.right} ${HEIGHT + LABEL.height}`;
-  const step = (seconds * count) / (width < 6 * LABEL.width ? 3 : 6);
-  const times = [];
-  for (let time = Math.ceil(start / step) * step; time <= start + seconds * count; time += step)
-    times.push(time);
-  return [
-    el('h3', '', title),
-    svg(
-      'svg',
-      { class: 'plot', viewBox, role: 'img', 'aria-label': title },
-      levels.map((level) => [
-        svg('path', { class: 'grid', d: `M${MARGIN.left} ${y(level)}h${width}` }),
-        svg(
-          'text',
-          { x: MARGIN.left - 8, y: y(level), dy: 4, 'text-anchor': 'end' },
-          latency(level),
-        ),
-      ]),
-      times.map((at) =>
-        svg(
-          'text',
-          { x: x(at), y: HEIGHT - 6, 'text-anchor': 'middle' },
-          timeOfDay(at).slice(0, 5),
-        ),
-      ),
-      shown.map(({ time, mean, calls }) =>
-        svg(
-          'path',
-          {
-            class: 'period color-0',
-            d: `M${x(time) + 1} ${y(0)}V${y(mean) - 1}h${width / count - 1}V${y(0)}z`,
-          },
-          svg('title', {}, `${timeOfDay(time)}: ${latency(mean)}, ${plural(calls, 'call')}`),
-        ),
-      ),
-      changes
-        .filter((time) => time >= start)
-        .map((time, index, all) => [
-          svg('path', { class: 'cursor', d: `M${x(time)} ${-LABEL.height}V${y(0)}` }),
-          // Close marks share a label.
-          (index === 0 || x(time) - x(all[index - 1]) > LABEL.width) &&
-            svg('text', { x: x(time) - 4, y: -2, 'text-anchor': 'end' }, 'New plan'),
-        ]),
-    ),
-  ];
-}
-
 /** A grid of charts that share their period and cursor. */
 export class Charts {
   /** The period in seconds. */
@@ -152,10 +90,12 @@ export class Charts {
   /** @type {Map<Measure, Line[]>} */
   #lines = new Map();
   /**
-   * The pointer's position as a fraction of the time axis.
+   * The cursor's position as a fraction of the time axis.
    * @type {number | null}
    */
   #cursor = null;
+  /** The fraction of the time axis between two points. */
+  #step = 0.01;
   #end = now();
   #charts;
   #node;
@@ -165,18 +105,25 @@ export class Charts {
     this.#node = node;
     this.#charts = measures.map((measure) => {
       const [title] = MEASURES[measure];
-      const plot = svg('svg', { class: 'plot', height: HEIGHT, role: 'img', 'aria-label': title });
+      const plot = svg('svg', {
+        class: 'plot',
+        height: HEIGHT,
+        role: 'slider',
+        'aria-label': title,
+      });
       const [legend, time] = [el('div', 'legend'), el('small')];
       plot.addEventListener('pointermove', ({ clientX }) => {
         const { left, width } = plot.getBoundingClientRect();
         this.#point(
-          Math.min(
-            1,
-            Math.max(0, (clientX - left - MARGIN.left) / (width - MARGIN.left - MARGIN.right)),
-          ),
+          clamp((clientX - left - MARGIN.left) / (width - MARGIN.left - MARGIN.right), 1),
         );
       });
       plot.addEventListener('pointerleave', () => this.#point(null));
+      followKeys(
+        plot,
+        (columns) => this.#point(clamp((this.#cursor ?? 1) + columns * this.#step, 1)),
+        () => this.#point(null),
+      );
       return { measure, plot, legend, time, element: card(title, time, plot, legend) };
     });
     this.element = el(
@@ -225,6 +172,7 @@ export class Charts {
     // A young cluster's short history fills the chart.
     const start = Math.min(this.#end - 60, ...firsts);
     const period = this.#end - start;
+    this.#step = stepOf(this.#seconds) / period;
     const gap = 2.5 * stepOf(this.#seconds);
     const selected = start + period * (this.#cursor ?? 1);
     const width = this.#charts[0].plot.clientWidth - MARGIN.left - MARGIN.right;
@@ -282,17 +230,20 @@ export class Charts {
         hasCursor && svg('path', { class: 'cursor', d: `M${x(selected)} 0V${y(0)}` }),
       );
       patch(time, hasCursor && timeOfDay(selected));
+      const readings = shown.map(({ id, values }) => {
+        const point = values.findLast(
+          (one) => one.time <= selected + gap / 5 && one.time > selected - gap,
+        );
+        return [id === null ? 'Median' : nodeName(id), format(point?.value)];
+      });
       patch(
         legend,
-        shown.map(({ id, values }, index) => {
-          const point = values.findLast(
-            (one) => one.time <= selected + gap / 5 && one.time > selected - gap,
-          );
-          const name = id === null ? 'Median' : nodeName(id);
-          const label = el('span', `node ${colorOf(shown, index)}`, name);
-          return el('span', '', label, format(point?.value));
-        }),
+        readings.map(([name, value], index) =>
+          el('span', '', el('span', `node ${colorOf(shown, index)}`, name), value),
+        ),
       );
+      const spoken = readings.map((reading) => reading.join(' ')).join(', ');
+      announce(plot, this.#cursor ?? 1, `${timeOfDay(selected)}: ${spoken}`);
     }
   }
 }

@@ -75,14 +75,16 @@ function availability(overview) {
       `${plural(lost, 'range')} unavailable`,
       'Restore nodes to regain a majority',
     ];
-  const ranges = plural(
-    total(overview, (report) => report.ranges),
-    'range',
-  );
+  // The sum is the last resort, because two nodes may count a range while its leader changes.
+  const count =
+    reports(overview).find((report) => report.clusterRanges)?.clusterRanges ??
+    total(overview, (report) => report.ranges);
   return ifComplete(overview, [
     'good',
     'All ranges available',
-    `${ranges} have a majority of their replicas`,
+    count === 1
+      ? '1 range has a majority of its replicas'
+      : `${plural(count, 'range')} have a majority of their replicas`,
   ]);
 }
 
@@ -145,7 +147,14 @@ function certificates(overview) {
 function backup(overview) {
   const { backups, now } = overview;
   if (!backups) return ['neutral', 'Unknown', 'The job records have not been read'];
-  if (backups.failed) return ['warning', 'Last backup failed', 'Its job has the error'];
+  if (backups.failed) {
+    const { job, error } = backups.failed;
+    return [
+      'warning',
+      'Backup failed',
+      error ? `Job ${job}: ${error}` : `Job ${job} has the error`,
+    ];
+  }
   if (!backups.databases.length) return ['neutral', 'Nothing to back up', 'No database has tables'];
   const ages = backups.databases.map(({ last }) => now - (last ?? 0));
   const due = backups.databases
@@ -201,6 +210,22 @@ function slots(overview) {
 }
 
 /**
+ * Names the nodes with damaged replicas, if there are any.
+ * @param {Overview} overview
+ * @returns {[title: string, page: string, Result][]}
+ */
+function damage(overview) {
+  const nodes = reports(overview).filter(({ damaged }) => damaged);
+  if (!nodes.length) return [];
+  const replicas = plural(
+    total(overview, (report) => report.damaged),
+    'damaged replica',
+  );
+  const detail = `On ${list(nodes.map(({ id }) => nodeName(id)))}; a repair needs an intact replica`;
+  return [['Stored data', 'nodes', ['critical', replicas, detail]]];
+}
+
+/**
  * Names the busiest node. That is no fault while it has capacity to spare.
  * @param {Overview} overview
  * @returns {[title: string, page: string, Result][]}
@@ -223,6 +248,7 @@ export function checks(overview) {
     ['Disk space', 'nodes', capacity(overview)],
     ['Certificates', 'nodes', certificates(overview)],
     ['Backups', 'jobs', backup(overview)],
+    ...damage(overview),
     ...slots(overview),
     ...balance(overview),
     ...isolation(overview),

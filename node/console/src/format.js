@@ -19,6 +19,13 @@ export const bytes = optional((value) => {
   return `${rounded(value / 1024 ** power)} ${units[power]}`;
 });
 
+/**
+ * Marks a format's values as estimates.
+ * @type {(format: Format) => Format}
+ */
+export const estimated = (format) =>
+  optional((value) => (value ? `≈ ${format(value)}` : format(value)));
+
 /** Formats seconds in whole units. */
 export const duration = optional((seconds) => {
   if (seconds < 120) return `${Math.max(0, Math.floor(seconds))} s`;

@@ -1,5 +1,6 @@
 // Draws requests by key (down) and time (across), with one band for each table.
 
+import { clamp, followKeys } from './cursor.js';
 import { el, patch, svg } from './dom.js';
 import { compact, timeOfDay } from './format.js';
 import { card } from './widgets.js';
@@ -15,7 +16,7 @@ const COLORS = [
 const COLUMNS_MIN = 12;
 const ROW_HEIGHT = 8;
 const BAND_HEIGHT_MIN = 22;
-const HINT = 'Point at a cell to see its keys and rate.';
+const HINT = 'Point at a cell, or use the arrow keys, to see its keys and rate.';
 
 /**
  * The square root keeps light traffic visible beside a hot spot.
@@ -42,18 +43,46 @@ const grid = (columns, rows, height, cells) =>
   );
 
 export class HeatMap {
-  #bands = el('div', 'heat');
+  #bands = el('div', { class: 'heat', role: 'application', 'aria-label': 'Heat map' });
   #scale = el('small', 'scale');
-  #readout = el('p', 'readout', HINT);
+  #readout = el('p', { class: 'readout', 'aria-live': 'polite' }, HINT);
   element = card('Requests by key and time', this.#scale, this.#bands, this.#readout);
   /** @type {Heat} */
   #heat = { end: 0, step: 0, rows: [] };
+  /**
+   * The cell that the keyboard has selected.
+   * @type {{row: number, age: number} | null}
+   */
+  #cursor = null;
 
   constructor() {
     this.#bands.addEventListener('pointerover', ({ target }) => {
       const cell = target instanceof SVGElement ? target.dataset : {};
       patch(this.#readout, cell.row ? this.#describe(Number(cell.row), Number(cell.age)) : HINT);
     });
+    followKeys(
+      this.#bands,
+      (columns, rows) => {
+        const { row, age } = this.#cursor ?? { row: 0, age: 0 };
+        this.#select({ row: row + rows, age: age - columns });
+      },
+      () => this.#select(null),
+    );
+  }
+
+  /** @param {{row: number, age: number} | null} cell May lie outside of the map. */
+  #select(cell) {
+    const { rows } = this.#heat;
+    this.#cursor = null;
+    this.#bands.querySelector('.selected')?.removeAttribute('class');
+    if (!cell || !rows.length) return patch(this.#readout, HINT);
+    const [row, age] = [
+      clamp(cell.row, rows.length - 1),
+      clamp(cell.age, rows[0].rates.length - 1),
+    ];
+    this.#cursor = { row, age };
+    this.#bands.querySelector(`[data-row="${row}"][data-age="${age}"]`)?.classList.add('selected');
+    patch(this.#readout, this.#describe(row, age));
   }
 
   /**
@@ -105,5 +134,6 @@ export class HeatMap {
       svg('rect', { x, width: 1, height: 1, fill: color(x / 31) }),
     );
     patch(this.#scale, '0', grid(shades.length, 1, 8, shades), `${compact(max)}/s`);
+    if (this.#cursor) this.#select(this.#cursor);
   }
 }

@@ -2,7 +2,7 @@
 
 import { el, patch } from './dom.js';
 import { count } from './format.js';
-import { card, openDetails } from './widgets.js';
+import { card } from './widgets.js';
 
 const PAGE_ROWS = 50;
 
@@ -17,12 +17,26 @@ function compare(a, b) {
     : String(a).localeCompare(String(b), 'en', { numeric: true });
 }
 
+/**
+ * Returns the text by which the filter finds a cell: all that it shows, and its value unless that is
+ * a raw number.
+ * @template Row
+ * @param {Column<Row>} column
+ * @param {Row} row
+ */
+function textOf({ value, cell = value }, row) {
+  const raw = value(row);
+  return `${typeof raw === 'string' ? raw : ''} ${el('div', '', cell(row)).textContent}`;
+}
+
 /** @template Row */
 export class Table {
   /** @type {Row[] | null} */
   #rows = null;
   /** @type {Row[]} */
   #shown = [];
+  /** What the table says while its rows are unknown. */
+  #placeholder = 'Loading…';
   #limit = PAGE_ROWS;
   #sort = { column: -1, descending: false };
   #body = el('div', 'table');
@@ -33,52 +47,78 @@ export class Table {
   constructor(options) {
     this.#options = options;
     this.element = card(options.title, options.filter && this.#filter, this.#body);
-    this.#filter.addEventListener('input', () => this.#draw());
+    const saved = history.state?.[options.title];
+    if (saved) [this.#filter.value, this.#sort, this.#limit] = saved;
+    this.#filter.addEventListener('input', () => {
+      this.#save();
+      this.#draw();
+      options.onFilter?.();
+    });
     this.#body.addEventListener('click', ({ target }) => {
       if (!(target instanceof Element)) return;
       // A click anywhere in a row opens its details or its page, unless it ends a text selection.
       const row = getSelection()?.toString() ? null : target.closest('tbody tr');
-      const button = target.closest('button') ?? row?.querySelector('button');
-      if (button) this.#press(button.name, Number(button.value));
+      const inCell = row && target.closest('td')?.querySelector('button');
+      const button = target.closest('button') ?? inCell ?? row?.querySelector('button');
+      if (button) this.#press(button);
       else if (!target.closest('a')) row?.querySelector('a')?.click();
     });
     this.#draw();
   }
 
-  /** @param {Row[] | null} rows Null while the rows are unknown. */
-  update(rows) {
-    this.#rows = rows;
-    this.#draw();
+  /** The filter's text in lower case. */
+  get filter() {
+    return this.#filter.value.trim().toLowerCase();
   }
 
   /**
-   * @param {string} action
-   * @param {number} index
+   * @param {Row[] | null} rows Null while the rows are unknown.
+   * @param {string | null} [problem] Why they cannot be read.
    */
-  #press(action, index) {
-    const { columns, details } = this.#options;
-    if (action === 'details') {
-      openDetails(this.element, details?.(this.#shown[index]));
-    } else if (action === 'more') {
+  update(rows, problem) {
+    this.#rows = rows;
+    this.#placeholder = problem ? 'Not available.' : 'Loading…';
+    this.#draw();
+  }
+
+  /** Keeps the visitor's choices in the browser's history, so that going back restores them. */
+  #save() {
+    const choices = [this.#filter.value, this.#sort, this.#limit];
+    history.replaceState({ ...history.state, [this.#options.title]: choices }, '');
+  }
+
+  /** @param {HTMLButtonElement} button */
+  #press(button) {
+    const index = Number(button.value);
+    const column = this.#options.columns[index];
+    if (button.name === 'open') {
+      // A dialog returns the focus to the element that had it.
+      button.focus();
+      return column.open?.(this.#shown[Number(button.dataset.row)]);
+    }
+    if (button.name === 'more') {
       this.#limit += PAGE_ROWS;
     } else {
       const descending =
-        this.#sort.column === index ? !this.#sort.descending : columns[index].kind === 'number';
+        this.#sort.column === index ? !this.#sort.descending : column.kind === 'number';
       this.#sort = { column: index, descending };
     }
+    this.#save();
     this.#draw();
   }
 
   #draw() {
     const { columns, empty, group } = this.#options;
-    if (!this.#rows) return patch(this.#body, el('p', 'empty loading', 'Loading…'));
-    const text = this.#filter.value.trim().toLowerCase();
-    const rows = this.#rows.filter((row) =>
-      columns
-        .map(({ value }) => value(row))
-        .join(' ')
-        .toLowerCase()
-        .includes(text),
+    if (!this.#rows) return patch(this.#body, el('p', 'empty loading', this.#placeholder));
+    const text = this.filter;
+    const rows = this.#rows.filter(
+      (row) =>
+        !text ||
+        columns
+          .map((column) => textOf(column, row))
+          .join(' ')
+          .toLowerCase()
+          .includes(text),
     );
     if (!rows.length)
       return patch(this.#body, el('p', 'empty', text ? 'Nothing matches the filter.' : empty));
@@ -135,7 +175,11 @@ export class Table {
     const { columns, group } = this.#options;
     const title = group?.(this.#shown[index]);
     if (!title || (index > 0 && title === group?.(this.#shown[index - 1]))) return null;
-    return el('tr', 'group', el('th', { colspan: columns.length }, title));
+    return el(
+      'tr',
+      { class: 'group', 'data-key': `group ${title}` },
+      el('th', { colspan: columns.length }, title),
+    );
   }
 
   /**
@@ -143,15 +187,15 @@ export class Table {
    * @param {number} index
    */
   #row(row, index) {
-    const { columns, details, link } = this.#options;
-    const cells = columns.map(({ title, kind, value, cell = value }) => {
+    const { columns, key, link } = this.#options;
+    const cells = columns.map(({ title, kind, value, cell = value, open, opens }, at) => {
       let content = cell(row) ?? '–';
       if (kind === 'main' && link) content = el('a', { href: link(row) }, content);
-      if (kind === 'main' && details)
-        content = el('button', { name: 'details', value: index }, content);
+      if (open && opens?.(row) !== false)
+        content = el('button', { name: 'open', value: at, 'data-row': index }, content);
       return el('td', { class: kind ?? '', 'data-label': title }, content);
     });
-    return el('tr', '', cells);
+    return el('tr', { 'data-key': key(row) }, cells);
   }
 }
 

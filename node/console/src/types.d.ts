@@ -38,7 +38,11 @@ interface Catalog {
 interface Overview {
   now: number;
   nodes: ClusterNode[];
-  backups: { databases: { name: string; last: number | null }[]; failed: boolean } | null;
+  backups: {
+    databases: { name: string; last: number | null }[];
+    /** The failure that no backup has made up for. Only its job's role sees the error. */
+    failed: { job: number; error: string | null } | null;
+  } | null;
 }
 
 interface ClusterNode {
@@ -62,10 +66,14 @@ interface Summary {
   leases: number;
   bytes: number;
   ranges: number;
+  /** All ranges of the cluster, from the one node that knows them. */
+  clusterRanges?: number | null;
   unavailable: number;
   underReplicated: number;
   disk: { free: number; total: number } | null;
   full: boolean;
+  /** Replicas that have lost data and await a refill. */
+  damaged?: number;
   /** The resource in which the node is much slower than the others. */
   slow?: string | null;
   clockOffset: number;
@@ -93,7 +101,7 @@ interface Imbalance {
 interface DatabaseRow {
   name: string;
   tables: number;
-  bytes: number;
+  bytes: number | null;
   rate: number;
 }
 
@@ -137,7 +145,9 @@ type Point = { time: number } & Record<Measure, number | null>;
 
 interface RangeRow {
   id: number;
+  /** The first few of its tables, starting with those that match the filter. */
   tables: string[];
+  moreTables: number;
   start: string | null;
   health: string;
   leaseholder: number | null;
@@ -195,6 +205,9 @@ interface Session {
   since: number;
   transaction: number | null;
   query: string;
+  /** The type of the lock that it waits for. */
+  waits: string | null;
+  /** Zero stands for internal work. */
   blockers: number[];
 }
 
@@ -205,7 +218,14 @@ interface Job {
   user: string;
   status: string;
   phase: string | null;
+  /** It takes a backup, or is the run of a schedule that does. */
+  backup: boolean;
   rows: number;
+  /** The work done, and an estimate of all, in `unit`. */
+  done: number;
+  total: number | null;
+  unit: 'rows' | 'bytes';
+  fraction: number | null;
   created: number;
   finished: number | null;
   error: string | null;
@@ -217,6 +237,7 @@ interface Schedule {
   description: string;
   next: number | null;
   status: string | null;
+  error: string | null;
 }
 
 type Setting = Record<'name' | 'value' | 'default' | 'kind' | 'source' | 'description', string>;
@@ -251,19 +272,39 @@ interface Column<Row> {
   cell?(row: Row): Content;
   /** Numbers align right. The main column takes the remaining width. */
   kind?: 'number' | 'main';
+  /** Makes the cell a button that calls this. */
+  open?(row: Row): void;
+  /** Returns false for a row whose cell has nothing to open. */
+  opens?(row: Row): boolean;
 }
 
 interface TableOptions<Row> {
   title: string;
   empty: string;
   columns: Column<Row>[];
+  /** Identifies a row across refreshes, so that the focus stays with it. */
+  key(row: Row): string | number;
   filter?: boolean;
-  /** Makes the main column a button that opens a dialog with this content. */
-  details?(row: Row): Content;
+  /** Called when the filter changes, for a list that the server cuts short. */
+  onFilter?(): void;
   /** Makes the main column a link to this address. */
   link?(row: Row): string;
   /** Shows the rows under these headings. Rows without one come first. */
   group?(row: Row): string | undefined;
+}
+
+interface DetailsOptions<Row> {
+  key(row: Row): string | number;
+  /** The notice for a row that is no longer listed. */
+  gone: string;
+  /** Builds the dialog's content when it opens. */
+  create(row: Row): DetailsView<Row>;
+}
+
+interface DetailsView<Row> {
+  content: Content;
+  /** Shows the row's latest state, or its last one if it is gone. */
+  show(row: Row, isGone: boolean): void;
 }
 
 interface Check {

@@ -80,8 +80,20 @@ export const nodeColor = (id) => `color-${(id - 1) % NODE_COLORS}`;
 export const nodeLabel = (id) => el('span', `node ${nodeColor(id)}`, nodeName(id));
 
 /**
+ * Names a node, and marks it if it is down.
+ * @param {number} id
+ * @param {Set<number>} down
+ */
+export const nodeState = (id, down) =>
+  down.has(id) ? badge('critical', `${nodeName(id)} down`) : nodeLabel(id);
+
+/** @param {Overview} overview */
+export const unreachable = ({ nodes }) =>
+  new Set(nodes.filter((node) => !node.reachable).map((node) => node.id));
+
+/**
  * @param {string} label
- * @param {number} fraction
+ * @param {number | null} fraction Null if it is unknown.
  * @param {Tone} tone
  */
 export const meter = (label, fraction, tone = 'info') =>
@@ -89,7 +101,7 @@ export const meter = (label, fraction, tone = 'info') =>
     'span',
     `meter ${tone}`,
     label,
-    el('progress', { value: fraction || 0, 'aria-hidden': 'true' }),
+    el('progress', { ...(fraction !== null && { value: fraction || 0 }), 'aria-hidden': 'true' }),
   );
 
 /**
@@ -140,20 +152,3 @@ export const omissions = ({ missing, total }, shown) => [
     notice('warning', `This page has no data from ${list(missing.map(nodeName))}.`),
   total > shown && notice('info', `This page has the top ${count(shown)} of ${count(total)} rows.`),
 ];
-
-/**
- * Opens a modal dialog that is removed with `owner`.
- * @param {Element} owner
- * @param {Content} content
- */
-export function openDetails(owner, content) {
-  const close = el('button', 'button', 'Close');
-  const dialog = el('dialog', '', card('Details', close, el('div', 'details', content)));
-  dialog.addEventListener(
-    'click',
-    ({ target }) => (target === dialog || target === close) && dialog.close(),
-  );
-  dialog.addEventListener('close', () => dialog.remove());
-  owner.append(dialog);
-  dialog.showModal();
-}

@@ -1,19 +1,11 @@
 // Drives the console of a loaded three-node cluster in headless Chromium.
-//
-// MERIDIAN     the binary under test
-// CHROMIUM     the browser; by default `chromium` on the PATH
-// FIRST_PORT   the first of nine ports for the nodes; by default the system picks them
-// SCREENSHOTS  a directory that receives a picture of each page
-// FROM_DISK    if set, the browser gets the files in src/ instead of the embedded ones
 
 import assert from 'node:assert/strict';
-import { execSync } from 'node:child_process';
-import { join } from 'node:path';
 import { test } from 'node:test';
-import { fileURLToPath } from 'node:url';
-import { chromium } from 'playwright-core';
+import { checks } from '../src/checks.js';
 import { Cluster } from './cluster.js';
 import { clusterOf, point } from './fixtures.js';
+import { openConsole } from './visitor.js';
 
 const DESKTOP = { width: 1400, height: 860 };
 const PHONE = { width: 390, height: 844 };
@@ -70,32 +62,6 @@ async function startLockWait(cluster) {
 }
 
 /**
- * Opens a page that adds script errors, policy violations and foreign requests to `faults`.
- * @param {import('playwright-core').Browser} browser
- * @param {string} url
- * @param {string[]} faults
- */
-async function openPage(browser, url, faults) {
-  // The browser does not know the test cluster's CA.
-  const page = await browser.newPage({ viewport: DESKTOP, ignoreHTTPSErrors: true });
-  page.setDefaultTimeout(60_000);
-  page.on('pageerror', (error) => faults.push(error.message));
-  page.on('request', (request) => request.url().startsWith(url) || faults.push(request.url()));
-  page.on(
-    'console',
-    (message) => /Policy|Trusted|Error:/.test(message.text()) && faults.push(message.text()),
-  );
-  if (process.env.FROM_DISK) {
-    const sources = fileURLToPath(new URL('../src/', import.meta.url));
-    await page.route(`${url}assets/**`, (route) =>
-      route.fulfill({ path: route.request().url().replace(`${url}assets/`, sources) }),
-    );
-  }
-  await page.goto(url);
-  return page;
-}
-
-/**
  * Makes a page show 100 nodes, of which n42 has a hot range and a slow link.
  * @param {import('playwright-core').Page} page
  */
@@ -128,46 +94,8 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
   const cluster = new Cluster();
   t.after(() => cluster.stop());
   while (cluster.nodes.length < 3) await cluster.addNode();
-  const browser = await chromium.launch({
-    executablePath: process.env.CHROMIUM ?? execSync('command -v chromium').toString().trim(),
-    args: [
-      '--disable-gpu',
-      '--disable-quic',
-      '--disable-background-networking',
-      '--disable-component-update',
-    ],
-  });
-  t.after(() => browser.close());
-  /** @type {string[]} */
-  const faults = [];
-  const page = await openPage(browser, `https://${cluster.nodes[0].http}/`, faults);
-
-  /**
-   * @param {string} selector
-   * @param {string} hasText
-   */
-  const see = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
-  /** @param {string} name */
-  const press = (name) => page.getByRole('button', { name }).first().click();
-  /** @param {string} name */
-  async function capture(name) {
-    if (process.env.SCREENSHOTS)
-      await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`) });
-  }
-  /** @param {string} name */
-  async function visit(name) {
-    await page.getByRole('navigation').getByRole('link', { name }).click();
-    await see('h1', name);
-  }
-  /**
-   * @param {string} user
-   * @param {string} password
-   */
-  async function logIn(user, password) {
-    await page.getByLabel('User').fill(user);
-    await page.getByLabel('Password').fill(password);
-    await press('Log in');
-  }
+  const visitor = await openConsole(t, `https://${cluster.nodes[0].http}/`, DESKTOP);
+  const { page, faults, see, press, capture, visit, logIn } = visitor;
 
   await t.test('needs the right password', async () => {
     await logIn('root', 'wrong');
@@ -207,7 +135,7 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await press('SELECT balance');
     assert.equal(await page.locator('tbody tr').count(), 1);
     await page.locator('dialog .period').first().waitFor();
-    await see('dialog pre:last-child', 'accounts');
+    await see('dialog pre', /Scan.*accounts/);
     await capture('plan');
     await press('Close');
     await page.locator('td.number').first().click();
@@ -281,6 +209,25 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await logIn('root', cluster.password);
   });
 
+  await t.test('counts each range once while a node restarts', async () => {
+    await visit('Overview');
+    await see('.check', 'Fully replicated');
+    const counts = new Set();
+    /** @param {import('playwright-core').Response} response */
+    const note = async (response) => {
+      if (!response.url().endsWith('/api/overview')) return;
+      const { value, detail } = checks(await response.json())[1];
+      if (value !== 'Unknown') counts.add(detail);
+    };
+    page.on('response', note);
+    await cluster.restart(1);
+    await see('.check', 'Fully replicated');
+    page.off('response', note);
+    const { stdout } = await cluster.sql(0, 'SHOW RANGES');
+    const ranges = stdout.trim().split('\n').length;
+    assert.deepEqual([...counts], [`${ranges} ranges have a majority of their replicas`]);
+  });
+
   await t.test('shows a killed node within five seconds', async (t) => {
     await visit('Overview');
     await see('.check', '3 of 3 live');
@@ -290,6 +237,16 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     t.diagnostic(`shown after ${Date.now() - killed} ms`);
     await see('.check.warning', 'under-replicated');
     await capture('node-down');
+  });
+
+  await t.test('marks a dead node among the replicas of a table and of a range', async () => {
+    await visit('Databases');
+    await page.getByRole('link', { name: 'defaultdb.accounts' }).click();
+    await see('[aria-label="Placement"] tr:has(.critical)', /^n3unreachable/);
+    await capture('dead-placement');
+    await visit('Ranges');
+    await see('[data-label="Replicas"] .critical', 'n3 down');
+    await capture('dead-ranges');
   });
 
   await t.test("shows a dead node's charts in a new tab", async () => {

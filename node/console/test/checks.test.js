@@ -46,7 +46,7 @@ function cluster(last) {
   return {
     now: NOW,
     nodes,
-    backups: { databases: [{ name: 'shop', last: NOW - DAY }], failed: false },
+    backups: { databases: [{ name: 'shop', last: NOW - DAY }], failed: null },
   };
 }
 
@@ -66,6 +66,7 @@ test('a problem on one node shows in the matching check', () => {
     [{ underReplicated: 1 }, 'Replication warning'],
     [{ disk: { free: 14, total: 100 } }, 'Disk space warning'],
     [{ full: true }, 'Disk space critical'],
+    [{ damaged: 1 }, 'Stored data critical'],
     [{ slow: 'CPU' }, 'Nodes warning'],
     [{ clockOffset: 0.3 }, 'Nodes warning'],
     [{ worstSlot: { ...slot, lag: 899 } }, ''],
@@ -92,7 +93,7 @@ test('every database needs a recent backup', () => {
 
 test('a new cluster has not missed a backup', () => {
   const overview = cluster({});
-  overview.backups = { databases: [{ name: 'shop', last: null }], failed: false };
+  overview.backups = { databases: [{ name: 'shop', last: null }], failed: null };
   assert.equal(findings(overview), 'Backups warning');
   for (const node of overview.nodes) node.summary = { ...HEALTHY, started: NOW - 60 };
   assert.equal(findings(overview), 'Backups neutral');
@@ -109,4 +110,16 @@ test('a role with recent serialization failures is named with its remedy', () =>
   conflicts.push({ role: 'jobs', last: NOW - 9, remedy: 'ALTER ROLE jobs' });
   const both = checks(cluster({ conflicts })).at(-1);
   assert.match(both?.detail ?? '', /: ALTER ROLE app; ALTER ROLE jobs$/);
+});
+
+test('a failed backup is a warning, although every database has a recent one', () => {
+  const overview = cluster({});
+  Object.assign(overview.backups ?? {}, { failed: { job: 7, error: 'not a directory' } });
+  assert.equal(findings(overview), 'Backups warning');
+  assert.equal(checks(overview)[5].detail, 'Job 7: not a directory');
+});
+
+test('ranges that two nodes count are not counted twice', () => {
+  const { detail } = checks(cluster({ ranges: 3, clusterRanges: 3 }))[1];
+  assert.equal(detail, '3 ranges have a majority of their replicas');
 });

@@ -1,4 +1,7 @@
-// Runs a secure cluster on loopback for the browser test.
+// Runs a secure cluster on loopback for the browser tests.
+//
+// MERIDIAN     the binary under test
+// FIRST_PORT   the first of nine ports for the nodes; by default the system picks them
 
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -61,15 +64,29 @@ export class Cluster {
     ];
     if (index > 0)
       flags.push('--join', this.nodes[0].rpc, '--token-file', this.#secret('join-token'));
-    const process = spawn(BINARY, [
-      'start',
-      '--store',
-      join(this.directory, `store${index}`),
-      ...flags,
-    ]);
-    let log = '';
-    process.stderr.on('data', (text) => (log += text));
+    const store = join(this.directory, `store${index}`);
+    const process = spawn(BINARY, ['start', '--store', store, ...flags]);
     this.nodes.push({ sql, rpc, http, process });
+    await this.#awaitLogin(index);
+  }
+
+  /**
+   * Kills a node, starts it again and waits until it accepts root's password.
+   * @param {number} index
+   */
+  async restart(index) {
+    const { process } = this.nodes[index];
+    process.kill('SIGKILL');
+    await once(process, 'exit');
+    this.nodes[index].process = spawn(BINARY, process.spawnargs.slice(1));
+    await this.#awaitLogin(index);
+  }
+
+  /** @param {number} index */
+  async #awaitLogin(index) {
+    const { process } = this.nodes[index];
+    let log = '';
+    process.stderr?.on('data', (text) => (log += text));
     const deadline = Date.now() + 60_000;
     while (!(await this.sql(index, 'SELECT 1').catch(() => false))) {
       if (process.exitCode !== null || Date.now() > deadline)

@@ -16,6 +16,7 @@ use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::{OrSql, row};
 use sql_schema::division::{self, Cut, Helper, Part, Team, Work, Worker};
+use sql_schema::jobs::progress::Counter;
 use sql_schema::{codec, databases};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlResult, SqlState};
@@ -29,7 +30,7 @@ use crate::manifest::{File, FileList, Header, Manifest, checksum, manifest_path,
 use crate::repository::{Repository, tuning};
 use crate::retries::Retries;
 use crate::source::Source;
-use crate::state::{CHECKPOINT_FILES, JobState, chain_key};
+use crate::state::{CHECKPOINT_FILES, JobState, chain_key, with_total};
 use crate::task::{self, Task};
 use crate::{maintenance, secrets, sequences, spans};
 
@@ -47,6 +48,9 @@ struct Output {
     uploads: VecDeque<Task<File>>,
     /// The files that were uploaded since the last checkpoint.
     done: FileList,
+    counter: Counter,
+    /// The entries and bytes of the current page.
+    page: (u64, u64),
 }
 
 impl Output {
@@ -59,6 +63,8 @@ impl Output {
             Some(value) => secrets::removed(&self.header, key, value)?,
             None => None,
         };
+        self.page.0 += 1;
+        self.page.1 += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
         self.writer.push(key, ts, public.as_deref().or(value));
         Ok(())
     }
@@ -97,6 +103,9 @@ impl Output {
         state: Option<&mut JobState<'_>>,
         next: Option<Bytes>,
     ) -> SqlResult<()> {
+        let (entries, bytes) = std::mem::take(&mut self.page);
+        self.counter.add(entries, bytes);
+        self.done.raw_bytes += bytes;
         self.repository.env.pace().await;
         let Some(state) = state else { return self.wait_for_uploads(UPLOADS).await };
         let is_due = state.since_checkpoint() >= self.checkpoint_interval
@@ -113,13 +122,22 @@ impl Output {
         let (done, mut txn) = (std::mem::take(&mut self.done), state.begin_checkpoint().await?);
         state.put_files(&mut txn, &done)?;
         let entries = done.files.iter().map(|file| file.entries).sum();
-        state.commit_checkpoint(txn, entries, next).await
+        state.job.progress.bytes += done.raw_bytes;
+        state.commit_checkpoint(txn, entries, next).await?;
+        self.counter = state.count(None);
+        Ok(())
     }
 }
 
 /// Writes the remaining data files. An incremental backup whose history is gone becomes a full one.
 pub(crate) async fn transfer(state: &mut JobState<'_>) -> SqlResult<()> {
-    let result = Box::pin(export(state)).await;
+    let (job, header) = ((state.engine, state.job.clone()), state.header()?.clone());
+    let work = Box::pin(export(state));
+    // The changes that an increment holds are unknown until it has read them.
+    let result = match header.ancestors.is_empty() {
+        true => with_total(job, header.spans, work).await,
+        false => work.await,
+    };
     let is_too_old = result.as_ref().is_err_and(|error| error.state == SqlState::SNAPSHOT_TOO_OLD);
     if !is_too_old || state.header()?.ancestors.is_empty() {
         return result;
@@ -136,7 +154,7 @@ fn fingerprint(state: &JobState<'_>) -> Bytes {
 }
 
 async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
-    let (engine, mut output) = (state.engine, new_output(state, Retries::Long)?);
+    let (engine, mut output) = (state.engine, new_output(state, None, Retries::Long)?);
     let team = Team::new(&engine.db, &engine.env);
     loop {
         let spans = spans::resumed(&output.header.spans, state.job.progress.next.as_ref());
@@ -151,7 +169,9 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
         };
         let round = state.round(Work::Backup, fingerprint(state), parts);
         for result in team.run(&round, &mut Exporter { state, retries: Retries::Long }).await? {
-            output.done.files.extend(codec::decode::<FileList>(&result)?.files);
+            let FileList { files, raw_bytes, .. } = codec::decode(&result)?;
+            output.done.files.extend(files);
+            output.done.raw_bytes += raw_bytes;
         }
         output.done.files.sort_by(|a, b| a.first_key.cmp(&b.first_key));
         Box::pin(output.checkpoint(state, next)).await?;
@@ -170,7 +190,7 @@ struct Exporter<'a> {
 impl Worker for Exporter<'_> {
     fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>> {
         Box::pin(async move {
-            let mut output = new_output(self.state, self.retries)?;
+            let mut output = new_output(self.state, Some(part), self.retries)?;
             let all = &self.state.header()?.spans;
             // Files must not overlap, so one ends where the keys of another part follow.
             let adjoin = |left: &division::Span, right: &division::Span| {
@@ -200,7 +220,7 @@ pub(crate) async fn help(state: &JobState<'_>, helper: &Helper) -> SqlResult<()>
     helper.run(&mut Exporter { state, retries: Retries::Short }).await
 }
 
-fn new_output(state: &JobState<'_>, retries: Retries) -> SqlResult<Output> {
+fn new_output(state: &JobState<'_>, part: Option<&Part>, retries: Retries) -> SqlResult<Output> {
     let (header, tuning) = (state.header()?.clone(), tuning(state.engine));
     let is_full = header.ancestors.is_empty();
     Ok(Output {
@@ -213,6 +233,8 @@ fn new_output(state: &JobState<'_>, retries: Retries) -> SqlResult<Output> {
         writer: Writer::default(),
         uploads: VecDeque::new(),
         done: FileList::default(),
+        counter: state.count(part),
+        page: (0, 0),
     })
 }
 

@@ -87,6 +87,9 @@ pub(crate) struct FileList {
     /// In a manifest, the positions that sequences reached after the backup's end (`sequences`).
     #[prost(message, repeated, tag = "240")]
     pub(crate) sequences: Vec<Record>,
+    /// In the result of a part, the uncompressed size of its entries.
+    #[prost(uint64, tag = "241")]
+    pub(crate) raw_bytes: u64,
 }
 
 /// A key with its value.

@@ -10,6 +10,8 @@ use sql_exec::large_object;
 use sql_rows::{OrSql, row};
 use sql_schema::division::{self, Cut, Helper, Part, Team, Totals, Work, Worker};
 use sql_schema::image::Image;
+use sql_schema::jobs::Job;
+use sql_schema::jobs::progress::{Counter, Total};
 use sql_schema::store::roles_now;
 use sql_schema::{codec, jobs};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -29,7 +31,7 @@ use crate::retries::Retries;
 use crate::rewrite::holds;
 use crate::source::Source;
 use crate::spans::{self, Span};
-use crate::state::{JobState, RestorePlan};
+use crate::state::{JobState, RestorePlan, with_total};
 
 /// The files of a backup that a round covers. The job saves its progress between rounds.
 const FILES_PER_NODE: usize = 128;
@@ -72,6 +74,8 @@ struct Loader<'a> {
     fence: Timestamp,
     /// The weight from which a part starts a range of its own.
     large_part: u64,
+    /// The job as of the current round.
+    job: Job,
 }
 
 impl Loader<'_> {
@@ -100,6 +104,7 @@ impl Loader<'_> {
         &self,
         spans: Vec<Span>,
         has_own_range: bool,
+        counter: &mut Counter,
         mut state: Option<&mut JobState<'_>>,
     ) -> SqlResult<Totals> {
         let (engine, placement) = (self.source.engine, self.placement);
@@ -119,10 +124,13 @@ impl Loader<'_> {
                 rest = page;
             }
             let page = Box::pin(rekeyer.take_loaded(&mut rest, self.source)).await?;
+            let before = totals.rows;
             rekeyer.convert(&page, |key, value| {
                 totals.rows += 1;
                 ingester.push(key, value).map_err(ingest_error)
             })?;
+            totals.bytes += page.bytes() as u64;
+            counter.add(totals.rows - before, page.bytes() as u64);
             let next = page.last_key().map(row::after);
             if let Some(state) = state.as_deref_mut()
                 && next.is_some()
@@ -130,6 +138,7 @@ impl Loader<'_> {
             {
                 totals.written = ingester.flush().await.map_err(ingest_error)?.max_ts.raw();
                 Box::pin(checkpoint(state, std::mem::take(&mut totals), next)).await?;
+                *counter = state.count(None);
             } else if ingester.is_full() {
                 ingester.send().await.map_err(ingest_error)?;
             }
@@ -193,9 +202,10 @@ impl Worker for Loader<'_> {
             let together = if self.source.is_cluster() { 1 } else { ranges.len().max(1) };
             let loads = ranges.len().div_ceil(together).max(1) as u64;
             let is_large = part.weight / loads >= self.large_part;
+            let mut counter = self.source.engine.monitor.tallies.count(&self.job, part.start());
             for ranges in ranges.chunks(together) {
                 let spans = spans::merged(ranges.to_vec());
-                totals.add(&Box::pin(self.load(spans, is_large, None)).await?);
+                totals.add(&Box::pin(self.load(spans, is_large, &mut counter, None)).await?);
             }
             Ok(codec::encode(&totals))
         })
@@ -232,8 +242,9 @@ pub(crate) async fn transfer(
     let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
     check_format(plan, &placement)?;
     let team = Team::new(&engine.db, &engine.env);
-    let large_part = u64::MAX;
-    let mut loader = Loader { source: &source, placement: &placement, plan, fence, large_part };
+    let (large_part, job) = (u64::MAX, state.job.clone());
+    let mut loader =
+        Loader { source: &source, placement: &placement, plan, fence, large_part, job };
     if let Some((team, (_, first))) = team.as_ref().zip(placement.tables().first()) {
         // Files are compressed to about half. A template's size is unknown.
         let files: u64 = source.largest_layer(&loader.spans()).iter().map(|file| file.bytes).sum();
@@ -245,8 +256,26 @@ pub(crate) async fn transfer(
     }
     Box::pin(large_objects::write(state, plan, &source, &placement.rewriter)).await?;
     let all = loader.spans();
+    let job = (engine, state.job.clone());
+    let work = Box::pin(load_rounds(state, loader, team, &all));
+    if source.is_cluster() {
+        return with_total(job, all.clone(), work).await;
+    }
+    let entries = source.largest_layer(&all).iter().map(|file| file.entries).sum();
+    engine.monitor.tallies.set_total(&job.1, Total::Rows(entries));
+    work.await
+}
+
+/// Ingests the rows in `all` that follow the job's checkpoint.
+async fn load_rounds(
+    state: &mut JobState<'_>,
+    mut loader: Loader<'_>,
+    team: Option<Team>,
+    all: &[Span],
+) -> SqlResult<()> {
     while !state.job.progress.is_through {
-        let remaining = spans::resumed(&all, state.job.progress.next.as_ref());
+        loader.job = state.job.clone();
+        let remaining = spans::resumed(all, state.job.progress.next.as_ref());
         let cut = match &team {
             Some(team) => Some(Box::pin(loader.cut(team, &remaining)).await?),
             None => None,
@@ -260,7 +289,11 @@ pub(crate) async fn transfer(
                 }
                 (totals, next)
             }
-            _ => (Box::pin(loader.load(remaining, false, Some(&mut *state))).await?, None),
+            _ => {
+                let mut counter = state.count(None);
+                let load = loader.load(remaining, false, &mut counter, Some(&mut *state));
+                (Box::pin(load).await?, None)
+            }
         };
         Box::pin(checkpoint(state, totals, next)).await?;
     }
@@ -275,5 +308,6 @@ async fn checkpoint(
     let mut txn = state.begin_checkpoint().await?;
     // The publication overwrites the job's record, so it commits above every ingested row.
     txn.commit_after(Timestamp::from_raw(totals.written));
+    state.job.progress.bytes += totals.bytes;
     state.commit_checkpoint(txn, totals.rows, next).await
 }

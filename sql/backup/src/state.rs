@@ -4,12 +4,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::{Either, select};
 use prost::Message;
 use sql_catalog::descriptor::colocation::{self, BLOCK};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
 use sql_rows::row::{self, prefix_span};
 use sql_schema::division::{Part, Round, Work};
+use sql_schema::jobs::progress::{Counter, Total};
 use sql_schema::jobs::{self, Job};
 use sql_schema::{codec, keys};
 use sql_statement::engine::SqlEngine;
@@ -25,6 +27,9 @@ use crate::spans::Span;
 
 /// How long a job without checkpoints, such as a paused one, holds back garbage collection.
 const PROTECTION: Duration = Duration::from_secs(24 * 3_600);
+
+/// A measurement may scan some of the rows, which is not worth it for a short job.
+const MEASURE_AFTER: Duration = Duration::from_millis(500);
 
 /// Precedes the location of a restore or copy that was stored before cluster version 3.
 const UPGRADED_ONLY: &str = "upgraded:";
@@ -252,6 +257,26 @@ pub(crate) fn chain_key(repository: &Repository, scope: &Scope) -> Bytes {
     keys::backup_state(CHAIN, &checksum(name.as_bytes()))
 }
 
+/// Runs `work`. If that takes a while, also measures the `spans` that it reads, as the job's total.
+pub(crate) async fn with_total<T>(
+    (engine, job): (&SqlEngine, Job),
+    spans: Vec<Span>,
+    work: impl Future<Output = T> + Unpin,
+) -> T {
+    let measure = async {
+        engine.env.clock.sleep(MEASURE_AFTER).await;
+        let spans = Vec::from_iter(spans.iter().map(Span::range));
+        // The job needs no total.
+        if let Ok(sizes) = engine.db.begin(TxnOptions::default()).bytes_in(&spans).await {
+            engine.monitor.tallies.set_total(&job, Total::Bytes(sizes.into_iter().sum()));
+        }
+    };
+    match select(work, Box::pin(measure)).await {
+        Either::Left((result, _)) => result,
+        Either::Right(((), work)) => work.await,
+    }
+}
+
 fn replaced() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "runner no longer owns the job")
 }
@@ -337,7 +362,8 @@ impl<'e> JobState<'e> {
         };
         self.plan.header = Some(full);
         let progress = &mut self.job.progress;
-        (progress.rows, progress.is_through, progress.next) = (0, false, Some(Bytes::new()));
+        (progress.rows, progress.bytes) = (0, 0);
+        (progress.is_through, progress.next) = (false, Some(Bytes::new()));
         self.put_plan(txn)
     }
 
@@ -382,6 +408,11 @@ impl<'e> JobState<'e> {
             rows += files.iter().map(|file| file.entries).sum::<u64>();
         }
         Ok(())
+    }
+
+    /// Starts to count the work on a part, or else on all that follows the last checkpoint.
+    pub(crate) fn count(&self, part: Option<&Part>) -> Counter {
+        self.engine.monitor.tallies.count(&self.job, part.and_then(Part::start))
     }
 
     /// Describes work that this runner offers to other nodes.

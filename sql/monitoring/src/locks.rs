@@ -3,7 +3,7 @@
 //! A leaseholder knows the blockers of its keys. Table locks are schema leases and schema locks,
 //! which each gateway reports for its own sessions, so the reader matches their waits to holders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
@@ -42,10 +42,14 @@ pub struct LockEntry {
     pub blockers: Vec<i32>,
     #[prost(enumeration = "TableLock", optional, tag = "9")]
     table_lock: Option<i32>,
+    /// Set for a waiter whose gateway has yet to resend its request: the microseconds since the
+    /// leaseholder has answered.
+    #[prost(uint64, optional, tag = "10")]
+    paused_micros: Option<u64>,
 }
 
 impl LockEntry {
-    pub(crate) fn of_key(ContendedLock { lock, blockers, .. }: ContendedLock) -> Self {
+    pub(crate) fn of_key(ContendedLock { lock, blockers, paused_for }: ContendedLock) -> Self {
         // PostgreSQL's tuple lock modes.
         let mode = match lock.strength() {
             LockStrength::Update => "AccessExclusiveLock",
@@ -64,6 +68,7 @@ impl LockEntry {
             key: lock.key,
             blockers,
             table_lock: None,
+            paused_micros: paused_for.map(|time| time.as_micros() as u64),
         }
     }
 
@@ -96,6 +101,31 @@ fn subject(key: &Bytes) -> (&'static str, u32, u32) {
     match keys::advisory_of(key).filter(|_| key.starts_with(&keys::all_advisory().0)) {
         Some((database, _)) => ("advisory", database.0, 0),
         None => ("object", 0, 0),
+    }
+}
+
+/// Removes the paused waits that will not be resent, as after a lock timeout. A leaseholder cannot
+/// tell them apart, but their statements have ended. Keys without waiters are then not listed.
+pub(crate) fn drop_abandoned_waits(
+    locks: &mut Vec<LockEntry>,
+    statement_ages: &BTreeMap<i32, u64>,
+) {
+    let is_abandoned = |lock: &LockEntry| {
+        lock.paused_micros.is_some() && statement_ages.get(&lock.pid).copied() < lock.paused_micros
+    };
+    let abandoned = Vec::from_iter(locks.extract_if(.., |lock| is_abandoned(lock)));
+    if abandoned.is_empty() {
+        return;
+    }
+    let awaited = locks.iter().filter(|lock| !lock.granted).map(|lock| lock.key.clone());
+    let awaited = BTreeSet::from_iter(awaited);
+    locks.retain(|lock| lock.table_lock.is_some() || awaited.contains(&lock.key));
+    // An abandoned waiter no longer blocks those behind it, unless it also holds the key.
+    let held = locks.iter().filter(|lock| lock.granted).map(|lock| (lock.key.clone(), lock.pid));
+    let gone = BTreeSet::from_iter(abandoned.into_iter().map(|lock| (lock.key, lock.pid)));
+    let gone = &gone - &BTreeSet::from_iter(held);
+    for LockEntry { key, blockers, .. } in locks {
+        blockers.retain(|pid| !gone.contains(&(key.clone(), *pid)));
     }
 }
 

@@ -10,6 +10,7 @@ use futures::stream::FuturesOrdered;
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_exec::access::{Access, AccessKey};
+use sql_schema::jobs::progress::Tallies;
 use sql_schema::slots::Slot;
 use txn::Env;
 use txn::db::Db;
@@ -31,6 +32,8 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most table locks that a node lists.
 const MAX_TABLE_LOCKS: usize = 100_000;
+/// Microseconds from 1970 to 2000, where a session's times begin.
+const EPOCH_MICROS: i64 = 946_684_800_000_000;
 const SHARDS: usize = 16;
 
 /// The counters of some sessions. The alignment gives each shard its own cache lines.
@@ -64,6 +67,8 @@ pub struct Monitor {
     pub(crate) statements: Mutex<StatementTable>,
     conflicts: Mutex<ConflictTable>,
     slots: Mutex<Vec<Slot>>,
+    /// The node's work on jobs since their checkpoints.
+    pub tallies: Tallies,
 }
 
 impl Monitor {
@@ -77,6 +82,7 @@ impl Monitor {
             statements: Mutex::default(),
             conflicts: Mutex::default(),
             slots: Mutex::default(),
+            tallies: Tallies::default(),
         });
         let weak = Arc::downgrade(&monitor);
         db.reports().register(REPORT, move |request| Box::pin(serve(weak.clone(), request)));
@@ -215,6 +221,13 @@ impl Monitor {
             });
             answer.locks.extend(table_locks.take(MAX_TABLE_LOCKS));
             answer.locks.extend(self.db.contended_locks().into_iter().map(LockEntry::of_key));
+            let now = self.env.clock.now_us().cast_signed() - EPOCH_MICROS;
+            let active = sessions.iter().filter(|(_, of)| of.state == ActivityState::Active);
+            let ages = active.map(|(pid, of)| (*pid, (now - of.since).max(0).cast_unsigned()));
+            answer.statement_ages = ages.collect();
+        }
+        if request.jobs {
+            answer.tallies = self.tallies.all();
         }
         if request.statements || request.history_of.is_some() {
             let table = lock(&self.statements);

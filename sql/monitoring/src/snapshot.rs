@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use sql_schema::jobs::progress::JobTally;
 use txn::report::ReportError;
 
 use crate::activity::{Activity, SenderInfo};
 use crate::counters::{CounterKey, Counters};
-use crate::locks::{LockEntry, link_table_waits};
+use crate::locks::{LockEntry, drop_abandoned_waits, link_table_waits};
 use crate::statements::{StatementFilter, StatementInfo};
 
 /// Selects the parts of a [`Snapshot`], and optionally carries a command.
@@ -36,6 +37,9 @@ pub struct Request {
     /// List the statistics of this query ID, with their history.
     #[prost(sfixed64, optional, tag = "20")]
     pub history_of: Option<i64>,
+    /// List the work on jobs since their checkpoints.
+    #[prost(bool, tag = "21")]
+    pub jobs: bool,
 }
 
 /// An action on a node.
@@ -195,6 +199,11 @@ pub(crate) struct NodeAnswer {
     pub(crate) statements_reset_at: i64,
     #[prost(bool, tag = "7")]
     pub(crate) has_signalled: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub(crate) tallies: Vec<JobTally>,
+    /// With locks: the microseconds for which each active session has run its statement.
+    #[prost(btree_map = "int32, uint64", tag = "9")]
+    pub(crate) statement_ages: BTreeMap<i32, u64>,
 }
 
 /// The combined answers to a [`Request`]. Nodes answer at slightly different times.
@@ -216,7 +225,10 @@ pub struct Snapshot {
     pub has_signalled: bool,
     /// The nodes that did not answer.
     pub missing: Vec<(u64, ReportError)>,
+    /// The nodes' work on jobs.
+    pub tallies: Vec<JobTally>,
     counters: BTreeMap<CounterKey, Counters>,
+    statement_ages: BTreeMap<i32, u64>,
 }
 
 impl Snapshot {
@@ -235,6 +247,8 @@ impl Snapshot {
     pub(crate) fn add(&mut self, answer: NodeAnswer) {
         self.sessions.extend(answer.sessions);
         self.locks.extend(answer.locks);
+        self.tallies.extend(answer.tallies);
+        self.statement_ages.extend(answer.statement_ages);
         for new in answer.statements {
             self.statements.entry(new.key()).and_modify(|known| known.merge(&new)).or_insert(new);
         }
@@ -248,6 +262,7 @@ impl Snapshot {
 
     /// Relates waits to sessions, after the last answer.
     pub(crate) fn link_waits(&mut self) {
+        drop_abandoned_waits(&mut self.locks, &self.statement_ages);
         link_table_waits(&mut self.locks);
         self.sessions.sort_by_key(|session| session.pid);
         for wait in self.locks.iter().filter(|lock| !lock.granted && lock.pid != 0) {

@@ -17,6 +17,8 @@
 //! - JOBS-5. Whoever waits for an advisory lock of the session that awaits a job also waits for the
 //!   job. Each runner therefore reports its waits as that session's.
 
+pub mod progress;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -38,8 +40,8 @@ use crate::lease::Leases;
 const MAX_ACTIVE: usize = 10_000;
 /// Number of finished jobs retained.
 const MAX_ENDED: usize = 1_000;
-/// The last successful backups of this many targets are retained too, so that monitoring knows
-/// their age however many other jobs have run since.
+/// The last successful backups of this many targets are retained too, and as many failed ones, so
+/// that monitoring knows of them however many other jobs have run since.
 const MAX_LAST_BACKUPS: usize = 200;
 /// Maximum stored bytes per error field.
 const MAX_TEXT: usize = 4_096;
@@ -299,6 +301,9 @@ pub struct Progress {
     /// Raw read timestamp, for a job that scans a fixed snapshot.
     #[prost(fixed64, optional, tag = "4")]
     pub as_of: Option<u64>,
+    /// The uncompressed size of the entries that a backup or a copy has processed.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
 }
 
 /// The stored form of a job's error.
@@ -372,6 +377,31 @@ impl Job {
         matches!(self.status(), Status::Succeeded | Status::Failed | Status::Canceled)
     }
 
+    /// Returns the statement of a schedule's run, as it may be displayed.
+    pub fn scheduled_statement(&self) -> Option<&str> {
+        let Some(Task::Scheduled(run)) = &self.task else { return None };
+        self.description.strip_prefix(&run.schedule)?.strip_prefix(": ")
+    }
+
+    /// Returns whether the job takes a backup, or is the run of a schedule that does.
+    pub fn is_backup(&self) -> bool {
+        match &self.task {
+            Some(Task::Transfer(statement)) => statement == "BACKUP",
+            _ => self.scheduled_statement().is_some_and(is_backup_statement),
+        }
+    }
+
+    /// Returns whether [`Job::is_backup`] holds and the job has failed.
+    pub fn is_failed_backup(&self) -> bool {
+        self.status() == Status::Failed && self.is_backup()
+    }
+
+    /// Describes the job's status for the event log. Omits an error's message, which may quote table
+    /// data.
+    pub fn event(&self) -> String {
+        format!("job {} {}: {}", self.id, self.status().name(), self.description)
+    }
+
     /// Returns the targets of a successful backup, such as `CLUSTER` or `DATABASE a, b`.
     pub fn completed_backup(&self) -> Option<&str> {
         let rest = self.description.strip_prefix("BACKUP ")?;
@@ -422,6 +452,12 @@ impl Job {
     }
 }
 
+/// Returns whether a scheduled statement, whose text begins with its first word, is BACKUP.
+pub fn is_backup_statement(statement: &str) -> bool {
+    let first_word = statement.split(|c: char| !c.is_ascii_alphabetic()).next();
+    first_word.is_some_and(|word| word.eq_ignore_ascii_case("backup"))
+}
+
 /// Stores a job as active or finished (JOBS-1). Deletes its heartbeat if it has no runner.
 pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
     let active = keys::job(TableId(job.table), job.id);
@@ -470,6 +506,12 @@ pub async fn of_table(txn: &mut Txn, table: TableId) -> SqlResult<Vec<Job>> {
     scan(txn, keys::jobs(Some(table)), MAX_ACTIVE).await.or_sql()
 }
 
+/// Returns the jobs that have not ended.
+#[txn::boxed]
+pub async fn active(db: &Db) -> SqlResult<Vec<Job>> {
+    scan(&mut db.begin(TxnOptions::default()), keys::jobs(None), MAX_ACTIVE).await.or_sql()
+}
+
 /// Returns active jobs, then finished ones, each newest first.
 #[txn::boxed]
 pub async fn all(db: &Db) -> SqlResult<Vec<Job>> {
@@ -487,12 +529,15 @@ pub async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
         scan(&mut db.begin(TxnOptions::default()), keys::ended_jobs(), 2 * MAX_ENDED).await?;
     ended.sort_by_key(|job| std::cmp::Reverse(job.modified));
     let mut txn = db.begin(TxnOptions::default());
-    let mut targets = BTreeSet::new();
+    let (mut targets, mut failures) = (BTreeSet::new(), BTreeSet::new());
     let kept = crate::share::kept(ended.iter().map(|job| job.role), MAX_ENDED);
     for (job, is_kept) in ended.iter().zip(kept) {
         let is_last_backup = targets.len() < MAX_LAST_BACKUPS
             && job.completed_backup().is_some_and(|target| targets.insert(target));
-        if !is_kept && !is_last_backup {
+        let is_last_failure = failures.len() < MAX_LAST_BACKUPS
+            && job.is_failed_backup()
+            && failures.insert(&job.description);
+        if !is_kept && !is_last_backup && !is_last_failure {
             txn.delete(keys::ended_job(job.id))?;
         }
     }

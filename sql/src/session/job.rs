@@ -202,10 +202,9 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
     })
 }
 
-/// Records a job's status in the event log. Omits an error's message, which may quote table data.
+/// Records a job's status in the event log.
 fn log_event(engine: &SqlEngine, job: &Job) {
-    let message = format!("job {} {}: {}", job.id, job.status().name(), job.description);
-    engine.events.record("job", &job.user, &message);
+    engine.events.record("job", &job.user, &job.event());
 }
 
 /// Stores the job if its runner still owns it (JOBS-2).

@@ -1,14 +1,16 @@
 //! Backups, restores and their schedules outlast a store's outage, but not a wrong address.
+//! Monitoring reports the backups that fail.
 
 use std::time::Duration;
 
 use sql::error::SqlResult;
 use sql::object_store::{MemoryStore, StoreError};
-use sql::session::{Session, resume_jobs};
+use sql::session::overview::JobHistory;
+use sql::session::{Session, SqlEngine, resume_jobs};
 use tokio::time::Instant;
 
 use super::backups::{TABLE, kinds, new_cluster};
-use super::{first, ok, pause, run};
+use super::{first, ok, pause, rows, run, state};
 
 fn no_answer() -> StoreError {
     StoreError::transient("connection refused")
@@ -121,4 +123,74 @@ async fn only_a_schedule_that_has_succeeded_waits_for_an_unreachable_store() {
     assert!(first(&mut root, "show schedule s").await.contains("running"));
     store.state().outage = None;
     shows(&mut root, "succeeded").await;
+}
+
+/// Returns the description of the backup whose failure monitoring reports.
+async fn failing(engine: &SqlEngine) -> Option<String> {
+    pause(10).await;
+    JobHistory::load(&engine.db).await.unwrap().failed_backup.map(|job| job.description)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_fails_before_or_in_its_job_is_reported_until_one_succeeds() {
+    let store = MemoryStore::default();
+    let (engine, mut root) = new_cluster(&store);
+    ok(&mut root, TABLE).await;
+    let secret = "s3://b/c?AWS_ACCESS_KEY_ID=a&AWS_SECRET_ACCESS_KEY=hidden";
+    for (text, refused_path, description) in [
+        ("into '/b'", "pending/", "CLUSTER INTO /b"),
+        ("into '/b'", ".data", "CLUSTER INTO /b"),
+        ("into latest in '/b' with detached", "pending/", "CLUSTER INTO /b"),
+        (&format!("into '{secret}'"), "", "CLUSTER INTO s3://b/c"),
+        (&format!("into '{secret}&x=1'"), "", "CLUSTER INTO an invalid location"),
+        ("database \"No\" into '/b'", "unused", "DATABASE \"No\" INTO /b"),
+        ("table s.missing into '/b'", "unused", "TABLE s.missing INTO /b"),
+    ] {
+        let before = rows(&mut root, "show jobs").await.len();
+        store.state().outage = Some((refused_path, StoreError::permanent("access denied")));
+        let error = run(&mut root, &format!("backup {text}")).await.expect_err(text);
+        assert_eq!(failing(&engine).await, Some(format!("BACKUP {description}")));
+        let jobs = rows(&mut root, "show jobs").await;
+        assert_eq!(jobs.len(), before + 1, "{text}");
+        assert!(jobs[0].contains(",failed,") && jobs[0].contains(&error.message), "{jobs:?}");
+        assert_eq!(jobs[0].contains("never started"), refused_path != ".data", "{jobs:?}");
+        assert!(!jobs[0].contains("hidden"), "{jobs:?}");
+        store.state().outage = None;
+        ok(&mut root, "backup into '/b'").await;
+        assert_eq!(failing(&engine).await, None, "{text}");
+        pause(10).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_schedule_is_reported_although_other_backups_succeed() {
+    let store = MemoryStore::default();
+    let (engine, mut root) = new_cluster(&store);
+    resume_jobs(&engine);
+    let create =
+        "create schedule s for /* all */ backup database shop into '/b' recurring '* * * * *'";
+    ok(&mut root, create).await;
+    let reported = Some("s: backup database shop into '/b'".to_owned());
+    let after_a_run = async |root: &mut Session| {
+        pause(70_000).await;
+        ok(root, "backup database defaultdb into '/other'").await;
+        failing(&engine).await
+    };
+    assert_eq!(after_a_run(&mut root).await, reported);
+    ok(&mut root, "create database shop").await;
+    assert_eq!(after_a_run(&mut root).await, None);
+    ok(&mut root, "drop database shop").await;
+    assert_eq!(after_a_run(&mut root).await, reported);
+    ok(&mut root, "drop schedule s").await;
+    assert_eq!(after_a_run(&mut root).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordinary_role_cannot_cause_a_failed_backup() {
+    let (engine, mut ann) = new_cluster(&MemoryStore::default());
+    ok(&mut ann, "create role ann; grant create on database postgres to ann; set role ann").await;
+    assert_eq!(state(&mut ann, "backup into '/b'").await, "42501");
+    let create = "create schedule s recurring '* * * * *' as backup into '/b'";
+    assert_eq!(state(&mut ann, create).await, "42501");
+    assert_eq!(failing(&engine).await, None);
 }

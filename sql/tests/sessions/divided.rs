@@ -328,3 +328,39 @@ async fn a_divided_analysis_equals_an_undivided_one() {
         assert_eq!(rows(&mut world.client, statistics).await, expected, "{target}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_shows_its_progress_within_a_round() {
+    let mut world = World::new(0).await;
+    // `LocalCluster` knows no range's size, so the table must cover no range completely.
+    for text in ["drop table t", TABLE, "alter table t split at values (600)", "analyze t"] {
+        ok(&mut world.client, text).await;
+    }
+    world.store.state().latency_ms = 2_000;
+    world.cluster.set_apply_delay(std::time::Duration::from_millis(300));
+    for (text, expected_unit) in [
+        (BACKUP, "bytes"),
+        (RESTORE, "rows"),
+        ("create database twin template defaultdb", "bytes"),
+        ("set ingest_threshold = 40; create index built on t (b)", "rows"),
+    ] {
+        let (statement, mut seen) = (begin(&world.coordinator, text), Vec::new());
+        while !statement.is_finished() {
+            let job = first(&mut world.client, "show jobs").await;
+            if let [fraction, unit, total, done, ..] = Vec::from_iter(job.rsplit(','))[..]
+                && let Ok(fraction) = fraction.parse::<f64>()
+                && job.contains(",running,")
+            {
+                let [done, total] = [done, total].map(|text| text.parse::<f64>().unwrap());
+                assert_eq!((unit, fraction), (expected_unit, (done / total).min(0.99)), "{job}");
+                seen.push(fraction);
+            }
+            pause(50).await;
+        }
+        statement.await.unwrap().unwrap();
+        seen.dedup();
+        let partial = seen.iter().filter(|fraction| (0.1..0.9).contains(*fraction)).count();
+        assert!(seen.is_sorted() && partial > 0 && seen.last() > Some(&0.8), "{text}: {seen:?}");
+        assert!(first(&mut world.client, "show jobs").await.ends_with(",rows,1"), "{text}");
+    }
+}

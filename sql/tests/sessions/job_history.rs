@@ -1,6 +1,6 @@
 //! Which finished jobs are retained.
 
-use sql::session::overview::list_jobs;
+use sql::session::overview::JobHistory;
 use sql_schema::jobs::{self, Job, Status, Task};
 use txn::db::TxnOptions;
 use txn_testing::LocalCluster;
@@ -27,11 +27,9 @@ async fn the_last_backup_of_each_target_outlasts_newer_jobs() {
     }
     txn.commit().await.unwrap();
     jobs::forget_oldest(&engine.db).await.unwrap();
-    let all = list_jobs(&engine.db).await.unwrap();
-    let covering = ["a", "ab", "c"].map(|name| {
-        Vec::from_iter(all.iter().filter(|info| info.backs_up(name)).map(|info| info.job.id))
-    });
-    assert_eq!((all.len(), covering), (1_002, [vec![1], vec![2, 1], vec![2, 1]]));
+    let history = JobHistory::load(&engine.db).await.unwrap();
+    let last = ["a", "ab", "c"].map(|name| history.last_backup_of(name).unwrap().id);
+    assert_eq!((history.jobs.len(), last), (1_002, [1, 2, 2]));
 }
 
 #[tokio::test(start_paused = true)]

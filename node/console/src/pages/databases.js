@@ -1,6 +1,6 @@
 import { get } from '../api.js';
 import { el, patch } from '../dom.js';
-import { bytes, compact, nodeName, percent } from '../format.js';
+import { bytes, compact, estimated, nodeName, percent } from '../format.js';
 import { Table, numeric } from '../table.js';
 import { notice, omissions } from '../widgets.js';
 
@@ -12,10 +12,14 @@ export const tableName = ({ database, schema, name }) =>
 export const catalogNotice = (problem) =>
   problem && notice('warning', `Tables may be missing or out of date: ${problem}`);
 
+/** Like SQL's size functions, a size can include old versions. */
+export const size = estimated(bytes);
+
 /** @type {TableOptions<DatabaseRow>} */
 const DATABASES = {
   title: 'Databases',
-  empty: 'The list of databases has not been read.',
+  empty: 'The cluster has no database.',
+  key: (row) => row.name,
   columns: [
     {
       title: 'Database',
@@ -24,7 +28,7 @@ const DATABASES = {
       cell: (row) => el('code', '', row.name),
     },
     numeric('Tables', (row) => row.tables),
-    numeric('Size', (row) => row.bytes, bytes),
+    numeric('Size', (row) => row.bytes, size),
     numeric('Requests/s', (row) => row.rate, compact),
   ],
 };
@@ -32,7 +36,8 @@ const DATABASES = {
 /** @type {TableOptions<TableRow>} */
 const TABLES = {
   title: 'Tables',
-  empty: 'No table is known.',
+  empty: 'No database has tables.',
+  key: (row) => row.id,
   filter: true,
   link: (row) => `#databases/${row.id}`,
   columns: [
@@ -42,8 +47,8 @@ const TABLES = {
       value: tableName,
       cell: (row) => [el('code', '', tableName(row)), row.sequence && el('small', '', 'sequence')],
     },
-    numeric('Rows', (row) => row.rows, compact),
-    numeric('Size', (row) => row.bytes, bytes),
+    numeric('Rows', (row) => row.rows, estimated(compact)),
+    numeric('Size', (row) => row.bytes, size),
     numeric('Ranges', (row) => row.ranges),
     numeric('Requests/s', (row) => row.rate, compact),
     {
@@ -57,16 +62,19 @@ const TABLES = {
 
 /** @returns {View} */
 export function databases() {
-  const [notices, all, tables] = [el('div', 'stack'), new Table(DATABASES), new Table(TABLES)];
-  return {
-    content: [notices, all.element, tables.element],
-    interval: 5000,
-    async refresh() {
-      const data = await get('databases');
-      patch(notices, omissions(data, data.tables.length), catalogNotice(data.problem));
-      if (!data.loaded && !data.problem) return;
-      all.update(data.databases.sort((a, b) => b.rate - a.rate || b.tables - a.tables));
-      tables.update(data.tables);
-    },
-  };
+  const [notices, all] = [el('div', 'stack'), new Table(DATABASES)];
+  // The next poll reports a failure.
+  const tables = new Table({ ...TABLES, onFilter: () => refresh().catch(() => {}) });
+
+  async function refresh() {
+    const { filter } = tables;
+    const data = await get('databases', `?filter=${encodeURIComponent(filter)}`);
+    if (filter !== tables.filter) return;
+    patch(notices, omissions(data, data.tables.length), catalogNotice(data.problem));
+    data.databases.sort((a, b) => b.rate - a.rate || b.tables - a.tables);
+    all.update(data.loaded ? data.databases : null, data.problem);
+    tables.update(data.loaded ? data.tables : null, data.problem);
+  }
+
+  return { content: [notices, all.element, tables.element], interval: 5000, refresh };
 }

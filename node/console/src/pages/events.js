@@ -22,6 +22,7 @@ const kindOf = (event) => event.kind.replaceAll('_', ' ');
 const EVENTS = {
   title: 'Events',
   empty: 'No events have been recorded.',
+  key: (event) => `${event.time} ${event.node} ${event.kind}`,
   filter: true,
   columns: [
     { title: 'Time', value: (event) => dateTime(event.time) },

@@ -72,6 +72,7 @@ export function roundTrips() {
   const options = {
     title: 'Round trips',
     empty: 'The cluster has one node.',
+    key: ({ id }) => id,
     filter: true,
     link: ({ id }) => `#nodes/${id}`,
     columns: [TARGET],

@@ -1,4 +1,4 @@
-import { get } from '../api.js';
+import { get, isNotFound } from '../api.js';
 import { imbalanceOf } from '../balance.js';
 import { Charts } from '../chart.js';
 import { troubleOf } from '../checks.js';
@@ -7,7 +7,7 @@ import { bytes, count, dateTime, latency, nodeName } from '../format.js';
 import { Table, numeric } from '../table.js';
 import { card, facts, nodeLabel, notice, status } from '../widgets.js';
 import { explanation, stateOf } from './nodes.js';
-import { RANGES } from './ranges.js';
+import { RangeList } from './ranges.js';
 
 /** The lists change slowly and cost more than the charts. */
 const LIST_SECONDS = 10;
@@ -16,6 +16,7 @@ const LIST_SECONDS = 10;
 const TRIPS = {
   title: 'Round trips',
   empty: 'No round trip was measured.',
+  key: ({ id }) => id,
   link: ({ id }) => `#nodes/${id}`,
   columns: [
     {
@@ -49,9 +50,12 @@ function details(node) {
       Build: node.build,
       Started: dateTime(summary?.started),
       'Clock offset': latency(summary?.clockOffset),
-      'Replicas and leases': `${count(summary?.replicas)} and ${count(summary?.leases)}`,
+      Replicas: count(summary?.replicas),
+      Leases: count(summary?.leases),
       Data: bytes(summary?.bytes),
-      'Free disk space': `${bytes(summary?.disk?.free)} of ${bytes(summary?.disk?.total)}`,
+      'Free disk space': summary?.disk
+        ? `${bytes(summary.disk.free)} of ${bytes(summary.disk.total)}`
+        : '–',
       ...Object.fromEntries(expiries ?? []),
     }),
   ];
@@ -67,45 +71,52 @@ export function node(name, viewer) {
   const [finding, about] = [el('div'), el('div', 'details')];
   const [charts, trips] = [new Charts({ node: id }), new Table(TRIPS)];
   // Ranges show keys, which are user data.
-  const ranges =
-    viewer.superuser &&
-    new Table({ ...RANGES, title: 'Ranges that it leads', empty: 'The node reports no ranges.' });
+  const ranges = viewer.superuser ? new RangeList(id) : null;
+  const cards = el(
+    'div',
+    'stack',
+    finding,
+    card('Details', null, about),
+    charts.header(),
+    charts.element,
+    ranges?.element,
+    trips.element,
+  );
+  const absence = el('div');
   let listed = -Infinity;
 
   async function refreshLists() {
-    const query = `?node=${id}`;
-    const [{ nodes, probes }, led] = await Promise.all([
-      get('latency', query),
-      ranges && get('ranges', query),
+    const [{ nodes, probes }] = await Promise.all([
+      get('latency', `?node=${id}`),
+      ranges?.refresh(),
     ]);
     const { to } = probes[0];
     const others = nodes.filter((other) => to && other.id !== id);
     trips.update(others.map((other) => ({ ...other, seconds: to?.[other.id] })));
-    if (ranges && led) ranges.update(led.ranges);
+    listed = performance.now();
   }
 
   return {
-    title: `Node ${nodeName(id)}`,
-    content: [
-      finding,
-      card('Details', null, about),
-      charts.header(),
-      charts.element,
-      ranges && ranges.element,
-      trips.element,
-    ],
+    title: Number.isInteger(id) ? `Node ${nodeName(id)}` : 'Node',
+    content: [absence, cards],
     interval: 2000,
     async refresh() {
-      await charts.refresh();
-      if (performance.now() - listed < LIST_SECONDS * 1000) return;
-      await refreshLists();
-      listed = performance.now();
+      try {
+        await charts.refresh();
+        if (performance.now() - listed >= LIST_SECONDS * 1000) await refreshLists();
+        cards.hidden = false;
+      } catch (error) {
+        if (!isNotFound(error)) throw error;
+        cards.hidden = true;
+      }
+      patch(absence, cards.hidden && notice('warning', 'The cluster has no such node.'));
     },
     showOverview(overview) {
       const found = overview.nodes.find((other) => other.id === id);
       const imbalance = imbalanceOf(overview, id);
       patch(finding, imbalance && explanation(imbalance));
       patch(about, found && details(found));
+      ranges?.showOverview(overview);
     },
   };
 }

@@ -34,6 +34,7 @@ function disk({ summary }) {
 export const NODES = {
   title: 'Nodes',
   empty: 'No node is known.',
+  key: (node) => node.id,
   link: (node) => `#nodes/${node.id}`,
   group: (node) => regionTitle(node.locality),
   columns: [
@@ -120,7 +121,7 @@ function bars(overview, [measure, title, format]) {
 export const explanation = ({ node, title, causes }) =>
   el(
     'div',
-    'notice warning',
+    { class: 'notice warning', 'data-key': node },
     el('a', { href: `#nodes/${node}` }, el('b', '', title)),
     causes.map((cause) => el('p', '', cause)),
   );

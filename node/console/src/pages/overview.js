@@ -9,7 +9,7 @@ import { NODES, byUrgency } from './nodes.js';
 function tile({ title, tone, value, detail, page }) {
   const mark = el('span', { class: 'mark', role: 'img', 'aria-label': tone }, icon(tone));
   const text = el('div', '', el('h2', '', title), el('strong', '', value), el('small', '', detail));
-  return el('a', { class: `card check ${tone}`, href: `#${page}` }, mark, text);
+  return el('a', { class: `card check ${tone}`, href: `#${page}`, 'data-key': title }, mark, text);
 }
 
 /** @returns {View} */

@@ -1,21 +1,35 @@
 import { explain, get, now, post } from '../api.js';
+import { Details } from '../details.js';
 import { el, patch } from '../dom.js';
 import { dateTime, duration, nodeName } from '../format.js';
 import { Table, numeric } from '../table.js';
 import { codeBlock, facts, nodeLabel, notice, omissions, status } from '../widgets.js';
 
 /** @param {Session} session */
-const stateOf = (session) => (session.blockers.length ? 'blocked' : session.state);
+const stateOf = (session) => (session.waits ? 'blocked' : session.state);
 
 /** @param {Session} session */
-const brief = ({ query, pid, user, node, state }) => [
-  el('code', '', query),
-  el('small', '', `${pid} · ${user} on ${nodeName(node)} · ${state}`),
+const keyOf = ({ pid, key }) => `${pid} ${key}`;
+
+/**
+ * Names a blocker without its session, which the role may be unable to see.
+ * @param {number | undefined} pid
+ */
+const blockerName = (pid) => (pid ? `Session ${pid}` : 'Internal work, such as a job');
+
+/** @param {Session} session */
+const brief = (session) => [
+  el('code', '', session.query),
+  el(
+    'small',
+    '',
+    `${session.pid} · ${session.user} on ${nodeName(session.node)} · ${stateOf(session)}`,
+  ),
 ];
 
 /**
- * Returns the buttons that cancel a session's statement and end the session. Ending it loses its
- * open transaction, so that needs a second press.
+ * Returns the buttons that cancel a session's statement and end the session, and their result.
+ * Ending it loses its open transaction, so that needs a second press.
  * @param {Session} session
  */
 function actions({ pid, key }) {
@@ -43,53 +57,80 @@ function actions({ pid, key }) {
     // The second half of a double click is no confirmation.
     if (detail < 2) send(true, 'The session was told to end.');
   });
-  return [el('div', 'actions', cancel, end), result];
+  return { buttons: el('div', 'actions', cancel, end), result };
 }
 
-/** @param {Session} session */
-const details = (session) => [
-  facts({
-    PID: session.pid,
-    State: status(stateOf(session)),
-    Node: nodeLabel(session.node),
-    User: session.user,
-    Database: session.database,
-    Application: session.application || '–',
-    Client: session.client || '–',
-    Connected: dateTime(session.connected),
-    'Transaction began': dateTime(session.transaction),
-  }),
-  codeBlock('Latest statement', session.query),
-  actions(session),
-];
+/** @type {DetailsOptions<Session>} */
+const DETAILS = {
+  key: keyOf,
+  gone: 'This session has ended, or its node does not answer.',
+  create(first) {
+    const [about, { buttons, result }] = [el('div', 'parts'), actions(first)];
+    return {
+      content: [about, buttons, result],
+      show(session, isGone) {
+        buttons.hidden = isGone;
+        const blockers = session.blockers.map(blockerName).join(', ') || blockerName(0);
+        patch(
+          about,
+          facts({
+            PID: session.pid,
+            State: [
+              status(isGone ? 'gone' : stateOf(session)),
+              !isGone && session.waits && el('small', '', `Blocked by: ${blockers}`),
+            ],
+            Node: nodeLabel(session.node),
+            User: session.user,
+            Database: session.database,
+            Application: session.application || '–',
+            Client: session.client || '–',
+            Connected: dateTime(session.connected),
+            'Transaction began': dateTime(isGone ? null : session.transaction),
+          }),
+          codeBlock('Latest statement', session.query),
+        );
+      },
+    };
+  },
+};
 
-/** @type {TableOptions<{waiter: Session, pid: number, blocker?: Session}>} */
-const WAITS = {
+/**
+ * @param {Details<Session>} details
+ * @returns {TableOptions<{waiter: Session, pid: number, blocker?: Session}>}
+ */
+const waitsTable = (details) => ({
   title: 'Lock waits',
   empty: 'No session is waiting for a lock.',
+  key: ({ waiter, pid }) => `${keyOf(waiter)} ${pid}`,
   columns: [
     {
       title: 'Waiting',
       kind: 'main',
       value: ({ waiter }) => waiter.pid,
       cell: ({ waiter }) => brief(waiter),
+      open: ({ waiter }) => details.open(waiter),
     },
     {
       title: 'Blocked by',
       kind: 'main',
       value: ({ pid }) => pid,
-      cell: ({ pid, blocker }) => (blocker ? brief(blocker) : `Session ${pid}`),
+      cell: ({ pid, blocker }) => (blocker ? brief(blocker) : blockerName(pid)),
+      open: ({ blocker }) => blocker && details.open(blocker),
+      opens: ({ blocker }) => blocker !== undefined,
     },
     numeric('Statement age', ({ waiter }) => now() - waiter.since, duration),
   ],
-};
+});
 
-/** @type {TableOptions<Session>} */
-const SESSIONS = {
+/**
+ * @param {Details<Session>} details
+ * @returns {TableOptions<Session>}
+ */
+const sessionsTable = (details) => ({
   title: 'Sessions',
   empty: 'No client is connected.',
+  key: keyOf,
   filter: true,
-  details,
   columns: [
     { title: 'PID', value: (row) => row.pid },
     {
@@ -100,20 +141,22 @@ const SESSIONS = {
         el('code', '', query),
         el('small', '', [user, database, application].filter(Boolean).join(' · ')),
       ],
+      open: (row) => details.open(row),
     },
     { title: 'Node', value: (row) => nodeName(row.node), cell: (row) => nodeLabel(row.node) },
     { title: 'State', value: stateOf, cell: (row) => status(stateOf(row)) },
     numeric('In state', (row) => now() - row.since, duration),
     numeric('Transaction', (row) => row.transaction && now() - row.transaction, duration),
   ],
-};
+});
 
 /** @returns {View} */
 export function sessions() {
   const [notices, summary] = [el('div', 'stack'), el('div', 'card summary')];
-  const [waits, table] = [new Table(WAITS), new Table(SESSIONS)];
+  const details = new Details(DETAILS);
+  const [waits, table] = [new Table(waitsTable(details)), new Table(sessionsTable(details))];
   return {
-    content: [notices, summary, waits.element, table.element],
+    content: [notices, summary, waits.element, table.element, details.element],
     interval: 2000,
     async refresh() {
       const data = await get('sessions');
@@ -132,11 +175,18 @@ export function sessions() {
         }),
       );
       waits.update(
-        all.flatMap((waiter) =>
-          waiter.blockers.map((pid) => ({ waiter, pid, blocker: byPid.get(pid) })),
-        ),
+        all
+          .filter((session) => session.waits)
+          .flatMap((waiter) =>
+            (waiter.blockers.length ? waiter.blockers : [0]).map((pid) => ({
+              waiter,
+              pid,
+              blocker: byPid.get(pid),
+            })),
+          ),
       );
       table.update(all);
+      details.update(all);
     },
   };
 }

@@ -7,6 +7,7 @@ import { badge } from '../widgets.js';
 const SETTINGS = {
   title: 'Cluster settings',
   empty: 'There are no settings.',
+  key: (row) => row.name,
   filter: true,
   columns: [
     {

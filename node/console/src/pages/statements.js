@@ -1,48 +1,78 @@
 import { explain, get } from '../api.js';
-import { latencyBars } from '../chart.js';
+import { Details } from '../details.js';
 import { el, patch } from '../dom.js';
 import { compact, count, dateTime, latency } from '../format.js';
+import { LatencyBars } from '../latency-bars.js';
 import { Table, numeric } from '../table.js';
 import { codeBlock, facts, meter, notice, omissions } from '../widgets.js';
 
-/**
- * Shows the sampled plan, and replaces it with the statement's history once that has loaded.
- * @param {Statement} row
- */
-function history(row) {
-  const sample = () =>
-    codeBlock('Sampled plan', row.plan || 'No plan was recorded for this statement.');
-  const element = el('div', 'stack', sample());
-  get('statement', `?id=${row.id}`).then(
-    ({ histories, missing }) => {
+/** @param {Statement} row */
+const keyOf = ({ id, user, database }) => JSON.stringify([id, user, database]);
+
+/** @type {DetailsOptions<Statement>} */
+const DETAILS = {
+  key: keyOf,
+  gone: 'This statement is no longer listed, for example after a reset of the statistics.',
+  create() {
+    const [about, notices, earlier] = [el('div', 'parts'), el('div'), el('div', 'parts')];
+    const minutes = new LatencyBars('Mean time by minute', { seconds: 60, count: 60 });
+    const hours = new LatencyBars('Mean time by hour', { seconds: 3600, count: 24 });
+
+    /** @param {Statement} row */
+    async function showHistory(row) {
+      const { histories, missing } = await get('statement', `?id=${row.id}`);
       const own = histories.find(
         ({ user, database }) => user === row.user && database === row.database,
       );
+      patch(notices, omissions({ missing, total: 1 }, 1));
       if (!own) return;
-      const changes = own.plans
-        .map(({ first }) => first)
-        .sort((a, b) => a - b)
-        .slice(1);
-      const both = { changes, room: element.clientWidth };
+      const plans = own.plans.toSorted((a, b) => a.first - b.first);
+      const changes = plans.slice(1).map(({ first }) => first);
+      minutes.update(own.minutes, changes);
+      hours.update(own.hours, changes);
       patch(
-        element,
-        omissions({ missing, total: 1 }, 1),
-        latencyBars(own.minutes, { title: 'Mean time by minute', seconds: 60, count: 60, ...both }),
-        latencyBars(own.hours, { title: 'Mean time by hour', seconds: 3600, count: 24, ...both }),
-        own.plans.map(({ plan, first, last }) =>
-          codeBlock(`Plan seen from ${dateTime(first)} to ${dateTime(last)}`, plan),
-        ),
+        earlier,
+        plans.length > 1 &&
+          plans
+            .reverse()
+            .map(({ plan, first, last }) =>
+              codeBlock(`Plan seen from ${dateTime(first)} to ${dateTime(last)}`, plan),
+            ),
       );
-    },
-    (error) => patch(element, notice('warning', explain(error)), sample()),
-  );
-  return element;
-}
+    }
 
-/** @type {TableOptions<Statement & {share: number}>} */
-const STATEMENTS = {
+    return {
+      content: [about, notices, el('div', 'pair', minutes.element, hours.element), earlier],
+      show(row, isGone) {
+        patch(
+          about,
+          facts({
+            Calls: count(row.calls),
+            'Mean time': latency(row.time / row.calls),
+            'Longest time': latency(row.max),
+            User: row.user,
+            Database: row.database,
+            'Query ID': row.id,
+          }),
+          el('h3', '', 'Statement'),
+          el('pre', { class: 'short', tabindex: 0 }, row.query),
+          codeBlock('Sampled plan', row.plan || 'No plan was recorded for this statement.'),
+        );
+        if (!isGone)
+          showHistory(row).catch((error) => patch(notices, notice('warning', explain(error))));
+      },
+    };
+  },
+};
+
+/**
+ * @param {Details<Statement>} details
+ * @returns {TableOptions<Statement & {share: number}>}
+ */
+const statementsTable = (details) => ({
   title: 'Statements',
   empty: 'No statements have been recorded.',
+  key: keyOf,
   filter: true,
   columns: [
     {
@@ -50,6 +80,7 @@ const STATEMENTS = {
       kind: 'main',
       value: (row) => `${row.query} ${row.user} ${row.database}`,
       cell: (row) => [el('code', '', row.query), el('small', '', `${row.user} · ${row.database}`)],
+      open: (row) => details.open(row),
     },
     {
       title: 'Total time',
@@ -64,29 +95,18 @@ const STATEMENTS = {
     numeric('Retries', (row) => row.retries),
     numeric('New plan', (row) => row.planChanged, dateTime),
   ],
-  details: (row) => [
-    facts({
-      Calls: count(row.calls),
-      'Mean time': latency(row.time / row.calls),
-      'Longest time': latency(row.max),
-      User: row.user,
-      Database: row.database,
-      'Query ID': row.id,
-    }),
-    codeBlock('Statement', row.query),
-    history(row),
-  ],
-};
+});
 
 /** @returns {View} */
 export function statements() {
+  const details = new Details(DETAILS);
   const [notices, summary, table] = [
     el('div', 'stack'),
     el('div', 'card summary'),
-    new Table(STATEMENTS),
+    new Table(statementsTable(details)),
   ];
   return {
-    content: [notices, summary, table.element],
+    content: [notices, summary, table.element, details.element],
     interval: 5000,
     async refresh() {
       const data = await get('statements');
@@ -97,13 +117,14 @@ export function statements() {
       patch(
         summary,
         facts({
-          'Distinct statements': count(data.statements.length),
+          'Distinct statements': count(data.total),
           Calls: count(sum('calls')),
           'Mean time': latency(time / sum('calls')),
           Retries: count(sum('retries')),
         }),
       );
       table.update(data.statements.map((row) => ({ ...row, share: row.time / time })));
+      details.update(data.statements);
     },
   };
 }

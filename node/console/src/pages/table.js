@@ -1,20 +1,23 @@
 import { get } from '../api.js';
 import { el, patch } from '../dom.js';
-import { bytes, compact, count } from '../format.js';
+import { compact, count, estimated } from '../format.js';
 import { Table, numeric } from '../table.js';
-import { facts, meter, nodeLabel, notice, omissions } from '../widgets.js';
-import { catalogNotice, tableName } from './databases.js';
+import { facts, meter, nodeLabel, notice, omissions, status } from '../widgets.js';
+import { catalogNotice, size, tableName } from './databases.js';
+import { stateOf } from './nodes.js';
 
 /** @param {string} text */
 const code = (text) => el('code', '', text);
 
-/** @type {TableOptions<TableDetails['nodes'][number] & {share: number}>} */
+/** @type {TableOptions<TableDetails['nodes'][number] & {share: number, state?: string}>} */
 const NODES = {
   title: 'Placement',
   empty: 'No node has reported its ranges.',
+  key: ({ id }) => id,
   link: ({ id }) => `#nodes/${id}`,
   columns: [
     { title: 'Node', kind: 'main', value: ({ id }) => id, cell: ({ id }) => nodeLabel(id) },
+    { title: 'Status', value: ({ state }) => state, cell: ({ state }) => state && status(state) },
     numeric('Replicas', (row) => row.replicas),
     numeric('Leases', (row) => row.leases),
     {
@@ -30,6 +33,7 @@ const NODES = {
 const COLUMNS = {
   title: 'Columns',
   empty: 'The table has no columns.',
+  key: (row) => row.name,
   columns: [
     { title: 'Column', kind: 'main', value: (row) => row.name, cell: (row) => code(row.name) },
     { title: 'Type', value: (row) => row.type, cell: (row) => code(row.type) },
@@ -47,6 +51,7 @@ function kindOf({ primary, unique, buckets }) {
 const INDEXES = {
   title: 'Indexes',
   empty: 'The table has no index.',
+  key: (row) => row.name,
   columns: [
     {
       title: 'Index',
@@ -65,33 +70,51 @@ const INDEXES = {
 export function table(id) {
   const [notices, summary] = [el('div', 'stack'), el('div', 'stack')];
   const [nodes, columns, indexes] = [new Table(NODES), new Table(COLUMNS), new Table(INDEXES)];
+  const cards = el('div', 'stack', summary, nodes.element, columns.element, indexes.element);
+  /** @type {TableDetails | null} */
+  let found = null;
+  /** @type {Map<number, string>} */
+  let states = new Map();
+
+  function showPlacement() {
+    const rate = found?.rate ?? 0;
+    const placed = found?.nodes.map((node) => ({
+      ...node,
+      share: node.rate / rate,
+      state: states.get(node.id),
+    }));
+    nodes.update(placed?.sort((a, b) => b.rate - a.rate) ?? null);
+  }
+
   return {
     title: 'Table',
-    content: [notices, summary, nodes.element, columns.element, indexes.element],
+    content: [notices, cards],
     interval: 5000,
     async refresh() {
       const data = await get('table', `?id=${encodeURIComponent(id)}`);
-      const found = data.table;
+      found = data.table;
       patch(
         notices,
-        omissions({ ...data, total: 0 }, 0),
+        found && omissions({ ...data, total: 0 }, 0),
         catalogNotice(data.problem),
         data.loaded && !found && notice('warning', 'This table does not exist.'),
-        found?.shared &&
-          notice('info', 'Other tables share a range with this one, so its size is an estimate.'),
       );
+      cards.hidden = !found && (data.loaded || data.problem !== null);
       if (!found) return;
       const totals = facts({
-        Rows: compact(found.rows),
-        Size: bytes(found.bytes),
-        Ranges: count(found.ranges),
+        Rows: estimated(compact)(found.rows),
+        Size: size(found.bytes),
+        Ranges: [count(found.ranges), found.shared && el('small', '', 'shared with other tables')],
         'Requests/s': compact(found.rate),
       });
       patch(summary, el('h2', 'name', tableName(found)), el('div', 'card summary', totals));
-      const placed = found.nodes.map((node) => ({ ...node, share: node.rate / found.rate }));
-      nodes.update(placed.sort((a, b) => b.rate - a.rate));
+      showPlacement();
       columns.update(found.columns);
       indexes.update(found.indexes);
+    },
+    showOverview(overview) {
+      states = new Map(overview.nodes.map((node) => [node.id, stateOf(node)]));
+      showPlacement();
     },
   };
 }

@@ -1,5 +1,6 @@
 //! The data of the Overview, Nodes, Latency and Ranges pages, gathered from all reachable nodes.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,8 +10,9 @@ use kv::report::ReportError;
 use kv::store::stats;
 use prost::Message;
 use serde_json::{Value, json};
-use sql::session::overview::{JobInfo, KeyNames};
+use sql::session::overview::KeyNames;
 
+use super::login::Viewer;
 use super::{Console, heat_map};
 use crate::real::monitor::cached::Reading;
 use crate::real::monitor::history::HEAT_SECONDS;
@@ -68,9 +70,9 @@ async fn names(console: &Console) -> Reading<KeyNames> {
     console.names.get(env, NAMES_MAX_AGE, read).await
 }
 
-pub(super) async fn overview(console: &Console) -> Value {
+pub(super) async fn overview(console: &Console, viewer: &Viewer) -> Value {
     let (answers, backups) =
-        tokio::join!(gather(console, None, SUMMARY, Bytes::new()), backups(console));
+        tokio::join!(gather(console, None, SUMMARY, Bytes::new()), backups(console, viewer));
     let store = console.monitor.node.store();
     let (known, up) = (store.nodes(), stats::reachable(store));
     let nodes = answers.iter().map(|(id, answer)| {
@@ -90,16 +92,17 @@ pub(super) async fn overview(console: &Console) -> Value {
 }
 
 /// Returns the last backup of each database that has tables, or null if that is unknown.
-async fn backups(console: &Console) -> Value {
-    let (jobs, names) = tokio::join!(console.monitor.jobs(JOBS_MAX_AGE), names(console));
-    let (Some(jobs), Some(names)) = (jobs.value, names.value) else { return Value::Null };
-    let ended: Vec<&JobInfo> =
-        jobs.iter().filter(|info| info.kind == "BACKUP" && info.job.has_ended()).collect();
+async fn backups(console: &Console, viewer: &Viewer) -> Value {
+    let (history, names) = tokio::join!(console.monitor.jobs(JOBS_MAX_AGE), names(console));
+    let (Some(history), Some(names)) = (history.value, names.value) else { return Value::Null };
     let databases = names.databases().into_iter().map(|name| {
-        let last = ended.iter().find(|info| info.backs_up(name));
-        json!({ "name": name, "last": last.map(|info| unix_seconds(info.job.modified)) })
+        let last = history.last_backup_of(name).map(|job| unix_seconds(job.modified));
+        json!({ "name": name, "last": last })
     });
-    let failed = ended.first().is_some_and(|info| info.job.status().name() == "failed");
+    let failed = history.failed_backup.as_ref().map(|job| {
+        let error = job.error().filter(|_| viewer.authority.has_role(job.role));
+        json!({ "job": job.id, "error": error.map(|error| error.message) })
+    });
     json!({ "databases": Value::from_iter(databases), "failed": failed })
 }
 
@@ -172,8 +175,9 @@ fn sample(nodes: &[(String, NodeId)]) -> Vec<NodeId> {
     turns.into_iter().map(|(_, (_, id))| *id).collect()
 }
 
-/// Lists the ranges and requests of one node or of all.
-pub(super) async fn ranges(console: &Console, only: Option<NodeId>) -> Value {
+/// Lists the ranges and requests of one node or of all. A range names first those of its tables that
+/// contain `filter`, which is in lower case.
+pub(super) async fn ranges(console: &Console, only: Option<NodeId>, filter: &str) -> Value {
     let (answers, names) =
         tokio::join!(gather(console, only, RANGES, Bytes::new()), names(console));
     let (problem, names) = (names.problem, names.value.unwrap_or_default());
@@ -187,18 +191,25 @@ pub(super) async fn ranges(console: &Console, only: Option<NodeId>) -> Value {
         all.ranges.extend(report.ranges);
         all.heat.extend(report.heat);
     }
+    // Two nodes report a range while they disagree about its leader.
+    let reported = all.ranges.len();
+    all.ranges.sort_by_key(|row| (row.descriptor.range_id, Reverse(row.descriptor.generation)));
+    all.ranges.dedup_by_key(|row| row.descriptor.range_id);
+    all.total -= (reported - all.ranges.len()) as u64;
     keep_notable(&mut all.ranges);
     let ranges = all.ranges.iter().map(|row| {
         let range = &row.descriptor;
-        let mut tables = names.tables_in(&range.start, &range.end, TABLES_PER_RANGE + 1);
+        let mut tables = names.tables_in(&range.start, &range.end);
         if tables.is_empty() {
             tables.push(names.table(&range.start));
-        } else if let Some(more) = tables.get_mut(TABLES_PER_RANGE) {
-            *more = "…".to_owned();
         }
+        tables.sort_by_cached_key(|name| !name.to_lowercase().contains(filter));
+        let more = tables.len().saturating_sub(TABLES_PER_RANGE);
+        tables.truncate(TABLES_PER_RANGE);
         json!({
             "id": range.range_id,
             "tables": tables,
+            "moreTables": more,
             "start": names.position(&range.start),
             "health": row.health,
             "leaseholder": row.leaseholder,

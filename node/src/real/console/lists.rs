@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use sql::session::overview::list_schedules;
+use sql::session::overview::{list_jobs, list_schedules};
 
 use super::Console;
 use super::login::Viewer;
@@ -13,8 +13,8 @@ use crate::real::monitor::unix_seconds;
 
 /// The most rows in a list.
 const MAX_ROWS: usize = 1_000;
-const JOBS_MAX_AGE: Duration = Duration::from_secs(2);
-const SCHEDULES_MAX_AGE: Duration = Duration::from_secs(10);
+const JOBS_MAX_AGE: Duration = Duration::from_secs(1);
+const SCHEDULES_MAX_AGE: Duration = Duration::from_secs(5);
 
 pub(super) async fn statements(console: &Console, viewer: &Viewer) -> Value {
     let mut all = console.monitor.engine.monitor.statements().await;
@@ -70,7 +70,7 @@ pub(super) async fn sessions(console: &Console, viewer: &Viewer) -> Value {
     let blockers: BTreeSet<i32> =
         all.items.iter().flat_map(|item| &item.blockers).copied().collect();
     all.items.sort_by_key(|item| {
-        (!blockers.contains(&item.pid), item.blockers.is_empty(), item.state == "idle", item.pid)
+        (!blockers.contains(&item.pid), item.awaited_lock.is_none(), item.state == "idle", item.pid)
     });
     let roles = match &console.logins {
         Some(logins) => logins.recent_roles().await,
@@ -94,6 +94,7 @@ pub(super) async fn sessions(console: &Console, viewer: &Viewer) -> Value {
             "transaction": item.transaction.map(unix_seconds),
             "query": item.query,
             "blockers": item.blockers,
+            "waits": item.awaited_lock,
         })
     });
     json!({ "sessions": Value::from_iter(rows), "total": all.items.len(), "missing": all.missing })
@@ -103,19 +104,27 @@ pub(super) async fn jobs(console: &Console, viewer: &Viewer) -> Value {
     let (monitor, db) = (&console.monitor, console.monitor.node.db().clone());
     let read = Box::pin(async move { list_schedules(&db).await.map_err(|error| error.message) });
     let schedules = console.schedules.get(monitor.node.env(), SCHEDULES_MAX_AGE, read);
-    let (jobs, schedules) = tokio::join!(monitor.jobs(JOBS_MAX_AGE), schedules);
+    let engine = monitor.engine.clone();
+    let read = Box::pin(async move { list_jobs(&engine).await.map_err(|error| error.message) });
+    let jobs = console.jobs.get(monitor.node.env(), JOBS_MAX_AGE, read);
+    let (jobs, schedules) = tokio::join!(jobs, schedules);
     let problem = jobs.problem.or(schedules.problem);
     let jobs = jobs.value.map(|all| {
         let shown = all.iter().filter(|info| viewer.authority.has_role(info.job.role));
         Value::from_iter(shown.take(MAX_ROWS).map(|info| {
             json!({
                 "id": info.job.id,
-                "kind": info.kind,
+                "kind": info.kind(),
+                "backup": info.job.is_backup(),
                 "description": info.job.description,
                 "user": info.job.user,
                 "status": info.job.status().name(),
-                "phase": info.phase,
-                "rows": info.job.progress.rows,
+                "phase": info.phase(),
+                "rows": info.measure.rows,
+                "done": info.measure.done,
+                "total": info.measure.total,
+                "unit": info.measure.unit,
+                "fraction": info.measure.fraction,
                 "created": unix_seconds(info.job.created),
                 "finished": info.job.has_ended().then(|| unix_seconds(info.job.modified)),
                 "error": info.job.error().map(|error| error.message),
@@ -131,6 +140,7 @@ pub(super) async fn jobs(console: &Console, viewer: &Viewer) -> Value {
                 "description": schedule.description,
                 "next": schedule.next_run.map(unix_seconds),
                 "status": schedule.last_status,
+                "error": schedule.last_error,
             })
         }))
     });

@@ -12,6 +12,7 @@ mod lists;
 mod login;
 mod scrape;
 mod signal;
+mod sizes;
 mod tables;
 mod tokens;
 
@@ -25,10 +26,11 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use kv::ids::NodeId;
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use sql::catalog::descriptor::roles::{BOOTSTRAP_NAME, MONITOR, Roles};
 use sql::error::SqlError;
-use sql::session::overview::{KeyNames, ScheduleInfo, TableList};
+use sql::session::overview::{JobInfo, KeyNames, ScheduleInfo, TableList};
 use tokio::sync::Semaphore;
 
 use self::login::{Logins, Viewer};
@@ -77,6 +79,8 @@ pub(super) struct Console {
     logins: Option<Arc<Logins>>,
     names: Cached<KeyNames>,
     tables: Cached<TableList>,
+    sizes: Cached<sizes::Sizes>,
+    jobs: Cached<Vec<JobInfo>>,
     schedules: Cached<Vec<ScheduleInfo>>,
     login_permits: Arc<Semaphore>,
     read_permits: Arc<Semaphore>,
@@ -91,6 +95,8 @@ impl Console {
             leases: leases::DatabaseLeases::default(),
             names: Cached::default(),
             tables: Cached::default(),
+            sizes: Cached::default(),
+            jobs: Cached::default(),
             schedules: Cached::default(),
             login_permits: Arc::new(Semaphore::new(CONCURRENT_LOGINS)),
             read_permits: Arc::new(Semaphore::new(CONCURRENT_READS)),
@@ -268,6 +274,8 @@ fn chosen_node(console: &Console, uri: &Uri) -> Result<Option<NodeId>, Refused> 
 
 async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String, Refused> {
     let env = console.monitor.node.env();
+    let filter = percent_decode_str(parameter(&uri, "filter").unwrap_or_default());
+    let filter = filter.decode_utf8_lossy().to_lowercase();
     let mut data = match uri.path() {
         "/api/viewer" => json!({
             "user": viewer.name,
@@ -287,12 +295,12 @@ async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String,
         _ if !viewer.authority.has_role(MONITOR) => {
             return Err((StatusCode::FORBIDDEN, "permission denied for this page"));
         }
-        "/api/overview" => cluster::overview(&console).await,
+        "/api/overview" => cluster::overview(&console, &viewer).await,
         "/api/latency" => Box::pin(cluster::latency(&console, chosen_node(&console, &uri)?)).await,
-        "/api/databases" => Box::pin(tables::tables(&console, None)).await,
+        "/api/databases" => Box::pin(tables::tables(&console, None, &filter)).await,
         "/api/table" => {
             let id = parameter(&uri, "id").ok_or((StatusCode::BAD_REQUEST, "expected ?id=ID"))?;
-            Box::pin(tables::tables(&console, Some(id))).await
+            Box::pin(tables::tables(&console, Some(id), "")).await
         }
         "/api/series" => {
             let seconds = parameter(&uri, "seconds").and_then(|seconds| seconds.parse().ok());
@@ -303,7 +311,7 @@ async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String,
         _ if !viewer.authority.is_superuser => {
             return Err((StatusCode::FORBIDDEN, "only superusers may see this page"));
         }
-        "/api/ranges" => cluster::ranges(&console, chosen_node(&console, &uri)?).await,
+        "/api/ranges" => cluster::ranges(&console, chosen_node(&console, &uri)?, &filter).await,
         "/api/settings" => lists::settings(&console),
         "/api/events" => Box::pin(lists::events(&console)).await,
         _ => return Err(NOT_FOUND),

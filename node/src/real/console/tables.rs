@@ -1,21 +1,29 @@
 //! The data of the Databases page and of a table's page. It has names and sizes, but no keys.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use prost::Message;
 use serde_json::{Value, json};
 use sql::catalog::descriptor::{ColumnId, IndexDescriptor};
-use sql::session::overview::{TableInfo, list_tables};
+use sql::row::table_span;
+use sql::session::overview::{TableInfo, TableList, list_tables};
 
 use super::Console;
 use super::cluster::{NAMES_MAX_AGE, gather};
+use super::sizes::Sizes;
 use crate::real::monitor::reports::TABLES;
 use crate::real::monitor::table_usage::TablesReport;
 
 /// The most tables that the page lists.
 const MAX_TABLES: usize = 1_000;
+const SIZES_MAX_AGE: Duration = Duration::from_secs(12);
 
 /// A node's part of a table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,21 +36,10 @@ struct Share {
 #[derive(Clone, Default)]
 struct Usage {
     ranges: u64,
-    /// The size of the ranges that hold no other table.
-    own_bytes: u64,
     /// True if one of its ranges also holds another table.
     is_shared: bool,
     rate: f64,
     nodes: BTreeMap<u64, Share>,
-}
-
-impl Usage {
-    /// Returns the size, from statistics if ranges do not tell it.
-    fn bytes(&self, info: &TableInfo) -> Option<u64> {
-        let own =
-            Some(self.own_bytes).filter(|bytes| *bytes > 0 || self.ranges > 0 && !self.is_shared);
-        if self.is_shared { own.max(info.bytes) } else { own }
-    }
 }
 
 /// Divides the nodes' reports among the tables with these key prefixes, which are sorted.
@@ -57,7 +54,6 @@ fn usage(prefixes: &[&[u8]], reports: &[(u64, TablesReport)]) -> Vec<Usage> {
             for table in &mut all[inside] {
                 table.ranges += span.ranges;
                 table.is_shared |= is_shared;
-                table.own_bytes += if is_shared { 0 } else { span.bytes };
                 if let Some(holder) = span.leaseholder {
                     table.nodes.entry(holder).or_default().leases += span.ranges;
                 }
@@ -84,18 +80,37 @@ fn id_of(info: &TableInfo) -> String {
     })
 }
 
-fn row(info: &TableInfo, usage: &Usage) -> Value {
+fn span_of(info: &TableInfo) -> Range<Bytes> {
+    table_span(info.table.place())
+}
+
+/// Returns the last known sizes of the listed tables and databases.
+async fn sizes(console: &Console, list: &TableList) -> Arc<Sizes> {
+    let (node, known) = (&console.monitor.node, console.sizes.last().unwrap_or_default());
+    let databases = list.databases.iter().map(|(_, span)| span.clone());
+    let spans = [list.tables.iter().map(span_of).collect(), Vec::from_iter(databases)];
+    // A new table need not wait for the next refresh.
+    let is_complete = spans.iter().flatten().all(|span| known.of(span).is_some());
+    let max_age = if is_complete { SIZES_MAX_AGE } else { SIZES_MAX_AGE / 3 };
+    let read = Box::pin(known.refreshed(node.db().clone(), spans).map(Ok));
+    console.sizes.get(node.env(), max_age, read).await.value.unwrap_or_default()
+}
+
+fn row(info: &TableInfo, usage: &Usage, sizes: &Sizes) -> Value {
     let busiest = usage.nodes.iter().max_by(|a, b| a.1.rate.total_cmp(&b.1.rate));
     let busiest = busiest.filter(|_| usage.rate > 0.0);
     let is_sequence = info.table.sequence().is_some();
+    let bytes = sizes.of(&span_of(info));
+    // The statistics omit the first few rows of a table, and zero would be wrong.
+    let has_count = !is_sequence && (info.rows > 0 || bytes == Some(0));
     json!({
         "id": id_of(info),
         "database": info.database,
         "schema": info.table.schema,
         "name": info.table.name,
         "sequence": is_sequence,
-        "rows": info.rows,
-        "bytes": usage.bytes(info),
+        "rows": has_count.then_some(info.rows),
+        "bytes": bytes,
         "ranges": usage.ranges,
         "shared": usage.is_shared,
         "rate": usage.rate,
@@ -103,7 +118,7 @@ fn row(info: &TableInfo, usage: &Usage) -> Value {
     })
 }
 
-fn details(info: &TableInfo, usage: &Usage) -> Value {
+fn details(info: &TableInfo, usage: &Usage, sizes: &Sizes) -> Value {
     let table = &info.table;
     let columns = table.columns.iter().filter(|column| !column.hidden).map(|column| {
         json!({ "name": column.name, "type": column.ty.name(), "required": column.not_null })
@@ -125,7 +140,7 @@ fn details(info: &TableInfo, usage: &Usage) -> Value {
     let nodes = usage.nodes.iter().map(|(node, of)| {
         json!({ "id": node, "leases": of.leases, "replicas": of.replicas, "rate": of.rate })
     });
-    let mut data = row(info, usage);
+    let mut data = row(info, usage, sizes);
     data["columns"] = columns.collect();
     data["indexes"] = table.indexes.iter().filter(|it| !it.name.is_empty()).map(index).collect();
     data["nodes"] = nodes.collect();
@@ -133,7 +148,8 @@ fn details(info: &TableInfo, usage: &Usage) -> Value {
 }
 
 /// Returns all databases and the busiest tables, or the details of the table with the ID `only`.
-pub(super) async fn tables(console: &Console, only: Option<&str>) -> Value {
+/// Tables whose names contain `filter`, which is in lower case, are preferred.
+pub(super) async fn tables(console: &Console, only: Option<&str>, filter: &str) -> Value {
     let (db, env) = (console.monitor.node.db().clone(), console.monitor.node.env());
     let read = Box::pin(async move { list_tables(&db).await.map_err(|error| error.message) });
     let list = console.tables.get(env, NAMES_MAX_AGE, read);
@@ -151,35 +167,38 @@ pub(super) async fn tables(console: &Console, only: Option<&str>) -> Value {
         "loaded": list.value.is_some(),
     });
     let list = list.value.unwrap_or_default();
+    let sizes = &sizes(console, &list).await;
     let prefixes: Vec<&[u8]> = list.tables.iter().map(|info| info.prefix.as_slice()).collect();
     let mut all: Vec<(&TableInfo, Usage)> =
         list.tables.iter().zip(usage(&prefixes, &reports)).collect();
     if let Some(id) = only {
         let found = all.iter().find(|(info, _)| id_of(info) == id);
-        data["table"] = found.map_or(Value::Null, |(info, usage)| details(info, usage));
+        data["table"] = found.map_or(Value::Null, |(info, usage)| details(info, usage, sizes));
         return data;
     }
     // A sequence matters here only while it is busy.
     all.retain(|(info, usage)| info.table.sequence().is_none() || usage.rate > 0.0);
-    let mut sums = vec![(0_u64, 0_u64, 0.0_f64); list.databases.len()];
+    let mut sums = vec![(0_u64, 0.0_f64); list.databases.len()];
     for of_one in all.chunk_by(|a, b| a.0.database == b.0.database) {
         let name = &of_one[0].0.database;
-        let Some(at) = list.databases.iter().position(|other| other == name) else { continue };
+        let Some(at) = list.databases.iter().position(|(other, _)| other == name) else { continue };
         for (info, usage) in of_one {
             sums[at].0 += u64::from(info.table.sequence().is_none());
-            sums[at].1 += usage.bytes(info).unwrap_or(0);
-            sums[at].2 += usage.rate;
+            sums[at].1 += usage.rate;
         }
     }
-    let databases = list.databases.iter().zip(sums).map(|(name, (tables, bytes, rate))| {
-        json!({ "name": name, "tables": tables, "bytes": bytes, "rate": rate })
+    let databases = list.databases.iter().zip(sums).map(|((name, span), (tables, rate))| {
+        json!({ "name": name, "tables": tables, "bytes": sizes.of(span), "rate": rate })
     });
     data["databases"] = databases.collect();
-    all.sort_by(|(a, of_a), (b, of_b)| {
-        of_b.rate.total_cmp(&of_a.rate).then_with(|| of_b.bytes(b).cmp(&of_a.bytes(a)))
+    all.sort_by_cached_key(|(info, usage)| {
+        // Rates are not negative, so their bits have their order.
+        let matches = info.name().to_lowercase().contains(filter);
+        Reverse((matches, usage.rate.to_bits(), sizes.of(&span_of(info))))
     });
     data["total"] = all.len().into();
-    data["tables"] = all.iter().take(MAX_TABLES).map(|(info, usage)| row(info, usage)).collect();
+    data["tables"] =
+        all.iter().take(MAX_TABLES).map(|(info, usage)| row(info, usage, sizes)).collect();
     data
 }
 
@@ -206,8 +225,8 @@ mod tests {
         let second =
             TablesReport { spans: vec![span(b"b5", b"b9", 2, 4)], rates: vec![rate(b"b", 1.0)] };
         let all = usage(&[b"a", b"b", b"c"], &[(1, first), (2, second)]);
-        let totals: Vec<_> = all.iter().map(|it| (it.ranges, it.own_bytes, it.is_shared)).collect();
-        assert_eq!(totals, [(1, 0, true), (6, 500, true), (0, 0, false)]);
+        let totals: Vec<_> = all.iter().map(|it| (it.ranges, it.is_shared)).collect();
+        assert_eq!(totals, [(1, true), (6, true), (0, false)]);
         assert_eq!(all[1].nodes[&1], Share { leases: 2, replicas: 6, rate: 3.0 });
         assert_eq!(all[1].nodes[&2], Share { leases: 4, replicas: 6, rate: 1.0 });
     }

@@ -151,7 +151,7 @@ fn served_between(before: &[(RangeId, u64)], after: &[(RangeId, u64)]) -> u64 {
 
 impl History {
     pub(super) fn record(&mut self, mut sample: Sample, store: &StoreHandle) {
-        let mut counted = stats::requests(store);
+        let mut counted = stats::traffic(store);
         counted.sort_unstable();
         let earlier = self.samples.back().map_or(0, |last| last.requests);
         sample.requests = earlier + served_between(&self.counted, &counted);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kv::store::stats;
-use sql::session::overview::JobInfo;
+use sql::session::overview::{Job, JobHistory, Status};
 
 use super::exposition::Exposition;
 use super::{Monitor, Storage, unix_seconds, usage};
@@ -176,25 +176,24 @@ fn add_storage(out: &mut Exposition, (engine, disk): &Storage) {
 }
 
 #[rustfmt::skip]
-fn add_jobs(out: &mut Exposition, jobs: &[JobInfo]) {
+fn add_jobs(out: &mut Exposition, JobHistory { jobs, failed_backup }: &JobHistory) {
     let count = |status: &'static str| {
-        (status, jobs.iter().filter(|info| info.job.status().name() == status).count() as u64)
+        (status, jobs.iter().filter(|job| job.status().name() == status).count() as u64)
     };
     out.add("meridian_jobs", "The cluster's active jobs and retained finished ones.")
         .by("status", &["running", "paused", "reverting", "succeeded", "failed", "canceled"].map(count));
-    let latest = |test: &dyn Fn(&JobInfo) -> bool| {
-        let times = jobs.iter().filter(|info| test(info)).map(|info| info.job.modified);
-        times.max().map_or(0, |time| unix_seconds(time) as u64)
+    let latest = |test: &dyn Fn(&Job) -> bool| {
+        jobs.iter().filter(|job| test(job)).map(|job| job.modified).max().map_or(0.0, unix_seconds)
     };
-    let has_failed = |info: &JobInfo| info.job.status().name() == "failed";
-    let failed_backup = latest(&|info| has_failed(info) && info.kind == "BACKUP");
+    out.add("meridian_job_last_failure_timestamp_seconds", "When a job last failed, or 0.")
+        .value(&[], latest(&|job| job.status() == Status::Failed));
+    out.add("meridian_backup_last_failure_timestamp_seconds", "When a backup last failed, or 0.")
+        .value(&[], latest(&Job::is_failed_backup));
     out.add_all(&[
-        ("meridian_job_last_failure_timestamp_seconds", latest(&has_failed), "When a job last failed, or 0."),
-        ("meridian_backup_last_failure_timestamp_seconds", failed_backup, "When a backup last failed, or 0."),
+        ("meridian_backup_failing", failed_backup.is_some().into(), "1 while the last backup, or the last run of an active backup schedule, has failed."),
     ]);
-    let scopes = [("cluster", "CLUSTER"), ("database", "DATABASE"), ("table", "TABLE")].map(|(label, word)| {
-        (label, latest(&|info| info.job.completed_backup().is_some_and(|scope| scope.starts_with(word))))
-    });
-    out.add("meridian_backup_last_success_timestamp_seconds", "When a backup last succeeded, or 0.")
-        .by("scope", &scopes);
+    let mut successes = out.add("meridian_backup_last_success_timestamp_seconds", "When a backup last succeeded, or 0.");
+    for (scope, word) in [("cluster", "CLUSTER"), ("database", "DATABASE"), ("table", "TABLE")] {
+        successes.value(&[("scope", scope)], latest(&|job| job.completed_backup().is_some_and(|it| it.starts_with(word))));
+    }
 }

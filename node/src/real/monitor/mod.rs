@@ -19,9 +19,9 @@ use futures::future::BoxFuture;
 use kv::engine::{DiskSpace, Engine, EngineStats};
 use kv::placement::Locality;
 use kv::service::{HealthMonitor, HealthReport};
-use kv::store::stats::{self, RangeHealth};
+use kv::store::stats::{self, RangeHealth, RangeStats};
 use sql::session::SqlEngine;
-use sql::session::overview::{JobInfo, list_jobs};
+use sql::session::overview::JobHistory;
 use tokio::sync::{Semaphore, oneshot};
 
 use self::cached::{Cached, Reading};
@@ -34,6 +34,9 @@ use crate::node::Node;
 /// A dead node's charts end up to this long before it died.
 const COPY_PERIOD: Duration = Duration::from_secs(4);
 const COPY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A node that has just started has not heard from its peers yet, and knows no leaders.
+const STARTUP_SECONDS: u64 = 5;
 
 type Storage = (EngineStats, Option<DiskSpace>);
 
@@ -49,7 +52,7 @@ pub struct Monitor {
     history: Mutex<History>,
     peers: Mutex<PeerHistory>,
     storage: Cached<Storage>,
-    jobs: Cached<Vec<JobInfo>>,
+    jobs: Cached<JobHistory>,
     /// Scrapes need no login, so only one runs at a time.
     scrapes: Arc<Semaphore>,
 }
@@ -60,6 +63,8 @@ struct RangeCounts {
     unavailable: u64,
     under_replicated: u64,
     led: u64,
+    /// All ranges of the cluster, on the one node that knows them.
+    in_cluster: Option<u64>,
 }
 
 impl Monitor {
@@ -178,10 +183,11 @@ impl Monitor {
         self.health.report()
     }
 
-    /// Returns the cluster's jobs.
-    pub(super) async fn jobs(&self, max_age: Duration) -> Reading<Vec<JobInfo>> {
+    /// Returns the records of the cluster's jobs.
+    pub(super) async fn jobs(&self, max_age: Duration) -> Reading<JobHistory> {
         let db = self.node.db().clone();
-        let read = Box::pin(async move { list_jobs(&db).await.map_err(|error| error.message) });
+        let read =
+            Box::pin(async move { JobHistory::load(&db).await.map_err(|error| error.message) });
         self.jobs.get(self.node.env(), max_age, read).await
     }
 
@@ -202,9 +208,23 @@ impl Monitor {
         self.tls.as_ref().map(|tls| tls.expiries()).unwrap_or_default()
     }
 
+    /// Describes the local replicas. A starting node counts only the ranges that it leads, because
+    /// it would count the others a second time, and as unavailable.
+    fn ranges(&self) -> Vec<RangeStats> {
+        let mut all = stats::ranges(self.node.store());
+        if self.unix_now() < self.started + STARTUP_SECONDS {
+            for range in &mut all {
+                range.is_counted_here &= range.leader == Some(self.node.env().node_id);
+            }
+        }
+        all
+    }
+
     fn range_counts(&self) -> RangeCounts {
-        let mut counts = RangeCounts::default();
-        for range in stats::ranges(self.node.store()).iter().filter(|range| range.is_counted_here) {
+        let ranges = self.ranges();
+        let in_cluster = stats::cluster_ranges(self.node.store(), &ranges);
+        let mut counts = RangeCounts { in_cluster, ..RangeCounts::default() };
+        for range in ranges.iter().filter(|range| range.is_counted_here) {
             counts.all += 1;
             counts.unavailable += u64::from(range.health == RangeHealth::Unavailable);
             counts.under_replicated += u64::from(range.health == RangeHealth::UnderReplicated);

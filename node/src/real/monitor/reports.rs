@@ -100,7 +100,7 @@ async fn answer(monitor: &Monitor, name: &str, argument: &[u8]) -> Result<Bytes,
         METRICS => return metrics::scrape(monitor).await.map(Bytes::from),
         RANGES => return Ok(ranges(monitor).encode_to_vec().into()),
         TABLES => {
-            let ranges = stats::ranges(monitor.node.store());
+            let ranges = monitor.ranges();
             let heat: Vec<HeatColumn> =
                 monitor.history().heat.iter().rev().take(RATE_COLUMNS).cloned().collect();
             return Ok(table_usage::report(&ranges, &heat).encode_to_vec().into());
@@ -169,10 +169,12 @@ async fn summary(monitor: &Monitor) -> Value {
         "leases": totals.leases,
         "bytes": totals.bytes,
         "ranges": ranges.all,
+        "clusterRanges": ranges.in_cluster,
         "unavailable": ranges.unavailable,
         "underReplicated": ranges.under_replicated,
         "disk": disk.map(|disk| json!({ "free": disk.free, "total": disk.total })),
         "full": totals.is_full,
+        "damaged": stats::damaged_replicas(monitor.node.store()),
         "slow": totals.slow,
         "clockOffset": clock.largest_offset().as_secs_f64(),
         "maxOffset": clock.max_offset().as_secs_f64(),
@@ -186,7 +188,7 @@ async fn summary(monitor: &Monitor) -> Value {
 }
 
 fn ranges(monitor: &Monitor) -> RangesReport {
-    let all = stats::ranges(monitor.node.store());
+    let all = monitor.ranges();
     let history = monitor.history();
     let row = |range: &RangeStats| RangeRow {
         descriptor: (*range.descriptor).clone(),

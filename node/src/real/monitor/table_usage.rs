@@ -28,6 +28,7 @@ pub(in crate::real) struct SpanUsage {
     pub(in crate::real) leaseholder: Option<u64>,
     #[prost(uint64, tag = "555")]
     pub(in crate::real) ranges: u64,
+    /// Only the console of release 0.3.0 reads this.
     #[prost(uint64, tag = "556")]
     pub(in crate::real) bytes: u64,
     /// The number of replicas on each node.

@@ -3,6 +3,7 @@
 mod backup;
 mod chain;
 mod choice;
+mod failure;
 mod restore;
 mod undo;
 mod undo_rights;
@@ -26,6 +27,7 @@ use crate::repository::Repository;
 use crate::retries::Retries;
 use crate::state::{Access, JobState, Plan};
 use crate::{location, maintenance};
+pub use failure::record_failure;
 pub use restore::start_copy;
 pub use undo::{Undo, list as list_dropped};
 
@@ -240,6 +242,21 @@ fn database_of(cx: &StatementContext<'_>, names: &[Name]) -> SqlResult<String> {
     }
 }
 
+/// Returns the record of a new job of the current statement.
+async fn new_job(cx: &mut StatementContext<'_>, kind: &str, subject: &str) -> SqlResult<Job> {
+    Ok(Job {
+        id: cx.open.catalog.allocate(1).await?,
+        // A runner in any other database would block DROP DATABASE.
+        database: DatabaseId::FIRST.0,
+        task: Some(Task::Transfer(kind.to_owned())),
+        description: format!("{kind} {}", cut_bytes(subject, MAX_DESCRIPTION)),
+        role: cx.current_role.role,
+        user: cx.session.identity.name(cx.session.settings.present()).to_owned(),
+        created: cx.session.statement_time,
+        ..Job::default()
+    })
+}
+
 /// Creates a job and returns its ID. The commit waits for it unless it is detached.
 async fn create_job(
     cx: &mut StatementContext<'_>,
@@ -248,18 +265,8 @@ async fn create_job(
     access: Access,
     is_detached: bool,
 ) -> SqlResult<u32> {
-    let job = Job {
-        id: cx.open.catalog.allocate(1).await?,
-        // A runner in any other database would block DROP DATABASE.
-        database: DatabaseId::FIRST.0,
-        task: Some(Task::Transfer(kind.to_owned())),
-        description: format!("{kind} {}", cut_bytes(&subject, MAX_DESCRIPTION)),
-        role: cx.current_role.role,
-        user: cx.session.identity.name(cx.session.settings.present()).to_owned(),
-        created: cx.session.statement_time,
-        awaited_by: cx.session.resources.advisory.owner().filter(|_| !is_detached),
-        ..Job::default()
-    };
+    let awaited_by = cx.session.resources.advisory.owner().filter(|_| !is_detached);
+    let job = Job { awaited_by, ..new_job(cx, kind, &subject).await? };
     let engine = cx.session.engine;
     let state = JobState::new(engine, job, Plan { node: engine.env.node_id.0, ..plan }, access);
     state.put_plan(&mut cx.open.txn)?;

@@ -136,6 +136,10 @@ async fn check_statement(cx: &mut CatalogEditor<'_>, text: &str) -> SqlResult<()
             | Control::Prepare(_)
             | Control::Listen(_),
         ) => Err(SqlError::unsupported("scheduling a statement that needs a client session")),
+        // A failed run of a backup raises the operator's alert.
+        _ if sql_schema::jobs::is_backup_statement(text) => {
+            cx.current_role.check_superuser("schedule a backup")
+        }
         _ => Ok(()),
     }
 }

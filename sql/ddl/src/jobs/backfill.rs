@@ -35,6 +35,7 @@ use sql_exec::store;
 use sql_plan::Expr;
 use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
+use sql_schema::jobs::progress::Phase;
 use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
 use sql_schema::level::Level;
 use sql_schema::staging::change_log_of;
@@ -82,7 +83,7 @@ async fn next_rows(
         next: rows.last().map(|last| row::after(&last.key)),
         rows: job.progress.rows + rows.len() as u64,
         is_through,
-        as_of: job.progress.as_of,
+        ..job.progress.clone()
     };
     Ok((rows.into_iter().map(|row| (row.key, row.value)).collect(), progress))
 }
@@ -293,7 +294,11 @@ pub async fn validate_batch(
         && let Some(constraint) = constraint_of(job, &table)
         && ingestion::is_worthwhile(cx, &table).await?
     {
-        match validate_at_once(cx, job, &table, constraint).await {
+        let tallies = &cx.session.engine.monitor.tallies;
+        tallies.set_phase(job, Phase::Querying);
+        let validated = validate_at_once(cx, job, &table, constraint).await;
+        tallies.set_phase(job, Phase::Recorded);
+        match validated {
             // Batches need neither much memory nor temporary files.
             Err(error) if error.state.as_str().starts_with("53") => {}
             validated => return validated,

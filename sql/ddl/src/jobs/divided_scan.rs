@@ -25,6 +25,7 @@ use sql_rows::row;
 use sql_schema::codec;
 use sql_schema::division::{Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker};
 use sql_schema::jobs::Job;
+use sql_schema::jobs::progress::Phase;
 use sql_schema::staging::Staging;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -45,6 +46,7 @@ const MAX_SAMPLED_SPANS: usize = 128;
 /// Works on the parts of a build, on the coordinator or on a helper.
 struct Builder<'a, 'c> {
     cx: &'a mut CatalogEditor<'c>,
+    job: &'a Job,
     work: Work,
     at: Timestamp,
     /// See DIVIDED-SCAN-3.
@@ -55,7 +57,7 @@ struct Builder<'a, 'c> {
 }
 
 impl<'a, 'c> Builder<'a, 'c> {
-    async fn new(cx: &'a mut CatalogEditor<'c>, round: &Round) -> SqlResult<Self> {
+    async fn new(cx: &'a mut CatalogEditor<'c>, job: &'a Job, round: &Round) -> SqlResult<Self> {
         let arguments: IndexArguments = codec::decode(&round.arguments)?;
         let table = |bytes: &Bytes| -> SqlResult<Table> {
             change::as_relation(&codec::decode_table(bytes)?).cloned()
@@ -64,6 +66,7 @@ impl<'a, 'c> Builder<'a, 'c> {
         cx.session.engine.env.clock.reach(at).await;
         Ok(Builder {
             cx,
+            job,
             work: round.work(),
             at,
             load: arguments.load,
@@ -82,12 +85,14 @@ impl<'a, 'c> Builder<'a, 'c> {
         writer.make_repeatable(self.at, source.as_ref());
         let (mut txn, mut count) = (pages::snapshot(&engine.db, self.at), 0);
         let columns = KeyColumns::new(&table, &self.staged, self.table.primary_id());
+        let mut counter = engine.monitor.tallies.count(self.job, part.start());
         for span in &part.spans {
             let mut pages = Pages::new(span.range()).loading(columns.loader.clone());
             while let Some(page) = pages.next(&mut txn).await? {
                 let rows = page.len() as u64;
                 ingestion::add_page(&mut writer, &columns, page.into(), count)?;
                 count += rows;
+                counter.add(rows, 0);
                 writer.make_room(interrupt).await?;
                 engine.env.pace().await;
             }
@@ -96,7 +101,7 @@ impl<'a, 'c> Builder<'a, 'c> {
         let written =
             written.map_err(|first| rows::duplicated(&table, &first.index, &first.row))?;
         let (entries, checksum) = writer.secondary_totals();
-        Ok(Totals { rows: count, written: written.raw(), entries, checksum: checksum.0 })
+        Ok(Totals { rows: count, written: written.raw(), entries, checksum: checksum.0, bytes: 0 })
     }
 
     async fn check(&mut self, part: &Part) -> SqlResult<Totals> {
@@ -174,8 +179,8 @@ impl Worker for Builder<'_, '_> {
 
 /// Works on the parts of another node's index build. The context has the job's role and settings.
 #[txn::boxed]
-pub async fn help_build(cx: &mut CatalogEditor<'_>, helper: &Helper) -> SqlResult<()> {
-    helper.run(&mut Builder::new(cx, &helper.round).await?).await
+pub async fn help_build(cx: &mut CatalogEditor<'_>, job: &Job, helper: &Helper) -> SqlResult<()> {
+    helper.run(&mut Builder::new(cx, job, &helper.round).await?).await
 }
 
 /// The coordinator's state.
@@ -242,6 +247,7 @@ impl DividedScan {
             self.unread = unread;
             return Ok(None);
         }
+        cx.session.engine.monitor.tallies.set_phase(job, Phase::Verifying);
         let (written, mut found) = (self.totals.written, Totals::default());
         for mut unread in self.secondary.clone() {
             while !unread.is_empty() {
@@ -270,7 +276,7 @@ impl DividedScan {
         let arguments = codec::encode(&IndexArguments { at, ..self.arguments.clone() });
         let round =
             Round::new(work, arguments, cut.parts).of_job(job.place().id, job.id, job.runner);
-        let mut builder = Builder::new(cx, &round).await?;
+        let mut builder = Builder::new(cx, job, &round).await?;
         if !std::mem::replace(&mut self.is_prepared, true) {
             builder.prepare_ranges(&self.team, &round.parts).await?;
         }

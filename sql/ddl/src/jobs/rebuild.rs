@@ -33,6 +33,7 @@ use sql_exec::bulk::{self, BulkWriter, KeyColumns, KeyPage};
 use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, Row, pages, row};
+use sql_schema::jobs::progress::{Counter, Phase};
 use sql_schema::jobs::{Job, Status, Task};
 use sql_schema::level::Level;
 use sql_schema::staging::{Staging, change_log_of};
@@ -104,8 +105,9 @@ pub struct Rebuild {
     attempts: u32,
     /// A divided scan has met an error that only a scan on one node can report.
     stays_undivided: bool,
-    /// A table, and its rows that may still lack the values of the index's expressions.
-    unfilled: Option<(Table, Option<Pages>)>,
+    /// A table, its rows that may still lack the values of the index's expressions, and the count of
+    /// the others.
+    unfilled: Option<(Table, Option<Pages>, Counter)>,
 }
 
 impl Rebuild {
@@ -162,14 +164,22 @@ impl Rebuild {
             return Ok(true);
         }
         // Another schema change may have copied the rows.
-        self.unfilled.take_if(|(known, _)| known.version != table.version);
+        self.unfilled.take_if(|(known, ..)| known.version != table.version);
         let (engine, span) =
             (cx.session.engine, row::index_span(table.place(), table.primary_id()));
-        let (_, unfilled) = self.unfilled.get_or_insert((table.clone(), Some(Pages::new(span))));
+        let tallies = &engine.monitor.tallies;
+        let start = || (table.clone(), Some(Pages::new(span)), tallies.count(job, None));
+        let (_, unfilled, counter) = self.unfilled.get_or_insert_with(start);
+        tallies.set_phase(job, Phase::Computing);
         // Rows that are written after this timestamp have their values (BACKFILL-6).
         engine.env.clock.reach(cx.open.txn.read_ts()).await;
         for _ in 0..STEP_PAGES {
-            let Some(mut rest) = unfilled.clone() else { return Ok(true) };
+            let Some(mut rest) = unfilled.clone() else {
+                // The scan counts the same rows from zero.
+                *counter = tallies.count(job, None);
+                tallies.set_phase(job, Phase::Recorded);
+                return Ok(true);
+            };
             let mut source = pages::snapshot(&engine.db, engine.env.clock.now());
             let Some(page) = rest.next_group(&mut source, &Loader::new(table, None)).await? else {
                 *unfilled = None;
@@ -178,6 +188,7 @@ impl Rebuild {
             let rows = page.to_vec().into_iter().map(|row| (row.key, row.value)).collect();
             index_values::fill(cx, (table, &columns), source, rows).await?;
             *unfilled = Some(rest);
+            counter.add(page.len() as u64, 0);
             engine.env.pace().await;
             cx.session.interrupt.give_way().await?;
         }
@@ -252,14 +263,17 @@ impl Build {
     }
 
     async fn step(&mut self, cx: &mut DataEditor<'_>, job: &mut Job) -> SqlResult<()> {
+        let tallies = &cx.session.engine.monitor.tallies;
         let done = if self.divided.is_some() {
             Box::pin(self.scan_divided(cx, job)).await
         } else if self.scan.is_some() {
-            self.scan(cx).await
+            self.scan(cx, job).await
         } else if self.rounds_left > 0 {
+            tallies.set_phase(job, Phase::CatchingUp);
             let now = cx.session.engine.env.clock.now();
             self.catch_up(cx, now).await
         } else {
+            tallies.set_phase(job, Phase::Locking);
             self.publish(cx, job).await
         };
         self.is_intact &= !done.as_ref().is_err_and(|why| why.state == SqlState::SNAPSHOT_TOO_OLD);
@@ -279,7 +293,7 @@ impl Build {
         Ok(())
     }
 
-    async fn scan(&mut self, cx: &mut DataEditor<'_>) -> SqlResult<()> {
+    async fn scan(&mut self, cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
         let Some((pages, writer)) = &mut self.scan else { return Ok(()) };
         let (table, interrupt) = (&self.table, cx.session.interrupt);
         let is_plain = self.recipe.computed.is_empty()
@@ -294,14 +308,18 @@ impl Build {
         let early = (is_plain && columns.are_compact()).then(|| columns.clone());
         let mut ahead =
             read_ahead(cx.session.engine, pages.clone().loading(loader), txn.read_ts(), early);
+        let tallies = &cx.session.engine.monitor.tallies;
+        let mut counter = tallies.count(job, None);
         while let Some((page, position)) = ahead.next().await {
             let page = page?;
             *pages = position;
             self.is_intact = false;
             let Some(page) = page else {
+                tallies.set_phase(job, Phase::Ingesting);
                 let written = writer.finish(&mut txn, interrupt).await?;
                 self.written =
                     written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
+                tallies.set_phase(job, Phase::Verifying);
                 writer.verify(&cx.session.engine.env, self.written, interrupt).await?;
                 (self.scan, self.is_intact) = (None, true);
                 return Ok(());
@@ -319,6 +337,7 @@ impl Build {
                 (self.rows..).zip(&rows).try_for_each(|(number, row)| writer.add(row, number))?;
             }
             self.rows += count;
+            counter.add(count, 0);
             writer.make_room(interrupt).await?;
             self.is_intact = true;
             interrupt.give_way().await?;

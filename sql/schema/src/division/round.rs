@@ -38,6 +38,13 @@ pub struct Part {
     pub weight: u64,
 }
 
+impl Part {
+    /// Returns the first key, which identifies the part within its round.
+    pub fn start(&self) -> Option<&Bytes> {
+        self.spans.first().map(|span| &span.start)
+    }
+}
+
 /// What a node does with a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum Work {
@@ -124,6 +131,9 @@ pub struct Totals {
     /// Their `txn::ingest::Checksum`.
     #[prost(fixed64, tag = "473")]
     pub checksum: u64,
+    /// The size of the rows that a restore has read.
+    #[prost(uint64, tag = "474")]
+    pub bytes: u64,
 }
 
 impl Totals {
@@ -133,6 +143,7 @@ impl Totals {
         checksum.merge(txn::ingest::Checksum(other.checksum));
         self.rows += other.rows;
         self.entries += other.entries;
+        self.bytes += other.bytes;
         (self.written, self.checksum) = (self.written.max(other.written), checksum.0);
     }
 }

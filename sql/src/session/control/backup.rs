@@ -1,6 +1,6 @@
 //! BACKUP, RESTORE, the statements that manage backups, and CREATE DATABASE with a template.
 
-use sql_backup::statement::{Execution, Undo, columns, list_dropped, start_copy};
+use sql_backup::statement::{Execution, Undo, columns, list_dropped, record_failure, start_copy};
 use sql_exec::sink::ResultSink;
 use sql_parse::{AsOf, BackupAction, BackupCommand, CreateDatabase};
 use sql_plan::OutputColumn;
@@ -52,15 +52,17 @@ async fn run_in_location(
         Some(fence) => Box::pin(fence.has_succeeded_before(&session.engine)).await?,
         None => false,
     };
-    let mut execution = Box::pin(Execution::start(
-        &mut session.statement_context()?,
-        command,
-        as_of,
-        has_succeeded,
-    ))
-    .await?;
+    let is_scheduled = session.fence.is_some();
+    let mut execution = {
+        let mut cx = session.statement_context()?;
+        let started = Box::pin(Execution::start(&mut cx, command, as_of, has_succeeded)).await;
+        // The run of a schedule is a job already, and fails only after its last attempt.
+        if let (Err(error), false) = (&started, is_scheduled) {
+            record_failure(&mut cx, command, error).await;
+        }
+        started?
+    };
     if execution.has_job() {
-        let is_scheduled = session.fence.is_some();
         Box::pin(session.commit(sink)).await?;
         if is_scheduled {
             return Ok(None);

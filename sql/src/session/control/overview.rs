@@ -2,11 +2,14 @@
 //! session, so their callers must check what a role may see.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_rows::row;
-use sql_schema::jobs::{self, Job};
+use sql_schema::jobs;
+pub use sql_schema::jobs::{Job, Status};
 use sql_schema::store::descriptors_of;
 use sql_schema::{databases, schedules, statistics};
 pub use sql_statement::context::monitoring::{check_may_signal, signal_request};
@@ -14,7 +17,7 @@ use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use txn::db::{Db, TxnOptions};
 
-use super::jobs::{doing, job_type};
+pub use super::jobs::{JobInfo, list_jobs};
 use super::ranges::within;
 
 /// The most schedules that are described. Each needs further reads.
@@ -22,33 +25,45 @@ const MAX_SCHEDULES: usize = 200;
 /// The most tables whose statistics one request reads.
 const SUMMARIES_PER_READ: usize = 1_000;
 
-/// A job's record with its display names.
-pub struct JobInfo {
-    /// The record.
-    pub job: Job,
-    /// The `job_type` of SHOW JOBS.
-    pub kind: String,
-    /// The `running_status` of SHOW JOBS.
-    pub phase: Option<&'static str>,
+/// The records of all jobs, and their verdict on backups.
+pub struct JobHistory {
+    /// Active jobs, then finished ones, each newest first.
+    pub jobs: Vec<Job>,
+    /// The latest failure of a backup that no later one has made up for.
+    pub failed_backup: Option<Job>,
 }
 
-impl JobInfo {
-    /// Returns whether this is a successful backup that includes all of `database`.
-    pub fn backs_up(&self, database: &str) -> bool {
-        let Some(scope) = self.job.completed_backup() else { return false };
-        let item = format!(", {}, ", quoted_identifier(database));
-        scope == "CLUSTER"
-            || scope
-                .strip_prefix("DATABASE ")
-                .is_some_and(|list| format!(", {list}, ").contains(&item))
+impl JobHistory {
+    /// Reads the records. It asks no other node for its progress.
+    #[txn::boxed]
+    pub async fn load(db: &Db) -> SqlResult<JobHistory> {
+        let schedules = schedules::all(&mut db.begin(TxnOptions::default())).await?;
+        let jobs = jobs::all(db).await?;
+        let unfinished =
+            BTreeSet::from_iter(jobs.iter().filter(|it| !it.has_ended()).map(|it| it.id));
+        let active = schedules.iter().filter(|schedule| schedule.next_run.is_some());
+        let last_runs =
+            active.filter_map(|it| it.runs.iter().rfind(|id| !unfinished.contains(*id)));
+        let last_runs = BTreeSet::from_iter(last_runs);
+        let successes = jobs.iter().filter(|job| job.completed_backup().is_some());
+        let last_success = successes.map(|job| job.modified).max();
+        // Only its own next run makes up for the failure of an active schedule. Another backup may
+        // have other targets or another location.
+        let stands = |job: &&Job| Some(job.modified) > last_success || last_runs.contains(&job.id);
+        let failed = jobs.iter().filter(|job| job.is_failed_backup()).filter(stands);
+        Ok(JobHistory { failed_backup: failed.max_by_key(|job| job.modified).cloned(), jobs })
     }
-}
 
-/// Returns active jobs, then finished ones, each newest first.
-#[txn::boxed]
-pub async fn list_jobs(db: &Db) -> SqlResult<Vec<JobInfo>> {
-    let info = |job: Job| JobInfo { kind: job_type(&job).to_owned(), phase: doing(&job), job };
-    Ok(jobs::all(db).await?.into_iter().map(info).collect())
+    /// Returns the last successful backup that includes all of `database`.
+    pub fn last_backup_of(&self, database: &str) -> Option<&Job> {
+        let item = format!(", {}, ", quoted_identifier(database));
+        let covers = |scope: &str| {
+            let list = scope.strip_prefix("DATABASE ");
+            scope == "CLUSTER" || list.is_some_and(|list| format!(", {list}, ").contains(&item))
+        };
+        let all = self.jobs.iter().filter(|job| job.completed_backup().is_some_and(covers));
+        all.max_by_key(|job| job.modified)
+    }
 }
 
 /// A schedule without its statement's secrets.
@@ -65,6 +80,8 @@ pub struct ScheduleInfo {
     pub next_run: Option<i64>,
     /// The status of its latest run.
     pub last_status: Option<&'static str>,
+    /// The message of the error that failed that run.
+    pub last_error: Option<String>,
 }
 
 /// Returns the schedules of all databases.
@@ -74,9 +91,18 @@ pub async fn list_schedules(db: &Db) -> SqlResult<Vec<ScheduleInfo>> {
     for mut schedule in schedules::all(&mut txn).await?.into_iter().take(MAX_SCHEDULES) {
         if schedules::resolve(&mut txn, &mut schedule).await? {
             let last = schedules::last_run(&mut txn, &schedule).await?;
-            let last_status = last.map(|job| job.status().name());
+            let last_status = last.as_ref().map(|job| job.status().name());
+            let last_error = last.and_then(|job| job.error()).map(|error| error.message);
             let schedules::Schedule { name, owner, cron, description, next_run, .. } = schedule;
-            all.push(ScheduleInfo { name, owner, cron, description, next_run, last_status });
+            all.push(ScheduleInfo {
+                name,
+                owner,
+                cron,
+                description,
+                next_run,
+                last_status,
+                last_error,
+            });
         }
     }
     Ok(all)
@@ -118,7 +144,7 @@ impl KeyNames {
     /// Names the table that holds a key.
     pub fn table(&self, key: &[u8]) -> String {
         match self.find(key) {
-            Some((_, entry)) => qualified(entry),
+            Some((_, (database, table))) => qualified(database, table),
             None if key.first() < Some(&row::DATA_PREFIX) => "(system)".to_owned(),
             None => "(other)".to_owned(),
         }
@@ -129,15 +155,15 @@ impl KeyNames {
         self.find(key).and_then(|(_, (_, table))| within(table, key))
     }
 
-    /// Names up to `limit` tables with keys in a half-open span.
-    pub fn tables_in(&self, start: &[u8], end: &[u8], limit: usize) -> Vec<String> {
+    /// Names the tables with keys in a half-open span.
+    pub fn tables_in(&self, start: &[u8], end: &[u8]) -> Vec<String> {
         let first = self.find(start).map_or_else(|| start.to_vec(), |(prefix, _)| prefix.clone());
         let inside = self.0.range(first..).take_while(|(prefix, _)| prefix.as_slice() < end);
-        inside.take(limit).map(|(_, entry)| qualified(entry)).collect()
+        inside.map(|(_, (database, table))| qualified(database, table)).collect()
     }
 }
 
-/// A permanent table or sequence, with the estimates of its statistics.
+/// A permanent table or sequence, with the estimate of its statistics.
 pub struct TableInfo {
     /// The prefix of its keys.
     pub prefix: Vec<u8>,
@@ -145,17 +171,15 @@ pub struct TableInfo {
     pub database: String,
     /// The descriptor.
     pub table: Arc<TableDescriptor>,
-    /// The number of rows, if the table was analyzed.
-    pub rows: Option<u64>,
-    /// The size of those rows.
-    pub bytes: Option<u64>,
+    /// The number of rows, as in `pg_stat_user_tables.n_live_tup`.
+    pub rows: u64,
 }
 
 /// The cluster's databases and tables.
 #[derive(Default)]
 pub struct TableList {
-    /// The names of all databases, including those without tables.
-    pub databases: Vec<String>,
+    /// The names and key spans of all databases, including those without tables.
+    pub databases: Vec<(String, Range<Bytes>)>,
     /// The tables, in key order.
     pub tables: Vec<TableInfo>,
 }
@@ -166,22 +190,28 @@ pub async fn list_tables(db: &Db) -> SqlResult<TableList> {
     let mut all = KeyNames::load(db).await?.0;
     all.retain(|_, (_, table)| !table.is_temporary());
     let mut txn = db.begin(TxnOptions::default());
-    let databases = databases::all(&mut txn).await?.into_iter().map(|it| it.name).collect();
+    let databases = databases::all(&mut txn).await?.into_iter();
+    let databases =
+        databases.map(|it| (it.name, row::prefix_span(&row::database_prefix(it.id)))).collect();
     let places: Vec<_> = all.values().map(|(_, table)| table.place()).collect();
     let mut summaries = Vec::with_capacity(places.len());
     for part in places.chunks(SUMMARIES_PER_READ) {
         summaries.extend(statistics::summaries(&mut txn, part).await?);
     }
     let tables = all.into_iter().zip(summaries).map(|((prefix, (database, table)), summary)| {
-        let row_bytes = summary.analyzed_rows.and_then(|rows| summary.bytes.checked_div(rows));
-        let bytes = row_bytes.map(|bytes| bytes.saturating_mul(summary.rows()));
-        let rows = summary.analyzed_rows.map(|_| summary.rows());
-        TableInfo { prefix, database, table, rows, bytes }
+        TableInfo { prefix, database, table, rows: summary.rows() }
     });
     Ok(TableList { databases, tables: tables.collect() })
 }
 
-fn qualified((database, table): &(String, Arc<TableDescriptor>)) -> String {
+impl TableInfo {
+    /// Returns the name by which the console shows the table.
+    pub fn name(&self) -> String {
+        qualified(&self.database, &self.table)
+    }
+}
+
+fn qualified(database: &str, table: &TableDescriptor) -> String {
     match table.schema.as_str() {
         "public" => format!("{database}.{}", table.name),
         schema => format!("{database}.{schema}.{}", table.name),

@@ -63,12 +63,13 @@ async fn help(engine: &Arc<SqlEngine>, invitation: &[u8]) -> SqlResult<()> {
 /// Works on an index in a session like the runner's, because its expressions may call functions.
 async fn build(engine: &Arc<SqlEngine>, job: Job, helper: &Helper) -> SqlResult<()> {
     let id = job.runner.unwrap_or_default();
-    let Some(Runner { mut session, .. }) = Runner::new(engine, job, id).await? else {
+    let Some(Runner { mut session, .. }) = Runner::new(engine, job.clone(), id).await? else {
         return Ok(());
     };
     session.find_schema_of_user().await?;
     session.running.started = engine.now();
-    let result = sql_ddl::help_build(&mut session.statement_context()?.editor(), helper).await;
+    let result =
+        sql_ddl::help_build(&mut session.statement_context()?.editor(), &job, helper).await;
     session.roll_back(&mut Collected::default())?;
     result
 }

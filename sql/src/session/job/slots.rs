@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::descriptor::roles::Roles;
+use sql_schema::jobs::is_backup_statement;
 
 /// The runs of superusers' backups, and as many of their other statements. No other run can take
 /// these slots.
@@ -22,14 +23,11 @@ pub(super) enum Share {
 }
 
 impl Share {
-    /// Classifies a run by its owner and its statement, whose text begins with its first word. A TTL
-    /// run is never reserved, because other roles' rows and triggers decide how long it takes.
+    /// Classifies a run by its owner and its statement. A TTL run is never reserved, because other
+    /// roles' rows and triggers decide how long it takes.
     pub(super) fn of(roles: &Roles, owner: u32, is_ttl: bool, statement: &str) -> Share {
-        let first_word = statement.split(|c: char| !c.is_ascii_alphabetic()).next();
         match !is_ttl && roles.authority(owner).is_superuser {
-            true if first_word.is_some_and(|word| word.eq_ignore_ascii_case("backup")) => {
-                Share::Backup
-            }
+            true if is_backup_statement(statement) => Share::Backup,
             true => Share::Reserved,
             false => Share::Role(owner),
         }
