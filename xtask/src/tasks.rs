@@ -173,8 +173,9 @@ const LONG_TESTS: &[Task] = &[
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
     task("parallel-reads", "The manual's recipes for Spark, DuckDB and ConnectorX (needs Java 17 and pgjdbc)", &[BUILD]),
-    task("prometheus", "Scrape three nodes, kill two and check the alerts (needs prometheus)", &[
+    task("prometheus", "Cause the fault of every alert while Prometheus scrapes (needs prometheus and cc)", &[
         "cargo test --locked -p meridian --test processes prometheus_scrapes -- --ignored",
+        "cargo test --locked -p meridian --test processes alerts:: -- --ignored --test-threads 2",
     ]),
     task("console", "The web console in a headless browser (needs Node.js 26 and chromium)", &[
         "cargo build --profile test --locked -p meridian",

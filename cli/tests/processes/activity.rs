@@ -6,6 +6,7 @@ use std::process::Command;
 use tokio_postgres::error::SqlState;
 
 use crate::harness::{Cluster, Node, connect, eventually, free, text, wait_until};
+use crate::http::send;
 
 #[test]
 fn sessions_are_visible_and_reachable_from_every_node() {
@@ -61,6 +62,60 @@ fn sessions_are_visible_and_reachable_from_every_node() {
     });
     let warning = format!("does not cover node {}", holder_pid >> 20);
     assert!(text(&partial.stderr).contains(&warning), "{partial:?}");
+}
+
+#[test]
+fn a_wait_is_listed_without_gaps_and_is_no_traffic() {
+    let (cluster, runtime) = (Cluster::temporary(), tokio::runtime::Runtime::new().unwrap());
+    cluster
+        .node(0)
+        .sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1), (2)");
+    let session = |index: usize| {
+        let client =
+            eventually("a connection", || runtime.block_on(connect(&cluster.node(index).sql)));
+        let row = runtime.block_on(client.query_one("SELECT pg_backend_pid()", &[])).unwrap();
+        (client, row.get::<_, i32>(0))
+    };
+    let holders = [1, 2].map(|id| {
+        let (client, pid) = session(id);
+        let hold = format!("BEGIN; UPDATE t SET n = 0 WHERE id = {id}");
+        runtime.block_on(client.batch_execute(&hold)).unwrap();
+        (client, pid)
+    });
+    let (observer, _) = session(0);
+    let is_blocked = |waiter: i32, holder: i32| {
+        let query = "SELECT $2 = ANY (pg_blocking_pids($1))";
+        runtime.block_on(observer.query_one(query, &[&waiter, &holder])).unwrap().get::<_, bool>(0)
+    };
+
+    // The leaseholder cannot tell that this wait has ended.
+    let (impatient, pid) = session(1);
+    runtime.block_on(impatient.batch_execute("SET lock_timeout = '400ms'")).unwrap();
+    runtime.block_on(impatient.batch_execute("DELETE FROM t WHERE id = 1")).unwrap_err();
+    assert!(!is_blocked(pid, holders[0].1));
+
+    let waits = [(0, 1), (1, 2), (2, 1)].map(|(node, id)| {
+        let (client, pid) = session(node);
+        let update = format!("UPDATE t SET n = 1 WHERE id = {id}");
+        runtime.spawn(async move { client.batch_execute(&update).await });
+        wait_until("the wait begins", || is_blocked(pid, holders[id - 1].1));
+        (pid, holders[id - 1].1)
+    });
+    let mut reads = 0;
+    // A range's rate covers the last ten seconds.
+    let begun = std::time::Instant::now();
+    wait_until("the table has no requests", || {
+        for (waiter, holder) in waits.repeat(10) {
+            reads += 1;
+            assert!(is_blocked(waiter, holder), "read {reads} shows no blocker of {waiter}");
+        }
+        let header = ["X-Meridian-Console: 1", "Host: localhost"];
+        let page = send(cluster.http_address(0), None, "GET /api/ranges", &header, "").unwrap();
+        let page = page.json();
+        let mut ranges = page["ranges"].as_array().unwrap().iter();
+        let own = ranges.find(|range| range["tables"][0] == "defaultdb.t");
+        begun.elapsed().as_secs() >= 10 && own.is_some_and(|range| range["rate"] == 0.0)
+    });
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests of full disks and corrupted files.
 
-mod damage;
+pub(crate) mod damage;
 mod every_block;
 mod remedies;
 

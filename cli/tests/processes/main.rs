@@ -8,6 +8,7 @@
 )]
 
 mod activity;
+mod alerts;
 mod audit;
 mod authentication;
 mod backup;

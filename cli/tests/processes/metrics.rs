@@ -5,14 +5,14 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::harness::{Cluster, Node, eventually, free};
+use crate::alerts::ALERTS;
+use crate::alerts::prometheus::Prometheus;
+use crate::harness::{Cluster, eventually};
 use crate::http::{Reply, send};
 use crate::secure::{SecureCluster, path, succeeds};
 
-const ALERTS: &str = include_str!("../../packaging/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../packaging/monitoring/grafana.json");
 
 fn scrape_as(cluster: &SecureCluster, user: &str, password: &str) -> Option<Reply> {
@@ -39,15 +39,9 @@ fn series(scrape: &str) -> BTreeMap<String, f64> {
     pairs.map(|(name, value)| (name.to_owned(), value.parse().unwrap())).collect()
 }
 
-fn words<'t>(text: &'t str, prefix: &str) -> BTreeSet<&'t str> {
+pub(crate) fn words<'t>(text: &'t str, prefix: &str) -> BTreeSet<&'t str> {
     let all = text.split(|c: char| !c.is_alphanumeric() && c != '_');
     all.filter(|word| word.starts_with(prefix) && word.len() > prefix.len()).collect()
-}
-
-#[test]
-fn the_manual_covers_every_alert() {
-    let page = include_str!("../../../docs/operate/troubleshooting.md");
-    assert_eq!(words(page, "Meridian"), words(ALERTS, "Meridian"));
 }
 
 #[test]
@@ -113,6 +107,16 @@ fn a_fixed_set_of_series_counts_the_work_and_feeds_all_rules_and_panels() {
     }
     let backup = after["meridian_backup_last_success_timestamp_seconds{scope=\"cluster\"}"];
     assert!((0.0..3_600.0).contains(&(backup - after["process_start_time_seconds"])));
+    assert_eq!(after["meridian_backup_failing"], 0.0);
+
+    let file = directory.path().join("file");
+    fs::write(&file, "").unwrap();
+    let backup_into_file = format!("BACKUP INTO '{}'", path(&file));
+    cluster.sql(0, &format!("CREATE SCHEDULE s FOR {backup_into_file} RECURRING '* * * * * *'"));
+    let failing = eventually("the failed backup is reported", || {
+        Some(series(&complete_scrape(&cluster))).filter(|it| it["meridian_backup_failing"] == 1.0)
+    });
+    assert!(failing["meridian_backup_last_failure_timestamp_seconds"] > backup);
 }
 
 #[test]
@@ -137,47 +141,38 @@ fn each_range_is_counted_once_while_nodes_fail() {
 }
 
 #[test]
+fn a_restarting_node_counts_no_range_a_second_time() {
+    let mut cluster = Cluster::temporary();
+    let counts = |cluster: &Cluster, index| {
+        let reply = send(cluster.http_address(index), None, "GET /metrics", &[], "")?;
+        let all = (reply.status == 200).then(|| series(&reply.body))?;
+        Some(
+            ["ranges", "ranges_unavailable", "raft_leaders"]
+                .map(|it| all[&format!("meridian_{it}")]),
+        )
+    };
+    cluster.node(0).sql("SELECT 1");
+    // The node hears from no peer, as in the first moment of every restart.
+    (0..3).for_each(|index| cluster.kill(index));
+    cluster.restart(0);
+    assert_eq!(eventually("a scrape", || counts(&cluster, 0)), [0.0; 3]);
+    eventually("the outage counts", || counts(&cluster, 0).filter(|[_, lost, _]| *lost > 0.0));
+}
+
+#[test]
 #[ignore = "needs prometheus and promtool: cargo xtask prometheus"]
 fn prometheus_scrapes_three_nodes_and_fires_alerts() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = SecureCluster::start(directory.path(), 3);
     cluster.sql(0, &format!("BACKUP INTO '{}'", path(&directory.path().join("backup"))));
-    let file = |name: &str, contents: &str| {
-        let file = directory.path().join(name);
-        fs::write(&file, contents).unwrap();
-        file
-    };
-    let targets = [0, 1, 2].map(|index| cluster.http_address(index).to_owned());
-    let config = json!({
-        "global": { "scrape_interval": "2s", "evaluation_interval": "1s" },
-        "rule_files": [file("alerts.yml", ALERTS)],
-        "scrape_configs": [{
-            "job_name": "meridian",
-            "scheme": "https",
-            "basic_auth": { "username": "root", "password": cluster.password() },
-            "tls_config": { "ca_file": cluster.ca() },
-            "static_configs": [{ "targets": targets }],
-        }],
-    });
-    let config = file("prometheus.yml", &config.to_string());
-    let scrape = File::open(file("metrics", &complete_scrape(&cluster))).unwrap();
+    let prometheus = Prometheus::watch_secure(directory.path(), &cluster, 3);
+    let (config, scrape) = (&prometheus.config, directory.path().join("metrics"));
+    fs::write(&scrape, complete_scrape(&cluster)).unwrap();
+    let scrape = File::open(scrape).unwrap();
     succeeds(Command::new("promtool").args(["check", "metrics"]).stdin(scrape).output().unwrap());
-    succeeds(Command::new("promtool").args(["check", "config", path(&config)]).output().unwrap());
+    succeeds(Command::new("promtool").args(["check", "config", path(config)]).output().unwrap());
 
-    let ([address], data) = (free(), directory.path().join("prometheus"));
-    let mut command = Command::new("prometheus");
-    command.args(["--config.file", path(&config), "--storage.tsdb.path", path(&data)]);
-    command.args(["--web.listen-address", &address]);
-    let _prometheus = Node::spawn(command, &address, &data);
-    let await_result = |query: &str| {
-        let request =
-            format!("GET /api/v1/query?query={}", utf8_percent_encode(query, NON_ALPHANUMERIC));
-        eventually(query, || {
-            let reply =
-                send(&address, None, &request, &[], "").filter(|reply| reply.status == 200)?;
-            reply.json()["data"]["result"].get(0).map(drop)
-        });
-    };
+    let await_result = |query: &str| prometheus.await_result(query);
     await_result("sum(up) == 3 and min(meridian_replicas) == sum(meridian_ranges)");
     // The machine's own disk may be nearly full or slow.
     await_result("absent(ALERTS{alertname!~'MeridianDisk.*'})");
@@ -190,7 +185,8 @@ fn prometheus_scrapes_three_nodes_and_fires_alerts() {
 
     let firing = |labels: &str| format!("ALERTS{{alertstate='firing',{labels}}}");
     cluster.kill(2);
-    await_result(&firing(&format!("alertname='MeridianNodeDown',instance='{}'", targets[2])));
+    let killed = cluster.http_address(2);
+    await_result(&firing(&format!("alertname='MeridianNodeDown',instance='{killed}'")));
     await_result(&firing("alertname='MeridianNodeUnreachable'"));
     await_result("ALERTS{alertname='MeridianRangesUnderReplicated'}");
     await_result("count(ALERTS{alertstate='firing'}) == 2");

@@ -20,7 +20,7 @@ const PAD: &str = "md5(id::text) || md5((-id)::text) || md5((id * 7)::text) || m
 const TWO_BITS: u8 = 0x21;
 
 /// Creates `accounts` in eight ranges and `other`.
-pub(super) fn load(node: &Node) {
+pub(crate) fn load(node: &Node) {
     node.sql(
         "CREATE TABLE accounts (id int PRIMARY KEY, n int, pad text);
          CREATE TABLE other (id int PRIMARY KEY, pad text)",
@@ -33,7 +33,7 @@ pub(super) fn load(node: &Node) {
 }
 
 /// Damages the manifests. The check replaces them by a flush, which puts all rows in a table file.
-pub(super) fn flush(stores: &[PathBuf], rpc: &str) {
+pub(crate) fn flush(stores: &[PathBuf], rpc: &str) {
     wait_until("a clean check", || check(rpc).status.success());
     for store in stores {
         flip(&store.join("data/keyspaces/1/current"), 10, 1).unwrap();
@@ -60,12 +60,12 @@ fn flip(path: &Path, at: u64, mask: u8) -> Option<()> {
 }
 
 /// Destroys a block of the accounts, this many tenths into their file.
-pub(super) fn lose_block(store: &Path, tenths: u64) {
+pub(crate) fn lose_block(store: &Path, tenths: u64) {
     let (len, path) = tables(store).remove(0);
     flip(&path, len * tenths / 10, TWO_BITS).unwrap();
 }
 
-pub(super) fn check(rpc: &str) -> Output {
+pub(crate) fn check(rpc: &str) -> Output {
     run(&["node", "check", "--insecure", "--rpc-addr", rpc])
 }
 
