@@ -16,7 +16,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{Either, OptionFuture, pending, select};
 use raft::eraftpb::Entry;
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::Mutex;
+use tokio::sync::mpsc::Receiver;
 
 use crate::api::{RangeEvent, RangeObserver};
 use crate::engine::{Engine, EngineBatch, EngineError, EngineOp};
@@ -101,13 +102,6 @@ struct ApplierLock {
     unfinished: AtomicUsize,
 }
 
-/// The apply loop's inputs.
-struct Queues {
-    tasks: mpsc::Receiver<Work>,
-    /// Parts of snapshots.
-    stages: mpsc::Receiver<Stage>,
-}
-
 /// The loop's next action.
 enum Next {
     Work(Work),
@@ -142,10 +136,10 @@ struct Done {
 
 impl ApplierLock {
     /// Runs the apply loop until the store fails or the consensus loop ends.
-    async fn run(self: Arc<Self>, mut queues: Queues) {
+    async fn run(self: Arc<Self>, mut tasks: Receiver<Work>, mut stages: Receiver<Stage>) {
         let (mut was_work, mut portion_at) = (false, Duration::ZERO);
         loop {
-            let next = self.next(&mut queues, was_work, portion_at).await;
+            let next = self.next((&mut tasks, &mut stages), was_work, portion_at).await;
             let mut applier = self.applier.lock().await;
             // A failure is recorded before the lock is free, so no turn uses a half-applied state.
             let stop = StopOnPanic { shared: applier.shared.clone(), what: "apply" };
@@ -157,7 +151,7 @@ impl ApplierLock {
                 backlog.await;
             }
             let done = match next {
-                Next::Work(first) => applier.take(first, &mut queues.tasks).await,
+                Next::Work(first) => applier.take(first, &mut tasks).await,
                 Next::Stage(stage) => applier.stage(stage).map(|()| 0),
                 Next::Portion => applier.chunk().map(|()| 0),
                 Next::Over => return,
@@ -174,8 +168,12 @@ impl ApplierLock {
     }
 
     /// Picks the next action. Entries and snapshot work alternate, so that neither starves.
-    async fn next(&self, queues: &mut Queues, was_work: bool, portion_at: Duration) -> Next {
-        let Queues { tasks, stages } = queues;
+    async fn next(
+        &self,
+        (tasks, stages): (&mut Receiver<Work>, &mut Receiver<Stage>),
+        was_work: bool,
+        portion_at: Duration,
+    ) -> Next {
         loop {
             let applier = self.applier.lock().await;
             let is_portion_due = applier.is_portion_due(portion_at);
@@ -189,16 +187,11 @@ impl ApplierLock {
             let is_timed = applier.has_batches() || applier.staging.values().any(Staging::is_large);
             let poll = if is_timed { applier.env.clock.sleep(POLL) } else { pending().boxed() };
             drop(applier);
-            let (work, stage) = (pin!(tasks.recv()), pin!(stages.recv()));
-            match select(select(work, stage), poll).await {
-                // A queue closes when the consensus loop ends, or all handles are dropped.
-                Either::Left((Either::Left((work, _)), _)) => {
-                    return work.map_or(Next::Over, Next::Work);
-                }
-                Either::Left((Either::Right((stage, _)), _)) => {
-                    return stage.map_or(Next::Over, Next::Stage);
-                }
-                Either::Right(_) => {}
+            // A queue closes when the consensus loop ends, or all handles are dropped.
+            let work = pin!(tasks.recv().map(|work| work.map_or(Next::Over, Next::Work)));
+            let stage = pin!(stages.recv().map(|stage| stage.map_or(Next::Over, Next::Stage)));
+            if let Either::Left((next, _)) = select(select(work, stage), poll).await {
+                return next.factor_first().0;
             }
         }
     }
@@ -209,7 +202,7 @@ impl Applier {
     async fn take(
         &mut self,
         first: Work,
-        queue: &mut mpsc::Receiver<Work>,
+        queue: &mut Receiver<Work>,
     ) -> Result<usize, EngineError> {
         let mut next = Some(first);
         let (mut tasks, mut bytes) = (Vec::new(), 0);
@@ -338,6 +331,9 @@ impl Applier {
                     }
                     Err(rejection) => ProposalResult::Rejected(*rejection),
                 };
+                // A batch is certain only under the lease that its proposer holds (MACHINE-2).
+                let is_held = state.lease.as_ref().is_some_and(|it| it.is_held_by(self.holder));
+                debug_assert!(!waiter.is_certain || is_held || self.env.mutant.is_some());
                 done.answers.push((waiter, result));
             }
             let Ok(effects) = outcome else { continue };
@@ -457,6 +453,9 @@ impl Applier {
         if done.events.iter().any(begins) && state.is_some_and(|s| s.applied.merging.is_some()) {
             self.shared.merge_due.notify_one();
         }
+        // A proposer that hears of its application can read its writes.
+        let shown = || self.shared.published(done.range).map(|it| it.applied_index);
+        debug_assert!(done.answers.is_empty() || shown() == state.map(|it| it.applied.index));
         // Answer first: proposers are waiting, while the core's work is rarely urgent.
         for (waiter, result) in done.answers {
             waiter.settle(result);

@@ -385,11 +385,6 @@ impl Core {
         }
     }
 
-    /// The store's settings.
-    pub(crate) fn config(&self) -> &StoreConfig {
-        &self.config
-    }
-
     /// Opens the group of an initialised range, keeping any vote and peers from its uninitialised
     /// replica.
     pub(crate) fn open_group(

@@ -33,12 +33,13 @@ use crate::log::{LogBatch, LogError, RaftLog};
 use crate::mutant::Mutant;
 use crate::range::command::CommandKind;
 use crate::rpc::{MAX_MESSAGE_BYTES, RaftMessage};
+use crate::store::StoreConfig;
 use crate::store::append_batching::AppendBatcher;
 use crate::store::apply::Work;
 use crate::store::apply::dispatch::Dispatcher;
 use crate::store::core::{Core, Effects, Input};
 use crate::store::shared::{Shared, SharedRef, StopOnPanic};
-use crate::store::writer::{Write, Writes, bytes_in};
+use crate::store::writer::{Write, Writes, bytes_in, flush, writer};
 
 /// Inputs taken in before the log is written.
 const INPUTS_PER_TURN_MAX: usize = 1_024;
@@ -46,7 +47,7 @@ const INPUTS_PER_TURN_MAX: usize = 1_024;
 const BRIEF: Duration = Duration::from_millis(1);
 
 /// The state needed to run turns.
-pub(crate) struct Driver {
+struct Driver {
     env: Env,
     core: Core,
     log: Arc<dyn RaftLog>,
@@ -77,41 +78,48 @@ struct DeferredEffects {
 }
 
 /// The lock that serializes turns (STORE-DRIVER-1).
-pub struct DriverLock(Mutex<Driver>);
+pub(super) struct DriverLock(Mutex<Driver>);
 
 impl DriverLock {
-    /// Connects a core to its log and its queues.
-    pub fn new(
-        env: Env,
-        core: Core,
-        (log, writes): (Arc<dyn RaftLog>, Writes),
-        shared: SharedRef,
-        inputs: mpsc::Receiver<Input>,
+    /// Starts the consensus loop and the log writer.
+    pub(super) fn start(
+        (env, log, shared): (Env, Arc<dyn RaftLog>, SharedRef),
+        (core, inputs): (Core, mpsc::Receiver<Input>),
         apply: Dispatcher,
-    ) -> Self {
-        DriverLock(Mutex::new(Driver {
-            append_batcher: AppendBatcher::new(core.config().append_batch_period),
-            taken: Vec::new(),
-            apply,
-            alarm: None,
-            env,
-            core,
-            log,
-            writes,
-            shared,
-            inputs,
-            due: None,
-            is_brief: true,
-        }))
+        config: StoreConfig,
+    ) -> Weak<Self> {
+        let lock = Arc::new_cyclic(|lock| {
+            let (lock, beside) = (Weak::clone(lock), shared.clone());
+            let wake_core = move || Self::offer_turn(Some(&lock), &beside);
+            let (writes, writer) = writer((env.clone(), log.clone(), shared.clone()), wake_core);
+            env.tasks.spawn_blocking_loop("log", Box::pin(writer));
+            DriverLock(Mutex::new(Driver {
+                env: env.clone(),
+                core,
+                log,
+                writes,
+                shared: shared.clone(),
+                inputs,
+                taken: Vec::new(),
+                apply,
+                append_batcher: AppendBatcher::new(config.append_batch_period),
+                alarm: None,
+                due: None,
+                is_brief: true,
+            }))
+        });
+        let consensus = lock.clone().run(env.clone(), shared, config);
+        env.tasks.spawn_blocking_loop("consensus", Box::pin(consensus));
+        Arc::downgrade(&lock)
     }
 
     /// Runs the consensus loop until the store fails or all input senders are dropped.
-    pub async fn run(self: Arc<Self>, env: Env, shared: SharedRef, tick: Duration) {
+    async fn run(self: Arc<Self>, env: Env, shared: SharedRef, config: StoreConfig) {
+        let (tick, window) = (config.tick, config.commit_window);
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
         let mut next_tick = env.clock.monotonic() + tick;
         let mut timer = env.clock.pace(tick);
         let mut alarm = pending().boxed();
-        let window = self.0.lock().await.core.config().commit_window;
         let cores = env.tasks.pacer().map_or(1, |pacer| pacer.cores());
         loop {
             let notice = pin!(shared.wake.notified());
@@ -138,14 +146,14 @@ impl DriverLock {
     }
 
     /// Runs a turn inline after queuing an input, or else wakes the loop.
-    pub(crate) fn offer_turn(driver_lock: Option<&Weak<DriverLock>>, shared: &Shared) {
+    pub(super) fn offer_turn(driver_lock: Option<&Weak<DriverLock>>, shared: &Shared) {
         if !driver_lock.and_then(Weak::upgrade).is_some_and(|driver_lock| driver_lock.take_turn()) {
             shared.wake.notify_one();
         }
     }
 
     /// Tries to run a turn inline (STORE-DRIVER-3). Returns false if the loop must be woken.
-    pub fn take_turn(&self) -> bool {
+    fn take_turn(&self) -> bool {
         let Ok(mut driver) = self.0.try_lock() else { return false };
         if !driver.is_ready() {
             return false;
@@ -213,7 +221,7 @@ impl Driver {
         }
         // Read these after the inputs, whose senders may already have observed them.
         while let Some(written) = self.writes.try_next() {
-            self.core.persisted(written.persisting);
+            self.core.persisted(written);
         }
         self.core.notices()?;
         // Any other command ends the wait, and keeps its place behind the earlier batches.
@@ -298,11 +306,8 @@ impl Driver {
                 return self.written();
             }
         }
-        let began = self.env.clock.monotonic();
-        self.log.flush(due.write.must_sync).await?;
-        let time = self.env.clock.monotonic().saturating_sub(began);
-        self.shared.log_counters.note(due.write.bytes, due.write.must_sync.then_some(time));
-        self.is_brief = time < BRIEF;
+        let write = std::slice::from_ref(&due.write);
+        self.is_brief = flush(&self.env, &*self.log, &self.shared, write).await? < BRIEF;
         self.written()
     }
 
@@ -325,8 +330,7 @@ impl Driver {
     /// Waits until nothing is being written.
     async fn finish_writes(&mut self) -> Result<(), LogError> {
         while self.writes.is_busy() {
-            let written = self.writes.next().await?;
-            self.core.persisted(written.persisting);
+            self.core.persisted(self.writes.next().await?);
         }
         Ok(())
     }

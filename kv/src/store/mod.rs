@@ -125,11 +125,10 @@ pub use tuner::Tuner;
 /// The parts of a store, for tests that replace its loops.
 #[doc(hidden)]
 pub mod internals {
-    pub use crate::store::apply::dispatch::Dispatcher;
     pub use crate::store::apply::{Applier, ApplyTask, Work};
     pub use crate::store::closed_ts::ClosedTsSender;
     pub use crate::store::core::{Core, Effects, Input};
-    pub use crate::store::driver::{DriverLock, check_size};
+    pub use crate::store::driver::check_size;
     pub use crate::store::fail_stop::FailStopEngine;
     pub use crate::store::install_note::InstallNote;
     pub use crate::store::merge_tombstone::{
@@ -140,7 +139,7 @@ pub mod internals {
     pub use crate::store::snapshot::{OutgoingSnapshot, Stage};
     pub use crate::store::store_liveness::ask;
     pub use crate::store::sync::notify_synced;
-    pub use crate::store::writer::{Write, writer};
+    pub use crate::store::writer::Write;
 }
 
 /// Settings of a store, the same on every node.

@@ -39,7 +39,6 @@ use crate::store::snapshot::{Stage, WINDOW, send_loop};
 use crate::store::stall::watch_loop;
 use crate::store::store_liveness::support_loop;
 use crate::store::sync::sync_loop;
-use crate::store::writer::writer;
 use crate::store::{StoreConfig, damage, merge_tombstone};
 use crate::version::ClusterVersion;
 
@@ -93,8 +92,7 @@ pub struct Store {
     handle: StoreHandle,
     holder: Holder,
     ident: StoreIdent,
-    /// The apply loop's queue of snapshot parts.
-    pub stages: mpsc::Receiver<Stage>,
+    pub(super) stages: mpsc::Receiver<Stage>,
     clock_bound: ClockBound,
     scrubber: Scrubber,
 }
@@ -266,22 +264,13 @@ impl Store {
     pub fn start(mut self, observer: Arc<dyn RangeObserver>) {
         let (shared, applier) = (self.handle.shared(), self.take_applier(observer));
         let (apply, apply_loop) = Dispatcher::new(applier, self.stages, &self.config);
-        let (writes, writer) = writer(self.env.clone(), self.log.clone(), shared.clone());
         let purge = purge_loop(self.env.clone(), self.log.clone(), shared.clone());
-        let log = (self.log, writes);
-        let driver_lock =
-            DriverLock::new(self.env.clone(), self.core, log, shared.clone(), self.inputs, apply);
-        let driver_lock = Arc::new(driver_lock);
-        let _ = self.handle.driver_lock.set(Arc::downgrade(&driver_lock));
-        let (beside, shared_ref) = (Arc::downgrade(&driver_lock), shared.clone());
-        let writer = writer.run(move || DriverLock::offer_turn(Some(&beside), &shared_ref));
-        let consensus = driver_lock.run(self.env.clone(), shared.clone(), self.config.tick);
         let (env, engine) = (self.env.clone(), self.engine.clone());
         let send = send_loop(env, engine, shared.clone(), self.config.clone());
         self.env.tasks.spawn("snapshots", Box::pin(send));
         self.env.tasks.spawn("shed", Box::pin(shed_loop(self.handle.clone())));
         let repair = repair_loop(self.env.clone(), self.engine.clone(), shared.clone());
-        let follow = follow_loop(self.env.clone(), self.handle, self.config.clone());
+        let follow = follow_loop(self.env.clone(), self.handle.clone(), self.config.clone());
         self.env.tasks.spawn("follow", Box::pin(follow));
         let close = closed_ts_loop(self.env.clone(), shared.clone(), self.holder.incarnation);
         self.env.tasks.spawn_urgent("closed", Box::pin(close));
@@ -295,6 +284,10 @@ impl Store {
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let room = disk_reserve_loop(self.env.clone(), self.engine.clone(), shared.clone());
         self.clock_bound.limit_support(&shared);
+        let (parts, core) =
+            ((self.env.clone(), self.log, shared.clone()), (self.core, self.inputs));
+        let _ =
+            self.handle.driver_lock.set(DriverLock::start(parts, core, apply, self.config.clone()));
         let sync = sync_loop(
             self.env.clone(),
             self.engine,
@@ -302,8 +295,6 @@ impl Store {
             self.config.sync_interval,
             self.clock_bound,
         );
-        self.env.tasks.spawn_blocking_loop("consensus", Box::pin(consensus));
-        self.env.tasks.spawn_blocking_loop("log", Box::pin(writer));
         self.env.tasks.spawn_blocking_loop("apply", Box::pin(apply_loop));
         self.env.tasks.spawn_blocking_loop("sync", Box::pin(sync));
         self.env.tasks.spawn_blocking_loop("reclaim", Box::pin(reclaim));

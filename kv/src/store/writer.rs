@@ -25,6 +25,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::mpsc;
 
@@ -34,7 +35,7 @@ use crate::log::{LogBatch, LogError, RaftLog};
 use crate::raft::bytes_of;
 use crate::rpc::RaftMessage;
 use crate::store::core::Persisting;
-use crate::store::shared::{SharedRef, StopOnPanic};
+use crate::store::shared::{Shared, SharedRef, StopOnPanic};
 
 /// Maximum pending writes.
 const WRITES_MAX: usize = 64;
@@ -61,27 +62,12 @@ impl Write {
     }
 }
 
-/// A completed write, reported to the core.
-pub(crate) struct Written {
-    pub(crate) persisting: Vec<Persisting>,
-    bytes: usize,
-}
-
 /// The consensus loop's handle to pending writes.
-pub struct Writes {
+pub(super) struct Writes {
     queue: mpsc::Sender<Write>,
-    ended: mpsc::Receiver<Written>,
+    ended: mpsc::Receiver<Write>,
     under_way: usize,
     bytes: usize,
-}
-
-/// The writer task.
-pub struct Writer {
-    env: Env,
-    log: Arc<dyn RaftLog>,
-    shared: SharedRef,
-    queue: mpsc::Receiver<Write>,
-    ended: mpsc::Sender<Written>,
 }
 
 /// Bytes of a batch's entries.
@@ -89,12 +75,53 @@ pub(crate) fn bytes_in(batch: &LogBatch) -> usize {
     batch.groups.iter().flat_map(|(_, write)| &write.entries).map(bytes_of).sum()
 }
 
-/// Creates the writer and its handle.
-pub fn writer(env: Env, log: Arc<dyn RaftLog>, shared: SharedRef) -> (Writes, Writer) {
-    let (sender, queue) = mpsc::channel(WRITES_MAX);
+/// Returns the handle, and the writer for the caller to run. The writer ends with the log or the
+/// consensus loop, and calls `wake_core` after each flush.
+pub(super) fn writer(
+    (env, log, shared): (Env, Arc<dyn RaftLog>, SharedRef),
+    wake_core: impl Fn(),
+) -> (Writes, impl Future<Output = ()>) {
+    let (sender, mut queue) = mpsc::channel::<Write>(WRITES_MAX);
     let (done, ended) = mpsc::channel(WRITES_MAX);
-    let writes = Writes { queue: sender, ended, under_way: 0, bytes: 0 };
-    (writes, Writer { env, log, shared, queue, ended: done })
+    let writer = async move {
+        let _stop = StopOnPanic { shared: shared.clone(), what: "log" };
+        let mut writes = Vec::new();
+        while queue.recv_many(&mut writes, WRITES_MAX).await > 0 {
+            if let Err(error) = flush(&env, &*log, &shared, &writes).await {
+                return shared.fail((&error).into());
+            }
+            let mut by_node = BTreeMap::<NodeId, Vec<RaftMessage>>::new();
+            for mut write in writes.drain(..) {
+                for (node, messages) in std::mem::take(&mut write.after_sync) {
+                    by_node.entry(node).or_default().extend(messages);
+                }
+                // Notify the core before sending (STORE-WRITER-2). The channel has room for all
+                // pending writes.
+                if done.try_send(write).is_err() {
+                    return;
+                }
+            }
+            for (node, messages) in by_node {
+                env.transport.send_raft(node, messages);
+            }
+            wake_core();
+        }
+    };
+    (Writes { queue: sender, ended, under_way: 0, bytes: 0 }, writer)
+}
+
+/// Flushes the log for these writes, and returns how long that took.
+pub(super) async fn flush(
+    env: &Env,
+    log: &dyn RaftLog,
+    shared: &Shared,
+    writes: &[Write],
+) -> Result<Duration, LogError> {
+    let (must_sync, began) = (writes.iter().any(|write| write.must_sync), env.clock.monotonic());
+    log.flush(must_sync).await?;
+    let time = env.clock.monotonic().saturating_sub(began);
+    shared.log_counters.note(writes.iter().map(|it| it.bytes).sum(), must_sync.then_some(time));
+    Ok(time)
 }
 
 impl Writes {
@@ -115,63 +142,26 @@ impl Writes {
         self.queue.try_send(write).map_err(|_| gone())
     }
 
-    /// The next write that ends. Waits for ever while there is none.
-    pub(crate) async fn next(&mut self) -> Result<Written, LogError> {
-        if !self.is_busy() {
-            std::future::pending::<()>().await;
-        }
+    /// The next write that ends. Something must be being written.
+    pub(crate) async fn next(&mut self) -> Result<Vec<Persisting>, LogError> {
         let written = self.ended.recv().await.ok_or_else(gone)?;
         Ok(self.count(written))
     }
 
     /// A write that has ended, if there is one.
-    pub(crate) fn try_next(&mut self) -> Option<Written> {
+    pub(crate) fn try_next(&mut self) -> Option<Vec<Persisting>> {
         let written = self.ended.try_recv().ok()?;
         Some(self.count(written))
     }
 
-    fn count(&mut self, written: Written) -> Written {
+    fn count(&mut self, written: Write) -> Vec<Persisting> {
         self.under_way -= 1;
         self.bytes -= written.bytes;
-        written
+        written.persisting
     }
 }
 
 /// Returns the error for a stopped writer, which has already reported the log's failure.
 fn gone() -> LogError {
     LogError::Io("the log's writer has ended".into())
-}
-
-impl Writer {
-    /// Runs until the log fails or the consensus loop ends. `wake_core` prompts the core after each
-    /// flush.
-    pub(crate) async fn run(mut self, wake_core: impl Fn()) {
-        let _stop = StopOnPanic { shared: self.shared.clone(), what: "log" };
-        let mut writes = Vec::new();
-        while self.queue.recv_many(&mut writes, WRITES_MAX).await > 0 {
-            let must_sync = writes.iter().any(|write| write.must_sync);
-            let started = must_sync.then(|| self.env.clock.monotonic());
-            if let Err(error) = self.log.flush(must_sync).await {
-                self.shared.fail((&error).into());
-                return;
-            }
-            let sync = started.map(|started| self.env.clock.monotonic().saturating_sub(started));
-            self.shared.log_counters.note(writes.iter().map(|write| write.bytes).sum(), sync);
-            let mut by_node = BTreeMap::<NodeId, Vec<RaftMessage>>::new();
-            for Write { persisting, after_sync, bytes, .. } in writes.drain(..) {
-                // Notify the core before sending (STORE-WRITER-2). The channel has room for all
-                // pending writes.
-                if self.ended.try_send(Written { persisting, bytes }).is_err() {
-                    return;
-                }
-                for (node, messages) in after_sync {
-                    by_node.entry(node).or_default().extend(messages);
-                }
-            }
-            for (node, messages) in by_node {
-                self.env.transport.send_raft(node, messages);
-            }
-            wake_core();
-        }
-    }
 }

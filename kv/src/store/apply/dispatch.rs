@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Mutex, mpsc};
 
-use super::{Applier, ApplierLock, ApplyTask, Queues, TASKS_PER_BATCH_MAX, Work};
+use super::{Applier, ApplierLock, ApplyTask, TASKS_PER_BATCH_MAX, Work};
 use crate::range::command::Command;
 use crate::store::StoreConfig;
 use crate::store::backpressure::{APPLY_TASKS_MAX, ORDERS_MAX};
@@ -26,7 +26,7 @@ use crate::store::snapshot::Stage;
 const BYTES_MAX: usize = 256 << 10;
 
 /// The consensus loop's end of the apply loop's queue.
-pub struct Dispatcher {
+pub(crate) struct Dispatcher {
     lock: Arc<ApplierLock>,
     queue: mpsc::Sender<Work>,
     /// Tasks that no proposer awaits. They share a wakeup of the apply loop and an engine batch.
@@ -36,7 +36,7 @@ pub struct Dispatcher {
 
 impl Dispatcher {
     /// Returns the dispatcher, and the apply loop for the caller to run.
-    pub fn new(
+    pub(crate) fn new(
         applier: Applier,
         stages: mpsc::Receiver<Stage>,
         config: &StoreConfig,
@@ -44,12 +44,12 @@ impl Dispatcher {
         let small_bytes = config.small_entry_bytes;
         let (queue, tasks) = mpsc::channel(APPLY_TASKS_MAX + ORDERS_MAX);
         let lock = Arc::new(ApplierLock { applier: Mutex::new(applier), unfinished: 0.into() });
-        let apply_loop = lock.clone().run(Queues { tasks, stages });
+        let apply_loop = lock.clone().run(tasks, stages);
         (Dispatcher { lock, queue, lazy: Vec::new(), small_bytes }, apply_loop)
     }
 
     /// Applies or queues the work of a turn. An error stops the store, which the next turn sees.
-    pub fn send(&mut self, all: Vec<Work>) {
+    pub(crate) fn send(&mut self, all: Vec<Work>) {
         let (mut small, mut bytes) = (Vec::new(), 0);
         for work in all {
             let is_next = |task: &ApplyTask| self.lazy.iter().all(|it| it.range != task.range);

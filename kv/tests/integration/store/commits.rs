@@ -1,5 +1,7 @@
 //! Tests of where a commit's turn runs, and of what its proposer may rely on.
 
+#![allow(clippy::disallowed_methods, reason = "these tests supply a store with its time")]
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

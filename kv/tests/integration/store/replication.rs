@@ -127,12 +127,7 @@ fn lease_commands_bypass_proposal_backpressure() {
 fn entries_wait_in_order_under_engine_backpressure() {
     let (mut store, log, _) = store();
     let mut waiting = Vec::new();
-    for _ in 0..25 {
-        store.core.step(Timestamp::ZERO, Input::Tick).unwrap();
-        for task in turn(&mut store, &log) {
-            applied(&mut store, &task);
-        }
-    }
+    elect(&mut store, &log);
     let mebibyte = || CommandKind::Batch(batch(1 << 20).into());
     let mut results = Vec::new();
     for _ in 0..100 {
@@ -188,12 +183,7 @@ impl ProposalCallbacks for CallbackLog {
 #[test]
 fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fail() {
     let (mut store, log, _) = store();
-    for _ in 0..25 {
-        store.core.step(Timestamp::ZERO, Input::Tick).unwrap();
-        for task in turn(&mut store, &log) {
-            applied(&mut store, &task);
-        }
-    }
+    elect(&mut store, &log);
     let callback_log = CallbackLog::default();
     let write = |store: &mut Store, lease_sequence, key: &'static [u8]| {
         let kind = Some(CommandKind::Batch(batch(1).into()));
