@@ -11,6 +11,7 @@
 //!
 //! A user of a table that only queues behind a waiting change needs no victim: it passes the change.
 //! It also does so if the change waits for the waiter of a row lock, which may be the user's own.
+//! In the same cases, a sharer passes the writers that wait for a shared schema lock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -90,6 +91,9 @@ pub(crate) struct Waiter {
     /// It waits in the lock table, and not for `table`.
     #[prost(bool, tag = "901")]
     pub(crate) awaits_lock: bool,
+    /// It wants a share of the schema lock, and has yet to try ahead of the queue (SHARING-4).
+    #[prost(bool, tag = "1302")]
+    pub(crate) can_join: bool,
 }
 
 impl Record for Waiter {
@@ -116,9 +120,10 @@ impl Waiter {
 
     /// An owner that raises its schema lock may have shut it for this waiter already.
     fn passes(&self, other: &Waiter) -> bool {
-        self.can_pass
-            && self.is_queued_behind(other)
-            && !other.holdings.schema_locks.contains(&self.table)
+        match other.holdings.schema_locks.contains(&self.table) {
+            true => self.can_join && self.drains.is_none(),
+            false => self.can_pass && self.is_queued_behind(other),
+        }
     }
 }
 
@@ -127,7 +132,7 @@ impl Waiter {
 pub(crate) enum Verdict {
     /// Release its schema lock, so that the transaction queued there goes first.
     Requeue,
-    /// Take its lease ahead of the change.
+    /// Take its lease ahead of the change, or its share ahead of the queue.
     Pass,
     /// Fail with 40P01.
     Abort,
@@ -324,7 +329,8 @@ impl LockWaitObserver for Holder {
                     leases.db().report_wait(waiter, &own.txn);
                 }
             }
-            if stuck.iter().any(|at| all.iter().any(|queued| queued.passes(&all[*at]))) {
+            let is_passed = |waiter: &Waiter| all.iter().any(|queued| queued.passes(waiter));
+            if is_passed(&own) || stuck.iter().any(|at| is_passed(&all[*at])) {
                 // The record lasts until the queued waiter has checked again.
                 let mut record = Detector::new(&leases, Waiter { awaits_lock: true, ..own });
                 if record.check().await.is_ok() {

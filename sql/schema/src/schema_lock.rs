@@ -32,6 +32,7 @@
 
 pub(crate) mod sharing;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -93,8 +94,8 @@ pub enum WaitOutcome {
 /// The result of an attempt to take a schema lock.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Seized {
-    /// Another change holds it.
-    No,
+    /// Another change holds it, or the caller must queue.
+    No { has_members: bool },
     /// Leases may remain.
     Held,
     /// No affected lease remains.
@@ -112,6 +113,7 @@ struct Wait<'l> {
     idle_since: Option<Duration>,
     /// The level of the awaited lease, unless the caller wants the schema lock itself.
     lease: Option<Level>,
+    ticket: Option<sharing::Ticket>,
 }
 
 impl Drop for Wait<'_> {
@@ -125,7 +127,17 @@ impl<'l> Wait<'l> {
         let since = leases.env().clock.monotonic();
         options.waiter.table = table.0;
         let detector = Detector::new(leases, options.waiter.clone());
-        Wait { leases, options, detector, since, pause: FIRST_PAUSE, idle_since: None, lease: None }
+        let (idle_since, lease, ticket) = (None, None, None);
+        Wait { leases, options, detector, since, pause: FIRST_PAUSE, idle_since, lease, ticket }
+    }
+
+    /// Keeps later sharers behind the caller (SHARING-4).
+    async fn queue(&mut self) -> SqlResult<()> {
+        if self.ticket.is_none() {
+            let table = TableId(self.options.waiter.table);
+            self.ticket = Some(Box::pin(sharing::Ticket::take(self.leases, table)).await?);
+        }
+        Ok(())
     }
 
     fn show(&self, lock: Option<TableLock>) {
@@ -222,6 +234,9 @@ pub async fn pass(
             holder.iter().for_each(|it| *it.passed() = Some(schema_lock.owner));
             return Ok(WaitOutcome::Awaited);
         }
+        if schema_lock.has_members {
+            wait.queue().await?;
+        }
         match read_lock(leases, table, &wait.options).await.or_sql()? {
             Some(found) if found.owner == schema_lock.owner && found.level <= level => {
                 schema_lock = found;
@@ -290,7 +305,8 @@ impl SchemaLockGuard {
     /// raise it to `Structure`.
     pub(crate) async fn try_seize(leases: &Arc<Leases>, table: TableId) -> Option<Self> {
         let mut schema_lock = SchemaLockGuard::new(leases, table, Level::Structure);
-        let is_seized = schema_lock.seize(Some(OPTIONAL_WAIT), None).await == Ok(Seized::Held);
+        let is_seized =
+            schema_lock.seize(Some(OPTIONAL_WAIT), None, false).await == Ok(Seized::Held);
         schema_lock.level = Level::Privileges;
         is_seized.then_some(schema_lock)
     }
@@ -326,28 +342,39 @@ impl SchemaLockGuard {
     pub(crate) async fn close_or_join(
         leases: &Arc<Leases>,
         (table, level): (TableId, Level),
-        options: WaitOptions,
+        mut options: WaitOptions,
         mut own: Vec<Lease>,
         may_join: bool,
     ) -> SqlResult<SchemaLockGuard> {
         let clock = &leases.env().clock;
+        options.waiter.can_join = may_join;
         let mut wait = Wait::new(leases, table, options);
         loop {
             let schema_lock = SchemaLockGuard::new(leases, table, level);
             let mut release = if own.is_empty() { leases.withdraw(table, level) } else { None };
             loop {
-                match schema_lock.seize(wait.options.limit, release.take()).await.or_sql()? {
-                    Seized::No => {
-                        if may_join && let Some(joined) = Self::join(leases, table).await? {
+                let queues = wait.options.waiter.can_join;
+                let seized = schema_lock.seize(wait.options.limit, release.take(), queues);
+                match seized.await.or_sql()? {
+                    Seized::No { has_members } => {
+                        if may_join && let Some(joined) = Self::join(leases, table, queues).await? {
                             return Ok(joined);
                         }
-                        wait.pause().await?;
+                        if !wait.pause().await? && queues {
+                            // A member waits for the caller. If joining does not end that cycle, the
+                            // next check chooses a victim.
+                            wait.options.waiter.can_join = false;
+                            wait.begin(None);
+                        } else if has_members && !may_join {
+                            wait.queue().await?;
+                        }
                     }
                     Seized::Held => break,
                     Seized::Shut => return Ok(schema_lock),
                 }
             }
             own.clear();
+            wait.ticket = None;
             wait.options.waiter.holdings.leases.remove(&table.0);
             if schema_lock.drain(level, &mut wait).await? {
                 return Ok(schema_lock);
@@ -359,19 +386,31 @@ impl SchemaLockGuard {
     }
 
     /// Takes the schema lock and starts its heartbeats. With `release`, the same transaction
-    /// releases those leases and shuts the schema lock if they were the last.
+    /// releases those leases and shuts the schema lock if they were the last. A caller that `queues`
+    /// leaves it to the holders of tickets (SHARING-4).
     async fn seize(
         &self,
         lock_timeout: Option<Duration>,
         release: Option<Release>,
+        queues: bool,
     ) -> Result<Seized, TxnError> {
         let SchemaLockGuard { table, level, .. } = *self;
+        let has_members = Arc::new(AtomicBool::new(false));
+        let found_members = has_members.clone();
         let seized = self.claim.write(TxnOptions::default(), move |txn, term| {
+            let found_members = found_members.clone();
             Box::pin(async move {
                 txn.set_lock_timeout(lock_timeout);
                 // An earlier attempt may have committed without an acknowledgement.
-                if held_lock(txn, table).await?.is_some_and(|found| found.owner != term.owner) {
-                    return Ok(None);
+                match held_lock(txn, table).await? {
+                    Some(found) if found.owner != term.owner => {
+                        found_members.store(found.has_members, Ordering::Relaxed);
+                        return Ok(None);
+                    }
+                    None if queues && sharing::Ticket::exists(txn, table).await? => {
+                        return Ok(None);
+                    }
+                    _ => {}
                 }
                 let mut is_shut = false;
                 if let Some(release) = release {
@@ -386,7 +425,9 @@ impl SchemaLockGuard {
                 Ok(Some(if is_shut { Seized::Shut } else { Seized::Held }))
             })
         });
-        let (Some(seized), at) = seized.await? else { return Ok(Seized::No) };
+        let (Some(seized), at) = seized.await? else {
+            return Ok(Seized::No { has_members: has_members.load(Ordering::Relaxed) });
+        };
         self.claim.keep_alive();
         if let Some(release) = release {
             self.leases.forget_released(release);

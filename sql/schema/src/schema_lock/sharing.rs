@@ -6,6 +6,8 @@
 //!   member has made *joinable*.
 //! - SHARING-3. Before a member writes or changes the table, it waits until it is the only one, and
 //!   closes the schema lock to others. It is then an ordinary owner.
+//! - SHARING-4. A transaction that waits for members holds a [`Ticket`]. While a ticket is in force,
+//!   no transaction joins the schema lock or takes it for sharing, except to break a deadlock.
 
 use std::sync::Arc;
 
@@ -16,7 +18,7 @@ use sql_values::error::SqlResult;
 use txn::db::{Txn, TxnError, TxnOptions};
 
 use super::{SchemaLockGuard, Wait, WaitOptions, lost};
-use crate::claim::{self, Heartbeat, Kind};
+use crate::claim::{self, Claim, Heartbeat, Kind, Record};
 use crate::lease::Leases;
 use crate::level::Level;
 use crate::schema_lock_state::{SchemaLock, held_lock, members};
@@ -56,9 +58,56 @@ impl Share {
             match closed.await.or_sql()? {
                 Some(true) => return Ok(()),
                 Some(false) => return Err(lost()),
-                None => _ = wait.pause().await?,
+                None => {
+                    wait.pause().await?;
+                    wait.queue().await?;
+                }
             }
         }
+    }
+}
+
+/// A waiter's claim to go before later sharers (SHARING-4). It is a heartbeat that no schema lock
+/// names, so it holds none.
+pub(super) struct Ticket(Arc<Claim>);
+
+impl Ticket {
+    /// Tickets sort after the members, so no number of them can hide a member from a bounded scan.
+    fn prefix(table: TableId) -> Bytes {
+        Share { owner: 0, suffix: Some(u64::MAX) }.key(table)
+    }
+
+    pub(super) async fn take(leases: &Leases, table: TableId) -> SqlResult<Ticket> {
+        let owner = leases.env().rng.next_u64();
+        let key = Self::prefix(table).into_iter().chain(owner.to_be_bytes()).collect();
+        // If the write is cancelled, it may still take effect.
+        let ticket = Ticket(leases.claims.claim(Kind::SCHEMA_LOCK, key, owner));
+        let written = ticket.0.write(TxnOptions::default(), |txn, term| {
+            Box::pin(std::future::ready(term.put_heartbeat(txn).map(Some)))
+        });
+        written.await.or_sql()?;
+        ticket.0.keep_alive();
+        Ok(ticket)
+    }
+
+    /// Returns whether a table has a ticket in force.
+    pub(super) async fn exists(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
+        let (prefix, rows) = (Self::prefix(table), members(txn, table).await?);
+        for row in rows.iter().filter(|row| row.key.starts_with(&prefix)) {
+            let ticket: Heartbeat = codec::decode(&row.value).map_err(codec::invalid)?;
+            if !ticket.has_expired(txn.read_ts()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.0.release(TxnOptions::default(), |txn, term| {
+            Box::pin(std::future::ready(txn.delete(term.key)))
+        });
     }
 }
 
@@ -105,10 +154,21 @@ impl SchemaLockGuard {
         if offered.await.or_sql()? { Ok(share) } else { Err(lost()) }
     }
 
-    /// Becomes a member of a table's schema lock, if that is joinable (SHARING-2).
-    pub(super) async fn join(leases: &Arc<Leases>, table: TableId) -> SqlResult<Option<Self>> {
-        let found =
-            leases.db().run(TxnOptions::default(), move |txn| Box::pin(held_lock(txn, table)));
+    /// Becomes a member of a table's schema lock, if that is joinable (SHARING-2) and the caller
+    /// need not queue (SHARING-4).
+    pub(super) async fn join(
+        leases: &Arc<Leases>,
+        table: TableId,
+        queues: bool,
+    ) -> SqlResult<Option<Self>> {
+        let found = leases.db().run(TxnOptions::default(), move |txn| {
+            Box::pin(async move {
+                match queues && Ticket::exists(txn, table).await? {
+                    true => Ok(None),
+                    false => held_lock(txn, table).await,
+                }
+            })
+        });
         let Some(found) = found.await.or_sql()?.filter(|it| it.is_joinable) else {
             return Ok(None);
         };
