@@ -46,6 +46,17 @@ const MAX_COMPARED_ITEMS: usize = 16;
 impl Run<'_> {
     /// Evaluates an expression for every row of a batch.
     pub(crate) async fn eval_batch(&mut self, expr: &Expr, batch: &Batch) -> SqlResult<ArrayRef> {
+        self.eval_rows(expr, batch, None).await
+    }
+
+    /// Given a place for a `failure`, stores a [deferrable](is_deferrable) error there, and returns
+    /// the values of the rows before it.
+    async fn eval_rows(
+        &mut self,
+        expr: &Expr,
+        batch: &Batch,
+        failure: Option<&mut Option<SqlError>>,
+    ) -> SqlResult<ArrayRef> {
         if let Expr::Slot(slot, _) = expr {
             return slot_of(batch, *slot);
         }
@@ -54,7 +65,11 @@ impl Run<'_> {
             let answers = ResultCache::new(&self.shared.answers, &local, &calls);
             let sets = Some(&self.shared.value_sets);
             let evaluator = Evaluator { answers, sets, ..Evaluator::new(self.ctx, &self.outer) };
-            return evaluator.eval_batch(expr, batch);
+            match evaluator.eval_batch(expr, batch) {
+                // The loop below finds the row.
+                Err(error) if failure.is_some() && is_deferrable(&error, [expr]) => {}
+                values => return values,
+            }
         }
         let pool = self.shared.pool.clone();
         let mut made = ColumnMemory::new(&pool);
@@ -65,7 +80,16 @@ impl Run<'_> {
                 Box::pin(self.run_ahead(&[expr], batch, at)).await?;
             }
             read_slots(batch, at, &slots, &mut row)?;
-            let value = self.eval(expr, &row).await?;
+            let value = match self.eval(expr, &row).await {
+                Ok(value) => value,
+                Err(error) => match failure.filter(|_| at > 0 && is_deferrable(&error, [expr])) {
+                    Some(failure) => {
+                        *failure = Some(error);
+                        break;
+                    }
+                    None => return Err(error),
+                },
+            };
             made.keep(&value)?;
             builder.push(&value)?;
         }
@@ -92,6 +116,33 @@ impl Run<'_> {
         let keep = self.eval_batch(condition, &batch).await?;
         batch.filter(booleans(&keep)?)
     }
+
+    /// Like [`Run::select`], but stops at a row whose error is [deferrable](is_deferrable). The caller
+    /// raises that `failure` if it is asked for more rows.
+    pub(crate) async fn select_until(
+        &mut self,
+        condition: &Expr,
+        batch: Batch,
+        failure: &mut Option<SqlError>,
+    ) -> SqlResult<Option<Batch>> {
+        let keep = self.eval_rows(condition, &batch, Some(failure)).await?;
+        let before = if failure.is_some() { batch.slice(0, keep.len()) } else { Some(batch) };
+        match before.map(|rows| rows.filter(booleans(&keep)?)).transpose()?.flatten() {
+            None => failure.take().map_or(Ok(None), Err),
+            rows => Ok(rows),
+        }
+    }
+}
+
+/// True if an error comes from the values of one row and leaves nothing to undo. It can then wait
+/// until a consumer asks for that row, which a cursor or a LIMIT may never do.
+pub(crate) fn is_deferrable<'e>(
+    error: &SqlError,
+    exprs: impl IntoIterator<Item = &'e Expr>,
+) -> bool {
+    // Cardinality, data, a domain's constraint, an SQL function, and PL/pgSQL.
+    ["21", "22", "23", "2F", "P0"].iter().any(|class| error.state.as_str().starts_with(class))
+        && !exprs.into_iter().any(Expr::has_effects)
 }
 
 /// Accounts for a column under construction as scratch memory, releasing each row's temporaries

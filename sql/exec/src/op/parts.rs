@@ -3,6 +3,8 @@
 //! A part that exceeds the statement's memory is retried with fewer rows, unless a call with side
 //! effects has run. Such calls are therefore evaluated last. If there are several, or any
 //! user-defined functions, rows are evaluated one by one up to a size limit.
+//!
+//! A part ends before a row with a [deferrable](is_deferrable) error, which the next call raises.
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::function::Body;
@@ -14,6 +16,7 @@ use sql_values::types::{Datum, SqlType};
 use crate::batch::column::ColumnBuilder;
 use crate::batch::{Batch, FULL_BYTES, MAX_ROWS};
 use crate::context::{AHEAD_ROWS, Run};
+use crate::eval::is_deferrable;
 
 /// The factor by which a retried part shrinks.
 const SHRINK: usize = 8;
@@ -21,6 +24,8 @@ const SHRINK: usize = 8;
 /// The current part size, adapted to the size of the results.
 pub(super) struct Parts {
     rows: usize,
+    /// The error of the row that follows the last part.
+    failure: Option<SqlError>,
 }
 
 /// A slice of a batch and its expression values.
@@ -35,7 +40,7 @@ pub(super) struct Part {
 
 impl Parts {
     pub(super) fn new() -> Self {
-        Parts { rows: MAX_ROWS }
+        Parts { rows: MAX_ROWS, failure: None }
     }
 
     /// Evaluates the part that starts at row `done`. Returns `None` at the end of the batch.
@@ -46,6 +51,9 @@ impl Parts {
         exprs: impl Iterator<Item = &'e Expr> + Clone,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Part>> {
+        if let Some(error) = self.failure.take() {
+            return Err(error);
+        }
         let pool = run.shared.pool.clone();
         let before = pool.scratch();
         if run.shared.pace.evaluates_singly(exprs.clone()) {
@@ -59,7 +67,7 @@ impl Parts {
             let Some(mut rows) = batch.slice(done, self.rows) else { return Ok(None) };
             let len = rows.len();
             let mut has_asked = false;
-            match columns_of(&rows, exprs.clone(), run, &mut has_asked).await {
+            match columns_of(&rows, exprs.clone(), run, &mut has_asked, &mut self.failure).await {
                 Ok(values) => {
                     if values.len() < len {
                         let Some(part) = batch.slice(done, values.len()) else { return Ok(None) };
@@ -76,7 +84,12 @@ impl Parts {
                     }
                     return Ok(Some(Part { rows, values, bytes }));
                 }
-                Err(error) if error.state == SqlState::OUT_OF_MEMORY && len > 1 && !has_asked => {
+                Err(error)
+                    if len > 1
+                        && !has_asked
+                        && (error.state == SqlState::OUT_OF_MEMORY
+                            || is_deferrable(&error, exprs.clone())) =>
+                {
                     pool.set_scratch(before);
                     self.rows = (len / SHRINK).max(1);
                 }
@@ -93,6 +106,7 @@ async fn columns_of<'e>(
     exprs: impl Iterator<Item = &'e Expr> + Clone,
     run: &mut Run<'_>,
     has_asked: &mut bool,
+    failure: &mut Option<SqlError>,
 ) -> SqlResult<Batch> {
     let asking = exprs.clone().filter(|expr| expr.asks_sequence()).count();
     // A user-defined function may return large values and must not run twice for a row.
@@ -102,7 +116,7 @@ async fn columns_of<'e>(
         || exprs.clone().any(|expr| expr.any(&mut |part| is_written(part)))
     {
         *has_asked = true;
-        return rows_of(batch, exprs, run).await;
+        return rows_of(batch, exprs, run, failure).await;
     }
     let types: Vec<SqlType> = exprs.clone().map(Expr::ty).collect();
     let mut columns = Vec::with_capacity(types.len());
@@ -138,19 +152,26 @@ async fn rows_of<'e>(
     batch: &Batch,
     exprs: impl Iterator<Item = &'e Expr>,
     run: &mut Run<'_>,
+    failure: &mut Option<SqlError>,
 ) -> SqlResult<Batch> {
     let exprs: Vec<&Expr> = exprs.collect();
     let types: Vec<SqlType> = exprs.iter().map(|expr| expr.ty()).collect();
     let mut columns: Vec<_> = types.iter().map(|ty| ColumnBuilder::new(*ty)).collect();
     let (mut count, mut bytes) = (0_usize, 0);
-    while count < batch.len() && bytes <= FULL_BYTES {
+    'rows: while count < batch.len() && bytes <= FULL_BYTES {
         if count.is_multiple_of(AHEAD_ROWS) && run.shared.subprograms.is_some() {
             Box::pin(run.run_ahead(&exprs, batch, count)).await?;
         }
         let row = batch.row(count)?;
         for (expr, column) in exprs.iter().zip(&mut columns) {
             let before = run.shared.pool.scratch();
-            let value = run.eval(expr, &row).await?;
+            let value = match run.eval(expr, &row).await {
+                Err(error) if count > 0 && is_deferrable(&error, exprs.iter().copied()) => {
+                    *failure = Some(error);
+                    break 'rows;
+                }
+                value => value?,
+            };
             run.shared.pool.set_scratch(before);
             run.ctx.eval.memory.add_scratch(heap_bytes(&value))?;
             bytes += heap_bytes(&value);
@@ -158,6 +179,7 @@ async fn rows_of<'e>(
         }
         count += 1;
     }
-    let columns = columns.iter_mut().map(ColumnBuilder::finish).collect();
+    // The first columns may have a value of the row that failed.
+    let columns = columns.iter_mut().map(|column| column.finish().slice(0, count)).collect();
     Batch::of_columns(count, types, columns, 0, &run.shared.pool)
 }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::node;
 use sql_rows::of_table;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use txn::mvcc::Order;
 use txn::rows::Rows;
@@ -56,6 +56,8 @@ pub(crate) struct Scan {
     _held: Option<Reservation>,
     /// It has yielded the row that replaces its table during a recheck.
     is_replaced: bool,
+    /// The filter's error for the row that follows the last batch.
+    failure: Option<SqlError>,
 }
 
 struct ScanState {
@@ -132,7 +134,7 @@ impl Scan {
     async fn next_of(&mut self, node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Batch>> {
         let node::Scan { table, filter, limit, reverse, .. } = node;
         if let Some(found) = &mut self.found {
-            return Box::pin(found.next(node, run)).await;
+            return Box::pin(found.next(node, &mut self.failure, run)).await;
         }
         let how = ReadMode::of(node, run);
         let index = read::index_of(node)?;
@@ -149,7 +151,8 @@ impl Scan {
                         Box::pin(read::run_search(node, search, run)).await?.map(Box::new)
                 {
                     if FoundRows::can_read(node, run) {
-                        return Box::pin(self.found.insert(found).next(node, run)).await;
+                        let found = self.found.insert(found);
+                        return Box::pin(found.next(node, &mut self.failure, run)).await;
                     }
                     if let Some((points, held)) = found.into_points(node)? {
                         (keys, self._held) = (points, Some(held));
@@ -245,6 +248,9 @@ impl Scan {
             }
         };
         while started.left > 0 {
+            if let Some(error) = self.failure.take() {
+                return Err(error);
+            }
             let exact = filter.is_none();
             // A scan without a filter may turn to a matcher, but not within a page.
             let matcher = match started.candidates {
@@ -271,7 +277,8 @@ impl Scan {
                 if let Some(pushed) = started.pushed.as_mut().filter(|pushed| pushed.is_due())
                     && started.merge.is_none()
                 {
-                    match Box::pin(pushed.step(node, &mut started.keys, started.left, run)).await? {
+                    let (keys, failure) = (&mut started.keys, &mut self.failure);
+                    match Box::pin(pushed.step(node, keys, started.left, failure, run)).await? {
                         Step::Rows(batch) => {
                             let wanted = started.left.min(batch.len() as u64);
                             started.left -= wanted;
@@ -311,7 +318,7 @@ impl Scan {
                 run.ctx.changes.count_reads(node, 0, batch.len());
             }
             let batch = match filter {
-                Some(filter) => run.select(filter, batch).await?,
+                Some(filter) => run.select_until(filter, batch, &mut self.failure).await?,
                 None => Some(batch),
             };
             if let Some(batch) = batch {

@@ -21,6 +21,8 @@ pub(crate) struct VirtualScan {
     made: Option<(std::vec::IntoIter<Row>, Reservation)>,
     /// The unread keys of a large object catalog.
     stored: Option<Range<Bytes>>,
+    /// The filter's error for the row that follows the last batch.
+    failure: Option<SqlError>,
 }
 
 impl VirtualScan {
@@ -56,12 +58,15 @@ impl VirtualScan {
         node: &node::VirtualScan,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
+        if let Some(error) = self.failure.take() {
+            return Err(error);
+        }
         let types = node.types();
         let most = if run.shared.pace.evaluates_singly(&node.filter) { 1 } else { usize::MAX };
         while let Some(batch) = self.take(&types, most, run)? {
             run.step().await?;
             let batch = match &node.filter {
-                Some(filter) => run.select(filter, batch).await?,
+                Some(filter) => run.select_until(filter, batch, &mut self.failure).await?,
                 None => Some(batch),
             };
             if batch.is_some() {

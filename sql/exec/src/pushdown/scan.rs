@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use sql_plan::node;
 use sql_rows::OrSql;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use txn::db::ScanStream;
 
@@ -143,11 +143,13 @@ impl PushedScan {
     }
 
     /// Advances through the last span of `keys`. `left` is the number of rows still wanted.
+    /// `failure` is that of [`Run::select_until`].
     pub(crate) async fn step(
         &mut self,
         scan: &node::Scan,
         keys: &mut Vec<Keys>,
         left: u64,
+        failure: &mut Option<SqlError>,
         run: &mut Run<'_>,
     ) -> SqlResult<Step> {
         run.step().await?;
@@ -161,7 +163,10 @@ impl PushedScan {
         let Some(compiled) = &self.compiled else { return Ok(Step::Page) };
         if let Some(rows) = self.rows.pop_front() {
             return Ok(match scan.filter.as_ref().filter(|_| !compiled.is_filtered) {
-                Some(filter) => run.select(filter, rows).await?.map_or(Step::Continue, Step::Rows),
+                Some(filter) => run
+                    .select_until(filter, rows, failure)
+                    .await?
+                    .map_or(Step::Continue, Step::Rows),
                 None => Step::Rows(rows),
             });
         }

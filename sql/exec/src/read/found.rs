@@ -97,12 +97,16 @@ impl FoundRows {
         Ok(self.held.set(bytes).is_ok().then_some((points, self.held)))
     }
 
-    /// Returns the next rows that pass the scan's filter.
+    /// Returns the next rows that pass the scan's filter. `failure` is that of [`Run::select_until`].
     pub(crate) async fn next(
         &mut self,
         scan: &node::Scan,
+        failure: &mut Option<SqlError>,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
+        if let Some(error) = failure.take().filter(|_| self.left > 0) {
+            return Err(error);
+        }
         while self.left > 0 && self.keys.len() + self.rows.len() > 0 {
             run.step().await?;
             let batch = if self.is_covered {
@@ -121,7 +125,7 @@ impl FoundRows {
             let Some(batch) = batch else { continue };
             run.ctx.changes.count_reads(scan, 0, batch.len());
             let batch = match &scan.filter {
-                Some(filter) if !self.is_exact => run.select(filter, batch).await?,
+                Some(filter) if !self.is_exact => run.select_until(filter, batch, failure).await?,
                 _ => Some(self.with_all_slots(scan, batch)),
             };
             if let Some(batch) = batch {
