@@ -63,7 +63,11 @@ impl Column {
                     the case of ASCII"
                 );
             }
-            self.kind = Type::NoCase;
+            (self.kind, self.is_ascii_cased) = (Type::NoCase, true);
+            eprintln!(
+                "note: column {label} is citext, and refuses letters outside ASCII that have a \
+                case, which NOCASE would tell apart; --citext or --text allows them"
+            );
         }
         Ok(())
     }

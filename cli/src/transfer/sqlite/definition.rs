@@ -130,6 +130,14 @@ impl Writer<'_> {
         } else if column.is_required {
             self.left_out.push(format!("NOT NULL of {label}, which has NULLs"));
         }
+        if column.is_ascii_cased {
+            // `citext` would fold the other letters, which NOCASE tells apart.
+            let same = |fold: &str| {
+                format!("{fold}({name}::text) = {fold}({})", ascii_case(&format!("{name}::text")))
+            };
+            let check = quote(&format!("nocase_ascii_only_{}", column.name));
+            item += &format!(" CONSTRAINT {check} CHECK ({} AND {})", same("lower"), same("upper"));
+        }
         if let Some(collation) = &column.clauses.collation
             && column.kind == Type::Text
             && !column.has_collation("BINARY")

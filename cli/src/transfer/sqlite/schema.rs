@@ -23,6 +23,8 @@ pub(in crate::transfer) struct Column {
     pub(super) is_required: bool,
     pub(super) default: Option<String>,
     pub(super) is_generated: bool,
+    /// It stands in for NOCASE, so only ASCII letters may have a case in it.
+    pub(super) is_ascii_cased: bool,
     pub(super) clauses: ColumnClauses,
     pub(super) values: Values,
 }
@@ -244,6 +246,7 @@ impl Table {
                 is_required: row.get(2)?,
                 default: row.get(3)?,
                 is_generated: row.get(4)?,
+                is_ascii_cased: false,
                 clauses: clauses.items.get(at - 1).cloned().unwrap_or_default(),
                 values: Values::default(),
             })

@@ -153,6 +153,23 @@ fn nocase_never_folds_other_letters_unasked() {
 }
 
 #[test]
+fn a_nocase_column_refuses_the_letters_that_it_would_fold() {
+    let fixture = Fixture::new();
+    let (path, _) = create(
+        &fixture,
+        "CREATE TABLE person (name TEXT COLLATE NOCASE, other TEXT COLLATE NOCASE);
+        INSERT INTO person VALUES ('Ann', 'Bob')",
+    );
+    import(&fixture, &path, "--citext other");
+    for name in ["Émile", "émile"] {
+        let refused = fixture.node.try_sql(&format!("INSERT INTO person VALUES ('{name}')"));
+        assert_mentions(&text(&refused.stderr), &["23514", "nocase_ascii_only_name"]);
+    }
+    fixture.node.sql("INSERT INTO person VALUES ('李 €', 'Émile')");
+    assert_eq!(fixture.node.sql("SELECT other FROM person WHERE name = 'ANN'"), "Bob\n");
+}
+
+#[test]
 fn an_applications_columns_get_their_declared_types() {
     let fixture = Fixture::new();
     let (path, sqlite) = create(
