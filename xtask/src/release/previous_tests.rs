@@ -18,6 +18,7 @@ const USAGE: &str = "usage: cargo xtask previous-tests sql|commands|packages";
 /// A name, and the function that takes the checkout and an empty directory and runs the tests.
 type Suite = (&'static str, fn(&Path, &Path) -> Result<Outcome>);
 
+const CHANGELOG: &str = "CHANGELOG.md";
 const SUITES: &[Suite] =
     &[("sql", sql::run), ("commands", commands::run), ("packages", packages::run)];
 
@@ -25,7 +26,7 @@ const SUITES: &[Suite] =
 pub(crate) fn run(root: &Path, args: &[String], build: impl FnOnce() -> Result<()>) -> Result<()> {
     let (name, suite) = SUITES.iter().find(|suite| args == [suite.0]).ok_or(USAGE)?;
     let list = fs::read_to_string(root.join(LIST))?;
-    let accepted = accepted_failures(&list, name)?;
+    let accepted = accepted_failures(&list, &fs::read_to_string(root.join(CHANGELOG))?, name)?;
     build()?;
     let directory = target_dir().join("previous-tests").join(name);
     if directory.exists() {
@@ -45,7 +46,9 @@ mod tests {
     #[test]
     fn each_line_of_the_list_belongs_to_a_suite() {
         let list = fs::read_to_string(crate::workspace_root().join(LIST)).unwrap();
-        let counts = SUITES.iter().map(|suite| accepted_failures(&list, suite.0).unwrap().len());
+        let changelog = fs::read_to_string(crate::workspace_root().join(CHANGELOG)).unwrap();
+        let counts =
+            SUITES.iter().map(|suite| accepted_failures(&list, &changelog, suite.0).unwrap().len());
         let lines = list.lines().filter(|line| !line.starts_with('#'));
         assert_eq!(counts.sum::<usize>(), lines.count());
     }

@@ -11,15 +11,27 @@ pub(super) const LIST: &str = "xtask/accepted-failures.tsv";
 /// The only reasons why a test of an earlier release may fail. A new capability is a new cluster
 /// version, or a statement that now runs and that the release refused as unsupported or as over a
 /// limit. Another error code is none.
-const KINDS: [&str; 3] = ["wrong result", "privilege hole", "new capability"];
+const KINDS: [&str; 4] = ["wrong result", "privilege hole", "new capability", LISTED_BREAK];
+/// The kind of a deliberate break. Its reason quotes the changelog's newest section.
+const LISTED_BREAK: &str = "listed break";
 /// Allows for a release build before the tests.
 const DEADLINE: Duration = Duration::from_secs(3 * 3600);
 
 /// Returns the tests of `suite` that the list names.
-pub(super) fn accepted_failures<'l>(list: &'l str, suite: &str) -> Result<BTreeSet<&'l str>> {
+pub(super) fn accepted_failures<'l>(
+    list: &'l str,
+    changelog: &str,
+    suite: &str,
+) -> Result<BTreeSet<&'l str>> {
+    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let newest = words(changelog.split("\n## ").nth(1).unwrap_or_default());
     let mut tests = BTreeSet::new();
     for (line, number) in list.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
         match line.split('\t').collect::<Vec<_>>()[..] {
+            [_, _, LISTED_BREAK, reason] if !newest.contains(&words(reason)) => {
+                let place = "the newest section of the changelog";
+                return Err(format!("line {number} of {LIST} does not quote {place}").into());
+            }
             [own, test, kind, reason] if KINDS.contains(&kind) && !reason.trim().is_empty() => {
                 tests.extend((own == suite).then_some(test));
             }
@@ -122,7 +134,7 @@ mod tests {
     #[test]
     fn only_exactly_the_listed_failures_pass() {
         let list = "# note\nsql\ta\twrong result\twhy\ncommands\tb\tprivilege hole\twhy\n";
-        let accepted = accepted_failures(list, "sql").unwrap();
+        let accepted = accepted_failures(list, "", "sql").unwrap();
         failing(&["a"]).check(&accepted).unwrap();
         let error = |tests| failing(tests).check(&accepted).unwrap_err().to_string();
         assert!(error(&["a", "b"]).ends_with(":\n  not listed: b"));
@@ -132,9 +144,22 @@ mod tests {
     #[test]
     fn a_line_needs_a_known_kind_and_a_reason() {
         for line in ["sql\ta\tflaky\twhy", "sql\ta\twrong result\t ", "sql\ta\twrong result"] {
-            let error = accepted_failures(line, "commands").unwrap_err();
+            let error = accepted_failures(line, "", "commands").unwrap_err();
             assert!(error.to_string().starts_with("line 1 "), "{line}");
         }
+    }
+
+    #[test]
+    fn a_listed_break_quotes_the_newest_section_of_the_changelog() {
+        let changelog =
+            "# Changelog\n\n## 2\n\n`--old` is\n  gone.\n\n## 1\n\n`--older` is gone.\n";
+        let accepts = |reason| {
+            accepted_failures(&format!("sql\ta\tlisted break\t{reason}"), changelog, "sql").is_ok()
+        };
+        assert_eq!(
+            ["`--old` is gone", "`--older` is gone", " "].map(accepts),
+            [true, false, false]
+        );
     }
 
     #[test]
