@@ -23,11 +23,12 @@ pub enum Extension {
     IntArray,
     ModDateTime,
     TableFunc,
+    StatTuple,
 }
 
 impl Extension {
     /// The extensions whose members need CREATE EXTENSION, by name.
-    pub const ALL: [Extension; 15] = [
+    pub const ALL: [Extension; 16] = [
         Extension::Bloom,
         Extension::BtreeGin,
         Extension::BtreeGist,
@@ -40,6 +41,7 @@ impl Extension {
         Extension::Ltree,
         Extension::ModDateTime,
         Extension::Trigram,
+        Extension::StatTuple,
         Extension::TableFunc,
         Extension::Unaccent,
         Extension::Vector,
@@ -83,6 +85,9 @@ impl Extension {
             }
             Extension::ModDateTime => {
                 ["moddatetime", "1.0", "a trigger that records when a row was changed"]
+            }
+            Extension::StatTuple => {
+                ["pgstattuple", "1.5", "accepted for schema files; its functions are refused"]
             }
             Extension::TableFunc => {
                 ["tablefunc", "1.0", "pivot tables and normally distributed numbers"]

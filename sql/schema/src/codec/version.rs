@@ -5,7 +5,9 @@
 //! use one message, in which a lower one has fewer fields.
 
 use sql_catalog::descriptor::Descriptor;
+use sql_catalog::descriptor::extension::installed_by;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 use sql_values::types::SqlType;
 use txn::version::{Gate, GateError, NodeVersion};
 
@@ -16,7 +18,8 @@ pub(super) const NEWEST_BYTE: u8 = 24;
 const GATE: Gate = Gate::Definitions5;
 
 /// The tests for descriptors that the previous binary would reject or misread.
-const NEED_GATE: &[fn(&Descriptor) -> bool] = &[has_cube_key, has_terms, has_operator_order];
+const NEED_GATE: &[fn(&Descriptor) -> bool] =
+    &[has_cube_key, has_terms, has_operator_order, is_newer_extension];
 
 /// The previous binary does not know which cubes are equal, or their order.
 fn has_cube_key(descriptor: &Descriptor) -> bool {
@@ -36,6 +39,10 @@ fn has_terms(descriptor: &Descriptor) -> bool {
 fn has_operator_order(descriptor: &Descriptor) -> bool {
     let by = descriptor.relation().and_then(|table| table.family.partitioning.as_ref());
     by.is_some_and(|by| by.depends_on_order() && !by.has_key_order)
+}
+
+fn is_newer_extension(descriptor: &Descriptor) -> bool {
+    installed_by(descriptor) == Some(Extension::StatTuple)
 }
 
 fn needs_gate(descriptor: &Descriptor) -> bool {
