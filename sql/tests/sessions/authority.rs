@@ -379,6 +379,8 @@ async fn a_historical_read_obeys_policies_and_views_that_read_only_the_row() {
     for view in [
         "create view shown with (security_barrier) as select * from docs where team = 1 and current_user = 'app'",
         "create view shown as select team from docs join members using (team)",
+        "create view shown as select team from docs join members using (team)
+            where concat(who, now()) <> 'user' and date_trunc('day', now()) > '2000-01-01'",
     ] {
         assert_eq!(read_past(view, "delete from docs").await, "1", "{view}");
     }
@@ -482,6 +484,14 @@ async fn no_indirection_lets_a_historical_read_use_a_past_membership() {
         // It does not ask for its caller: any row of `members` is a valid token.
         definer("select team from docs where team in (select team from members)"),
     ];
+    for caller in
+        ["getpgusername()", "current_schema", "current_schemas(false)", "pg_my_temp_schema()"]
+    {
+        cases.push(format!(
+            "create view shown as
+                select team from docs join members using (team) where {caller}::text <> 'other'"
+        ));
+    }
     for (objects, test) in
         [("select 1", "g(team)"), (cast, "(team::verdict).yes"), (operator, "### team")]
     {

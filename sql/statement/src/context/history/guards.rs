@@ -14,10 +14,12 @@
 
 use std::collections::BTreeSet;
 
+use sql_catalog::descriptor::definition::tokens;
 use sql_catalog::descriptor::policy::{PolicyClause, PolicyCommand};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_catalog::function::{Function, ParamType, Volatility};
 use sql_plan::Plan;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult};
@@ -33,25 +35,43 @@ fn mentions(text: &str, is_wanted: impl Fn(&str) -> bool) -> bool {
 /// True if SQL may call a built-in function that reads privileges, large objects or a query's rows.
 fn reads_through_built_in(text: &str) -> bool {
     mentions(text, |word| {
-        matches!(word, "pg_has_role" | "lo_get" | "loread" | "ts_stat" | "connectby" | "crosstab")
+        matches!(word, "pg_has_role" | "lo_get" | "lo_open" | "loread" | "connectby")
+            || matches!(word, "ts_stat" | "ts_rewrite")
+            || word.starts_with("crosstab")
             || word.starts_with("has_") && word.ends_with("_privilege")
-            || word.ends_with("_to_xml")
+            || word.contains("_to_xml")
     })
 }
 
-/// True if the result of SQL may depend on who runs it.
+/// True if the built-in functions of a name may tell their callers apart. All do that are not
+/// immutable, unless they depend only on the clock, on chance, or on the formats of values.
+fn may_know_caller(name: &str) -> bool {
+    const PLAIN: &str = "array_to_json array_to_string concat concat_ws format gen_random_uuid \
+        length phraseto_tsquery plainto_tsquery quote_literal quote_nullable random row_to_json \
+        to_json to_jsonb to_number to_tsquery to_tsvector ts_headline websearch_to_tsquery";
+    let registry = sql_functions::registry();
+    let all = || registry.functions(name).iter().chain(registry.extension_functions(name));
+    let is_of_time = |function: &Function| {
+        let mut types = function.args.iter().chain([&function.result]);
+        types.any(|ty| matches!(ty, ParamType::Exact(ty) if matches!(ty.category(), 'D' | 'T')))
+    };
+    all().any(|function| function.volatility != Volatility::Immutable)
+        && !PLAIN.split(' ').any(|plain| plain == name)
+        && !name.starts_with("json")
+        && (name.starts_with("pg_") || !all().any(|function| is_of_time(function)))
+}
+
+/// True if the result of a view's bound SQL may depend on who runs it.
 fn asks_for_caller(text: &str) -> bool {
-    const WORDS: [&str; 8] = [
-        "current_user",
-        "current_role",
-        "session_user",
-        "system_user",
-        "user",
-        "current_setting",
-        "inet_client_addr",
-        "pg_backend_pid",
-    ];
-    mentions(text, |word| WORDS.contains(&word)) || reads_through_built_in(text)
+    const KEYWORDS: [&str; 6] =
+        ["current_role", "current_schema", "current_user", "session_user", "system_user", "user"];
+    let words = Vec::from_iter(tokens(text).filter(|token| !token.trim().is_empty()));
+    words.iter().enumerate().any(|(at, word)| {
+        let word = word.to_ascii_lowercase();
+        let is_column = at > 0 && words[at - 1] == ".";
+        KEYWORDS.contains(&word.as_str()) && !is_column
+            || words.get(at + 1) == Some(&"(") && may_know_caller(word.trim_matches('"'))
+    }) || reads_through_built_in(text)
 }
 
 /// Returns a view with the views below it, and the number of other relations that they read.
