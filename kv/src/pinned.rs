@@ -5,6 +5,10 @@
 //! They therefore get a path that names the open directory itself: `/proc/self/fd/N` on Linux, and
 //! `/.vol/DEVICE/INODE` on macOS. A directory that has neither is refused.
 //!
+//! The kernel of macOS replaces that prefix by the directory's present name in each call, and keeps the
+//! rest of the path. `/.vol/DEVICE` alone names nothing, so no code may canonicalize a pinned path or
+//! open its parent.
+//!
 //! - PINNED-1. Whatever uses such a path owns a [`PinnedPath`] until its last use. The number of a
 //!   closed descriptor may pass to another store's directory.
 
