@@ -385,8 +385,6 @@ struct Mode {
     is_standalone: bool,
     /// True in a CALL until its procedure is resolved.
     is_call: bool,
-    /// True for the query of a materialized view, which the restore of a dump must be able to run.
-    fills_view: bool,
     /// True if a recorded definition is for display, and qualifies members with their [`home`].
     shows_homes: bool,
 }
@@ -496,9 +494,7 @@ impl<'a> Binder<'a> {
 
     fn finish(mut self, mut root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
         stream_position::check(&root)?;
-        if (self.hidden_columns.reads_xmin() || self.parameters.types.contains(&SqlType::Xid))
-            && !self.mode.fills_view
-        {
+        if self.hidden_columns.reads_xmin() || self.parameters.types.contains(&SqlType::Xid) {
             xmin_guard::add(&mut root, &mut self.subplans.ctes, self.resolver.functions)?;
         }
         for ty in columns.iter().map(|column| column.ty).chain(self.parameters.types.clone()) {

@@ -133,7 +133,6 @@ pub(crate) fn bind_view(
     environment: &Environment<'_>,
 ) -> SqlResult<Plan> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    binder.mode.fills_view = true;
     let root = binder.with_hidden_columns(|binder| binder.expand_view(view))?;
     binder.finish(root, Vec::new())
 }
