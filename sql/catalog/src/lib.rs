@@ -112,7 +112,8 @@ pub trait CatalogView: Send + Sync {
     fn type_called(&self, ty: SqlType) -> SqlResult<String> {
         let name = ty.name();
         if !ty.yields_to_users() {
-            return Ok(name);
+            let is_hidden = resolve::is_hidden_type(self, ty)?;
+            return Ok(if is_hidden { format!("{}.{name}", resolve::CORE) } else { name });
         }
         let own = if let SqlType::Array(element) = ty { element.scalar() } else { ty }.typname();
         if resolve::type_owner(self, None, &own)?.is_none() {

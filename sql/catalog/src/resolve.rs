@@ -70,13 +70,16 @@ fn position_of_members(catalog: &dyn CatalogView, of: Option<Extension>) -> SqlR
 }
 
 /// Returns the user's type, or the relation whose row type a name means. Returns `None` if a
-/// built-in type that [`SqlType::yields_to_users`] comes first.
+/// built-in type comes first.
 pub fn type_owner(
     catalog: &(impl CatalogView + ?Sized),
     schema: Option<&str>,
     name: &str,
 ) -> SqlResult<Option<Descriptor>> {
     let has_type = |it: &Descriptor| it.is_type() || it.is_relation() && it.sequence().is_none();
+    if schema.is_none() && SqlType::from_typname(name).is_some_and(|ty| !ty.yields_to_users()) {
+        return before_core(catalog, |schema| catalog.search(Some(schema), name, &has_type));
+    }
     let Some(first) = catalog.search(schema, name, &has_type)? else { return Ok(None) };
     let built_in = SqlType::from_any_name(name).filter(|ty| ty.yields_to_users());
     let home = match built_in.map(SqlType::extension) {
@@ -89,6 +92,29 @@ pub fn type_owner(
             catalog.search(schema, name, &|it| has_type(it) && comes_before(catalog, it, &home))
         }
         None => Ok(Some(first)),
+    }
+}
+
+/// Returns the first object that `find` has in a schema before `pg_catalog`. The temporary schema does
+/// not count, so that a caller cannot capture the casts of a SECURITY DEFINER function.
+pub fn before_core(
+    catalog: &(impl CatalogView + ?Sized),
+    find: impl Fn(&str) -> SqlResult<Option<Descriptor>>,
+) -> SqlResult<Option<Descriptor>> {
+    let path = catalog.configured_path();
+    for schema in path[..position(path, CORE)].iter().filter(|schema| is_searched(schema, "\0")) {
+        if let Some(found) = find(schema)?.filter(|_| catalog.may_use_schema(schema)) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns whether the printed name of a basic type would mean a user's type.
+pub fn is_hidden_type(catalog: &(impl CatalogView + ?Sized), ty: SqlType) -> SqlResult<bool> {
+    match ty.plain_name().filter(|_| has_schema_before_core(catalog.configured_path())) {
+        Some(name) => Ok(type_owner(catalog, None, name)?.is_some()),
+        None => Ok(false),
     }
 }
 

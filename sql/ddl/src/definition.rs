@@ -58,8 +58,8 @@ pub(crate) async fn expression(
     text: &str,
     usage: Usage<'_>,
 ) -> SqlResult<String> {
-    let text = sql_parse::with_type_names(sql_parse::without_parentheses(text))?;
-    Ok(bind_new(cx, &text, usage).await?.text)
+    let bound = bind_new(cx, sql_parse::without_parentheses(text), usage).await?;
+    sql_parse::with_type_names(&bound.text)
 }
 
 /// Marks the expressions that a new table takes from `sources`, which are bound already.

@@ -119,7 +119,9 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
     if let Some(ty) = ParamType::with_oid(oid) {
         return Ok(Some(ty.name()));
     }
-    if let Some(ty) = SqlType::from_oid(oid).filter(|ty| ty.yields_to_users()) {
+    if let Some(ty) = SqlType::from_oid(oid)
+        && (ty.yields_to_users() || resolve::is_hidden_type(ctx.catalog, ty)?)
+    {
         return ctx.catalog.type_called(ty).map(Some);
     }
     // A type's array type has the next oid.
@@ -129,9 +131,7 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
             && (!is_array || ty.array_oid() == oid)
         {
             let named = ctx.catalog.type_descriptor(None, &ty.name())?;
-            let is_hidden =
-                SqlType::from_typname(&ty.name()).is_some_and(|it| !it.yields_to_users());
-            let name = match !is_hidden && named.is_some_and(|named| named.id == found.id) {
+            let name = match named.is_some_and(|named| named.id == found.id) {
                 true => quoted_identifier(&ty.name()),
                 false => qualified_in_full(&found),
             };
@@ -344,8 +344,8 @@ pub(super) fn always_false(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum>
 
 fn type_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
-    if SqlType::from_oid(oid).is_some_and(|ty| !ty.yields_to_users()) {
-        return Ok(Datum::Bool(true));
+    if let Some(ty) = SqlType::from_oid(oid).filter(|ty| !ty.yields_to_users()) {
+        return Ok(Datum::Bool(resolve::type_owner(ctx.catalog, None, &ty.typname())?.is_none()));
     }
     // A type is printed with its schema only if it is not visible.
     let name = row_type_name(ctx, oid)?;

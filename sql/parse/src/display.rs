@@ -54,7 +54,31 @@ pub fn with_literals(
     Ok(edited(text, &edits))
 }
 
-/// Rewrites the types in casts to PostgreSQL's canonical names.
+/// Quotes the names of basic types that `is_hidden` accepts. The syntax tree then has their positions.
+pub fn with_names_quoted(
+    text: &str,
+    mut is_hidden: impl FnMut(&str) -> SqlResult<bool>,
+) -> SqlResult<String> {
+    let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
+    let Some((tokens, _)) = read.pieces.pop() else { return Ok(text.to_owned()) };
+    let mut edits = Edits::new();
+    for sqlparser::tokenizer::TokenWithSpan { token, span } in &tokens {
+        if let Token::Word(word) = token
+            && word.keyword != sqlparser::keywords::Keyword::NoKeyword
+            && let Ok(ty) = Source::parse_all(&word.value, "a type", |it| it.parse_data_type())
+            && !matches!(*ty, sqlparser::ast::DataType::Custom(..))
+            && let Some((name, _)) = crate::types::bare_name(&ty)
+            && is_hidden(&name)?
+            && let Some((from, to)) =
+                read.source_map.at(span.start).zip(read.source_map.at(span.end))
+        {
+            edits.insert(from, (to, format!("\"{name}\"")));
+        }
+    }
+    Ok(edited(text, &edits))
+}
+
+/// Rewrites the types in the casts of bound SQL to PostgreSQL's canonical names.
 pub fn with_type_names(text: &str) -> SqlResult<String> {
     if !text.contains("::") {
         return Ok(text.to_owned());
@@ -78,8 +102,8 @@ pub fn with_type_names(text: &str) -> SqlResult<String> {
         });
         // The standard name may mean another type: `character` is `bpchar` of length one.
         if let Some((from, to, ty)) = found
-            // Without its schema, the name of a geometric type may mean a user's type.
-            && !ty.element().unwrap_or(ty).is_geometric()
+            // Without its schema, such a name may mean a user's type.
+            && !ty.yields_to_users()
             && crate::parse_type(&ty.name()).is_ok_and(|named| named == ty)
             && !text[read.source_map.byte_of(text, to)..].starts_with('.')
         {

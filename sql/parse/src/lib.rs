@@ -84,7 +84,9 @@ pub use definition::{
     FunctionAlias, Resolution, as_copied, parse_placed_expression, parse_written_expression,
     with_resolutions,
 };
-pub use display::{Edits, edited, with_literals, with_type_names, without_parentheses};
+pub use display::{
+    Edits, edited, with_literals, with_names_quoted, with_type_names, without_parentheses,
+};
 pub use relation::{mentions_column, normalized_expression, with_column_renamed};
 pub use scan::forbid_backslash_quote;
 pub use script::Script;

@@ -219,11 +219,16 @@ pub(super) fn constants(tokens: &mut Vec<TokenWithSpan>) {
     if has_options {
         return;
     }
-    // Other statements may have such options too, but none is named like a geometric type.
+    // Other statements may have such options too, but none is named like a geometric type, or like a
+    // basic one with quotes or a schema.
     let is_query = first.is_some_and(|first| reads.contains(&first));
-    let is_shape = |token: &Token| {
-        let is = |name: &str, ty: SqlType| name.eq_ignore_ascii_case(ty.def().name);
-        matches!(token, Token::Word(word) if geometry::TYPES.iter().any(|ty| is(&word.value, *ty)))
+    let is_type = |before: &[TokenWithSpan]| {
+        let Some((last, rest)) = before.split_last() else { return false };
+        let Token::Word(word) = &last.token else { return false };
+        let is_qualified = rest.last().is_some_and(|it| it.token == Token::Period);
+        geometry::TYPES.iter().any(|ty| word.value.eq_ignore_ascii_case(ty.def().name))
+            || (word.quote_style.is_some() || is_qualified)
+                && SqlType::from_typname(&word.value).is_some()
     };
     let mut at = 1;
     while at < tokens.len() {
@@ -232,10 +237,7 @@ pub(super) fn constants(tokens: &mut Vec<TokenWithSpan>) {
                 if matches!(word.keyword, Keyword::NoKeyword | Keyword::NAME))
         };
         let is_constant = matches!(tokens[at].token, Token::SingleQuotedString(_));
-        if is_constant
-            && is_name(&tokens[at - 1].token)
-            && (is_query || is_shape(&tokens[at - 1].token))
-        {
+        if is_constant && is_name(&tokens[at - 1].token) && (is_query || is_type(&tokens[..at])) {
             let mut from = at - 1;
             while from >= 2 && tokens[from - 1].token == Token::Period {
                 from -= 2;

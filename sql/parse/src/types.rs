@@ -75,12 +75,15 @@ pub struct NamedType {
     pub is_array: bool,
     /// The modifiers, which only the types of extensions have.
     pub modifiers: Box<[String]>,
+    /// The basic type, with its modifiers and brackets, that the name means unless a type in a schema
+    /// before `pg_catalog` hides it.
+    pub basic: Option<SqlType>,
 }
 
 impl NamedType {
     /// Returns whether the name can mean a user-defined type or a row type.
     pub fn may_be_user_defined(&self) -> bool {
-        self.modifiers.is_empty()
+        self.modifiers.is_empty() || self.basic.is_some()
     }
 
     /// Applies the modifiers and array brackets to the built-in type that the name resolved to.
@@ -128,17 +131,55 @@ pub fn last_name(ty: &DataType) -> Option<String> {
     }
 }
 
-/// Resolves a built-in type, or returns the name of a user-defined type.
+/// Returns the unqualified name of a type and its modifiers, unless PostgreSQL's grammar has keywords
+/// for it. sqlparser has keywords for more types.
+pub(crate) fn bare_name(ty: &DataType) -> Option<(String, Box<[String]>)> {
+    use DataType as T;
+    let with = |name: &str, size: &Option<u64>| {
+        Some((name.to_owned(), size.iter().map(u64::to_string).collect()))
+    };
+    match ty {
+        T::Custom(name, modifiers) if name.0.len() == 1 => Some((last_name(ty)?, texts(modifiers))),
+        T::Timestamp(digits, TimezoneInfo::Tz) => with("timestamptz", digits),
+        T::Time(digits, TimezoneInfo::Tz) => with("timetz", digits),
+        T::VarBit(length) => with("varbit", length),
+        T::Bool | T::Int2(_) | T::Int4(_) | T::Int8(_) | T::Float4 | T::Float8 => {
+            with(&ty_text(ty), &None)
+        }
+        T::Bytea | T::Date | T::JSON | T::JSONB | T::Regclass | T::Text => {
+            with(&ty_text(ty), &None)
+        }
+        T::Trigger | T::TsQuery | T::TsVector | T::Uuid => with(&ty_text(ty), &None),
+        _ => None,
+    }
+}
+
+/// Resolves a built-in type. Also returns the name if that may mean a user-defined type.
 pub fn resolve_or_name(
     ty: &DataType,
     source_map: &SourceMap,
 ) -> SqlResult<(SqlType, Option<NamedType>)> {
     let resolved = resolve(ty);
     let (mut element, mut is_array) = (ty, false);
-    while let DataType::Array(ArrayElemTypeDef::SquareBracket(inner, _)) = element {
+    while let DataType::Array(
+        ArrayElemTypeDef::SquareBracket(inner, _) | ArrayElemTypeDef::Qualified(inner, _),
+    ) = element
+    {
         (element, is_array) = (inner, true);
     }
-    let DataType::Custom(name, modifiers) = element else { return Ok((resolved?, None)) };
+    let basic = |ty: SqlType| {
+        let bare = bare_name(element).filter(|(name, _)| SqlType::from_typname(name).is_some());
+        let named = bare.map(|(name, modifiers)| {
+            let position = match element {
+                DataType::Custom(name, _) => source_map.of_name(name),
+                _ => None,
+            };
+            let name = Name { database: None, schema: None, name, position };
+            NamedType { name, is_array, modifiers, basic: Some(ty) }
+        });
+        (ty, named)
+    };
+    let DataType::Custom(name, modifiers) = element else { return resolved.map(basic) };
     let is_member = || SqlType::from_any_name(&last_name(element)?)?.extension();
     let needs_catalog = match &resolved {
         // Bound SQL must show that it uses this type.
@@ -158,10 +199,10 @@ pub fn resolve_or_name(
         }
     };
     if !needs_catalog {
-        return Ok((resolved?, None));
+        return resolved.map(basic);
     }
     let (name, modifiers) = (name::object(name, source_map)?, texts(modifiers));
-    Ok((SqlType::Unknown, Some(NamedType { name, is_array, modifiers })))
+    Ok((SqlType::Unknown, Some(NamedType { name, is_array, modifiers, basic: None })))
 }
 
 fn texts(modifiers: &[ast::TypeModifier]) -> Box<[String]> {

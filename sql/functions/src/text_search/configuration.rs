@@ -28,7 +28,11 @@ pub(super) enum Configuration {
 /// Returns the `regconfig` that `default_text_search_config` names.
 pub(super) fn current(ctx: &EvalContext<'_>) -> SqlResult<Datum> {
     let name = ctx.session.setting("default_text_search_config");
-    search_names::resolve(ctx.catalog, SqlType::RegConfig, name.as_deref().unwrap_or("english"))
+    search_names::resolve(
+        ctx.catalog,
+        SqlType::RegConfig,
+        name.as_deref().unwrap_or("pg_catalog.english"),
+    )
 }
 
 /// Returns the mappings of the built-in or user-defined configuration with this OID.

@@ -410,7 +410,17 @@ impl Binder<'_> {
                 || arg.ty() == SqlType::Unknown
                 || is_plain_cast(&self.resolver, name, arg.ty().base(), ty))
         {
-            return Ok(Some(ty));
+            let own = match self.lets_users_hide() {
+                true => super::geometry::user_type(&mut self.resolver, callee)?,
+                false => None,
+            };
+            // The recorder cannot tell such a cast from a call of the built-in function.
+            if own.is_some() && self.origin.recorder.is_some() {
+                let what =
+                    format!("{name}(...) in a definition, for a type that hides a built-in one");
+                return Err(SqlError::unsupported(what).hint("Use CAST."));
+            }
+            return Ok(own.or(Some(ty)));
         }
         let members = self.resolver.functions.extension_functions(name);
         let is_cast = members.iter().all(|member| member.args.len() != 1) || arg.ty().is_text();

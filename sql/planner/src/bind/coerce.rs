@@ -216,7 +216,9 @@ impl Binder<'_> {
             return Ok(Expr::Const(Datum::text(text), ty));
         }
         if ty.is_search_object() {
-            return Ok(Expr::Const(search_object::constant(&mut self.resolver, text, ty)?, ty));
+            let may_hide = self.lets_users_hide();
+            let value = search_object::constant(&mut self.resolver, text, ty, may_hide)?;
+            return Ok(Expr::Const(value, ty));
         }
         let later = || {
             let input = Box::new(Expr::Const(Datum::text(text), SqlType::Text));

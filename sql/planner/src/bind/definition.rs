@@ -293,10 +293,12 @@ impl Binder<'_> {
             ConstantMode::Stored(new_type) => (TextFormat::UTC, *new_type),
         };
         let mut longest: Option<String> = None;
+        let may_hide =
+            matches!(reading, ConstantMode::Session(_)) && self.origin.source_map.is_written;
         for &ty in types {
             if ty.is_search_object()
                 && let Datum::Oid(oid @ FIRST_USER_OID..) =
-                    super::search_object::constant(&mut self.resolver, text, ty)?
+                    super::search_object::constant(&mut self.resolver, text, ty, may_hide)?
             {
                 return Ok(Some(Resolution::Oid(oid, ty.base().name())));
             }
@@ -672,7 +674,8 @@ pub fn bind_definition(
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     // Positions in the definition are not positions in the client's statement.
-    bind_placed(text, usage, reading, environment)
+    super::type_name::with_placed_types(text, reading, environment.catalog)
+        .and_then(|text| bind_placed(&text, usage, reading, environment))
         .map_err(|error| SqlError { position: None, ..error })
 }
 

@@ -35,7 +35,8 @@ pub fn literal_constants(
         // Names add dependencies to a plan, and an interval's modifier affects how it is parsed.
         Literal::String(_) if ty.holds_names() || matches!(ty, SqlType::Interval(_)) => None,
         Literal::String(text)
-            if ty.is_search_object() && regconfig::built_in(*ty, text).is_none() =>
+            if ty.is_search_object()
+                && (regconfig::built_in(*ty, text).is_none() || binder.lets_users_hide()) =>
         {
             None
         }

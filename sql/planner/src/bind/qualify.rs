@@ -23,11 +23,15 @@ impl Binder<'_> {
     /// Records the user-defined type that a type name resolved to.
     pub(super) fn qualify_type(&mut self, ty: &ast::DataType, found: &Header) {
         let mut ty = ty;
-        while let ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) = ty {
+        while let ast::DataType::Array(
+            ast::ArrayElemTypeDef::SquareBracket(element, _)
+            | ast::ArrayElemTypeDef::Qualified(element, _),
+        ) = ty
+        {
             ty = element;
         }
-        let ast::DataType::Custom(name, _) = ty else { return };
         self.require_named(found);
+        let ast::DataType::Custom(name, _) = ty else { return };
         self.origin.record_object(self.origin.source_map.of_name(name), found);
     }
 

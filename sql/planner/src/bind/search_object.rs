@@ -10,7 +10,7 @@ use sql_catalog::descriptor::unscoped::Marker;
 use sql_catalog::function::Function;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::{Resolver, fold};
 
@@ -55,8 +55,17 @@ fn depend(resolver: &mut Resolver<'_>, reference: &Datum) -> SqlResult<()> {
     Ok(())
 }
 
-/// Resolves a `regconfig` or `regdictionary` literal.
-pub(super) fn constant(resolver: &mut Resolver<'_>, text: &str, ty: SqlType) -> SqlResult<Datum> {
+/// Resolves a `regconfig` or `regdictionary` literal. Unless a user's object `may_hide` a built-in one,
+/// the search path does not apply to the names of those.
+pub(super) fn constant(
+    resolver: &mut Resolver<'_>,
+    text: &str,
+    ty: SqlType,
+    may_hide: bool,
+) -> SqlResult<Datum> {
+    if !may_hide && let Ok(value) = Datum::parse_text(ty.base(), text, &TextFormat::UTC) {
+        return depend(resolver, &value).map(|()| value);
+    }
     let value =
         fold::constant_cast(Datum::text(text), ty.base(), resolver.functions, resolver.catalog)?;
     depend(resolver, &value).map(|()| value)

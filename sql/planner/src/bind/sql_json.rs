@@ -190,11 +190,15 @@ impl Binder<'_> {
             let (kind, expr) = (ast::CastKind::Cast, Box::new(expr.clone()));
             ast::Expr::Cast { kind, expr, data_type, format: None }
         };
+        let built_in = |name: &str| {
+            let parts = Vec::from(["pg_catalog", name].map(ast::Ident::new));
+            ast::DataType::Custom(parts.into(), Vec::new())
+        };
         let value = |arg: &Argument<'_>| match arg.expr {
-            expr if arg.is_formatted => cast(expr, ast::DataType::JSON),
+            expr if arg.is_formatted => cast(expr, built_in("json")),
             // An untyped value must not select the overload for `jsonb`.
             expr @ ast::Expr::Value(value) if is_untyped(&self.parameters, &value.value) => {
-                cast(expr, ast::DataType::Text)
+                cast(expr, built_in("text"))
             }
             expr => expr.clone(),
         };

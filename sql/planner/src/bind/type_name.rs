@@ -1,14 +1,17 @@
 //! Type names.
 
+use std::borrow::Cow;
+
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::{CatalogView, resolve, system};
 use sql_parse::types::{self, NamedType};
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
 use sqlparser::ast;
 
 use super::Binder;
+use super::definition::ConstantMode;
 use super::extension::find_provided_type;
 
 /// Stands in place of a schema to make a type name mean a relation first, as in `box%ROWTYPE`.
@@ -18,6 +21,7 @@ pub const ROW_TYPE: &str = "pg_rowtype";
 pub fn find_type(catalog: &dyn CatalogView, named: &NamedType) -> SqlResult<SqlType> {
     match find_owner(catalog, named)? {
         Some(owner) => type_defined_by(&owner, named, UserType::ty),
+        None if let Some(basic) = named.basic => Ok(basic),
         None => Ok(find_provided_type(catalog, named)?.0),
     }
 }
@@ -36,6 +40,10 @@ fn type_defined_by(
     named: &NamedType,
     version: impl FnOnce(UserType) -> SqlType,
 ) -> SqlResult<SqlType> {
+    if !named.modifiers.is_empty() {
+        let text = format!("type modifier is not allowed for type \"{}\"", owner.name);
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(named.name.position));
+    }
     let ty = match owner.relation() {
         Some(table) => Some(system::type_of_rows(table)?),
         None => owner.user_type().map(version),
@@ -44,10 +52,35 @@ fn type_defined_by(
     ty.ok_or_else(|| named.undefined())
 }
 
+/// Prepares the text of a new definition, so that the recorder can qualify each type that hides a basic
+/// one.
+pub(super) fn with_placed_types<'t>(
+    text: &'t str,
+    reading: &ConstantMode,
+    catalog: &dyn CatalogView,
+) -> SqlResult<Cow<'t, str>> {
+    if matches!(reading, ConstantMode::Stored(_))
+        || !resolve::has_schema_before_core(catalog.configured_path())
+    {
+        return Ok(text.into());
+    }
+    let is_hidden = |name: &str| Ok(resolve::type_owner(catalog, None, name)?.is_some());
+    sql_parse::with_names_quoted(text, is_hidden).map(Cow::Owned)
+}
+
 impl Binder<'_> {
+    /// True if a user's object may hide a basic type or a text search object in the current text. In
+    /// bound SQL, a bare name means the built-in one.
+    pub(super) fn lets_users_hide(&mut self) -> bool {
+        resolve::has_schema_before_core(self.resolver.catalog.configured_path())
+            && !self.origin.is_in_bound_sql()
+            && !self.is_in_stored_definition()
+    }
+
     /// Resolves a type name. A user-defined type becomes a plan dependency.
     pub(crate) fn type_of(&mut self, ty: &ast::DataType) -> SqlResult<SqlType> {
         let (known, named) = types::resolve_or_name(ty, &self.origin.source_map)?;
+        let named = named.filter(|named| named.basic.is_none() || self.lets_users_hide());
         let Some(mut named) = named else { return Ok(known) };
         let mut found = None;
         if named.name.schema.take_if(|schema| schema == ROW_TYPE).is_some() {
@@ -57,7 +90,7 @@ impl Binder<'_> {
             found = find_owner(self.resolver.catalog, &named)?;
         }
         let Some(found) = found else {
-            return self.provided_type(&named);
+            return named.basic.map_or_else(|| self.provided_type(&named), Ok);
         };
         if let Some(table) = found.relation() {
             self.resolver.depend_on_table(table);

@@ -47,7 +47,7 @@ impl SqlType {
     }
 
     /// True for a built-in type, or an array of one, whose bare name is resolved along the search
-    /// path. The parser resolves the names of the other built-in types.
+    /// path, and that bound SQL qualifies. In bound SQL, any other bare name means a *basic* type.
     pub fn yields_to_users(self) -> bool {
         let ty = if let SqlType::Array(element) = self { element.scalar() } else { self };
         match ty {
@@ -56,6 +56,15 @@ impl SqlType {
             SqlType::Domain(_) => false,
             _ => ty.is_geometric() || ty.extension().is_some(),
         }
+    }
+
+    /// Returns the `typname` of a basic type or its element, unless [`SqlType::name`] spells it with
+    /// keywords. No type of a user can hide those.
+    pub fn plain_name(self) -> Option<&'static str> {
+        let ty = if let SqlType::Array(element) = self { element.scalar() } else { self };
+        let TypeDef { name, typname, .. } = ty.def();
+        let is_plain = name == typname && !["bit", "interval", "numeric"].contains(name);
+        (is_plain && UserType::of(ty).is_none() && !ty.yields_to_users()).then_some(typname)
     }
 
     /// Looks up a type of `pg_catalog` by `typname` or SQL name, with `[]` for an array and no

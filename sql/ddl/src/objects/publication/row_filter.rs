@@ -46,15 +46,15 @@ pub(super) async fn bind(
     table: &Table,
     text: &str,
 ) -> SqlResult<(String, Vec<ColumnId>)> {
-    let text = sql_parse::with_type_names(sql_parse::without_parentheses(text))?;
+    let text = sql_parse::without_parentheses(text);
     let is_system = |name: &&str| {
-        sql_parse::mentions_column(&text, name)
+        sql_parse::mentions_column(text, name)
             && table.columns.iter().all(|column| column.hidden || column.name != *name)
     };
     if SYSTEM_COLUMNS.iter().any(is_system) {
         return Err(invalid("System columns are not allowed."));
     }
-    let bound = definition::bind_new(cx, &text, Usage::Check(table)).await.map_err(reworded)?;
+    let bound = definition::bind_new(cx, text, Usage::Check(table)).await.map_err(reworded)?;
     let named = crate::virtual_column::unexpanded(table);
     let expr = cx.bind_condition(&bound.text, &named).await.map_err(reworded)?;
 
@@ -90,7 +90,7 @@ pub(super) async fn bind(
         () if !named.is_empty() || names_object => OTHER,
         // The decoder has no values for hidden columns.
         () if table.columns.iter().any(|it| it.hidden && columns.contains(&it.id)) => OTHER,
-        () => return Ok((bound.text, columns)),
+        () => return Ok((sql_parse::with_type_names(&bound.text)?, columns)),
     };
     Err(invalid(detail))
 }

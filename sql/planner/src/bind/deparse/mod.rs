@@ -22,6 +22,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::definition::{ObjectRef, type_reference};
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId, table_of_row_type};
+use sql_catalog::resolve::is_hidden_type;
 use sql_parse::VALUE;
 use sql_parse::source_map::SourceMap;
 use sql_plan::Expr;
@@ -260,7 +261,7 @@ impl<'b, 'a> Printer<'b, 'a> {
             SqlType::Array(element) => (element.scalar(), true),
             other => (other, false),
         };
-        if ty.yields_to_users() {
+        if ty.yields_to_users() || is_hidden_type(self.binder.resolver.catalog, ty)? {
             let name = self.binder.resolver.catalog.type_called(ty)?;
             if ty.extension().is_some() || name != ty.name() {
                 return Ok(name);
