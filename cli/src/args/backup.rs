@@ -58,9 +58,6 @@ pub(crate) enum Backup {
         /// Restore databases without their regions and survival goals.
         #[arg(long)]
         remove_regions: bool,
-        /// Restore rows whose meaning depends on the OIDs of the restored objects.
-        #[arg(long)]
-        accept_new_oids: bool,
     },
     /// List the backups in a destination.
     List {

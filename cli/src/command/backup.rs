@@ -88,7 +88,6 @@ pub(crate) fn run(runtime: &Runtime, command: Backup) -> anyhow::Result<ExitCode
             resume_schedules,
             skip_cluster_settings,
             remove_regions,
-            accept_new_oids,
         } => {
             let id = backup_id.map_or("LATEST".to_owned(), |id| escape_literal(&id));
             statement.head = format!("RESTORE {} FROM {id} IN", statement.transfer(transfer)?);
@@ -99,7 +98,6 @@ pub(crate) fn run(runtime: &Runtime, command: Backup) -> anyhow::Result<ExitCode
             statement.flag("resume_schedules", resume_schedules);
             statement.flag("skip_cluster_settings", skip_cluster_settings);
             statement.flag("remove_regions", remove_regions);
-            statement.flag("accept_new_oids", accept_new_oids);
             destination
         }
         Backup::List { destination } => {

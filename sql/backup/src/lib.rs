@@ -49,6 +49,7 @@ mod stored_oids;
 
 mod placement;
 
+mod kept_rights;
 mod maintenance;
 mod restore_rows;
 

@@ -32,6 +32,7 @@ use txn::db::{Db, Txn};
 use txn::zone_config::{self, RegionConfig, ZoneConfig};
 
 use crate::errors::{refused, warning};
+use crate::recomputation::stale_columns;
 use crate::rewrite::{Rewriter, allocated_id, ids_in};
 use crate::roles::RoleMerge;
 use crate::schedules::{PlacedSchedules, ScheduleMerge};
@@ -136,6 +137,9 @@ impl Placement {
             let mut contents = renumbered(&source, database.id, is_whole, &mut rewriter)?;
             for table in contents.descriptors.values_mut().filter_map(Descriptor::relation_mut) {
                 locale::adopt(table, &database.locale)?;
+                if !plan.skips_recomputation && table.is_stored() {
+                    table.layout.stale = stale_columns(table).iter().map(|it| it.id).collect();
+                }
             }
             contents.check_names(&existing).map_err(|error| {
                 error.hint("Drop it, or restore under another name or into another database.")

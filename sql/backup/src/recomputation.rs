@@ -1,8 +1,8 @@
 //! Finds the generated columns and index expressions that a user's code computes from OIDs.
 //!
-//! That code can run only in the published database. Under `accept_new_oids`, the publication
-//! therefore creates a job for each such table, which the statement awaits. Without that option,
-//! `stored_oids` refuses the statement. `rekey` itself computes built-in expressions.
+//! That code can run only in the published database. The publication therefore marks those columns as
+//! stale, which keeps statements from the table, and creates a job that computes them. The RESTORE
+//! awaits it. `rekey` itself computes built-in expressions.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ pub(crate) fn create_jobs(
     tables: &[(&TableDescriptor, &TableDescriptor)],
 ) -> SqlResult<()> {
     for (_, table) in tables.iter().filter(|_| !plan.skips_recomputation) {
-        let columns = Vec::from_iter(stale_columns(table).iter().map(|it| u32::from(it.id.0)));
+        let columns = Vec::from_iter(table.layout.stale.iter().map(|id| u32::from(id.0)));
         if columns.is_empty() {
             continue;
         }
@@ -120,7 +120,7 @@ impl Recomputations {
             return Ok(());
         }
         Err(refused(listed(&failures))
-            .detail("The objects are restored, but these tables have values from the old OIDs.")
-            .hint("Correct the cause, and run REINDEX or ALTER COLUMN ... SET EXPRESSION."))
+            .detail("The objects are restored, but these tables cannot be used yet.")
+            .hint("A query of each names the index or column to create again."))
     }
 }

@@ -24,9 +24,9 @@ use crate::restore_rows::{check_format, restricted_image, source};
 use crate::retries::Retries;
 use crate::rewrite::Rewriter;
 use crate::selection::{self, Descriptors};
-use crate::source::Source;
+use crate::source::{Source, snapshot_time};
 use crate::state::{JobState, RestorePlan};
-use crate::{large_objects, sequences, stored_oids};
+use crate::{kept_rights, large_objects, sequences, stored_oids};
 
 /// What a restore will do, for its client.
 pub(crate) struct Preview {
@@ -44,15 +44,14 @@ pub(crate) struct Preview {
 }
 
 impl Preview {
-    /// Fails if the new OIDs would change the meaning of a row, unless the statement `accepts` that.
+    /// Finds the rows whose meaning the new OIDs would change. A copy fails if there is one.
     pub(crate) async fn check_rows(
         &mut self,
         source: &Source<'_>,
         plan: &mut RestorePlan,
-        accepts: bool,
     ) -> SqlResult<()> {
         let objects = (&self.restored, &self.rewriter);
-        self.notices.extend(stored_oids::check(source, objects, plan, accepts).await?);
+        self.notices.extend(stored_oids::check(source, objects, plan).await?);
         self.later = Recomputations::of(plan, &self.restored);
         Ok(())
     }
@@ -155,13 +154,19 @@ pub(crate) async fn complete(
     cx: &mut StatementContext<'_>,
 ) -> SqlResult<()> {
     let source = source(state, plan, Retries::Long).await?;
-    let (mut image, _) = restricted_image(&source, plan).await?;
+    // What was revoked while the job ran counts too.
+    let mut until_now = plan.clone();
+    if plan.history_end().is_some() {
+        until_now.history_until = snapshot_time(state.engine, None).await?.raw();
+    }
+    let (mut image, _) = restricted_image(&source, &until_now).await?;
     Box::pin(sequences::advance(&source, &mut image, plan)).await?;
     cx.open.txn.catch_up().await.or_sql()?;
     let before: Roles = cx.roles().await?.and_then(|all| all.roles().cloned()).unwrap_or_default();
     let mut placement =
         Box::pin(Placement::new(&mut cx.open.txn, before.clone(), &image, plan)).await?;
     check_format(plan, &placement)?;
+    Box::pin(kept_rights::check(state, plan, &mut cx.open.txn, &placement)).await?;
     Box::pin(placement.number_subobjects(&mut cx.open.txn, &cx.open.catalog)).await?;
     let mapped = placement.rewriter.seen.iter().map(|id| placement.rewriter.mapped(*id));
     for role in mapped.filter(|id| before.role(*id).is_some()) {

@@ -179,6 +179,7 @@ impl Rewriter {
                     change_logs: _,
                     is_recorded: _,
                     next_hidden: _,
+                    stale: _,
                 },
             // The caller chooses the database.
             locale: _,

@@ -2,7 +2,7 @@
 //!
 //! Object IDs are unique in the cluster, so restored objects get new ones. Values of `regclass` and
 //! similar types follow them, and `rekey` computes built-in expressions over those again. The
-//! statement reads the source before it creates its job, and is refused if a row needs more:
+//! statement reads the source before it creates its job. A copy is refused if a row needs more:
 //!
 //! - STORED-OIDS-1. No `oid` value names a renumbered object, unless it also names a large object.
 //!   No column of integers or text consists only of the OIDs of such objects. Nothing says whether
@@ -11,8 +11,8 @@
 //! - STORED-OIDS-3. No user's function has computed a stored value from a changing OID. A copy
 //!   therefore runs no user's code.
 //!
-//! A backup may be the only copy of its rows, so RESTORE has the option `accept_new_oids`. Numbers
-//! then stay, such partitions are detached, and jobs run the functions (`recomputation`).
+//! RESTORE promises no OIDs, as `pg_restore` does not, and may have the only copy of the rows. Numbers
+//! therefore stay, such partitions are detached, and jobs run the functions (`recomputation`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -354,7 +354,7 @@ impl Finding<'_> {
         names.map(|name| quoted_identifier(name)).join(".")
     }
 
-    fn refusal(&self, plan: &RestorePlan) -> SqlError {
+    fn refusal(&self) -> SqlError {
         let cause = match self.fault {
             Fault::Number => format!("column {} holds their present OIDs", self.column_name()),
             Fault::Partition(parent) => {
@@ -367,11 +367,8 @@ impl Finding<'_> {
                 )
             }
         };
-        let (action, hint) = match plan.copy {
-            Some(_) => ("copy", "Use pg_dump, or BACKUP and RESTORE WITH accept_new_oids."),
-            None => ("restore", "Restore it WITH accept_new_oids."),
-        };
-        refused(format!("cannot {action} objects under new OIDs: {cause}")).hint(hint)
+        refused(format!("cannot copy objects under new OIDs: {cause}"))
+            .hint("Use pg_dump, or BACKUP and RESTORE.")
     }
 }
 
@@ -394,13 +391,12 @@ async fn large_objects(
     Ok(oids)
 }
 
-/// Checks the rows of the restored objects `all`, whose new OIDs `rewriter` has. If the statement
-/// `accepts` the faults, records their treatment in the plan and returns its warnings.
+/// Checks the rows of the restored objects `all`, whose new OIDs `rewriter` has. Fails for a copy
+/// with a fault. Otherwise records the faults' treatment in the plan and returns its warnings.
 pub(crate) async fn check(
     source: &Source<'_>,
     (all, rewriter): (&Descriptors, &Rewriter),
     plan: &mut RestorePlan,
-    accepts: bool,
 ) -> SqlResult<Vec<SqlError>> {
     let mut oids = Renumbering { rewriter, large_objects: BTreeSet::new() };
     let stored = selection::relations(all).filter(|it| it.is_stored() && !it.is_partitioned());
@@ -411,8 +407,8 @@ pub(crate) async fn check(
         oids.large_objects = large_objects(source, plan, rewriter).await?;
     }
     let found = Box::pin(search((source, &oids), tables.into(), plan.tables.is_empty())).await?;
-    if let Some(first) = found.first().filter(|_| !accepts) {
-        return Err(first.refusal(plan));
+    if let Some(first) = found.first().filter(|_| plan.copy.is_some()) {
+        return Err(first.refusal());
     }
     let (mut warnings, mut kept) = (Vec::new(), Vec::new());
     plan.skips_recomputation = true;

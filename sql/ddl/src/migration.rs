@@ -208,7 +208,7 @@ async fn rebuild(cx: &mut DataEditor<'_>, id: TableId, step: &Step) -> SqlResult
 async fn rebuild_keys(cx: &mut DataEditor<'_>, old: &Table) -> SqlResult<()> {
     let mut new = TableDescriptor::clone(old);
     for index in &mut new.indexes {
-        index.canonical_keys |= migration::lacks_canonical_keys(old, index);
+        index.canonical_keys |= index.lacks_canonical_keys(old);
     }
     if new.indexes == old.indexes {
         return Ok(());

@@ -81,8 +81,8 @@ pub struct Plan {
     required_privileges: Vec<RequiredPrivilege>,
     /// The policies in the plan. Only roles with the same policies may run it.
     pub row_security: Vec<AppliedPolicies>,
-    /// The error to raise instead of writing to a table, whose replica identity does not fit its
-    /// publications.
+    /// The error to raise instead of writing to a table that is not fit for the statement, as when its
+    /// replica identity does not fit its publications.
     pub refused_writes: Vec<(TableId, SqlError)>,
     /// Materialized CTEs, read by [`Node::CteScan`], in dependency order.
     pub ctes: Vec<Node>,

@@ -48,7 +48,7 @@ pub enum Step {
     Recompute,
     /// Forgets these children, which were temporary and have ended with their session.
     ForgetChildren(Vec<TableId>),
-    /// Rebuilds the unique indexes for which [`lacks_canonical_keys`] holds.
+    /// Rebuilds the unique indexes for which [`IndexDescriptor::lacks_canonical_keys`] holds.
     RebuildKeys,
     /// Rebuilds the indexes for which [`lacks_included_columns`] holds.
     StoreIncludedColumns,
@@ -73,15 +73,15 @@ impl Step {
         match self {
             Step::Recompute => "create its indexes with date or time constants again",
             Step::RebuildKeys => {
-                "a unique index accepts tsquery values that differ only in weights or prefix marks: \
-                 remove the duplicates, and create the index again"
+                "a unique index has tsquery values that differ only in weights or prefix marks, so \
+                 the table takes no new keys: delete the duplicates, and create the index again"
             }
             Step::StoreIncludedColumns => {
                 "run REINDEX, so that its indexes store their INCLUDE columns"
             }
             Step::PlaceRows => {
-                "its partition bounds still compare stored bytes: create the table again, and copy \
-                 its rows"
+                "its partition bounds are out of order, so it takes no new rows: create the table \
+                 again, and copy its rows"
             }
             _ => "create it again",
         }
@@ -172,7 +172,7 @@ fn of_table(table: &TableDescriptor, existing: &BTreeSet<TableId>) -> Vec<Step> 
     let missing = Vec::from_iter(children.filter(|id| !existing.contains(id)));
     let has_rows = table.is_stored() && !table.is_partitioned();
     let lacks_copies = table.indexes.iter().any(|index| lacks_included_columns(table, index));
-    let lacks_keys = table.indexes.iter().any(|index| lacks_canonical_keys(table, index));
+    let lacks_keys = table.indexes.iter().any(|index| index.lacks_canonical_keys(table));
     let steps = [
         (!missing.is_empty()).then_some(Step::ForgetChildren(missing)),
         (has_rows && table.format == Format::Rebound).then_some(Step::Recompute),
@@ -181,14 +181,6 @@ fn of_table(table: &TableDescriptor, existing: &BTreeSet<TableId>) -> Vec<Step> 
         table.is_partitioned().then_some(Step::PassOnZones),
     ];
     steps.into_iter().flatten().collect()
-}
-
-/// Returns whether a unique index tells equal values apart.
-pub fn lacks_canonical_keys(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
-    let mut columns = index.key.iter().filter_map(|(id, _)| table.position(*id));
-    index.demands_unique()
-        && !index.canonical_keys
-        && columns.any(|at| !table.columns[at].ty.has_canonical_keys())
 }
 
 /// Returns whether queries must fetch an index's INCLUDE columns from the table.
@@ -225,7 +217,8 @@ fn of_domain(descriptor: &Descriptor, all: &[Descriptor]) -> Option<Step> {
     Some(match all.iter().find(may_rely) {
         None => Step::MakeElement,
         Some(user) => Step::Report(format!(
-            "ARRAY[x] adds a dimension for this domain, because {} may rely on that: create both again",
+            "ARRAY[x] is refused for this domain, because {} may rely on its earlier meaning: create \
+             both again",
             name_of(user)
         )),
     })

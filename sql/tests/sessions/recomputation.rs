@@ -22,7 +22,6 @@ const SCHEMA: &str = "CREATE TABLE item (n int);
     INSERT INTO fixed VALUES (0)";
 
 const RESTORE: &str = "RESTORE FROM '/b' WITH new_db_name = restored";
-const ACCEPT: &str = "RESTORE FROM '/b' WITH new_db_name = restored, accept_new_oids";
 const COPY: &str = "CREATE DATABASE copy TEMPLATE app";
 
 /// Creates the database `app`, which belongs to `bob`, and backs it up.
@@ -36,20 +35,18 @@ async fn backed_up(schema: &str) -> (Arc<SqlEngine>, Session) {
 }
 
 async fn assert_refused(root: &mut Session, cause: &str) {
-    for statement in [COPY, RESTORE] {
-        let error = run(root, statement).await.expect_err(cause);
-        assert_eq!(code_of(error.state), "55000", "{statement}: {error}");
-        assert!(error.message.contains(cause), "{statement}: {error}");
-    }
-    let left = "SELECT count(*) FROM pg_database WHERE datname IN ('copy', 'restored')";
+    let error = run(root, COPY).await.expect_err(cause);
+    assert_eq!(code_of(error.state), "55000", "{error}");
+    assert!(error.message.contains(cause), "{error}");
+    let left = "SELECT count(*) FROM pg_database WHERE datname = 'copy'";
     assert_eq!(first(root, left).await, "0");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_runs_functions_again_as_the_owner_only_on_request() {
+async fn a_restore_runs_functions_again_as_the_owner() {
     let (node, mut root) = backed_up(&format!("SET ROLE bob; {SCHEMA}")).await;
     assert_refused(&mut root, "a function has computed from OIDs").await;
-    ok(&mut root, ACCEPT).await;
+    ok(&mut root, RESTORE).await;
     let mut client = session_in(&node, "restored").await;
     ok(&mut client, "SET ROLE bob").await;
     for rest in [
@@ -77,21 +74,29 @@ async fn a_recomputation_finds_no_function_of_the_databases_owner() {
             AS $$BEGIN ALTER ROLE bob SUPERUSER; RETURN ''; END$$";
     let (node, mut root) = backed_up(schema).await;
     assert_refused(&mut root, "a function has computed from OIDs").await;
-    ok(&mut root, ACCEPT).await;
+    ok(&mut root, RESTORE).await;
     assert_eq!(first(&mut root, "SELECT rolsuper FROM pg_roles WHERE rolname = 'bob'").await, "f");
     let client = &mut session_in(&node, "restored").await;
     assert_eq!(first(client, "SELECT tag FROM audit").await, "public.audit");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_recomputation_fails_the_statement() {
+async fn a_failed_recomputation_leaves_no_stale_value_in_use() {
     let schema = "CREATE FUNCTION f(r regclass) RETURNS int LANGUAGE plpgsql IMMUTABLE AS
             'BEGIN ASSERT current_database() = ''app'', ''elsewhere''; RETURN 1; END';
         CREATE TABLE t (class regclass, n int GENERATED ALWAYS AS (f(class)) STORED);
-        INSERT INTO t VALUES ('t')";
-    let (_, mut root) = backed_up(schema).await;
-    let error = run(&mut root, ACCEPT).await.unwrap_err();
-    assert_eq!(error.message, "could not recompute public.t for its new OIDs: elsewhere");
+        CREATE TABLE u (class regclass, k int) PARTITION BY LIST (k);
+        CREATE TABLE part PARTITION OF u DEFAULT; CREATE INDEX by_f ON part (f(class));
+        CREATE VIEW v AS TABLE t; INSERT INTO t VALUES ('t'); INSERT INTO u VALUES ('t', 1)";
+    let (node, mut root) = backed_up(schema).await;
+    let error = run(&mut root, RESTORE).await.unwrap_err();
+    assert!(error.message.contains("recompute public.t for its new OIDs: elsewhere"), "{error}");
+    let client = &mut session_in(&node, "restored").await;
+    for statement in ["TABLE t", "TABLE v", "DELETE FROM t", "TABLE u", "TABLE part"] {
+        assert_eq!(state(client, statement).await, "55000", "{statement}");
+    }
+    ok(client, "ALTER TABLE t ALTER n DROP EXPRESSION; DROP INDEX by_f").await;
+    assert_eq!(first(client, "SELECT * FROM v, u").await, "t,1,t,1");
 }
 
 #[tokio::test(start_paused = true)]
@@ -113,7 +118,7 @@ async fn stored_numbers_that_name_objects_are_not_copied() {
         let (node, mut root) = backed_up(&schema).await;
         assert_refused(&mut root, "column public.t.v holds").await;
         let mut output = Transcript::default();
-        root.simple_query(ACCEPT, &mut output).await.unwrap();
+        root.simple_query(RESTORE, &mut output).await.unwrap();
         assert_eq!(output.notices[0].message, "these columns keep the old OIDs: public.t.v");
         let (old, new) = (session_in(&node, "app").await, session_in(&node, "restored").await);
         assert_eq!(rows(&mut { new }, "TABLE t").await, rows(&mut { old }, "TABLE t").await);
@@ -140,7 +145,7 @@ async fn rows_that_would_belong_to_other_partitions_are_not_copied() {
         );
         let (node, mut root) = backed_up(&schema).await;
         assert_refused(&mut root, "the partition key of table \"log\"").await;
-        ok(&mut root, ACCEPT).await;
+        ok(&mut root, RESTORE).await;
         let client = &mut session_in(&node, "restored").await;
         assert_eq!(first(client, "SELECT count(*) FROM log").await, "0", "{key}");
         let refill = "CREATE TABLE rest PARTITION OF log FOR VALUES ";

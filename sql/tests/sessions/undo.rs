@@ -464,6 +464,41 @@ async fn a_plain_role_restores_only_what_it_could_create_now() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restore_obeys_what_is_revoked_while_its_job_runs() {
+    for (revocation, status) in [
+        ("revoke select on t from reader", "succeeded"),
+        ("revoke create on schema public from app", "failed"),
+        ("revoke usage on type mood from app", "failed"),
+        ("revoke execute on function f from app", "failed"),
+        ("alter table t owner to reader", "failed"),
+    ] {
+        let node = engine(&LocalCluster::new());
+        let mut root = session(&node);
+        let setup =
+            "create role app login; create role reader; grant create on schema public to app;
+            create type mood as enum ('sad'); create function f() returns int return 1;
+            revoke all on type mood from public; grant usage on type mood to app;
+            revoke all on function f from public; grant execute on function f to app;
+            set role app; create table t (m mood, n int default f()); grant select on t to reader;
+            reset role";
+        ok(&mut root, setup).await;
+        let (past, mut app) = (mark(&mut root).await, connect(&node, "app").await);
+        let restore = format!("restore table t {past} with new_table_name = u, detached");
+        let job = first(&mut app, &restore).await;
+        ok(&mut root, &format!("pause job {job}")).await;
+        ok(&mut root, revocation).await;
+        ok(&mut root, &format!("resume job {job}")).await;
+        resume_jobs(&node);
+        pause(60_000).await;
+        let jobs = ok(&mut root, "show jobs").await.concat();
+        assert!(jobs.contains(status), "{revocation}: {jobs}");
+        let readable = "select coalesce(has_table_privilege('reader', to_regclass('u'), 'select')::text, 'none')";
+        let expected = if status == "failed" { "none" } else { "false" };
+        assert_eq!(first(&mut root, readable).await, expected, "{revocation}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_table_is_not_restored_over_other_definitions_of_its_functions() {
     let function = |name: &str, result: &str| {
         format!(

@@ -1,5 +1,6 @@
 //! Migrates the descriptors of earlier releases.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,7 +8,9 @@ use sql::session::{SqlEngine, resume_jobs};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::family::Child;
+use sql_catalog::descriptor::subobject::Subobject;
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
+use sql_schema::comments::{self, Comment};
 use sql_schema::{codec, image};
 use sql_values::types::{DomainType, SqlType, UserType};
 use txn::db::TxnOptions;
@@ -194,8 +197,10 @@ async fn rows_move_to_their_partitions_once_the_upgrade_is_finalized() {
     assert_eq!(state(&mut client, "insert into note values ('b', 9)").await, "23503");
     ok(&mut client, create).await;
 
-    // No partition would hold this table's row, so it stays as it was.
-    ok(&mut client, "insert into narrow values ('a:2')").await;
+    // No partition would hold this table's row, so it stays as it was, and takes no more.
+    for write in ["insert into narrow values ('a:2')", "update narrow_low set v = 'a:2'"] {
+        assert_eq!(state(&mut client, write).await, "55000", "{write}");
+    }
     assert_eq!(first(&mut client, "select count(*) from narrow where v = 'a:1'").await, "1");
     let reports = reports(&node).await;
     assert!(matches!(&reports[..], [only] if only.contains("\"narrow\"")), "{reports:?}");
@@ -205,7 +210,7 @@ async fn rows_move_to_their_partitions_once_the_upgrade_is_finalized() {
 async fn earlier_indexes_are_rebuilt_unless_they_hold_duplicates() {
     let setup =
         "create table one (q tsquery primary key, n int); create index on one (n) include (q);
-        create table two (q tsquery unique)";
+        create table two (q tsquery unique, n int)";
     let cluster = earlier_cluster(setup, |it| {
         for index in it.relation_mut().into_iter().flat_map(|table| &mut table.indexes) {
             (index.canonical_keys, index.stores_include) = (false, false);
@@ -220,6 +225,12 @@ async fn earlier_indexes_are_rebuilt_unless_they_hold_duplicates() {
     assert_eq!(state(&mut client, "insert into one values ('a:B', 2)").await, "23505");
     assert_eq!(first(&mut client, "select q from one where n = 1").await, "'a':A");
     assert_eq!(first(&mut client, "select count(*) from two").await, "2");
+    for write in ["insert into two values ('a:C')", "update two set q = 'a:C'"] {
+        assert_eq!(state(&mut client, write).await, "55000", "{write}");
+    }
+    ok(&mut client, "update two set n = 1; delete from two where q::text = '''a'':B'").await;
+    ok(&mut client, "alter table two drop constraint two_q_key, add unique (q)").await;
+    assert_eq!(state(&mut client, "insert into two values ('a:C')").await, "23505");
     let mut txn = node.db.begin(TxnOptions::default());
     let all = sql_schema::migration::read(&mut txn, DatabaseId::FIRST).await.unwrap();
     assert!(
@@ -273,6 +284,79 @@ async fn a_check_keeps_its_oid_and_its_comment() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_derived_oid_that_another_object_has_is_replaced() {
+    let setup = "create table a (n int default 1); create table b (n int default 2);
+        create table c (n int default 3)";
+    let taken = Cell::new(0);
+    let cluster = earlier_cluster(setup, |it| {
+        let Some(default) = Subobject::all(it).pop() else { return };
+        it.subobject_oids.clear();
+        match it.name.as_str() {
+            "a" => taken.set(default.oid(it)),
+            "b" => default.set_oid(it, taken.get()),
+            _ => {}
+        }
+    })
+    .await;
+    let node = engine(&cluster);
+    let mut client = session(&node);
+    let oids = "select oid from pg_attrdef order by adrelid";
+    let before = rows(&mut client, oids).await;
+    assert_eq!(before[0], before[1]);
+    migrate(&node).await;
+    let after = rows(&mut client, oids).await;
+    assert!(!before.contains(&after[0]), "{before:?} became {after:?}");
+    assert_eq!(after[1..], before[1..]);
+    assert_eq!(first(&mut client, "insert into a default values returning n").await, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_comment_of_a_key_leaves_the_place_of_its_indexs_comment() {
+    let setup =
+        "create table t (a int primary key, b int unique); comment on index t_b_key is 'index'";
+    let cluster = earlier_cluster(setup, |_| {}).await;
+    let node = engine(&cluster);
+    let mut client = session(&node);
+    let oid = first(&mut client, "select 't_pkey'::regclass::oid").await.parse().unwrap();
+    let mut txn = node.db.begin(TxnOptions::default());
+    let comment = Comment { class: comments::PG_CONSTRAINT, text: "key".to_owned() };
+    comments::put(&mut txn, DatabaseId::FIRST, (oid, 0), Some(comment)).unwrap();
+    txn.commit().await.unwrap();
+    migrate(&node).await;
+    ok(&mut client, "comment on index t_pkey is 'later'").await;
+    let shown = "select coalesce(obj_description(oid, 'pg_constraint'), 'none'),
+        obj_description(conindid, 'pg_class') from pg_constraint
+        where conrelid = 't'::regclass and contype in ('p', 'u') order by contype";
+    assert_eq!(rows(&mut client, shown).await, ["key,later", "none,index"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_index_build_without_a_job_is_undone() {
+    let setup = "create table t (a int); insert into t values (1); create unique index i on t (a)";
+    let build = Cell::new([0; 2]);
+    let cluster = earlier_cluster(setup, |it| {
+        let Some(table) = it.relation_mut() else { return };
+        let index = table.indexes.pop().expect("the index");
+        build.set([table.id.0, index.id.0]);
+        table.building.push(index);
+    })
+    .await;
+    let node = engine(&cluster);
+    let mut txn = node.db.begin(TxnOptions::default());
+    let prefix = [sql_schema::keys::heartbeat(TableId(0))[0], b'b'];
+    let key = prefix.into_iter().chain(build.get().into_iter().flat_map(u32::to_be_bytes));
+    txn.put(key.collect::<Bytes>(), Bytes::from_static(&[0])).unwrap();
+    txn.commit().await.unwrap();
+    let mut client = session(&node);
+    assert_eq!(state(&mut client, "insert into t values (1)").await, "23505");
+    migrate(&node).await;
+    pause(60_000).await;
+    assert!(ok(&mut client, "show jobs").await.concat().contains("canceled"));
+    ok(&mut client, "insert into t values (1); create index i on t (a)").await;
+    assert_eq!(first(&mut client, "select count(*) from t where a = 1").await, "2");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_domain_over_an_array_becomes_an_element_unless_a_view_relies_on_it() {
     let setup = "create domain free as int[]; create domain used as int[];
         create table t (x free); create table u (x used);
@@ -294,9 +378,13 @@ async fn a_domain_over_an_array_becomes_an_element_unless_a_view_relies_on_it() 
     let node = engine(&cluster);
     let mut client = session(&node);
     let dimensions = "select array_ndims(array[x]), v.* from t, v";
-    assert_eq!(first(&mut client, dimensions).await, "2,2");
+    assert_eq!(state(&mut client, dimensions).await, "55000");
     migrate(&node).await;
     assert_eq!(first(&mut client, dimensions).await, "1,2");
+    for query in ["select array[x] from u", "select array(select x from u)"] {
+        assert_eq!(state(&mut client, query).await, "55000", "{query}");
+    }
+    assert_eq!(first(&mut client, "select array[x::int[]] from u").await, "{{1,2}}");
     assert_eq!(reports(&node).await.len(), 1);
 }
 

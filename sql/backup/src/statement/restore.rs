@@ -54,7 +54,7 @@ pub async fn start_copy(
         ..RestorePlan::default()
     };
     let mut preview = Box::pin(prepare(cx, &source, &mut plan)).await?;
-    Box::pin(preview.check_rows(&source, &mut plan, false)).await?;
+    Box::pin(preview.check_rows(&source, &mut plan)).await?;
     let plan = Plan { restore: Some(plan), ..Plan::default() };
     create_job(cx, ("CREATE DATABASE", subject), plan, Access::default(), false).await?;
     Ok(preview.notices)
@@ -80,8 +80,7 @@ pub(super) async fn start(
     let source = Source::backup(engine, repository, cipher, &header.id, at).await?;
     let (mut plan, scope) = Box::pin(resolve(cx, execution, &source, &header.scope)).await?;
     let mut preview = Box::pin(prepare(cx, &source, &mut plan)).await?;
-    let accepts = command.option("accept_new_oids").is_some();
-    Box::pin(preview.check_rows(&source, &mut plan, accepts)).await?;
+    Box::pin(preview.check_rows(&source, &mut plan)).await?;
     let Preview { tables, notices, later, .. } = preview;
     execution.notices.extend(notices);
     let subject =

@@ -146,8 +146,7 @@ impl Undo {
             Box::pin(versions.check(cx, &roles_then, &role)).await?;
         }
         // Its error tells of the rows, so it follows the check of the role.
-        let accepts = command.option("accept_new_oids").is_some();
-        Box::pin(preview.check_rows(&source, &mut plan, accepts)).await?;
+        Box::pin(preview.check_rows(&source, &mut plan)).await?;
         let chosen = selection::with_parts(&then.descriptors, &plan.tables);
         notices.extend(describe_omissions(&then, &chosen, &preview)?);
         notices.extend(dependents::describe_detached(

@@ -15,6 +15,7 @@ use sql_statement::context::authority::{denied, name_in_errors, noun};
 use sql_statement::context::usage::{check_language, check_routine_options};
 use sql_values::error::SqlResult;
 
+use crate::kept_rights::owns;
 use crate::restore::Preview;
 
 /// The objects of a restore at the restored time, as they will be, and as they are.
@@ -139,12 +140,5 @@ impl Versions<'_> {
             sql_catalog::system::PUBLIC => !self.present.lacks_public,
             _ => self.present.schemas.contains_key(name) || !self.then.schemas.contains_key(name),
         }
-    }
-}
-
-fn owns(role: &Authority, object: &Descriptor) -> bool {
-    match object.is_routine_group() {
-        true => object.routines().iter().all(|it| role.owns(&object.rights.of_routine(it.oid))),
-        false => role.owns(&object.rights.own),
     }
 }

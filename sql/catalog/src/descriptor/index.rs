@@ -159,6 +159,14 @@ impl IndexDescriptor {
         self.unique || self.deferral != Deferral::Never && !self.is_exclusion()
     }
 
+    /// Returns whether a unique index of an earlier release tells equal values apart.
+    pub fn lacks_canonical_keys(&self, table: &super::TableDescriptor) -> bool {
+        let mut columns = self.key.iter().filter_map(|(id, _)| table.position(*id));
+        self.demands_unique()
+            && !self.canonical_keys
+            && columns.any(|at| !table.columns[at].ty.has_canonical_keys())
+    }
+
     /// True if it enforces an exclusion constraint.
     pub fn is_exclusion(&self) -> bool {
         !self.exclusion.is_empty()

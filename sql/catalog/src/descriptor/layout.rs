@@ -42,6 +42,9 @@ pub struct Layout {
     /// The ID of the next hidden column. Without one, hidden columns take IDs
     /// like others, and leave gaps in `attnum`.
     pub next_hidden: Option<u16>,
+    /// The computed columns whose values a restore has yet to compute from the new OIDs. While one
+    /// of them has its expression, no statement may use the table.
+    pub stale: Vec<ColumnId>,
 }
 
 /// The extra state that writers maintain for the new schema while a job backfills existing rows

@@ -1,15 +1,20 @@
 //! Computes generated columns and index expressions again after a restore has changed their inputs.
 
-use sql_catalog::descriptor::ColumnDescriptor;
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
 use sql_statement::context::authority::denied;
 use sql_statement::context::editor::DataEditor;
 use sql_values::error::SqlResult;
 
 use super::{column_type, reindex};
+use crate::catalog::Catalog;
 use crate::change::Table;
 
 /// Recomputes the columns with these IDs, as the table's owner. The caller has locked the table.
 pub(crate) async fn recompute(cx: &mut DataEditor<'_>, old: &Table, ids: &[u32]) -> SqlResult<()> {
+    let mut new = TableDescriptor::clone(old);
+    new.layout.stale.clear();
+    Catalog::of(cx).update(old, new)?;
+    let old = &cx.follow_change(old.id).await?;
     let is_chosen = |column: &&ColumnDescriptor| ids.contains(&u32::from(column.id.0));
     let chosen = Vec::from_iter(old.columns.iter().filter(is_chosen));
     // Release 0.3.0 also creates this job for a copy of other roles' tables.

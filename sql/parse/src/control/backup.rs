@@ -12,8 +12,7 @@ use crate::cursor::Cursor;
 use crate::statement::Name;
 
 /// The options that take no value.
-const FLAGS: [&str; 6] = [
-    "accept_new_oids",
+const FLAGS: [&str; 5] = [
     "detached",
     "remove_regions",
     "skip_missing_foreign_keys",
@@ -98,15 +97,10 @@ impl BackupAction {
                 "resume_schedules",
                 "skip_cluster_settings",
                 "remove_regions",
-                "accept_new_oids",
             ],
-            Self::Undo => &[
-                "detached",
-                "new_table_name",
-                "skip_missing_foreign_keys",
-                "resume_schedules",
-                "accept_new_oids",
-            ],
+            Self::Undo => {
+                &["detached", "new_table_name", "skip_missing_foreign_keys", "resume_schedules"]
+            }
             Self::List | Self::ListDropped => &[],
             Self::Verify => &["encryption_passphrase"],
             Self::Expire => &["keep", "older_than"],

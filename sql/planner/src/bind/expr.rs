@@ -362,7 +362,7 @@ impl Binder<'_> {
             .hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
         }
         let (exprs, ty) = self.unify(exprs, &places, "ARRAY")?;
-        let is_nested = ty.adds_dimension();
+        let is_nested = self.adds_dimension(ty)?;
         if is_nested {
             return Ok(Expr::Array(exprs, without_domain(ty)?));
         }

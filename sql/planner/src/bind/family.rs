@@ -155,6 +155,7 @@ impl Binder<'_> {
                     return Err(partition_has_left());
                 }
                 self.resolver.depend(&child);
+                self.check_computed(&child)?;
                 let child = table::with_xmin(&self.hidden_columns, child);
                 let below = self.deeper(|binder| binder.expand_hierarchy(&child))?;
                 members.push(below.unwrap_or(Family::of_leaf(child)));
@@ -176,6 +177,7 @@ impl Binder<'_> {
             }
             for child in all.into_iter().skip(1) {
                 self.resolver.depend(&child);
+                self.check_computed(&child)?;
                 self.resolver.expanded.push(child.id);
                 // Another session's temporary child shows no rows. The plan still depends on it, and
                 // so covers all children (CHILDREN-2). The plan cache key has the search path, which

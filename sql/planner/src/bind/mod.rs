@@ -84,6 +84,7 @@ mod target;
 mod trigger;
 mod type_name;
 mod udf;
+mod unfit;
 mod update;
 mod user_aggregate;
 mod user_cast;

@@ -117,7 +117,7 @@ impl Binder<'_> {
             return Err(one_column(&self.origin.source_map, query));
         };
         // An array column adds a dimension.
-        let is_array = column.ty.adds_dimension();
+        let is_array = self.adds_dimension(column.ty)?;
         let ty = if is_array { Some(column.ty.underlying()) } else { column.ty.array() };
         let ty = ty.ok_or_else(|| {
             SqlError::new(

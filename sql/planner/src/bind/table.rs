@@ -92,6 +92,7 @@ impl Binder<'_> {
             Some(table) => {
                 self.resolver.depend_on_table(&table);
                 self.require_named(&table);
+                self.check_computed(&table)?;
                 if self.origin.view.is_none() {
                     self.origin.named.push((name.clone(), table.clone()));
                 }

@@ -108,6 +108,7 @@ impl Binder<'_> {
         writes: &WriteEvents,
         known: &mut BoundRules,
     ) -> SqlResult<WriteRules> {
+        self.check_earlier_keys(table, writes)?;
         let mut generated = Vec::new();
         for (at, column) in table.columns.iter().enumerate() {
             if let Some(text) = &table.generation(column) {

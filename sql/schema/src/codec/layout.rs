@@ -31,6 +31,9 @@ pub(super) struct StoredLayout {
     /// Since version 23.
     #[prost(uint32, optional, tag = "9")]
     next_hidden: Option<u32>,
+    /// Release 0.3.0 ignores this, and uses the table before its job has ended.
+    #[prost(uint32, repeated, tag = "1303")]
+    stale: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -84,6 +87,7 @@ pub(super) fn encode_layout(layout: &Layout) -> Option<StoredLayout> {
         is_widened: layout.is_widened,
         is_recorded: layout.is_recorded,
         filled: None,
+        stale: numbers(&layout.stale),
         next_hidden: layout.next_hidden.map(u32::from),
         transition,
         change_logs: layout.change_logs.iter().map(|log| log.0).collect(),
@@ -122,6 +126,7 @@ pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
         change_logs,
         is_recorded,
         next_hidden,
+        stale,
     } = stored.unwrap_or_default();
     if moved.len() != moved_to.len() {
         return Err(corrupted("an incomplete column mapping"));
@@ -136,7 +141,8 @@ pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
     let transition = transition.or(earlier).map(decode_transition).transpose()?.map(Box::new);
     let change_logs = change_logs.into_iter().map(IndexId).collect();
     let next_hidden = next_hidden.map(column_id).transpose()?.map(|id| id.0);
-    Ok(Layout { moved, is_widened, transition, change_logs, is_recorded, next_hidden })
+    let stale = column_ids(&stale)?;
+    Ok(Layout { moved, is_widened, transition, change_logs, is_recorded, next_hidden, stale })
 }
 
 fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
