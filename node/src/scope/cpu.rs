@@ -15,3 +15,22 @@ pub(crate) fn seconds_in(stat: &str) -> Option<f64> {
     let ticks: Option<f64> = times.map(|field| field.parse::<f64>().ok()).sum();
     Some(ticks? / TICKS_PER_SECOND)
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use kv::env::TaskScope;
+    use tokio::runtime::Handle;
+
+    use super::*;
+    use crate::scope::ScopeHandle;
+
+    #[tokio::test]
+    async fn only_a_real_node_measures_its_cpu_time() {
+        while cpu_seconds().unwrap() < 0.05 {}
+        let real = ScopeHandle::new(Some(Handle::current()));
+        let cores = real.pacer().unwrap().cores() as f64;
+        let seconds = real.cpu_time_per_core().as_secs_f64() * cores;
+        assert!((0.049..cpu_seconds().unwrap() + 0.001).contains(&seconds), "{seconds}");
+        assert!(ScopeHandle::new(None).cpu_time_per_core().is_zero());
+    }
+}
