@@ -1,21 +1,18 @@
 //! A node's notification service: writes local notifications, follows the cluster's and deletes old
 //! ones.
 
-use std::collections::VecDeque;
 use std::ops::Range;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{Either, select};
 use prost::Message;
 use sql_rows::OrSql;
 use sql_schema::{codec, keys};
 use sql_values::error::SqlResult;
 use tokio::sync::Notify;
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
-use txn::feed::{Change, Feed, FeedBatch, FeedOptions};
+use txn::feed::{Change, FeedBatch, FeedOptions};
 use txn::zone_config::ZoneConfig;
 use txn::{Env, Mutant, Timestamp};
 
@@ -33,8 +30,6 @@ const GARBAGE_SECONDS: u64 = 600;
 const SWEEP_BATCH_ROWS: usize = 500;
 /// Target row size in bytes.
 const ROW_BYTES: usize = 1 << 20;
-/// The most bytes of posted notifications that await the feed. Further ones are written.
-const POSTED_BYTES: usize = 4 << 20;
 /// How often a feed stops reading the rows that are too old to commit (NOTIFY-3).
 const NARROWING: Duration = Duration::from_secs(1);
 /// Pause after a failure.
@@ -62,8 +57,6 @@ pub struct Hub {
     db: Db,
     env: Env,
     state: Mutex<State>,
-    /// Tells the feed's task about [`State::posted`].
-    has_posted: Notify,
 }
 
 #[derive(Default)]
@@ -75,31 +68,12 @@ struct State {
     sweeps: bool,
     /// When this node last used notifications.
     used: Duration,
-    /// No row that this node has written commits after this timestamp (NOTIFY-3).
-    rows_until: Timestamp,
-    /// Notifications without a row, ascending. They wait for the rows of earlier commits.
-    posted: VecDeque<(Timestamp, Notification)>,
-    posted_bytes: usize,
-}
-
-impl State {
-    /// Adds a feed's batch to the log, with the posted notifications that belong among its own.
-    fn receive(&mut self, batch: &FeedBatch) {
-        // The parts of a large commit lie above the resolved timestamp.
-        let last = batch.changes.last().map(|change| Timestamp::from_raw(change.ts));
-        let end = last.unwrap_or_default().max(batch.resolved);
-        let posted = self.posted.drain(..self.posted.partition_point(|(ts, _)| *ts <= end));
-        let posted = posted.inspect(|(_, posted)| self.posted_bytes -= posted.bytes());
-        let mut all: Vec<_> = notifications(batch).chain(posted).collect();
-        all.sort_by_key(|(ts, _)| *ts);
-        self.log.receive(all.into_iter(), batch.resolved);
-    }
 }
 
 impl Hub {
     /// Creates a hub without listeners.
     pub(crate) fn new(db: Db, env: Env) -> Arc<Hub> {
-        Arc::new(Hub { db, env, state: Mutex::default(), has_posted: Notify::new() })
+        Arc::new(Hub { db, env, state: Mutex::default() })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -154,29 +128,6 @@ impl Hub {
         Ok(())
     }
 
-    /// Returns true if a transaction's notifications need no row (NOTIFY-7).
-    pub(super) fn may_post(&self, txn: &Txn, notes: &NotifyActions) -> bool {
-        txn.has_only_read()
-            && txn.is_on_single_node()
-            && self.state().posted_bytes + notes.bytes() <= POSTED_BYTES
-    }
-
-    /// Delivers the notifications of a transaction that has just committed without rows for them.
-    /// Returns their timestamp.
-    pub(super) fn post(&self, notifications: impl Iterator<Item = Notification>) -> Timestamp {
-        let state = &mut *self.state();
-        let ts = self.env.clock.now().max(state.log.resolved().next());
-        let dated = notifications.map(|notification| (ts, notification));
-        if !state.follows || state.posted.is_empty() && state.rows_until <= state.log.resolved() {
-            // No listener awaits an earlier row, and any later one commits above `ts`.
-            state.log.receive(dated, ts);
-        } else {
-            state.posted.extend(dated.inspect(|(_, new)| state.posted_bytes += new.bytes()));
-            self.has_posted.notify_one();
-        }
-        ts
-    }
-
     /// Writes notifications in their transaction, just before its commit (NOTIFY-1).
     pub(super) async fn write(
         self: &Arc<Self>,
@@ -185,13 +136,7 @@ impl Hub {
         notes: &NotifyActions,
         named: impl Fn(&str) -> String,
     ) -> SqlResult<()> {
-        let now = {
-            // Under the lock, so that a notification with a later timestamp waits for these rows.
-            let mut state = self.state();
-            let now = self.env.clock.now();
-            state.rows_until = now.saturating_add(MAX_COMMIT);
-            now
-        };
+        let now = self.env.clock.now();
         let id = [self.env.rng.next_u64(), self.env.rng.next_u64()];
         let bucket = (id[0] % u64::from(keys::NOTE_BUCKETS)) as u8;
         let (mut row, mut bytes, mut part) = (Row { pid, messages: Vec::new() }, 0, 0);
@@ -207,10 +152,12 @@ impl Hub {
                 (bytes, part) = (0, part + 1);
             }
         }
-        // Commit after all notifications received so far, however old the transaction is.
-        txn.commit_after(now);
-        txn.commit_before(CommitDeadline::new(now.saturating_add(MAX_COMMIT)));
-        self.keep_clean();
+        if part > 0 {
+            // Commit after all notifications received so far, however old the transaction is.
+            txn.commit_after(now);
+            txn.commit_before(CommitDeadline::new(now.saturating_add(MAX_COMMIT)));
+            self.keep_clean();
+        }
         Ok(())
     }
 
@@ -219,17 +166,17 @@ impl Hub {
         let mut feed = self.db.subscribe_spans(self.spans_from(from), from, FeedOptions::default());
         let mut narrowed = from;
         loop {
-            let Some(batch) = self.next_batch(&mut feed).await else { continue };
+            let batch = feed.next().await;
             {
                 let mut state = self.state();
                 match &batch {
-                    Ok(batch) => state.receive(batch),
+                    Ok(batch) => state.log.receive(notifications(batch), batch.resolved),
                     // Notifications were garbage-collected, and any listener may have missed some.
                     Err(TxnError::TooOld) => state.log.lose_all(),
                     Err(error) => tracing::debug!(%error, "notification feed failed"),
                 }
                 if state.log.is_empty() {
-                    (state.follows, state.posted, state.posted_bytes) = Default::default();
+                    state.follows = false;
                     return;
                 }
             }
@@ -244,17 +191,6 @@ impl Hub {
                 }
                 Err(_) => self.env.clock.sleep(RETRY_DELAY).await,
             }
-        }
-    }
-
-    /// Waits for the feed's next batch. Returns `None` if a notification is posted first.
-    async fn next_batch(&self, feed: &mut Feed) -> Option<Result<FeedBatch, TxnError>> {
-        if !self.state().posted.is_empty() {
-            return Some(feed.catch_up(self.env.clock.now()).await);
-        }
-        match select(pin!(self.has_posted.notified()), pin!(feed.next())).await {
-            Either::Left(_) => None,
-            Either::Right((batch, _)) => Some(batch),
         }
     }
 

@@ -44,8 +44,6 @@ pub struct Listening {
     planned: Option<BTreeSet<String>>,
     /// Commit timestamp of the session's last notification to itself.
     last_own: Option<Timestamp>,
-    /// The hub and the connection ID, if the pending commit posts its notifications (NOTIFY-7).
-    poster: Option<(Arc<Hub>, i32)>,
     held: Reservation,
 }
 
@@ -61,8 +59,7 @@ impl Listening {
     /// Creates an empty subscription set. Channels are per database.
     pub fn new(database: DatabaseId, memory: &Pool) -> Self {
         let (channels, held) = (BTreeSet::new(), memory.reserve());
-        let (subscription, planned, last_own, poster) = Default::default();
-        Listening { database, subscription, channels, planned, last_own, poster, held }
+        Listening { database, subscription: None, channels, planned: None, last_own: None, held }
     }
 
     /// Returns the subscribed channels.
@@ -95,25 +92,11 @@ impl Listening {
             });
             hub.listen(subscription.id, new.iter()).await?;
         }
-        if notes.notifications().next().is_none() {
-            return Ok(());
-        }
-        self.poster = hub.may_post(txn, notes).then(|| (hub.clone(), pid));
-        match self.poster {
-            Some(_) => Ok(()),
-            None => hub.write(txn, pid, notes, named).await,
-        }
+        hub.write(txn, pid, notes, named).await
     }
 
-    /// Records a commit. Delivers its notifications if it has not written them, and notes whether
-    /// the session itself must await any.
-    pub fn committed(&mut self, mut ts: Timestamp, notes: &NotifyActions) {
-        if let Some((hub, pid)) = self.poster.take() {
-            ts = hub.post(notes.notifications().map(|message| {
-                let channel = in_cluster(self.database, &message.0);
-                Notification { pid, channel, payload: message.1.clone() }
-            }));
-        }
+    /// Records a commit whose notifications the session itself must await.
+    pub fn committed(&mut self, ts: Timestamp, notes: &NotifyActions) {
         let planned = self.planned.as_ref().unwrap_or(&self.channels);
         if notes.notifications().any(|message| planned.contains(&message.0)) {
             self.last_own = Some(ts);
@@ -122,7 +105,6 @@ impl Listening {
 
     /// Applies or discards the transaction's subscription changes.
     pub fn end(&mut self, committed: bool) {
-        self.poster = None;
         let Some(planned) = self.planned.take() else { return };
         let (stay, go) = match committed {
             true => (planned, std::mem::take(&mut self.channels)),

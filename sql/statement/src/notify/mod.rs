@@ -10,7 +10,7 @@
 //! ```
 //!
 //! - NOTIFY-1. The notifying transaction writes the notification, so it exists exactly if that
-//!   commits. NOTIFY-7 is the exception.
+//!   commits.
 //! - NOTIFY-2. LISTEN first prevents further commits at or below its timestamp. The session
 //!   receives all later commits, however old their transactions are.
 //! - NOTIFY-3. A row's key holds the time its commit began, and the commit completes within
@@ -21,9 +21,6 @@
 //! - NOTIFY-6. A transaction writes to one random bucket, so that ranges can divide the writes of
 //!   even a single channel. A feed reads all buckets, also before it learns that their gate is
 //!   open.
-//! - NOTIFY-7. On a single node, a crash ends all listeners too. A transaction that has neither
-//!   written nor locked anything therefore writes no row there. It *posts* its notifications after
-//!   its commit, and the log takes them once it has the rows of all earlier commits.
 //!
 //! Rows are deleted after a minute ([`hub`]). Their MVCC history is kept for ten more, so a
 //! partitioned node can catch up. They have their own ranges, with a shorter GC TTL than the
