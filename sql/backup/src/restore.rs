@@ -154,7 +154,7 @@ pub(crate) async fn complete(
     cx: &mut StatementContext<'_>,
 ) -> SqlResult<()> {
     let source = source(state, plan, Retries::Long).await?;
-    // What was revoked while the job ran counts too.
+    // Revocations during the job count too.
     let mut until_now = plan.clone();
     if plan.history_end().is_some() {
         until_now.history_until = snapshot_time(state.engine, None).await?.raw();

@@ -380,7 +380,7 @@ async fn a_historical_read_obeys_policies_and_views_that_read_only_the_row() {
         "create view shown with (security_barrier) as select * from docs where team = 1 and current_user = 'app'",
         "create view shown as select team from docs join members using (team)",
         "create view shown as select team from docs join members using (team)
-            where concat(who, now()) <> 'user' and date_trunc('day', now()) > '2000-01-01'",
+            where concat(who, now(), team::numeric(5, 2)) <> 'user' and date_trunc('day', now()) > '2000-01-01'",
     ] {
         assert_eq!(read_past(view, "delete from docs").await, "1", "{view}");
     }

@@ -89,7 +89,7 @@ fn bind_statement(
     (reading, shows_homes): (&ConstantMode, bool),
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
-    let text = &*super::type_name::with_placed_types(text, reading, environment.catalog)?;
+    let text = &*super::definition::with_placed_types(text, reading, environment.catalog)?;
     let Some(query) = query_in(text)? else {
         let text = sql_parse::with_resolutions(text, &BTreeMap::new(), &[])?;
         return Ok(BoundDefinition { text, ..BoundDefinition::default() });

@@ -6,6 +6,7 @@
 mod joins;
 mod row_constant;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use sql_catalog::descriptor::definition::{
 use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::descriptor::{ColumnId, Header, TableDescriptor, TableId, table_of_row_type};
 use sql_catalog::function::{Body, CastContext, Function, newer};
+use sql_catalog::{CatalogView, resolve};
 use sql_parse::source_map::SourceMap;
 use sql_parse::walk;
 use sql_parse::{FunctionAlias, Resolution, VALUE, name};
@@ -674,9 +676,25 @@ pub fn bind_definition(
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     // Positions in the definition are not positions in the client's statement.
-    super::type_name::with_placed_types(text, reading, environment.catalog)
+    with_placed_types(text, reading, environment.catalog)
         .and_then(|text| bind_placed(&text, usage, reading, environment))
         .map_err(|error| SqlError { position: None, ..error })
+}
+
+/// Prepares the text of a new definition, so that the recorder can qualify each type that hides a basic
+/// one.
+pub(super) fn with_placed_types<'t>(
+    text: &'t str,
+    reading: &ConstantMode,
+    catalog: &dyn CatalogView,
+) -> SqlResult<Cow<'t, str>> {
+    if matches!(reading, ConstantMode::Stored(_))
+        || !resolve::has_schema_before_core(catalog.configured_path())
+    {
+        return Ok(text.into());
+    }
+    let is_hidden = |name: &str| Ok(resolve::type_owner(catalog, None, name)?.is_some());
+    sql_parse::with_names_quoted(text, is_hidden).map(Cow::Owned)
 }
 
 fn bind_placed(

@@ -1,7 +1,5 @@
 //! Type names.
 
-use std::borrow::Cow;
-
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::{CatalogView, resolve, system};
@@ -11,7 +9,6 @@ use sql_values::types::{SqlType, UserType};
 use sqlparser::ast;
 
 use super::Binder;
-use super::definition::ConstantMode;
 use super::extension::find_provided_type;
 
 /// Stands in place of a schema to make a type name mean a relation first, as in `box%ROWTYPE`.
@@ -50,22 +47,6 @@ fn type_defined_by(
     };
     let ty = if named.is_array { ty.and_then(SqlType::array) } else { ty };
     ty.ok_or_else(|| named.undefined())
-}
-
-/// Prepares the text of a new definition, so that the recorder can qualify each type that hides a basic
-/// one.
-pub(super) fn with_placed_types<'t>(
-    text: &'t str,
-    reading: &ConstantMode,
-    catalog: &dyn CatalogView,
-) -> SqlResult<Cow<'t, str>> {
-    if matches!(reading, ConstantMode::Stored(_))
-        || !resolve::has_schema_before_core(catalog.configured_path())
-    {
-        return Ok(text.into());
-    }
-    let is_hidden = |name: &str| Ok(resolve::type_owner(catalog, None, name)?.is_some());
-    sql_parse::with_names_quoted(text, is_hidden).map(Cow::Owned)
 }
 
 impl Binder<'_> {

@@ -23,6 +23,7 @@ use sql_catalog::function::{Function, ParamType, Volatility};
 use sql_plan::Plan;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::SqlType;
 
 use crate::context::authority::{denied, name_in_errors};
 use crate::context::transaction::OpenTxn;
@@ -58,6 +59,8 @@ fn may_know_caller(name: &str) -> bool {
     all().any(|function| function.volatility != Volatility::Immutable)
         && !PLAIN.split(' ').any(|plain| plain == name)
         && !name.starts_with("json")
+        // A cast, or a type with its modifier.
+        && SqlType::from_typname(name).is_none_or(SqlType::is_named)
         && (name.starts_with("pg_") || !all().any(|function| is_of_time(function)))
 }
 
