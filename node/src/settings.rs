@@ -6,7 +6,7 @@ use std::time::Duration;
 use kv::env::{Env, Pacer};
 use kv::placement::ResolvedZoneConfig;
 use kv::store::{StoreConfig, Tuner};
-use kv::tuning::Overrides;
+use kv::tuning::{LoadSplit, Overrides};
 use sql::cluster_settings::*;
 use sql::memory::Memory;
 
@@ -18,6 +18,8 @@ pub(crate) fn apply_to_store(
     zone: ResolvedZoneConfig,
     dead_after: Duration,
 ) {
+    let is_auto = config.load_split == LoadSplit::Auto;
+    LOAD_SPLIT.show_default(settings, if is_auto { "auto" } else { "always" });
     RANGE_REQUESTS.show_default(settings, config.range_requests_max);
     SNAPSHOT_RATE.show_default(settings, config.snapshot_bytes_per_second);
     SCRUB_PERIOD.show_default(settings, config.check_interval.as_millis());
@@ -27,6 +29,9 @@ pub(crate) fn apply_to_store(
     GC_AGE.show_default(settings, zone.garbage_age.unwrap_or_default().as_millis());
     settings.subscribe(move |values| {
         let overrides = Overrides {
+            load_split: LOAD_SPLIT
+                .text(values)
+                .map(|mode| if mode == "always" { LoadSplit::Always } else { LoadSplit::Auto }),
             range_requests_max: RANGE_REQUESTS.number(values),
             snapshot_bytes_per_second: SNAPSHOT_RATE.number(values),
             dead_after: DEAD_AFTER.duration(values).or(Some(dead_after)),

@@ -107,7 +107,7 @@ impl<P: Protocol> Service<P> {
         let members = nodes.iter().filter(|it| it.membership_status() == MembershipStatus::Member);
         LoadRules {
             rate: overrides.range_requests_max.unwrap_or(config.range_requests_max),
-            mode: config.load_split,
+            mode: overrides.load_split.unwrap_or(config.load_split),
             nodes: members.count(),
         }
     }

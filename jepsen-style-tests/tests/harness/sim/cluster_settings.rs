@@ -5,15 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::api::Ranges;
 use kv::placement::Policy;
-use kv::store::StoreConfig;
-use kv::tuning::LoadSplit;
 use tokio::time::sleep;
 use txn::db::TxnOptions;
 
 use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
 use jepsen_style_tests::sim::cluster::Cluster;
-use jepsen_style_tests::sim::settings::{NODES, growth_of, store_config};
+use jepsen_style_tests::sim::settings::{NODES, growth_of};
 use jepsen_style_tests::sim::wire_client::WireClient;
 
 /// Returns a statement's rows, one on each line.
@@ -26,18 +24,7 @@ async fn rows(client: &mut WireClient, text: &str) -> String {
 
 /// Starts a cluster that keeps a registry of its nodes.
 async fn start() -> Cluster {
-    start_with(None).await
-}
-
-/// Like [`start`], with nodes that split a busy range without a shortage of CPU.
-async fn start_splitting() -> Cluster {
-    let store = StoreConfig { load_split: LoadSplit::Always, ..store_config(plain_seed()) };
-    start_with(Some(store)).await
-}
-
-async fn start_with(store: Option<StoreConfig>) -> Cluster {
     let mut growth = growth_of(plain_seed());
-    growth.store = store.or(growth.store);
     // Replicas stay on the founders.
     (growth.founders, growth.policy) = (&NODES, Policy { moves_max: 0, ..Policy::default() });
     let cluster = Cluster::start_with(plain_seed(), None, None, Some(growth)).await;
@@ -185,10 +172,11 @@ async fn a_busy_range_splits_unless_commits_would_span_both_halves() {
 #[tokio::test(start_paused = true)]
 async fn busy_advisory_locks_split_the_system_range_and_stay_held() {
     in_the_world(async {
-        let (cluster, [a, b, _]) = (start_splitting().await, NODES);
+        let (cluster, [a, b, _]) = (start().await, NODES);
         let open = async |id| WireClient::open(&cluster, id).await.unwrap();
         let (mut owner, mut busy) = (open(a).await, open(b).await);
         rows(&mut owner, "SET CLUSTER SETTING range.requests_max = 60").await;
+        rows(&mut owner, "SET CLUSTER SETTING range.load_split = always").await;
         rows(&mut owner, "SELECT pg_advisory_lock(0), pg_advisory_lock(1000)").await;
         let db = cluster.node(a).unwrap().0.db().clone();
         let locks = Bytes::from_static(b"\x02a")..Bytes::from_static(b"\x02b");
@@ -214,10 +202,11 @@ async fn busy_advisory_locks_split_the_system_range_and_stay_held() {
 #[tokio::test(start_paused = true)]
 async fn busy_notifications_split_between_buckets_and_arrive_once_in_order() {
     in_the_world(async {
-        let (cluster, [a, b, c]) = (start_splitting().await, NODES);
+        let (cluster, [a, b, c]) = (start().await, NODES);
         let open = async |id| WireClient::open(&cluster, id).await.unwrap();
         let (mut sender, mut listeners) = (open(a).await, [open(b).await, open(c).await]);
         rows(&mut sender, "SET CLUSTER SETTING range.requests_max = 12").await;
+        rows(&mut sender, "SET CLUSTER SETTING range.load_split = always").await;
         for listener in &mut listeners {
             rows(listener, "LISTEN c").await;
         }
