@@ -100,7 +100,7 @@ pub(crate) fn load_cut(
     let starts: BTreeSet<_> = sample.iter().filter_map(|(key, _)| table_start(key)).collect();
     let fair = starts.into_iter().filter(|cut| 4 * smaller_side(cut) >= sample.len());
     let between_tables = fair.filter(&is_useful).max_by_key(smaller_side);
-    between_tables.or_else(|| fair_cut(sample).map(|key| policy.boundary(&key)).filter(&is_useful))
+    between_tables.or_else(|| fair_cut(sample).map(|key| policy.boundary(&key)).filter(is_useful))
 }
 
 /// Takes the first key of each sampled request's database. Returns those at which to split, ascending.

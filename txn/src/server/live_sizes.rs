@@ -14,6 +14,7 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, Shared};
@@ -36,6 +37,8 @@ use crate::sync::ShardedLock;
 const PIECES_MAX: usize = 1 << 16;
 /// Entries scanned between yields, and as many KiB: about a millisecond.
 const SLICE: usize = 4_096;
+/// The longest wait of a request for the first scans of its rows. Well below its timeout.
+const SCAN_WAIT: Duration = Duration::from_secs(1);
 
 /// The result of a scan, which all requests that need it share.
 type Count = Shared<BoxFuture<'static, Result<u64, EngineError>>>;
@@ -65,7 +68,8 @@ pub(super) struct LiveSizes(ShardedLock<Pieces>);
 /// The terms of a span's size.
 #[derive(Default)]
 struct Sum {
-    counts: Vec<Count>,
+    rows: Vec<Count>,
+    intents: Vec<Count>,
     growth: i64,
 }
 
@@ -184,7 +188,8 @@ fn sum_of(pieces: &mut Pieces, span: &Span, scans: &mut Scans<'_>) -> Result<Sum
         if std::mem::take(piece.have_intents_changed.get_mut()) {
             piece.intents = scans.intents(&next, &piece.end);
         }
-        sum.counts.extend([piece.rows.clone(), piece.intents.clone()]);
+        sum.rows.push(piece.rows.clone());
+        sum.intents.push(piece.intents.clone());
         sum.growth += *piece.growth.get_mut();
         next = piece.end.clone();
     }
@@ -336,7 +341,7 @@ impl Scans<'_> {
     }
 }
 
-/// Answers with the size of each span.
+/// Answers with the size of each span, or with no sizes if the gateway must ask again.
 pub(super) async fn serve(
     server: &ServerState,
     range: RangeId,
@@ -359,10 +364,20 @@ pub(super) async fn serve(
         let eval = server.ranges.begin(range, &Access { is_feed: true, ..access })?;
         server.sizes.sums(spans, &server.env, &eval.snapshot).map_err(failed)?
     };
+    let rows: Vec<Count> = sums.iter().flat_map(|sum| sum.rows.clone()).collect();
+    let scanned = async move {
+        for count in rows {
+            let _ = count.await;
+        }
+    };
+    // The scans go on. Those of intents get no such limit, because another request may repeat them.
+    if server.env.clock.timeout(SCAN_WAIT, scanned).await.is_none() {
+        return Ok(BatchResponse::default());
+    }
     let mut sizes = Vec::with_capacity(sums.len());
-    for Sum { counts, growth } in sums {
+    for Sum { rows, intents, growth } in sums {
         let mut scanned = 0_u64;
-        for count in counts {
+        for count in rows.into_iter().chain(intents) {
             scanned += count.await.map_err(failed)?;
         }
         sizes.push(scanned.saturating_add_signed(growth));

@@ -36,7 +36,7 @@ impl Txn {
     #[kv::boxed]
     pub async fn bytes_in(&mut self, spans: &[Range<Bytes>]) -> Result<Vec<u64>, TxnError> {
         let mut sizes = vec![0; spans.len()];
-        let parts = self.count_segments(spans, &mut sizes).await?;
+        let mut parts = self.count_segments(spans, &mut sizes).await?;
         if !self.sender.env.version.is_active(Gate::Calls5) {
             for Part(span, at) in parts {
                 sizes[at] += self.bytes_read(span.start..span.end).await?;
@@ -45,12 +45,21 @@ impl Txn {
         }
         let end = self.deadline.unwrap_or(Duration::MAX);
         let bound = FanOutDeadline { each: self.sender.config.op_timeout, end };
-        let sent = self.sender.fan_out(parts, bound, |parts| BatchRequest {
-            measured: parts.iter().map(|part| part.0.clone()).collect(),
-            ..BatchRequest::default()
-        });
-        for (parts, answer) in sent.await.map_err(TxnError::from_send)? {
-            parts.iter().zip(answer.response.sizes).for_each(|(part, size)| sizes[part.1] += size);
+        while !parts.is_empty() {
+            parts.sort_by(|one, other| one.start().cmp(other.start()));
+            let sent = self.sender.fan_out(std::mem::take(&mut parts), bound, |parts| {
+                let measured = parts.iter().map(|part| part.0.clone()).collect();
+                BatchRequest { measured, ..BatchRequest::default() }
+            });
+            for (asked, answer) in sent.await.map_err(TxnError::from_send)? {
+                if let Some(error) = &answer.response.error {
+                    return Err(TxnError::from_server(error));
+                }
+                let found = answer.response.sizes;
+                asked.iter().zip(&found).for_each(|(part, size)| sizes[part.1] += size);
+                // The leaseholder is still scanning these.
+                parts.extend(asked.into_iter().skip(found.len()));
+            }
         }
         for (key, _, value) in self.buffer.iter() {
             let bytes = value.as_ref().map_or(0, |value| (key.len() + value.len()) as u64);
@@ -84,7 +93,6 @@ impl Txn {
                 }
             }
         }
-        rest.sort_by(|one, other| one.start().cmp(other.start()));
         Ok(rest)
     }
 
