@@ -223,8 +223,9 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await cluster.restart(1);
     await see('.check', 'Fully replicated');
     page.off('response', note);
-    const { stdout } = await cluster.sql(0, 'SHOW RANGES');
-    const ranges = stdout.trim().split('\n').length;
+    await visit('Ranges');
+    await see('td', 'defaultdb.accounts');
+    const ranges = await page.locator('tbody tr').count();
     assert.deepEqual([...counts], [`${ranges} ranges have a majority of their replicas`]);
   });
 
