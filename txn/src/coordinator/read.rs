@@ -36,8 +36,8 @@ use super::sender::{Backoff, request};
 use super::wait::LockWait;
 use super::{Isolation, Operation, Txn};
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES, RequestKind,
-    Response, Scan, Span, WaitPolicy,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockOn, LockStrength, MAX_KEY_BYTES,
+    ReadFor, RequestKind, Response, Scan, Span, WaitPolicy,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -165,10 +165,8 @@ impl Txn {
         if self.state.is_historical() || self.is_in_flight(key) || self.must_end_uncertainty() {
             return None;
         }
-        let observed = self.state.observed(self.sender.env.node_id);
-        let here = self.sender.here()?;
-        let series = self.series.as_deref_mut();
-        let read = here.fast_read(&self.state.meta, observed, key, to_write, series)?;
+        let purpose = if to_write { ReadFor::Write } else { ReadFor::Value };
+        let read = self.sender.here()?.read(self.read_by(), key, purpose).ok()?;
         // The transaction may have been aborted and lost its intents. A request can find that out
         // (TXN-READ-3).
         if !self.has_its_intents() {
@@ -187,9 +185,7 @@ impl Txn {
         if self.flushed || self.state.is_historical() || self.must_end_uncertainty() {
             return None;
         }
-        let observed = self.state.observed(self.sender.env.node_id);
-        let series = self.series.as_deref_mut();
-        let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys, series);
+        let values = self.sender.here()?.read_many(self.read_by(), keys);
         let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
         // Such reads enter only the read set, which sorts them if it is refreshed.
         let is_unrecorded =
@@ -218,7 +214,7 @@ impl Txn {
         let mode = lock.mode(self.locks.number(key, lock.strength), replication);
         let read = match self.locks.take_early(key, mode, self.state.read_ts()) {
             Some(value) => value,
-            None => self.sender.here()?.fast_lock(&self.state.meta, key, mode)?,
+            None => self.sender.here()?.lock(&self.state.meta, key, mode, LockOn::Row).ok()?,
         };
         if lock.condition.holds(read.is_some()) {
             let covered = (key.clone(), successor(key));
