@@ -283,11 +283,7 @@ impl Txn {
             }
             let chunk = self.chunk(rest);
             self.may_lock(lock, chunk);
-            // With an empty read set, a batch can move to the newest versions without a refresh.
-            // An asynchronous lock leaves the read set as it is.
-            let is_free = self.has_read() || self.lock_replication() == Replication::Async;
-            let is_few = asked.len() == 1 || asked.len() <= FAST_LOCKS && is_free;
-            if (is_few || self.locks.has_early(first))
+            if (asked.len() <= FAST_LOCKS || self.locks.has_early(first))
                 && let Some(value) = lock.and_then(|lock| self.fast_lock(first, lock))
             {
                 found.push(value);

@@ -1,6 +1,6 @@
 //! One committed version of a key, and how its value is stored.
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 
@@ -69,6 +69,11 @@ impl Version {
     /// Format byte, flags, timestamp, the two other timestamps if they differ from it, payload.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.stored_len());
+        self.encode_into(&mut out);
+        out.into()
+    }
+
+    pub(super) fn encode_into(&self, out: &mut impl BufMut) {
         let mut flags = 0;
         if self.value.is_none() {
             flags |= FLAG_TOMBSTONE;
@@ -79,18 +84,17 @@ impl Version {
         if self.changed != self.ts {
             flags |= FLAG_AMENDED;
         }
-        out.extend_from_slice(&[FORMAT, flags]);
-        out.extend_from_slice(&self.ts.raw().to_be_bytes());
+        out.put_slice(&[FORMAT, flags]);
+        out.put_slice(&self.ts.raw().to_be_bytes());
         if self.local_ts != self.ts {
-            out.extend_from_slice(&self.local_ts.raw().to_be_bytes());
+            out.put_slice(&self.local_ts.raw().to_be_bytes());
         }
         if self.changed != self.ts {
-            out.extend_from_slice(&self.changed.raw().to_be_bytes());
+            out.put_slice(&self.changed.raw().to_be_bytes());
         }
         if let Some(value) = &self.value {
-            out.extend_from_slice(value);
+            out.put_slice(value);
         }
-        out.into()
     }
 
     /// Returns the timestamp of an encoded version, and whether it has a value.
