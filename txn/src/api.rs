@@ -6,6 +6,8 @@
 
 mod amend;
 mod call;
+mod commit;
+mod leaseholder;
 mod locks;
 mod provisional;
 mod put_run;
@@ -21,10 +23,11 @@ use bytes::Bytes;
 use kv::api::{MAX_BATCH_BYTES, Protocol};
 use kv::clock::Timestamp;
 use kv::engine::Run;
-use kv::range::descriptor::RangeDescriptor;
 
 pub use self::amend::Amend;
 pub use self::call::*;
+pub use self::commit::Commit;
+pub use self::leaseholder::{Committed, Leaseholder, LockOn, MustWait, ReadBy, ReadFor, Scanned};
 pub use self::locks::{
     HeldLock, KeyLocks, LockCondition, LockMode, LockStrength, NumberedLock, WaitPolicy,
 };
@@ -37,7 +40,6 @@ pub use self::series::ReadSeries;
 pub use self::staging::{InFlight, QueryWrites, Recover, Stage};
 pub use self::stock::{Draw, Drawn, Restock};
 pub use crate::rows::Row;
-use crate::rows::Rows;
 
 /// Maximum key size.
 pub const MAX_KEY_BYTES: usize = 32_000;
@@ -96,82 +98,6 @@ impl Protocol for BatchProtocol {
     fn is_statement(request: &BatchRequest) -> bool {
         request.call.is_some()
     }
-}
-
-/// Direct calls from a gateway to the transaction server on its own node.
-pub trait LocalServer: Send + Sync {
-    /// Reads a key on the fast path for a transaction that began on this node. `observed` is its
-    /// observed timestamp for this node. Returns `None` if a batch is needed, or if `to_write` is
-    /// set and the key is contended or has a newer version.
-    fn fast_read(
-        &self,
-        txn: &TxnMeta,
-        observed: Option<Timestamp>,
-        key: &Bytes,
-        to_write: bool,
-        series: Option<&mut ReadSeries>,
-    ) -> Option<Option<Bytes>>;
-
-    /// Like [`LocalServer::fast_read`] for ascending keys. Returns the values of the first ones,
-    /// up to a range that needs a batch.
-    fn fast_read_many(
-        &self,
-        txn: &TxnMeta,
-        observed: Option<Timestamp>,
-        keys: &[Bytes],
-        series: Option<&mut ReadSeries>,
-    ) -> Vec<Option<Bytes>>;
-
-    /// Like [`LocalServer::fast_read_many`] for keys in any order within a half-open span. Returns
-    /// the rows that exist. The timestamp cache may record the whole span.
-    fn fast_read_rows(
-        &self,
-        txn: &TxnMeta,
-        observed: Option<Timestamp>,
-        span: (&Bytes, &Bytes),
-        keys: &[&[u8]],
-    ) -> Option<Rows>;
-
-    /// Like [`LocalServer::fast_read`] for a scan of one range, without locks. It may cover less
-    /// than its span even if it has not reached its limit.
-    fn fast_scan(
-        &self,
-        txn: &TxnMeta,
-        observed: Option<Timestamp>,
-        scan: Scan,
-        series: Option<&mut ReadSeries>,
-    ) -> Option<FastScan>;
-
-    /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
-    /// effect, if a batch is needed.
-    fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<Option<Bytes>>;
-
-    /// Like [`LocalServer::fast_lock`], for a key that is never written. Returns whether it has locked.
-    fn fast_lock_unwritten(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> bool;
-
-    /// Releases a transaction's unreplicated locks on a key. Returns false, without effect, if a batch
-    /// is needed.
-    fn fast_unlock(&self, txn: &TxnMeta, key: &Bytes) -> bool;
-
-    /// Draws from a stock. Returns `None`, without effect, if a batch is needed.
-    fn fast_draw(&self, draw: &Draw) -> Option<Drawn>;
-
-    /// Returns the range of this node's replica that has a key, whoever holds its lease.
-    fn local_range(&self, key: &[u8]) -> Option<std::sync::Arc<RangeDescriptor>>;
-
-    /// Lists the locks that requests on this node wait for, for diagnostics.
-    fn contended_locks(&self) -> Vec<ContendedLock>;
-
-    /// Registers the host of statement calls, unless there is one.
-    fn set_statement_host(&self, host: std::sync::Weak<dyn StatementHost>);
-}
-
-/// The result of a fast-path scan.
-pub struct FastScan {
-    /// All rows of `covered`, in the scan's order.
-    pub rows: Rows,
-    /// The part of the span that was read, which is not empty.
-    pub covered: Span,
 }
 
 /// A transaction as its requests carry it.
@@ -898,4 +824,12 @@ pub struct TxnRecord {
     /// Set in a [`Receipt`]: the statement's result.
     #[prost(bytes = "bytes", optional, tag = "510")]
     pub output: Option<Bytes>,
+}
+
+impl TxnRecord {
+    /// The record that a one-phase commit would have left.
+    pub fn committed(commit_ts: Timestamp) -> TxnRecord {
+        let (status, commit_ts) = (TxnStatus::Committed as i32, commit_ts.raw());
+        TxnRecord { status, commit_ts, ..TxnRecord::default() }
+    }
 }

@@ -15,7 +15,7 @@ use kv::report::Reports;
 use kv::rpc::RangeStatus;
 use kv::version::NodeVersion;
 
-use crate::api::{BatchProtocol, LocalServer, Span, TxnRecord};
+use crate::api::{BatchProtocol, Leaseholder, Span, TxnRecord};
 pub use crate::api::{
     ContendedLock, KeyChange, LockCondition, LockInfo, LockStrength, TxnMeta, WaitPolicy,
 };
@@ -102,7 +102,7 @@ impl Db {
 
     /// Enables fast-path reads of uncontended keys from the local transaction server.
     #[must_use]
-    pub fn beside(self, server: Weak<dyn LocalServer>) -> Db {
+    pub fn beside(self, server: Weak<dyn Leaseholder>) -> Db {
         Db { sender: self.sender.beside(server), reports: self.reports }
     }
 

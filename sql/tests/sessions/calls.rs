@@ -34,8 +34,8 @@ impl Nodes {
     }
 
     async fn start_in(cluster: Arc<LocalCluster>) -> (Nodes, Session, Session) {
-        let [gateway, holder] =
-            [db(&cluster), db(&cluster).beside(cluster.server().local_server())].map(|db| {
+        let [gateway, holder] = [db(&cluster), db(&cluster).beside(cluster.watched_leaseholder())]
+            .map(|db| {
                 db.detect_single_node(|| false);
                 engine_over(db, &cluster.env)
             });
@@ -590,7 +590,7 @@ async fn a_call_that_meets_a_full_lock_table_keeps_no_lock_of_a_skipped_row() {
 
 /// Returns two sessions of a single node at `level`, and a table `t` with the row (1, 0).
 async fn local_sessions(cluster: &Arc<LocalCluster>, level: &str) -> (Session, Session) {
-    let engine = engine_over(db(cluster).beside(cluster.server().local_server()), &cluster.env);
+    let engine = engine_over(db(cluster).beside(cluster.watched_leaseholder()), &cluster.env);
     let (mut client, mut other) = (session(&engine), session(&engine));
     ok(&mut client, "create table t (k int primary key, v int)").await;
     ok(&mut client, "insert into t values (1, 0)").await;

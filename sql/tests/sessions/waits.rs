@@ -11,7 +11,7 @@ const BEGIN: &str = "begin isolation level read committed";
 
 /// Returns two sessions of a cluster's only node, with a table of two rows.
 async fn single_node(cluster: &Arc<LocalCluster>) -> Box<[Session; 2]> {
-    let db = db(cluster).beside(cluster.server().local_server());
+    let db = db(cluster).beside(cluster.watched_leaseholder());
     db.detect_single_node(|| true);
     let engine = engine_over(db, &cluster.env);
     let mut sessions = Box::new([session(&engine), session(&engine)]);

@@ -24,6 +24,8 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use kv::keys::successor;
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use super::proposed::{Passes, ProposedCommit};
@@ -35,11 +37,30 @@ use crate::sync::{Mutex, MutexGuard};
 pub struct LatchSpan {
     /// First key.
     pub start: Bytes,
-    /// End key, exclusive.
+    /// End key, exclusive. Empty if the span has only its first key.
     pub end: Bytes,
     /// Written, or only read.
     pub write: bool,
 }
+
+impl LatchSpan {
+    /// The span of one key.
+    pub fn key(key: Bytes, write: bool) -> Self {
+        LatchSpan { start: key, end: Bytes::new(), write }
+    }
+
+    /// Returns whether all its keys are below `key`.
+    pub fn is_before(&self, key: &[u8]) -> bool {
+        if self.end.is_empty() { *self.start < *key } else { *self.end <= *key }
+    }
+
+    fn exclusive_end(&self) -> Bytes {
+        if self.end.is_empty() { successor(&self.start) } else { self.end.clone() }
+    }
+}
+
+/// The latches of one request: on its keys first, and then on its records.
+pub(crate) type Guards = SmallVec<[LatchGuard; 2]>;
 
 /// The latches of a node: in each shard the requests, held and waiting, by order of arrival.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +84,7 @@ struct Scans {
 #[derive(Debug)]
 struct Scan {
     id: u64,
-    span: (Bytes, Bytes),
+    span: LatchSpan,
     /// The writers that count it as a blocker.
     blocked: Vec<Arc<Request>>,
 }
@@ -79,8 +100,8 @@ pub(crate) struct ScanGuard<'l> {
 /// The spans of a request: two lists, each ascending and without overlaps.
 #[derive(Debug, Default)]
 struct Footprint {
-    reads: Vec<(Bytes, Bytes)>,
-    writes: Vec<(Bytes, Bytes)>,
+    reads: SmallVec<[LatchSpan; 1]>,
+    writes: SmallVec<[LatchSpan; 1]>,
 }
 
 #[derive(Debug)]
@@ -166,8 +187,8 @@ impl Latches {
     pub(crate) fn is_written(&self, key: &[u8]) -> bool {
         self.0.shards.of(key).iter().any(|request| {
             let writes = &request.spans.writes;
-            let next = writes.get(writes.partition_point(|(_, to)| *to <= key));
-            next.is_some_and(|(from, _)| *from <= key)
+            let next = writes.get(writes.partition_point(|span| span.is_before(key)));
+            next.is_some_and(|span| span.start <= key)
         })
     }
 
@@ -179,11 +200,14 @@ impl Latches {
         let written = ShardSet::of_bits(shards & self.0.written.load(Ordering::SeqCst));
         for requests in self.0.shards.each(written) {
             for writes in requests.iter().map(|request| &request.spans.writes) {
-                let writes = &writes[writes.partition_point(|(_, to)| *to <= start)..];
-                let writes = &writes[..writes.partition_point(|(from, _)| *from < end)];
-                if let (Some((from, _)), Some((_, to))) = (writes.first(), writes.last()) {
-                    let (low, high) = cover.as_ref().map_or((from, to), |(low, high)| (low, high));
-                    cover = Some((low.min(from).clone(), high.max(to).clone()));
+                let writes = &writes[writes.partition_point(|span| span.is_before(start))..];
+                let writes = &writes[..writes.partition_point(|span| span.start < end)];
+                if let (Some(first), Some(last)) = (writes.first(), writes.last()) {
+                    let (from, to) = (first.start.clone(), last.exclusive_end());
+                    cover = Some(match cover {
+                        Some((low, high)) => (low.min(from), high.max(to)),
+                        None => (from, to),
+                    });
                 }
             }
         }
@@ -197,7 +221,7 @@ impl Latches {
         let guard = {
             let Scans { running, last_id } = &mut *scans.numbered(shard);
             *last_id += 1;
-            let span = (start.clone(), end.clone());
+            let span = LatchSpan { start: start.clone(), end: end.clone(), write: false };
             running.push(Scan { id: *last_id, span, blocked: Vec::new() });
             scans.set_hint(shard, running.len() as u64);
             ScanGuard { scans, shard, id: *last_id }
@@ -235,7 +259,10 @@ impl Latches {
         spans: &[LatchSpan],
         passes: Passes,
     ) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
-        let shards = spans.iter().map(|span| self.0.shards.of_span(&span.start, &span.end));
+        let shards = spans.iter().map(|span| match span.end.is_empty() {
+            true => self.0.shards.of_key(&span.start),
+            false => self.0.shards.of_span(&span.start, &span.end),
+        });
         let request = Arc::new(Request {
             spans: Footprint::of(spans),
             shards: shards.fold(ShardSet::default(), ShardSet::union),
@@ -287,7 +314,7 @@ impl LatchGuard {
     ///
     /// # Panics
     /// When called twice.
-    pub(crate) fn publish(&self, commit: ProposedCommit) -> &ProposedCommit {
+    pub(crate) fn publish(&self, commit: ProposedCommit) {
         let mut held = [const { None }; SHARDS_MAX];
         for shard in self.request.shards.numbers() {
             held[shard] = Some(self.latches.0.shards.numbered(shard));
@@ -301,7 +328,6 @@ impl LatchGuard {
                 }
             }
         }
-        self.request.proposed.get().expect("it was just set")
     }
 
     /// Returns the requests that this one has passed and that still hold their latches. Call only
@@ -361,18 +387,19 @@ impl Drop for ScanGuard<'_> {
 impl Footprint {
     fn of(spans: &[LatchSpan]) -> Self {
         let written = spans.iter().filter(|span| span.write).count();
-        let mut reads = Vec::<(Bytes, Bytes)>::with_capacity(spans.len() - written);
-        let mut writes = Vec::with_capacity(written);
-        for LatchSpan { start, end, write } in spans {
-            let list = if *write { &mut writes } else { &mut reads };
-            list.push((start.clone(), end.clone()));
+        let mut reads = SmallVec::<[LatchSpan; 1]>::with_capacity(spans.len() - written);
+        let mut writes = SmallVec::with_capacity(written);
+        for span in spans {
+            let list = if span.write { &mut writes } else { &mut reads };
+            list.push(span.clone());
         }
         for list in [&mut reads, &mut writes].into_iter().filter(|list| list.len() > 1) {
-            list.sort_unstable();
+            list.sort_unstable_by(|a, b| (&a.start, &a.end).cmp(&(&b.start, &b.end)));
             list.dedup_by(|next, last| {
-                let overlaps = next.0 < last.1;
-                if overlaps && last.1 < next.1 {
-                    last.1 = next.1.clone();
+                let overlaps = !last.is_before(&next.start);
+                // An empty end is the least. A single key that overlaps is covered already.
+                if overlaps && last.end < next.end {
+                    last.end = next.end.clone();
                 }
                 overlaps
             });
@@ -388,12 +415,12 @@ impl Footprint {
 }
 
 /// Returns whether two ascending lists of disjoint spans overlap, skipping by binary search.
-fn overlap(mut a: &[(Bytes, Bytes)], mut b: &[(Bytes, Bytes)]) -> bool {
+fn overlap(mut a: &[LatchSpan], mut b: &[LatchSpan]) -> bool {
     while let (Some(first), Some(other)) = (a.first(), b.first()) {
-        if first.1 <= other.0 {
-            a = &a[a.partition_point(|(_, end)| *end <= other.0)..];
-        } else if other.1 <= first.0 {
-            b = &b[b.partition_point(|(_, end)| *end <= first.0)..];
+        if first.is_before(&other.start) {
+            a = &a[a.partition_point(|span| span.is_before(&other.start))..];
+        } else if other.is_before(&first.start) {
+            b = &b[b.partition_point(|span| span.is_before(&first.start))..];
         } else {
             return true;
         }
@@ -440,16 +467,19 @@ mod tests {
         let spans = || -> Vec<LatchSpan> {
             let span = |_| {
                 let start = b'a' + rng.below(20) as u8;
-                let end = start + 1 + rng.below(3) as u8;
-                let (start, end) = (vec![start].into(), vec![end].into());
-                LatchSpan { start, end, write: rng.below(3) == 0 }
+                let end = match rng.below(5) as u8 {
+                    0 => vec![],
+                    1 => vec![start, 0],
+                    wide => vec![start + wide - 1],
+                };
+                LatchSpan { start: vec![start].into(), end: end.into(), write: rng.below(3) == 0 }
             };
             (0..rng.below(5)).map(span).collect()
         };
         for _ in 0..5_000 {
             let (a, b) = (spans(), spans());
             let meets = |a: &LatchSpan, b: &LatchSpan| {
-                (a.write || b.write) && a.start < b.end && b.start < a.end
+                (a.write || b.write) && a.start < b.exclusive_end() && b.start < a.exclusive_end()
             };
             let expected = a.iter().any(|a| b.iter().any(|b| meets(a, b)));
             assert_eq!(Footprint::of(&a).conflicts(&Footprint::of(&b)), expected, "{a:?} {b:?}");
@@ -498,8 +528,8 @@ mod tests {
             let chosen = rng.below(there.len() as u64) as usize;
             let ((guard, wait), published) = &mut there[chosen];
             if published.is_none() && wait.as_ref().is_none_or(|wait| !wait.is_empty()) {
-                *published =
-                    Some(guard.publish(ProposedCommit { ts: ts(), ..Default::default() }).ts);
+                let ts = *published.insert(ts());
+                guard.publish(ProposedCommit { ts, ..Default::default() });
             }
             for (at, ((guard, wait), _)) in there.iter().enumerate() {
                 let earlier = there[..at].iter();

@@ -33,6 +33,7 @@
 //! replicated locks, which leave it once they are stored. Each request adds at most one waiter, and
 //! each lock has a bounded list of numbers.
 
+mod access;
 mod contention;
 mod history;
 mod replicated;
@@ -49,9 +50,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::range::bootstrap::SYSTEM_PREFIX;
+use smallvec::{SmallVec, smallvec};
 use tokio::sync::oneshot;
 
-use super::shards::{SHARDS, ShardSet, Shards, is_key};
+use super::records::Records;
+use super::shards::{SHARDS, ShardSet, Shards};
 use crate::api::{LockNumbers, LockStrength, TxnMeta};
 use crate::sync::MutexGuard;
 
@@ -66,6 +69,9 @@ const MAX_NUMBERS: usize = 16;
 /// Maximum number of earlier waiters reported as blocking a request.
 const MAX_BEFORE: usize = 16;
 
+/// Locks with their savepoints' numbers, ascending.
+type Numbered = SmallVec<[(u32, LockStrength); 2]>;
+
 /// A transaction that holds a lock or intent on a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Holder {
@@ -75,10 +81,10 @@ pub struct Holder {
     pub last_active: Timestamp,
     /// The strength of its intent, if one was seen. Readers then wait too.
     intent: Option<LockStrength>,
-    /// Locks of locking reads, with their savepoints' numbers, ascending.
-    locks: Vec<(u32, LockStrength)>,
+    /// The locks of locking reads.
+    locks: Numbered,
     /// The replicated state of `locks`, if any.
-    replicated: Option<Vec<(u32, LockStrength)>>,
+    replicated: Option<Numbered>,
     /// If set, every version above this timestamp was written while they were held.
     held_since: Option<Timestamp>,
     /// Requests would find one of its locks nowhere else, so it must not be evicted (LOCK-TABLE-7).
@@ -93,7 +99,7 @@ pub struct Holder {
 impl Holder {
     /// A holder of nothing yet.
     fn new(txn: TxnMeta, last_active: Timestamp) -> Self {
-        let (locks, replicated, held_since) = (Vec::new(), None, None);
+        let (locks, replicated, held_since) = (Numbered::new(), None, None);
         Holder {
             txn,
             last_active,
@@ -108,7 +114,7 @@ impl Holder {
     }
 
     /// Returns the locks that a rollback of `numbers` leaves.
-    fn left_without(&self, numbers: LockNumbers) -> Vec<(u32, LockStrength)> {
+    fn left_without(&self, numbers: LockNumbers) -> Numbered {
         let is_released =
             |n: u32| (numbers.first..=numbers.last).contains(&n) || n == 0 && self.is_reserved;
         self.locks.iter().copied().filter(|(n, _)| !is_released(*n)).collect()
@@ -152,8 +158,8 @@ struct Table {
 
 /// The keys of a shard.
 #[derive(Debug, Default)]
-struct State {
-    keys: BTreeMap<Bytes, KeyState>,
+pub(super) struct State {
+    pub(super) keys: Records<KeyState>,
     /// Maps a connection and the unique part of a position to the key and the full position.
     places: BTreeMap<(i32, u64), (Bytes, (u64, u64))>,
     /// The waiters between a `Waiting` answer and the resend, by connection and key. They are only
@@ -165,9 +171,9 @@ struct State {
 }
 
 #[derive(Debug, Default)]
-struct KeyState {
+pub(super) struct KeyState {
     /// One for each transaction.
-    holders: Vec<Holder>,
+    holders: SmallVec<[Holder; 1]>,
     /// Locking requests in arrival order. The second number distinguishes resends of a request.
     queue: BTreeMap<(u64, u64), Waiter>,
     /// Plain readers that wait for an intent, likewise.
@@ -254,6 +260,11 @@ impl LockTable {
         LockTable(Arc::new(Table { shards, shard_keys, ..Table::default() }))
     }
 
+    /// The shards of the records, for the timestamp cache.
+    pub(super) fn records(&self) -> &Shards<State> {
+        &self.0.shards
+    }
+
     /// Returns a shard's capacity without its reserve.
     fn bulk_keys(&self) -> usize {
         self.0.shard_keys - self.0.shard_keys / RESERVE_SHARE
@@ -300,21 +311,17 @@ impl LockTable {
     ) -> Option<Bytes> {
         let own = place.and_then(QueueGuard::position);
         let first = self.shards(start, end).filter_map(|state| {
-            let is_refused = |(_, k): &(&Bytes, &KeyState)| !k.admits(txn_id, strength, own);
-            let mut keys = state.keys.range::<Bytes, _>(start..end);
-            keys.find(is_refused).map(|(key, _)| key.clone())
+            let is_refused = |(_, k): &(&[u8], &KeyState)| !k.admits(txn_id, strength, own);
+            let mut keys = state.keys.range(start, end);
+            keys.find(is_refused).map(|(key, _)| Bytes::copy_from_slice(key))
         });
         first.min()
     }
 
     /// Returns whether the span has no holders or waiters, and no spilled locks.
     pub fn has_nothing(&self, start: &Bytes, end: &Bytes) -> bool {
-        let is_one = is_key(start, end);
         !self.has_spilled(start, end)
-            && self.shards(start, end).all(|state| match is_one {
-                true => !state.keys.contains_key(start),
-                false => state.keys.range::<Bytes, _>(start..end).next().is_none(),
-            })
+            && self.shards(start, end).all(|state| state.keys.range(start, end).next().is_none())
     }
 
     /// Joins a key's queue or its readers, at the end or at the request's earlier position
@@ -331,7 +338,7 @@ impl LockTable {
             let next = self.0.places.fetch_add(1, Ordering::Relaxed) + 1;
             // A ticket from another node's table may have any value.
             let number = (earlier.unwrap_or(next).min(next), next);
-            let entry = state.keys.entry(key.clone()).or_default();
+            let entry = state.keys.get_or_add(&key);
             match strength {
                 Some(strength) => {
                     let may_be_passed = txn.stores_locks && key.first() != Some(&SYSTEM_PREFIX);
@@ -421,7 +428,7 @@ impl LockTable {
         });
     }
 
-    /// Records a lock for `txn`, which must be [`owned`]. Call under the key's latch, after
+    /// Records a lock for `txn`, which must not share a request's buffer ([`owned`]). Call under the key's latch, after
     /// [`LockTable::admits`]. Returns true if `txn` held no lock there before.
     pub fn acquire(
         &self,
@@ -464,10 +471,7 @@ impl LockTable {
         let is_query = is_query.filter(|_| strength.conflicts(LockStrength::Share));
         self.with(key, |state| {
             state.grants.record(&self.0.tenures, key, txn, strength, since);
-            let entry = match state.keys.get_mut(key) {
-                Some(entry) => entry,
-                None => state.keys.entry(Bytes::copy_from_slice(key)).or_default(),
-            };
+            let entry = state.keys.get_or_add(key);
             if let Some(holder) = entry.holders.iter_mut().find(|h| h.txn.id == txn.id) {
                 holder.last_active = holder.last_active.max(now);
                 if let Some(is_query) = is_query {
@@ -478,11 +482,14 @@ impl LockTable {
                 holder.is_pinned = true;
                 return false;
             }
-            let locks = vec![(number, strength)];
-            let mut holder = Holder { locks, is_pinned: true, ..Holder::new(txn.clone(), now) };
+            let locks = smallvec![(number, strength)];
+            // Each lock would copy the list of ignored writes, and none needs it.
+            let (id, anchor) = (txn.id.clone(), txn.anchor.clone());
+            let owner = TxnMeta { id, anchor, ignored: Vec::new(), ..*txn };
+            let mut holder = Holder { locks, is_pinned: true, ..Holder::new(owner, now) };
             holder.is_query = is_query == Some(true);
             holder.note_held(since);
-            entry.add(holder);
+            entry.holders.push(holder);
             // Other requests of the same transaction have it now too.
             entry.wake(|waiter| waiter.txn.id == txn.id);
             true
@@ -554,8 +561,8 @@ impl LockTable {
     pub fn release_span(&self, start: &Bytes, end: &Bytes, txn_id: &[u8]) {
         self.shards(start, end).for_each(|mut state| {
             let has = |k: &KeyState| k.holders.iter().any(|holder| holder.txn.id == txn_id);
-            let held = state.keys.range::<Bytes, _>(start..end).filter(|(_, k)| has(k));
-            let keys: Vec<Bytes> = held.map(|(key, _)| key.clone()).collect();
+            let held = state.keys.range(start, end).filter(|(_, k)| has(k));
+            let keys: Vec<Bytes> = held.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
             for key in keys {
                 if let Some(entry) = state.keys.get_mut(&key) {
                     entry.release(txn_id);
@@ -573,7 +580,7 @@ impl LockTable {
         self.0.tenures.end(start, end);
         self.shards(start, end).for_each(|mut state| {
             let keys: Vec<Bytes> =
-                state.keys.range::<Bytes, _>(start..end).map(|(key, _)| key.clone()).collect();
+                state.keys.range(start, end).map(|(key, _)| Bytes::copy_from_slice(key)).collect();
             for key in keys {
                 if let Some(entry) = state.keys.get_mut(&key) {
                     entry.holders.clear();
@@ -621,12 +628,6 @@ impl Holder {
 }
 
 impl KeyState {
-    fn add(&mut self, holder: Holder) {
-        // Most keys have one holder, and a vector would start with room for four.
-        self.holders.reserve_exact(usize::from(self.holders.is_empty()));
-        self.holders.push(holder);
-    }
-
     fn has_waiters(&self) -> bool {
         !self.queue.is_empty() || !self.readers.is_empty()
     }
@@ -721,7 +722,7 @@ impl State {
     /// requests can find again in their ranges.
     fn make_room(&mut self, limit: usize) -> bool {
         if self.keys.len() >= limit && self.unpinned > limit / EVICTION_SHARE {
-            self.keys.retain(|_, key| key.must_stay());
+            self.keys.retain(KeyState::must_stay);
             self.unpinned = 0;
         }
         self.keys.len() < limit
@@ -740,14 +741,14 @@ impl State {
         last_active: Timestamp,
         limit: usize,
     ) -> &mut Holder {
-        if !self.keys.contains_key(key) {
+        if self.keys.get(key).is_none() {
             self.make_room(limit);
         }
-        let entry = self.keys.entry(Bytes::copy_from_slice(key)).or_default();
+        let entry = self.keys.get_or_add(key);
         let known = entry.holders.iter().position(|holder| holder.txn.id == txn.id);
         let at = known.unwrap_or(entry.holders.len());
         if known.is_none() {
-            entry.add(Holder::new(owned(txn), last_active));
+            entry.holders.push(Holder::new(owned(txn), last_active));
             self.unpinned += 1;
         }
         let holder = &mut entry.holders[at];

@@ -1,14 +1,17 @@
 //! Concurrency control on one node. Latches isolate evaluations, the lock table isolates running
-//! transactions, and the timestamp cache protects past reads. The module also holds the wait-for
-//! graph, the dead span cache and write watchers.
+//! transactions, and the timestamp cache protects past reads. The last two share one
+//! [record](records) for each key, which also holds its newest version. The module also has the
+//! wait-for graph, the dead span cache and write watchers.
 //!
 //! The state is keyed by user key and belongs to the node, so a range split moves nothing. State
 //! that every request touches is divided into [`shards`]. It is deterministic: ordered maps, FIFO
 //! order, no clocks. It lives only in memory: the lease start covers lost reads (`TimestampCache`),
 //! and evaluation rediscovers intents ([`LockTable`]).
 
+mod epoch;
 mod key;
 mod proposed;
+mod records;
 mod shards;
 mod span_map;
 
@@ -22,10 +25,12 @@ mod watchers;
 
 pub use dead_spans::{DeadSpan, DeadSpans, without};
 pub use ended::EndedTxns;
-pub(crate) use latches::Predecessor;
+pub(crate) use epoch::Epoch;
+pub(crate) use latches::{Guards, Predecessor};
 pub use latches::{LatchGuard, LatchSpan, Latches};
 pub use lock_table::{Blocked, GrantHistory, Holder, LockTable, QueueGuard, TxnLocks, owned};
 pub(crate) use proposed::{Passes, ProposedCommit, ProposedWrite};
+pub(crate) use records::Newest;
 pub use timestamp_cache::{Mark, Marked, TimestampCache};
 pub use waits::{Search, Waiting, Waits, order};
 pub use watchers::{Wake, Watch, Watchers};

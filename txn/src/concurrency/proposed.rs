@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
+use smallvec::SmallVec;
 
 /// The versions of a one-phase commit that is appended but not yet applied.
 #[derive(Debug, Default)]
@@ -14,7 +15,7 @@ pub(crate) struct ProposedCommit {
     /// Ordered by key.
     pub(crate) writes: Vec<ProposedWrite>,
     /// The Raft term in which each range has appended its part.
-    pub(crate) terms: Vec<(RangeId, u64)>,
+    pub(crate) terms: SmallVec<[(RangeId, u64); 1]>,
 }
 
 /// One write of a [`ProposedCommit`].

@@ -92,9 +92,13 @@ impl<T> Shards<T> {
         u32::MAX >> (SHARDS_MAX - self.count())
     }
 
+    pub(super) fn of_key(&self, key: &[u8]) -> ShardSet {
+        ShardSet(1 << self.number_of(key))
+    }
+
     /// Returns the shards that may hold keys of a half-open span.
     pub(super) fn of_span(&self, start: &[u8], end: &[u8]) -> ShardSet {
-        ShardSet(if is_key(start, end) { 1 << self.number_of(start) } else { self.all() })
+        if is_key(start, end) { self.of_key(start) } else { ShardSet(self.all()) }
     }
 
     /// Locks the shard of a key.

@@ -7,20 +7,22 @@
 //!   timestamp. The owner may then write *at* it.
 //! - TIMESTAMP-CACHE-3. Low-water marks cover evicted entries, one per shard.
 //!
-//! Point reads, the majority, are kept in sharded hash tables. A span read is kept in the interval
-//! map of its first key's shard, so intervals of different shards may overlap. A key lookup visits
+//! Point reads, the majority, are kept in their keys' [records](super::records). A span read is kept
+//! in the interval map of its first key's shard, so intervals of different shards may overlap. A key lookup visits
 //! the maps that have a read as late as the write. A span lookup also visits all points, but only
 //! span writes need it.
 
+use std::cell::LazyCell;
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hashbrown::HashTable;
 use kv::clock::Timestamp;
 use kv::keys;
 
 use super::key::Key;
+use super::lock_table::LockTable;
+use super::records::{Read, median};
 use super::shards::{ShardSet, Shards, is_key};
 
 /// A read timestamp, with the reader's ID if there was only one reader.
@@ -48,7 +50,7 @@ pub struct TimestampCache {
     is_silent: bool,
     /// The hint is [`Spans::latest`]. More shards than the default would cost writers more lookups.
     spans: Shards<Spans>,
-    points: Shards<Points>,
+    points: LockTable,
 }
 
 #[derive(Debug, Default)]
@@ -60,91 +62,36 @@ struct Spans {
     latest: Timestamp,
 }
 
-/// Point reads.
-#[derive(Debug, Default)]
-struct Points {
-    low_water: Timestamp,
-    keys: HashTable<Point>,
-    /// Upper bound of the timestamps in `keys`.
-    latest: Timestamp,
-}
-
 #[derive(Clone, Debug)]
 struct Interval {
     end: Key,
     read: Read,
 }
 
-#[derive(Debug)]
-struct Point {
-    key: Key,
-    read: Read,
-}
-
-/// The stored form of a [`Mark`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Read {
-    ts: Timestamp,
-    owner: Option<Owner>,
-}
-
-/// A transaction's id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Owner {
-    id: [u8; 16],
-    len: u8,
-}
-
-impl Read {
-    /// Creates an entry. An overlong ID is treated as no owner.
-    fn new(ts: Timestamp, owner: Option<&Bytes>) -> Read {
-        let owner = owner.and_then(|owner| {
-            let mut id = [0; 16];
-            id.get_mut(..owner.len())?.copy_from_slice(owner);
-            Some(Owner { id, len: owner.len() as u8 })
-        });
-        Read { ts, owner }
-    }
-
-    fn mark(&self) -> Mark {
-        let id = |owner: &Owner| Bytes::copy_from_slice(&owner.id[..usize::from(owner.len)]);
-        (self.ts, self.owner.as_ref().map(id))
-    }
-
-    /// Two readers at one timestamp leave no owner.
-    fn merge(&mut self, other: &Read) {
-        if other.ts > self.ts {
-            *self = *other;
-        } else if other.ts == self.ts && other.owner != self.owner {
-            self.owner = None;
-        }
-    }
+fn mark(read: &Read) -> Mark {
+    (read.ts, read.owner().map(Bytes::copy_from_slice))
 }
 
 impl TimestampCache {
     /// An empty cache that remembers at most about `capacity` keys, and as many spans.
     pub fn new(capacity: usize) -> Self {
-        TimestampCache {
-            capacity,
-            is_silent: false,
-            spans: Shards::default(),
-            points: Shards::default(),
+        TimestampCache::beside(LockTable::default(), capacity, false)
+    }
+
+    /// Like [`TimestampCache::new`], in the records of an empty lock table. If it `is_silent`, it
+    /// raises no low-water mark, for mutation testing.
+    pub(crate) fn beside(points: LockTable, capacity: usize, is_silent: bool) -> Self {
+        let shards = points.records();
+        for mut state in shards.each(ShardSet::ALL) {
+            state.keys.capacity = capacity / shards.count();
+            state.keys.is_silent = is_silent;
         }
-    }
-
-    /// Divides the points of an empty cache into about this many shards.
-    pub(crate) fn sharded(self, shards: usize) -> Self {
-        TimestampCache { points: Shards::new(shards), ..self }
-    }
-
-    /// Disables low-water mark updates, for mutation testing.
-    #[must_use]
-    pub fn silent(self, is_silent: bool) -> Self {
-        TimestampCache { is_silent, ..self }
+        TimestampCache { capacity, is_silent, spans: Shards::default(), points }
     }
 
     /// Records a read of the half-open span at `ts`, by `owner` if given.
-    pub fn add(&self, start: &Bytes, end: &Bytes, ts: Timestamp, owner: Option<&Bytes>) {
+    pub fn add(&self, start: &[u8], end: &[u8], ts: Timestamp, owner: Option<&Bytes>) {
+        let owner = owner.map(|owner| &owner[..]);
         if is_key(start, end) {
             return self.add_key(start, ts, owner);
         }
@@ -162,35 +109,16 @@ impl TimestampCache {
         if spans.spans.len() > self.capacity / self.spans.count() {
             let older = median(spans.spans.values().map(|interval| interval.read.ts));
             spans.spans.retain(|_, interval| interval.read.ts > older);
-            self.cover(&mut spans.low_water, older);
+            // TIMESTAMP-CACHE-3.
+            if !self.is_silent {
+                spans.low_water = spans.low_water.max(older);
+            }
         }
     }
 
     /// Records a read of a key at `ts`, by `owner` if given.
-    pub fn add_key(&self, bytes: &[u8], ts: Timestamp, owner: Option<&Bytes>) {
-        let (key, read) = (Key::new(bytes), Read::new(ts, owner));
-        let hash = key.hash();
-        let mut points = self.points.of(bytes);
-        if ts <= points.low_water {
-            return;
-        }
-        points.latest = points.latest.max(ts);
-        if let Some(known) = points.keys.find_mut(hash, |point| point.key == key) {
-            return known.read.merge(&read);
-        }
-        points.keys.insert_unique(hash, Point { key, read }, |point| point.key.hash());
-        if points.keys.len() > self.capacity / self.points.count() {
-            let older = median(points.keys.iter().map(|point| point.read.ts));
-            points.keys.retain(|point| point.read.ts > older);
-            self.cover(&mut points.low_water, older);
-        }
-    }
-
-    /// Raises the low-water mark to cover evicted reads (TIMESTAMP-CACHE-3).
-    fn cover(&self, low_water: &mut Timestamp, forgotten: Timestamp) {
-        if !self.is_silent {
-            *low_water = forgotten.max(*low_water);
-        }
+    pub fn add_key(&self, key: &[u8], ts: Timestamp, owner: Option<&[u8]>) {
+        self.points.records().of(key).keys.add_read(key, Read::new(ts, owner));
     }
 
     /// The latest read of a key.
@@ -200,32 +128,31 @@ impl TimestampCache {
 
     /// Like [`TimestampCache::max`], but cheaper because it may miss reads before `since`.
     pub fn max_since(&self, key: &[u8], since: Timestamp) -> Mark {
-        self.latest_read(key, since).mark()
+        let point = self.points.records().of(key).keys.last_read(key);
+        mark(&self.with_spans(point, key, since))
     }
 
     /// Returns the lowest timestamp from `since` on at which a transaction's write of a key
-    /// invalidates no read.
-    pub fn first_write(&self, key: &[u8], txn_id: &Bytes, since: Timestamp) -> Timestamp {
-        let read = self.latest_read(key, since);
-        let is_own = read.owner.is_some() && read == Read::new(read.ts, Some(txn_id));
+    /// invalidates no read. `point` is the read in the key's record.
+    pub(crate) fn first_write(
+        &self,
+        key: &[u8],
+        point: Read,
+        txn_id: &[u8],
+        since: Timestamp,
+    ) -> Timestamp {
+        let read = self.with_spans(point, key, since);
         // All other reads are below the transaction's own (TIMESTAMP-CACHE-2).
-        since.max(if is_own { read.ts } else { read.ts.next() })
+        since.max(if read.owner() == Some(txn_id) { read.ts } else { read.ts.next() })
     }
 
-    /// The latest read of a key. Reads before `since` may be missed.
-    fn latest_read(&self, bytes: &[u8], since: Timestamp) -> Read {
-        let key = Key::new(bytes);
-        let points = self.points.of(bytes);
-        // Evicted reads have lost their owners, so the low-water mark has none (TIMESTAMP-CACHE-2).
-        let mut max = Read::new(points.low_water, None);
-        if let Some(point) = points.keys.find(key.hash(), |point| point.key == key) {
-            max.merge(&point.read);
-        }
-        drop(points);
+    /// Adds the reads of spans to a key's latest point read. Those before `since` may be missed.
+    fn with_spans(&self, mut max: Read, bytes: &[u8], since: Timestamp) -> Read {
+        let key = LazyCell::new(|| Key::new(bytes));
         for spans in self.spans.hinted(since.max(max.ts).raw()) {
             max.merge(&Read::new(spans.low_water, None));
-            if let Some((_, interval)) = spans.spans.range(..=&key).next_back()
-                && key < interval.end
+            if let Some((_, interval)) = spans.spans.range(..=&*key).next_back()
+                && *key < interval.end
             {
                 max.merge(&interval.read);
             }
@@ -245,12 +172,12 @@ impl TimestampCache {
                 (from.max(start.clone()), to.min(end.clone()), interval.read)
             }));
         }
-        for points in self.points.each(ShardSet::ALL) {
-            low_water = low_water.max(points.low_water);
-            found.extend(points.within(&first, &last).map(|point| {
-                let key = point.key.to_bytes();
-                (key.clone(), keys::successor(&key), point.read)
-            }));
+        for state in self.points.records().each(ShardSet::ALL) {
+            low_water = low_water.max(state.keys.low_water);
+            let points = state.keys.reads_within(start, end);
+            found.extend(
+                points.map(|(key, read)| (Bytes::copy_from_slice(key), keys::successor(key), read)),
+            );
         }
         found.retain(|(_, _, read)| read.ts > low_water);
         // Break ties by key, because points are unordered.
@@ -266,7 +193,7 @@ impl TimestampCache {
                 return (read.ts, summarized);
             }
             left -= size;
-            summarized.push(Marked { start, end, mark: read.mark() });
+            summarized.push(Marked { start, end, mark: mark(&read) });
         }
         (low_water, summarized)
     }
@@ -285,11 +212,11 @@ impl TimestampCache {
         since: Timestamp,
         budget: usize,
     ) -> Mark {
-        let (start, end) = (Key::new(start), Key::new(end));
+        let (first, last) = (Key::new(start), Key::new(end));
         let (mut max, mut visited) = (Read::default(), 0);
         for spans in self.spans.hinted(since.raw()) {
             max.merge(&Read::new(spans.low_water, None));
-            for (_, interval) in spans.within(&start, &end) {
+            for (_, interval) in spans.within(&first, &last) {
                 if visited == budget {
                     max.merge(&Read::new(spans.latest, None));
                     break;
@@ -298,34 +225,22 @@ impl TimestampCache {
                 max.merge(&interval.read);
             }
         }
-        for points in self.points.each(ShardSet::ALL) {
+        let shards = self.points.records();
+        for state in shards.each(ShardSet::ALL) {
+            let points = &state.keys;
             max.merge(&Read::new(points.low_water, None));
             if points.latest < since {
                 continue;
             }
-            if points.keys.len() > budget / self.points.count() {
+            if points.record_count() > budget / shards.count() {
                 // Too many points to visit. Overestimating is safe, because it only pushes the
                 // write higher.
                 max.merge(&Read::new(points.latest, None));
             } else {
-                points.within(&start, &end).for_each(|point| max.merge(&point.read));
+                points.reads_within(start, end).for_each(|(_, read)| max.merge(&read));
             }
         }
-        max.mark()
-    }
-}
-
-/// Returns the eviction cutoff. Evicting the older half keeps the amortised cost constant.
-fn median(times: impl Iterator<Item = Timestamp>) -> Timestamp {
-    let mut times: Vec<_> = times.collect();
-    let middle = (times.len() - 1) / 2;
-    *times.select_nth_unstable(middle).1
-}
-
-impl Points {
-    /// Returns the points in a half-open span, unordered.
-    fn within<'s>(&'s self, start: &'s Key, end: &'s Key) -> impl Iterator<Item = &'s Point> {
-        self.keys.iter().filter(move |point| *start <= point.key && point.key < *end)
+        mark(&max)
     }
 }
 
@@ -407,24 +322,28 @@ mod tests {
                 cache.add(&key(low), &key(high), ts, owner.as_ref());
                 // Mix in point reads.
                 if rng.below(3) == 0 {
-                    cache.add_key(&key(low), ts, owner.as_ref());
-                    model[low as usize].merge(&Read::new(ts, owner.as_ref()));
+                    cache.add_key(&key(low), ts, owner.as_deref());
+                    model[low as usize].merge(&Read::new(ts, owner.as_deref()));
                 }
                 for slot in &mut model[low as usize..high as usize] {
-                    slot.merge(&Read::new(ts, owner.as_ref()));
+                    slot.merge(&Read::new(ts, owner.as_deref()));
                 }
                 for (n, slot) in model.iter().enumerate() {
-                    assert_eq!(cache.max(&key(n as u64)), slot.mark(), "seed {seed}");
+                    assert_eq!(cache.max(&key(n as u64)), mark(slot), "seed {seed}");
                 }
                 let mut whole = Read::default();
                 model[low as usize..high as usize].iter().for_each(|read| whole.merge(read));
                 let found = |since| cache.max_of_span(&key(low), &key(high), since);
-                assert_eq!(found(Timestamp::ZERO), whole.mark(), "seed {seed}");
-                assert_eq!(found(whole.ts), whole.mark(), "seed {seed}");
-                let bound =
-                    cache.bound_of_span(&key(low), &key(high), whole.ts, cache.points.count());
+                assert_eq!(found(Timestamp::ZERO), mark(&whole), "seed {seed}");
+                assert_eq!(found(whole.ts), mark(&whole), "seed {seed}");
+                let bound = cache.bound_of_span(
+                    &key(low),
+                    &key(high),
+                    whole.ts,
+                    cache.points.records().count(),
+                );
                 let covers = bound.0 >= whole.ts && bound.1.is_none();
-                assert!(covers || bound == whole.mark(), "seed {seed}");
+                assert!(covers || bound == mark(&whole), "seed {seed}");
             }
         }
     }
@@ -474,7 +393,8 @@ mod tests {
             cache.add_key(&key, ts, None);
             let newest = model.entry(key).or_default();
             *newest = (*newest).max(ts);
-            assert!(cache.points.each(ShardSet::ALL).map(|of| of.keys.len()).sum::<usize>() <= 50);
+            let shards = cache.points.records().each(ShardSet::ALL);
+            assert!(shards.map(|of| of.keys.record_count()).sum::<usize>() <= 50);
         }
         for (key, ts) in model {
             assert!(cache.max(&key).0 >= ts);
@@ -507,14 +427,15 @@ mod tests {
         let other = (1..25).find(|n| cache.spans.number_of(&key(*n)) != shard).unwrap();
         let _locked = cache.spans.numbered(shard);
         cache.add(&key(other), &key(25), ts(7), None);
-        assert_eq!(cache.first_write(&key(24), &"id".into(), ts(6)), ts(8));
+        assert_eq!(cache.first_write(&key(24), Read::default(), b"id", ts(6)), ts(8));
     }
 
     #[test]
     fn a_write_lies_above_all_reads_but_its_own() {
         let (cache, ts) = (TimestampCache::new(100), Timestamp::from_raw);
         let [own, other, a, k, z] = ["own", "other", "a", "k", "z"].map(Bytes::from);
-        let first = |since| cache.first_write(&k, &own, ts(since)).raw();
+        let point = || cache.points.records().of(&k).keys.last_read(&k);
+        let first = |since| cache.first_write(&k, point(), &own, ts(since)).raw();
         cache.add_key(&k, ts(5), Some(&own));
         assert_eq!([first(1), first(5), first(9)], [5, 5, 9]);
         cache.add(&a, &z, ts(5), Some(&other));

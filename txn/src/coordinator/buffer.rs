@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::error::TxnError;
 use crate::api::{Put, SequenceRange};
@@ -61,7 +62,7 @@ struct Mark {
 pub(crate) struct WriteBuffer {
     entries: BTreeMap<Bytes, Entry>,
     undo: Vec<(Bytes, Option<Entry>)>,
-    marks: Vec<Mark>,
+    marks: SmallVec<[Mark; 2]>,
     /// The sequence numbers of the views, ascending.
     views: Vec<Weak<u32>>,
     /// The few keys that a flush skips (BUFFER-4).
@@ -87,7 +88,7 @@ impl WriteBuffer {
         WriteBuffer {
             entries: BTreeMap::new(),
             undo: Vec::new(),
-            marks: Vec::new(),
+            marks: SmallVec::new(),
             views: Vec::new(),
             withheld: Vec::new(),
             sealed: Vec::new(),
@@ -176,7 +177,7 @@ impl WriteBuffer {
     }
 
     /// Every write with its number, ascending by key.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, u32, &Option<Bytes>)> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&Bytes, u32, &Option<Bytes>)> {
         self.entries.iter().map(|(key, entry)| (key, entry.sequence, &entry.value))
     }
 
@@ -249,7 +250,8 @@ impl WriteBuffer {
             sequence: entry.sequence,
             lock: None,
         };
-        let mut puts: Vec<Put> = undone.chain(&self.entries).map(put).collect();
+        let mut puts = Vec::with_capacity(self.undo.len() + self.entries.len());
+        puts.extend(undone.chain(&self.entries).map(put));
         puts.retain(|put| !self.is_withheld(&put.key));
         puts.sort_unstable_by(|a, b| (&a.key, a.sequence).cmp(&(&b.key, b.sequence)));
         puts

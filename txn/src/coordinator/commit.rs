@@ -61,7 +61,6 @@
 
 mod evidence;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,6 +70,7 @@ use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::DATA_PREFIX;
 use kv::range::descriptor::RangeDescriptor;
+use smallvec::SmallVec;
 
 use super::cleanup::{Outcome, Unresolved, commit_resolving};
 use super::deadline::CommitDeadline;
@@ -80,11 +80,11 @@ use super::locks::release;
 use super::passing::pushed_above;
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
 use super::spans::named_or_covered;
-use super::wait::LockWait;
+use super::wait::{LockWait, millis};
 use super::{Phase, Txn};
 use crate::api::{
-    BatchError, BatchRequest, EndTxn, ErrorKind, Put, QueryTxn, Receipt, RequestKind, Resolve,
-    Restock, Span, TxnMeta, TxnStatus,
+    BatchError, BatchRequest, Commit, DeleteSpan, EndTxn, ErrorKind, Put, QueryTxn, Receipt,
+    RequestKind, Resolve, Restock, Span, TxnMeta, TxnStatus,
 };
 
 /// After a slower refresh, the new timestamp is nearly closed (`StoreConfig::closed_lag`), so every
@@ -99,7 +99,7 @@ const MAX_WAITS: u32 = 3;
 /// The conditions and the progress of a transaction's commit.
 #[derive(Default)]
 pub(super) struct CommitState {
-    pub(super) deadlines: Vec<CommitDeadline>,
+    pub(super) deadlines: SmallVec<[CommitDeadline; 2]>,
     /// Delay the acknowledgement until all clocks have passed the commit timestamp.
     pub(super) waits: bool,
     /// When the staging request was sent. From then on, recovery may commit the transaction.
@@ -140,11 +140,20 @@ enum Protocol {
     ReadOnly,
     /// One batch to the anchor's range, and one replicated command for each range. Only a single
     /// node can commit several ranges so (`server::joint`).
-    OnePhase { range: RangeDescriptor, is_joint: bool },
+    OnePhase(Target),
     /// Intents and the record, sent together (`parallel_commit`).
     Parallel,
     /// Intents, and then the record as the commit point.
     TwoPhase,
+}
+
+/// Where a one-phase commit goes.
+struct Target {
+    /// The anchor's range.
+    range: Arc<RangeDescriptor>,
+    /// This node has its lease.
+    is_here: bool,
+    is_joint: bool,
 }
 
 /// The result of a commit attempt that did not fail.
@@ -218,34 +227,48 @@ impl Txn {
         }
     }
 
-    /// Chooses the protocol for a transaction that has written or locked `keys`.
+    /// Chooses the protocol for a transaction that has `locked` some keys without writing them.
     async fn choose_protocol(
         &self,
-        keys: &BTreeSet<Bytes>,
+        locked: &[Bytes],
         needs_intents: bool,
         deadline: Duration,
     ) -> Result<Protocol, TxnError> {
-        let Some((first, last)) = keys.first().zip(keys.last()) else {
+        if !self.has_writes() {
             return Ok(Protocol::ReadOnly);
-        };
+        }
         let (config, written) = (&self.sender.config, self.buffer.len());
-        let bytes = self.buffer.bytes() + keys.iter().map(Bytes::len).sum::<usize>();
-        let is_small = written.max(keys.len() - written) <= config.one_phase_writes
-            && bytes <= config.one_phase_bytes;
+        let keys = self.buffer.iter().map(|(key, ..)| key).chain(locked);
+        let bytes = self.buffer.bytes() + keys.map(Bytes::len).sum::<usize>();
+        let is_small =
+            written.max(locked.len()) <= config.one_phase_writes && bytes <= config.one_phase_bytes;
         // Intents that were already sent need a record to commit them.
         if is_small && !needs_intents && !self.flushed {
-            let range = self.sender.lookup(&self.state.meta.anchor, deadline).await;
-            let range = range.map_err(TxnError::from_send)?;
-            let is_joint = !(range.contains_key(first)
-                && range.contains_key(last)
+            let anchor = &self.state.meta.anchor;
+            let here = self.sender.leased_here(anchor);
+            let is_here = here.is_some();
+            let range = match here {
+                Some(range) => range,
+                None => {
+                    let found = self.sender.lookup(anchor, deadline).await;
+                    Arc::new(found.map_err(TxnError::from_send)?)
+                }
+            };
+            let ends = [self.buffer.iter().next(), self.buffer.iter().next_back()];
+            let has_writes = ends.into_iter().flatten().all(|(key, ..)| range.contains_key(key));
+            let is_joint = !(has_writes
+                && locked
+                    .first()
+                    .into_iter()
+                    .chain(locked.last())
+                    .all(|it| range.contains_key(it))
                 && self.erased.iter().all(|span| range.contains_span(&span.start, &span.end)));
             if !is_joint || self.erased.is_empty() && self.is_on_single_node() {
-                return Ok(Protocol::OnePhase { range, is_joint });
+                return Ok(Protocol::OnePhase(Target { range, is_here, is_joint }));
             }
             // Mere locks on other ranges, such as that of a referenced row, need no record.
-            if self.erased.is_empty() && self.buffer.iter().all(|(key, ..)| range.contains_key(key))
-            {
-                return Ok(Protocol::OnePhase { range, is_joint: false });
+            if self.erased.is_empty() && has_writes {
+                return Ok(Protocol::OnePhase(Target { range, is_here, is_joint: false }));
             }
         }
         if !self.erased.is_empty() {
@@ -256,10 +279,10 @@ impl Txn {
         Ok(if may_stage { Protocol::Parallel } else { Protocol::TwoPhase })
     }
 
-    /// Fixes the writes (TXN-6). Returns the keys to commit or unlock, or none without writes.
-    fn prepare_keys(&mut self) -> BTreeSet<Bytes> {
+    /// Fixes the writes (TXN-6). Returns the other keys to unlock, in ascending order.
+    fn prepare_keys(&mut self) -> Vec<Bytes> {
         if !self.has_writes() {
-            return BTreeSet::new();
+            return Vec::new();
         }
         let first = self.buffer.first_written().or(self.erased.first().map(|span| &span.start));
         if let Some(first) = first {
@@ -267,29 +290,40 @@ impl Txn {
         }
         self.follow_last_write();
         self.buffer.prepare_commit();
-        let mut keys = self.held_keys(true);
-        keys.insert(self.state.meta.anchor.clone());
-        keys
+        let is_unwritten = |key: &&Bytes| self.buffer.get(key).is_none();
+        let mut locked: Vec<Bytes> = self.locks.keys.keys().filter(is_unwritten).cloned().collect();
+        let anchor = &self.state.meta.anchor;
+        if let Err(at) = locked.binary_search(anchor)
+            && is_unwritten(&anchor)
+        {
+            locked.insert(at, anchor.clone());
+        }
+        locked
     }
 
     async fn commit_once(&mut self) -> Result<Timestamp, TxnError> {
         self.finish_lock_replication().await;
-        let keys = self.prepare_keys();
+        let locked = self.prepare_keys();
         let (mut deadline, mut backoff) = (self.op_deadline(), Backoff::new());
         let (mut wait, mut waits, mut moves) = (LockWait::default(), 0, 0);
         let (mut needs_intents, mut is_renewed) = (false, false);
         loop {
             // Choose again for every attempt, because the range may have split since the last one.
-            let attempt = match self.choose_protocol(&keys, needs_intents, deadline).await? {
+            let attempt = match self.choose_protocol(&locked, needs_intents, deadline).await? {
                 Protocol::ReadOnly => {
                     let ts = self.state.read_ts();
                     self.verify_unwritten_locks(ts).await?;
                     return self.commit.check_deadline(ts).map(|()| ts);
                 }
-                Protocol::OnePhase { range, is_joint } => {
-                    self.one_phase((range, is_joint), &keys, &mut wait, deadline).await?
+                Protocol::OnePhase(target) => {
+                    self.one_phase(target, &locked, &mut wait, deadline).await?
                 }
-                other => return Box::pin(self.with_intents(other, Vec::from_iter(keys))).await,
+                other => {
+                    let mut keys = locked;
+                    keys.extend(self.buffer.iter().map(|(key, ..)| key.clone()));
+                    keys.sort();
+                    return Box::pin(self.with_intents(other, keys)).await;
+                }
             };
             match attempt {
                 Attempt::Committed(ts) => return Ok(ts),
@@ -336,13 +370,13 @@ impl Txn {
 
     async fn one_phase(
         &mut self,
-        (range, is_joint): (RangeDescriptor, bool),
-        keys: &BTreeSet<Bytes>,
+        Target { range, is_here, is_joint }: Target,
+        locked: &[Bytes],
         wait: &mut LockWait,
         deadline: Duration,
     ) -> Result<Attempt, TxnError> {
         let may_carry = !is_joint && !self.commit.has_sent_checks && self.erased.is_empty();
-        let checks = if may_carry { self.checks_within(&range) } else { Vec::new() };
+        let checks = if may_carry { self.checks_within(&range, is_here) } else { Vec::new() };
         let has_checks = !checks.is_empty();
         if !has_checks {
             let before = self.sender.env.clock.monotonic();
@@ -352,29 +386,29 @@ impl Txn {
             }
         }
         self.commit.check_deadline(self.state.write_ts())?;
-        let puts = self.buffered_puts();
-        let mut requests = Vec::with_capacity(puts.len() + self.erased.len() + 1);
-        requests.extend(self.deletions());
-        requests.extend(puts.into_iter().map(|put| request(RequestKind::Put(put))));
-        requests.extend(self.provisional.checks());
-        for restock in self.commit.restock.iter().filter(|_| !is_joint) {
-            requests.push(request(RequestKind::Restock(restock.clone())));
-        }
-        // The server unlocks written keys implicitly.
         let (locked, elsewhere): (Vec<_>, Vec<_>) =
-            self.unwritten(keys).cloned().partition(|key| is_joint || range.contains_key(key));
-        let mut end = EndTxn { one_phase: true, ..self.end_txn((locked, Vec::new())) };
-        let receipt =
-            (!is_joint && self.needs_receipt(&range)).then(|| self.sender.new_receipt(&range));
-        end.receipt = end.receipt.or_else(|| receipt.clone().map(Box::new));
-        requests.push(request(RequestKind::EndTxn(end)));
-        let mut batch = BatchRequest { is_joint, checks, ..self.state.batch(requests) };
-        batch.can_forward &= !self.locks.asynchronous.has_unwritten();
-        let batch = Arc::new(wait.complete(batch, self.wait_budget(wait)?));
+            locked.iter().cloned().partition(|key| is_joint || range.contains_key(key));
+        let needs_receipt = !is_joint && !is_here && self.needs_receipt(&range);
+        let receipt = needs_receipt.then(|| self.sender.new_receipt(&range));
+        let can_forward = self.state.reads.is_empty() && self.state.may_advance();
+        let commit = Commit {
+            txn: self.state.meta.clone(),
+            writes: self.buffered_puts(),
+            deletions: self.erased.iter().map(|span| DeleteSpan { span: span.clone() }).collect(),
+            // TXN-PROVISIONAL-3.
+            versions: self.provisional.unconfirmed.clone(),
+            restock: if is_joint { Vec::new() } else { self.commit.restock.clone() },
+            locked,
+            checks,
+            deadline: self.commit.deadline().map_or(0, Timestamp::raw),
+            receipt: self.commit.receipt.clone().or_else(|| receipt.clone().map(Box::new)),
+            can_forward: can_forward && !self.locks.asynchronous.has_unwritten(),
+            is_joint,
+            max_wait_ms: Some(millis(self.wait_budget(wait)?)),
+            tickets: wait.tickets(),
+        };
         self.phase.enter(Phase::InDoubt);
-        // Not repeatable: after a lease change, a second delivery could be refused although the
-        // first committed (COMMIT-3).
-        let attempt = match self.sender.send(range, batch.clone(), false, deadline).await {
+        let attempt = match self.sender.commit(&range, &commit, deadline).await {
             Ok(answer) => {
                 self.state.learn(&answer);
                 match &answer.response.error {
@@ -392,7 +426,7 @@ impl Txn {
                 }
             }
             Err(SendError::Unknown) => {
-                let lost = (!is_joint).then_some(batch);
+                let lost = (!is_joint).then_some(&commit);
                 let settled = Box::pin(self.settle_one_phase(receipt.as_ref(), lost)).await;
                 // The anchor's answer does not cover the commands of the other ranges.
                 self.commit.is_final &= !is_joint;
@@ -414,15 +448,6 @@ impl Txn {
         self.conclude(attempt)
     }
 
-    /// Returns those of `keys` that the buffer lacks, in one pass over both.
-    fn unwritten<'k>(&self, keys: &'k BTreeSet<Bytes>) -> impl Iterator<Item = &'k Bytes> {
-        let mut written = self.buffer.iter().map(|(key, ..)| key).peekable();
-        keys.iter().filter(move |key| {
-            while written.next_if(|it| it < key).is_some() {}
-            written.next_if(|it| it == key).is_none()
-        })
-    }
-
     /// True if a client's commit goes to a node that could fail while the session lives on.
     fn needs_receipt(&self, range: &RangeDescriptor) -> bool {
         let holder =
@@ -434,11 +459,11 @@ impl Txn {
     }
 
     /// Asks the anchor's leaseholder to settle a one-phase commit whose response was lost. If the
-    /// `lost` batch has not arrived there, sends it once more (COMMIT-5).
+    /// `lost` commit has not arrived there, sends it once more (COMMIT-5).
     async fn settle_one_phase(
         &mut self,
         receipt: Option<&Receipt>,
-        lost: Option<Arc<BatchRequest>>,
+        lost: Option<&Commit>,
     ) -> Result<Attempt, TxnError> {
         let timed_out = self.deadline.is_some_and(|end| self.sender.env.clock.monotonic() >= end);
         let lost = lost.filter(|_| !timed_out);
@@ -451,8 +476,8 @@ impl Txn {
         let query = if lost.is_some() { Query::SettleUnlessOpen } else { Query::Settle };
         let Ok(asked) = self.query(query, deadline).await else { return Err(TxnError::Ambiguous) };
         let mut found = status(&asked.response);
-        if let Some(batch) = lost.filter(|_| found == Some(TxnStatus::Pending)) {
-            return match self.resend_one_phase(batch).await {
+        if let Some(commit) = lost.filter(|_| found == Some(TxnStatus::Pending)) {
+            return match self.resend_one_phase(commit).await {
                 Some(ts) => Ok(Attempt::Committed(ts)),
                 None => Box::pin(self.settle_one_phase(receipt, None)).await,
             };
@@ -484,10 +509,10 @@ impl Txn {
     }
 
     /// Returns the commit timestamp if this delivery, or the earlier one, has succeeded (SERVER-3).
-    async fn resend_one_phase(&mut self, batch: Arc<BatchRequest>) -> Option<Timestamp> {
+    async fn resend_one_phase(&mut self, commit: &Commit) -> Option<Timestamp> {
         let deadline = self.op_deadline();
         let range = self.sender.lookup(&self.state.meta.anchor, deadline).await.ok()?;
-        let answer = self.sender.send(range, batch, false, deadline).await.ok()?;
+        let answer = self.sender.commit(&range, commit, deadline).await.ok()?;
         answer.response.error.is_none().then_some(())?;
         self.state.learn(&answer);
         Some(self.recorded_ts(&answer))
@@ -748,8 +773,10 @@ impl Txn {
 
     /// Returns the commit timestamp from the response to a successful commit.
     pub(super) fn recorded_ts(&self, answer: &Answer) -> Timestamp {
-        let record = answer.response.responses.last().and_then(|response| response.record.as_ref());
-        match record.map(|record| record.commit_ts) {
+        let Some(last) = answer.response.responses.last() else {
+            return Timestamp::from_raw(answer.response.write_ts);
+        };
+        match last.record.as_ref().map(|record| record.commit_ts) {
             Some(ts) if ts != 0 => Timestamp::from_raw(ts),
             _ => self.state.write_ts(),
         }

@@ -9,9 +9,8 @@
 use bytes::Bytes;
 
 use super::error::TxnError;
-use super::sender::request;
 use super::{Txn, bound};
-use crate::api::{DeleteSpan, Request, RequestKind, Span};
+use crate::api::Span;
 
 impl Txn {
     /// Deletes half-open spans at commit. This must be the transaction's only write and its last
@@ -56,11 +55,5 @@ impl Txn {
             true => Ok(()),
             false => Err(TxnError::Invalid("no operation may follow a span deletion".into())),
         }
-    }
-
-    pub(super) fn deletions(&self) -> impl Iterator<Item = Request> {
-        let delete =
-            |span: &Span| request(RequestKind::DeleteSpan(DeleteSpan { span: span.clone() }));
-        self.erased.iter().map(delete)
     }
 }

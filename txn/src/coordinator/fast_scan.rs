@@ -1,4 +1,4 @@
-//! Reads a page of a span directly from a leaseholder on this node (`server::fast_read`).
+//! Reads a page of a span directly from a leaseholder on this node (`server::direct`).
 
 use std::sync::Arc;
 
@@ -6,13 +6,19 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use super::Txn;
-use crate::api::{FastScan, Scan, Span};
+use crate::api::{ReadBy, Scan, Scanned, Span};
 use crate::mvcc::Order;
 
 /// A scan for more rows than this skips the fast path, which saves little beside them.
 const FAST_ROWS: u32 = 512;
 
 impl Txn {
+    /// Identifies this transaction to the leaseholder on this node.
+    pub(super) fn read_by(&mut self) -> ReadBy<'_> {
+        let observed = self.state.observed(self.sender.env.node_id);
+        ReadBy { txn: &self.state.meta, observed, series: self.series.as_deref_mut() }
+    }
+
     /// Reads up to `limit` stored rows from one end of a span, without locks. Returns `None` if a
     /// request is needed. The caller adds the covered part to the read set.
     pub(super) fn fast_scan(
@@ -20,7 +26,7 @@ impl Txn {
         (start, end): (&Bytes, &Bytes),
         order: Order,
         limit: u32,
-    ) -> Option<FastScan> {
+    ) -> Option<Scanned> {
         if limit > FAST_ROWS || self.state.is_historical() || self.must_end_uncertainty() {
             return None;
         }
@@ -42,9 +48,7 @@ impl Txn {
             Span { start: start.max(&range.start).clone(), end: end.min(&range.end).clone() };
         let reverse = order == Order::Descending;
         let scan = Scan { span, limit, lock: false, mode: None, reverse };
-        let observed = self.state.observed(self.sender.env.node_id);
-        let read =
-            server.fast_scan(&self.state.meta, observed, scan, self.series.as_deref_mut())?;
+        let read = server.scan(self.read_by(), scan).ok()?;
         // The transaction may have been aborted and lost its intents. A request can find that out
         // (TXN-READ-3).
         if !self.has_its_intents() {

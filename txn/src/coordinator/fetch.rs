@@ -60,8 +60,7 @@ impl Txn {
         if self.buffer.first_key_in(&start, &end, self.last_visible()).is_some() {
             return None;
         }
-        let observed = self.state.observed(self.sender.env.node_id);
-        let rows = server.fast_read_rows(&self.state.meta, observed, (&start, &end), &wanted)?;
+        let rows = server.read_rows(self.read_by(), (&start, &end), &wanted).ok()?;
         let count = wanted.len();
         self.state.reads.insert_keys(keys.take(count), &self.sender.config);
         if let Some(log) = &mut self.read_log {

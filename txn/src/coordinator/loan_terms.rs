@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use kv::api::SendError;
 
-use crate::api::{BatchRequest, BatchResponse, Decline, ErrorKind, Receipt, RequestKind, Ticket};
+use crate::api::{
+    BatchRequest, BatchResponse, Commit, Decline, ErrorKind, Receipt, RequestKind, Ticket,
+};
 
 /// What a borrowed transaction may do, and whether it has tried anything else.
 #[derive(Default)]
@@ -48,11 +50,7 @@ impl LoanTerms {
     pub(super) fn check_request(&self, batch: &BatchRequest) -> Result<(), SendError> {
         let mut kinds = batch.requests.iter().filter_map(|request| request.kind.as_ref());
         let is_allowed = match kinds.clone().next_back() {
-            // The gateway could not find out about any other commit (CALL-2).
-            Some(RequestKind::EndTxn(end)) if end.commit => {
-                let has_id = batch.txn.as_ref().is_some_and(|txn| txn.id == self.id);
-                has_id && end.one_phase && end.receipt.is_some() && !batch.is_joint
-            }
+            Some(RequestKind::EndTxn(end)) if end.commit => false,
             _ => kinds.all(|kind| match kind {
                 RequestKind::Get(get) => get.mode.as_ref().is_none_or(|mode| !mode.replicated),
                 RequestKind::Scan(scan) => scan.mode.as_ref().is_none_or(|mode| !mode.replicated),
@@ -69,6 +67,15 @@ impl LoanTerms {
                 _ => false,
             }),
         };
+        self.require(is_allowed)
+    }
+
+    /// The gateway could not find out about any other commit (CALL-2).
+    pub(super) fn check_commit(&self, commit: &Commit) -> Result<(), SendError> {
+        self.require(commit.txn.id == self.id && commit.receipt.is_some() && !commit.is_joint)
+    }
+
+    fn require(&self, is_allowed: bool) -> Result<(), SendError> {
         if !is_allowed {
             self.decline(Decline::Replication);
             return Err(SendError::Invalid("only the gateway may send this request".into()));

@@ -17,7 +17,7 @@ use super::error::TxnError;
 use super::row_lock::RowLock;
 use super::sender::request;
 use super::{Operation, Txn};
-use crate::api::{CheckVersion, MAX_ONE_PHASE_WRITES, Provisional, Request, RequestKind};
+use crate::api::{CheckVersion, MAX_ONE_PHASE_WRITES, Provisional, RequestKind};
 
 /// The most unconfirmed versions. Further updates wait for durable ones.
 const MAX_UNCONFIRMED: usize = 16;
@@ -28,13 +28,6 @@ pub(super) struct ProvisionalReads {
     /// From the last response to a read.
     pub(super) offered: Option<Box<Provisional>>,
     pub(super) unconfirmed: Vec<CheckVersion>,
-}
-
-impl ProvisionalReads {
-    /// Returns the requests that a one-phase commit adds after its writes (TXN-PROVISIONAL-3).
-    pub(super) fn checks(&self) -> impl Iterator<Item = Request> {
-        self.unconfirmed.iter().map(|check| request(RequestKind::CheckVersion(check.clone())))
-    }
 }
 
 impl Txn {

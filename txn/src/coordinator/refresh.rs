@@ -58,13 +58,15 @@ impl Txn {
     }
 
     /// Returns the requests of [`Txn::refresh_reads`] if a commit on `range` can carry them all
-    /// (`server::checked_commit`), and otherwise none.
-    pub(super) fn checks_within(&mut self, range: &RangeDescriptor) -> Vec<Refresh> {
+    /// (`server::checked_commit`), and otherwise none. This node has its lease if it `is_here`.
+    pub(super) fn checks_within(&mut self, range: &RangeDescriptor, is_here: bool) -> Vec<Refresh> {
         let mut checks = Vec::new();
         let locks = self.locks.asynchronous.checks().len() + self.locks.kept.len();
-        if !(1..=MAX_CARRIED).contains(&(locks + self.state.reads.len()))
-            || self.is_on_single_node()
-        {
+        // A push costs no round trip here, so the reads can wait for one.
+        let is_needless = is_here
+            && !self.locks.asynchronous.has_unwritten()
+            && self.state.write_ts() == self.state.read_ts();
+        if is_needless || !(1..=MAX_CARRIED).contains(&(locks + self.state.reads.len())) {
             return checks;
         }
         if !self.mutation(Mutant::LostLockUnverified) {

@@ -5,21 +5,25 @@
 //! - Every wait ends at the caller's monotonic deadline. Multi-batch work has a timeout per batch
 //!   ([`FanOutDeadline`]), so it times out only when it stops making progress.
 
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::stream::StreamExt;
 use kv::api::{Routing, SendError};
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::NodeId;
 use kv::range::descriptor::RangeDescriptor;
+use kv::rpc::RangeErrorReason;
 
 use crate::api::{
-    BatchProtocol, BatchRequest, BatchResponse, ErrorKind, LocalServer, Put, Request, RequestKind,
-    Span,
+    BatchProtocol, BatchRequest, BatchResponse, Commit, ErrorKind, Leaseholder, Put, Request,
+    RequestKind, Span,
 };
 use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::config::Config;
@@ -36,7 +40,7 @@ const FAN_OUT: usize = 8;
 pub(crate) struct Sender {
     gateway: Arc<Gateway>,
     /// The local transaction server. Weak, so that a gateway does not keep the engine's files open.
-    here: Option<Weak<dyn LocalServer>>,
+    here: Option<Weak<dyn Leaseholder>>,
     /// Set for the requests of a borrowed transaction.
     pub(super) loan: Option<Arc<LoanTerms>>,
 }
@@ -178,13 +182,13 @@ impl Sender {
         Sender { gateway: Arc::new(gateway), here: None, loan: None }
     }
 
-    /// Enables fast-path reads from the local server.
-    pub(crate) fn beside(self, here: Weak<dyn LocalServer>) -> Self {
+    /// Lets transactions call the local server directly.
+    pub(crate) fn beside(self, here: Weak<dyn Leaseholder>) -> Self {
         Sender { here: Some(here), ..self }
     }
 
     /// Returns the local server, if configured and still running.
-    pub(crate) fn here(&self) -> Option<Arc<dyn LocalServer>> {
+    pub(crate) fn here(&self) -> Option<Arc<dyn Leaseholder>> {
         self.here.as_ref()?.upgrade()
     }
 
@@ -236,8 +240,60 @@ impl Sender {
         repeatable: bool,
         deadline: Duration,
     ) -> Result<Answer, SendError> {
-        let requests = batch.requests.len();
         self.loan.iter().try_for_each(|terms| terms.check_request(&batch))?;
+        self.route(descriptor, batch, repeatable, deadline).await
+    }
+
+    /// Returns the range of a key, if this node has its lease.
+    pub(crate) fn leased_here(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {
+        self.here().filter(|here| here.has_lease(key))?.local_range(key)
+    }
+
+    /// Commits in one phase on the anchor's range. The answer of a leaseholder on this node has no
+    /// responses, and its write timestamp is that of the commit.
+    pub(crate) async fn commit(
+        &self,
+        range: &RangeDescriptor,
+        commit: &Commit,
+        deadline: Duration,
+    ) -> Result<Answer, SendError> {
+        self.loan.iter().try_for_each(|terms| terms.check_commit(commit))?;
+        if let Some(here) = self.here().filter(|here| here.has_lease(&commit.txn.anchor))
+            && self.env.tasks.is_running()
+        {
+            let mut call = here.commit(range.id(), commit);
+            // The caller's task may outlive its node, and the call must not.
+            let call = poll_fn(|cx| match self.env.tasks.is_running() {
+                true => call.poll_unpin(cx).map(Some),
+                false => Poll::Ready(None),
+            });
+            let left = deadline.saturating_sub(self.env.clock.monotonic());
+            match self.env.clock.timeout(left, call).await.flatten() {
+                Some(Ok(committed)) => {
+                    let ts = committed.as_ref().map_or(0, |ts| ts.raw());
+                    let (read_ts, write_ts, error) = (ts, ts, committed.err());
+                    let response = BatchResponse { read_ts, write_ts, error, ..Default::default() };
+                    self.loan.iter().for_each(|terms| terms.note_response(&response));
+                    return Ok(Answer { response, node: self.env.node_id });
+                }
+                // The commit has had no effect, and the router finds out where the range is now.
+                Some(Err(refusal)) if refusal.reason() != RangeErrorReason::Unknown => {}
+                Some(Err(_)) | None => return Err(SendError::Unknown),
+            }
+        }
+        // Not repeatable: after a lease change, a second delivery could be refused although the
+        // first committed (COMMIT-3).
+        self.route(range.clone(), Arc::new(commit.to_batch()), false, deadline).await
+    }
+
+    async fn route(
+        &self,
+        descriptor: RangeDescriptor,
+        batch: Arc<BatchRequest>,
+        repeatable: bool,
+        deadline: Duration,
+    ) -> Result<Answer, SendError> {
+        let requests = batch.requests.len();
         let sent = self.routing.send(descriptor, batch, repeatable, deadline);
         let (response, node) = sent.await?;
         if response.error.is_none() && response.responses.len() != requests {

@@ -44,8 +44,8 @@ use super::spans::SpanSet;
 use super::state::TxnState;
 use super::wait::{LockWait, report_wait};
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, LockInfo, LockMode, LockNumbers, RequestKind, Resolve,
-    ShowLocks, Span, TxnMeta,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockInfo, LockMode, LockNumbers, LockOn, RequestKind,
+    Resolve, ShowLocks, Span, TxnMeta,
 };
 use crate::observer::{self, TxnEvent};
 use crate::sync::{Mutex, MutexGuard};
@@ -250,7 +250,7 @@ impl SessionLocks {
         let since = self.sender.env.clock.now();
         let txn = TxnMeta { read_ts: since.raw(), write_ts: since.raw(), ..self.owner() };
         let mode = lock.mode(number, Replication::Async);
-        if !self.sender.here().is_some_and(|here| here.fast_lock_unwritten(&txn, key, mode)) {
+        if self.sender.here().is_none_or(|here| here.lock(&txn, key, mode, LockOn::Name).is_err()) {
             return false;
         }
         self.note_pending(key, lock, number, since);
@@ -386,7 +386,7 @@ impl SessionLocks {
             && let Some(here) = self.sender.here()
         {
             observer::report(&self.sender.env, || TxnEvent::Abandoned(state.meta.id.clone()));
-            if state.locks.values().all(|key| here.fast_unlock(&state.meta, key)) {
+            if state.locks.values().all(|key| here.unlock(&state.meta, key).is_ok()) {
                 state.locks.clear();
                 state.pending.clear();
                 state.has_locked = false;

@@ -20,7 +20,7 @@ impl Txn {
     /// response wastes them. Returns `None` if the key has an intent, another label or no value.
     #[kv::boxed]
     pub async fn draw(&mut self, draw: Draw) -> Result<Option<Drawn>, TxnError> {
-        if let Some(drawn) = self.sender.here().and_then(|here| here.fast_draw(&draw)) {
+        if let Some(drawn) = self.sender.here().and_then(|here| here.draw(&draw).ok()) {
             return Ok(Some(drawn));
         }
         let (key, batch) = (draw.key.clone(), Arc::new(batch_of(std::iter::once(draw))));

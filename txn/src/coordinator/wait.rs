@@ -169,18 +169,26 @@ impl LockWait {
         }
     }
 
-    /// Adds the wait limit and queue tickets to a batch.
-    pub(super) fn complete(&self, mut batch: BatchRequest, longest: Duration) -> BatchRequest {
-        batch.txn = batch.txn.take().map(|txn| self.waiter(txn));
+    /// Returns the places in queues that the next delivery regains.
+    pub(super) fn tickets(&self) -> Vec<Ticket> {
         let ticket = |(key, (number, _)): (&Bytes, &(u64, Duration))| Ticket {
             key: key.clone(),
             number: *number,
         };
-        let millis = u32::try_from(longest.as_millis()).unwrap_or(u32::MAX);
         let inherited = self.inherited.iter().map(|it| it.0.clone());
-        let tickets = self.last.iter().map(ticket).chain(inherited).collect();
-        BatchRequest { max_wait_ms: Some(millis), tickets, ..batch }
+        self.last.iter().map(ticket).chain(inherited).collect()
     }
+
+    /// Adds the wait limit and queue tickets to a batch.
+    pub(super) fn complete(&self, mut batch: BatchRequest, longest: Duration) -> BatchRequest {
+        batch.txn = batch.txn.take().map(|txn| self.waiter(txn));
+        BatchRequest { max_wait_ms: Some(millis(longest)), tickets: self.tickets(), ..batch }
+    }
+}
+
+/// Converts a wait limit for a request.
+pub(super) fn millis(limit: Duration) -> u32 {
+    u32::try_from(limit.as_millis()).unwrap_or(u32::MAX)
 }
 
 /// Reports an edge from `waiter` to `holder` to the wait-for graph.

@@ -244,7 +244,16 @@ impl DeadRun {
 impl Reader<'_> {
     /// Reads a key.
     pub fn get(&self, key: &Bytes) -> Result<Outcome, EngineError> {
-        let (value, mut outcome) = self.value(key)?;
+        self.get_over(key, layout::newest(self.snapshot, key)?)
+    }
+
+    /// Like [`Reader::get`], given the key's newest stored version.
+    pub(crate) fn get_over(
+        &self,
+        key: &Bytes,
+        newest: Option<Version>,
+    ) -> Result<Outcome, EngineError> {
+        let (value, mut outcome) = self.value_over(key, newest)?;
         if let Some(value) = value {
             outcome.push(key, &value);
         }
@@ -268,6 +277,15 @@ impl Reader<'_> {
 
     /// Reads a key, returning its value separately from conflicts and uncertainty.
     pub fn value(&self, key: &Bytes) -> Result<(Option<Bytes>, Outcome), EngineError> {
+        self.value_over(key, layout::newest(self.snapshot, key)?)
+    }
+
+    /// Like [`Reader::value`], given the key's newest stored version.
+    pub(crate) fn value_over(
+        &self,
+        key: &Bytes,
+        newest: Option<Version>,
+    ) -> Result<(Option<Bytes>, Outcome), EngineError> {
         let mut outcome = Outcome::default();
         // A write earlier in this batch is not in the snapshot yet, and replaces the stored intent.
         let intent = match self.overlay.get(key) {
@@ -275,7 +293,6 @@ impl Reader<'_> {
             None if self.has_intents => intent::get(self.snapshot, key)?,
             None => None,
         };
-        let newest = layout::newest(self.snapshot, key)?;
         let range_tombstones = RangeTombstones::over_key(self.snapshot, key)?;
         let value = self.read_key(key, intent, newest, &range_tombstones, &mut outcome)?;
         Ok((value, outcome))
@@ -285,7 +302,7 @@ impl Reader<'_> {
     /// uncertain version.
     pub(crate) fn rows(
         &self,
-        (start, end): (&Bytes, &Bytes),
+        (start, end): (&[u8], &[u8]),
         wanted: &[&[u8]],
     ) -> Result<Option<Rows>, EngineError> {
         let mut outcome = Outcome::default();

@@ -102,10 +102,12 @@ pub(crate) fn refresh_unwritten(
     ((start, end), dead): (Bounds<'_>, &[(Bytes, Bytes)]),
     from: Timestamp,
     to: Timestamp,
+    has_intents: bool,
 ) -> Result<Refreshed, EngineError> {
     match RangeTombstones::over(snapshot, start, end)?.tombstones().any(|at| at.ts > from) {
         true => refresh(snapshot, whose, ((start, end), dead), from, to),
-        false => refresh_intents(snapshot, whose, ((start, end), dead), from, to),
+        false if has_intents => refresh_intents(snapshot, whose, ((start, end), dead), from, to),
+        false => Ok(Refreshed::Unchanged),
     }
 }
 

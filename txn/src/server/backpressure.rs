@@ -13,7 +13,7 @@ use kv::clock::Clock;
 use kv::engine::Run;
 use kv::ids::RangeId;
 
-use crate::api::{BatchRequest, RequestKind};
+use crate::api::{BatchRequest, Commit, Put, RequestKind};
 use crate::concurrency::{LatchSpan, Latches};
 use crate::sync::Mutex;
 
@@ -36,7 +36,7 @@ pub(super) async fn admit(
     batch: &BatchRequest,
 ) {
     let written = batch.requests.iter().filter_map(|request| match &request.kind {
-        Some(RequestKind::Put(put)) => Some(put.key.len() + put.value.as_ref()?.len()),
+        Some(RequestKind::Put(put)) => written_bytes(put),
         Some(RequestKind::Amend(amend)) => Some(amend.key.len() + amend.value.len()),
         _ => None,
     });
@@ -45,19 +45,38 @@ pub(super) async fn admit(
     } else if written.sum::<usize>() < BULK_BYTES {
         return;
     }
-    let deadline = clock.monotonic() + DELAY_MAX;
-    let mut targets = vec![range];
-    // A joint commit's writes ascend, so each range needs one lookup.
-    let mut end = Bytes::new();
-    for request in batch.requests.iter().filter(|_| batch.is_joint) {
-        if let Some(RequestKind::Put(put)) = &request.kind
-            && put.key >= end
+    await_splits(ranges, clock, &[range]).await;
+}
+
+/// Like [`admit`], for a one-phase commit.
+pub(super) async fn admit_commit(
+    ranges: &dyn Ranges,
+    clock: &Clock,
+    range: RangeId,
+    commit: &Commit,
+) {
+    if commit.writes.iter().filter_map(written_bytes).sum::<usize>() < BULK_BYTES {
+        return;
+    }
+    let (mut targets, mut end) = (vec![range], Bytes::new());
+    // The writes ascend, so each range needs one lookup.
+    for put in commit.writes.iter().filter(|_| commit.is_joint) {
+        if put.key >= end
             && let Some(found) = ranges.local_range(&put.key)
         {
             targets.push(found.id());
             end = found.end.clone();
         }
     }
+    await_splits(ranges, clock, &targets).await;
+}
+
+fn written_bytes(put: &Put) -> Option<usize> {
+    Some(put.key.len() + put.value.as_ref()?.len())
+}
+
+async fn await_splits(ranges: &dyn Ranges, clock: &Clock, targets: &[RangeId]) {
+    let deadline = clock.monotonic() + DELAY_MAX;
     while targets.iter().any(|range| ranges.is_split_overdue(*range))
         && clock.monotonic() < deadline
     {
@@ -114,7 +133,7 @@ fn run_of(batch: &BatchRequest) -> Option<&Run> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{Put, PutRun, Request};
+    use crate::api::{PutRun, Request};
     use crate::testing::LocalCluster;
 
     #[tokio::test(start_paused = true)]

@@ -9,82 +9,154 @@
 //!   the timestamp cache by then, so no later write can invalidate them.
 //! - CHECKED-COMMIT-2. A failed check gives the commit up. Another delivery may have committed, and
 //!   the check then fails on the transaction's own writes.
+//! - CHECKED-COMMIT-3. A FOR KEY SHARE lock that was held throughout needs no batch (REFRESH-1). The
+//!   commit confirms that after its lease check, so that no other leaseholder has had the key.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::mutant::Mutant;
 use kv::rpc::RangeError;
+use smallvec::SmallVec;
 
-use super::{ServerState, command};
+use super::evaluation::{Evaluation, Stop};
+use super::wait::alone;
+use super::{Attempt, ServerState};
 use crate::api::{
-    BatchError, BatchRequest, BatchResponse, ErrorKind, Request, RequestKind, TxnMeta,
+    BatchError, BatchRequest, Commit, LockStrength, Refresh, Request, RequestKind, Response,
+    TxnMeta,
 };
 
 /// After so many pushes, or after so long, the gateway decides how to go on.
 const MAX_PUSHES: u32 = 3;
 const MAX_TIME: Duration = Duration::from_millis(250);
 
-impl ServerState {
-    pub(super) async fn run_checked(
-        self: &Arc<Self>,
-        range: RangeId,
-        request: &BatchRequest,
-        txn: &TxnMeta,
-    ) -> Result<BatchResponse, RangeError> {
-        let (mut commit, mut ts) = (Cow::Borrowed(request), txn.write_ts.max(txn.read_ts));
-        let (end, mut pushes) = (self.env.clock.monotonic() + MAX_TIME, 0);
-        loop {
-            if ts > txn.read_ts {
-                commit.to_mut().txn = Some(TxnMeta { read_ts: ts, write_ts: ts, ..txn.clone() });
-            }
-            if (pushes == 0 || !self.env.mutation(Mutant::PushedCommitUnchecked))
-                && let Some(error) = self.first_failed_check(range, &commit, ts).await?
-            {
-                // `run` reports a malformed batch.
-                let Ok(plan) = command::plan(request) else {
-                    return self.run_boxed(range, request).await;
-                };
-                return Ok(match self.give_up(range, request, txn, &plan, error).await? {
-                    Ok(responses) => BatchResponse { responses, ..BatchResponse::default() },
-                    Err(error) => BatchResponse { error: Some(error), ..BatchResponse::default() },
-                });
-            }
-            let response = self.run_boxed(range, &commit).await?;
-            let may_repeat = pushes < MAX_PUSHES && self.env.clock.monotonic() < end;
-            match &response.error {
-                Some(error) if may_repeat && error.kind() == ErrorKind::RetryAt => {
-                    (ts, pushes) = (ts.max(error.retry_ts), pushes + 1);
-                }
-                _ => return Ok(response),
-            }
-        }
+/// The progress of a commit's checks.
+pub(super) struct Checks<'c> {
+    pub(super) commit: &'c Commit,
+    /// The timestamp at which they last passed.
+    passed_at: Option<Timestamp>,
+    /// Those that rest on CHECKED-COMMIT-3.
+    held: SmallVec<[&'c Refresh; 4]>,
+    /// One of those has failed, so every check needs a batch.
+    has_lost_lock: bool,
+    pushes: u32,
+}
+
+/// Returns the transaction as it commits at `ts`.
+fn at(txn: &TxnMeta, ts: Timestamp) -> TxnMeta {
+    TxnMeta { read_ts: ts.raw(), write_ts: ts.raw(), ..txn.clone() }
+}
+
+impl<'c> Checks<'c> {
+    pub(super) fn new(commit: &'c Commit) -> Self {
+        Checks { commit, passed_at: None, held: SmallVec::new(), has_lost_lock: false, pushes: 0 }
     }
 
-    /// Runs the checks of a commit at `ts` (CHECKED-COMMIT-1).
-    async fn first_failed_check(
+    /// Returns whether the leaseholder may move a commit that was pushed.
+    pub(super) fn follow_push(&mut self, server: &ServerState, attempt: &Attempt) -> bool {
+        self.pushes += 1;
+        !self.commit.checks.is_empty()
+            && self.pushes <= MAX_PUSHES
+            && server.env.clock.monotonic() < attempt.began + MAX_TIME
+    }
+
+    /// Enforces CHECKED-COMMIT-3 in the evaluation of the commit, whose timestamp is final.
+    pub(super) fn confirm_held(&mut self, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
+        let (commit, server, ts) = (self.commit, evaluation.server, evaluation.write_ts);
+        for check in &self.held {
+            let key = &check.span.start;
+            if !evaluation.eval.descriptor.contains_key(key) || !server.holds(commit, check) {
+                (self.has_lost_lock, self.passed_at) = (true, None);
+                return Err(Stop::Unchecked);
+            }
+            // Let the simulator check the equivalent batch.
+            if server.env.tasks.observer().is_some()
+                && commit.position_of(key).is_none()
+                && let (Some(server), Some(passed_at)) = (server.own.upgrade(), self.passed_at)
+            {
+                let txn = Some(at(&commit.txn, passed_at));
+                let batch = alone(txn, RequestKind::Refresh((*check).clone()));
+                let (times, answers) = ((evaluation.now, passed_at), [Response::default()]);
+                server.report_evaluation(evaluation.eval, &batch, times, Ok(&answers));
+            }
+        }
+        // CHECKED-COMMIT-1. Some mutants break it, and the simulator must find out by itself.
+        debug_assert!(
+            server.env.mutant.is_some()
+                || commit.checks.is_empty()
+                || commit.can_forward
+                || self.passed_at == Some(ts)
+        );
+        Ok(())
+    }
+}
+
+impl ServerState {
+    /// Moves a commit's reads to its write timestamp, by running its checks there. Returns the
+    /// first that fails.
+    pub(super) async fn run_checks(
         self: &Arc<Self>,
         range: RangeId,
-        commit: &BatchRequest,
-        ts: u64,
+        checks: &mut Checks<'_>,
+        attempt: &mut Attempt,
     ) -> Result<Option<BatchError>, RangeError> {
+        let (commit, ts) = (checks.commit, attempt.write_ts);
+        if commit.checks.is_empty() || checks.passed_at == Some(ts) {
+            return Ok(None);
+        }
+        attempt.read_ts = ts;
+        if checks.passed_at.is_some() && self.env.mutation(Mutant::PushedCommitUnchecked) {
+            return Ok(None);
+        }
+        checks.held.clear();
+        let (mut locks, mut reads) = (Vec::new(), Vec::new());
+        for check in &commit.checks {
+            let request = || Request { kind: Some(RequestKind::Refresh(check.clone())) };
+            match check.lock {
+                Some(_) if !checks.has_lost_lock && self.keep_held(commit, check, ts) => {
+                    checks.held.push(check);
+                }
+                Some(_) => locks.push(request()),
+                None if check.from_ts < ts.raw() => reads.push(request()),
+                None => {}
+            }
+        }
         // Apart from the locks, the reads can pass an earlier commit (SERVER-PROVISIONAL-2).
-        for are_locks in [true, false] {
-            let requests: Vec<Request> = (commit.checks.iter())
-                .filter(|it| it.lock.is_some() == are_locks && (are_locks || it.from_ts < ts))
-                .map(|it| Request { kind: Some(RequestKind::Refresh(it.clone())) })
-                .collect();
+        for (requests, are_locks) in [(locks, true), (reads, false)] {
             if requests.is_empty() {
                 continue;
             }
-            let (txn, may_pass) = (commit.txn.clone(), !are_locks);
+            let (txn, may_pass) = (Some(at(&commit.txn, ts)), !are_locks);
             let batch = BatchRequest { txn, requests, may_pass, ..BatchRequest::default() };
             if let Some(error) = self.run_boxed(range, &batch).await?.error {
                 return Ok(Some(if are_locks { error.for_lost_lock() } else { error }));
             }
         }
+        checks.passed_at = Some(ts);
         Ok(None)
+    }
+
+    /// Returns whether a check is for a FOR KEY SHARE lock that the table has had since its grant.
+    fn holds(&self, commit: &Commit, check: &Refresh) -> bool {
+        let (strength, since) = (LockStrength::KeyShare, Timestamp::from_raw(check.from_ts));
+        check.lock.is_some_and(|lock| lock.strength() == strength && !lock.replicated)
+            && check.fenced_at == 0
+            && self.locks.is_held_since(&check.span.start, &commit.txn.id, strength, since)
+    }
+
+    /// Passes the check of a lock that is held. A later removal of the key must land above `ts`:
+    /// above the commit's own version, or else above a read, which takes no latch (FAST-READ-1).
+    fn keep_held(&self, commit: &Commit, check: &Refresh, ts: Timestamp) -> bool {
+        let key = &check.span.start;
+        if !self.holds(commit, check) {
+            return false;
+        }
+        commit.position_of(key).is_some() || {
+            self.reads.add_key(key, ts, Some(&commit.txn.id));
+            !self.latches.is_written(key)
+        }
     }
 }

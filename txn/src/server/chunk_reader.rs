@@ -136,7 +136,8 @@ impl ChunkReader<'_> {
             None => (server.columns.gap_end((start, end), lookup.max_rows), 1),
         };
         let limits = (growth * lookup.max_rows, Some(growth * CHUNK_BYTES));
-        let found = server.scan(self.reader(eval), (start, &end), Order::Ascending, limits, &[]);
+        let found =
+            server.scan_latched(self.reader(eval), (start, &end), Order::Ascending, limits, &[]);
         let (mut outcome, _) = server.report_damage(found)?;
         server.intents.count_reads(self.range, outcome.rows.len() / ROWS_PER_READ);
         let mut keys = std::mem::take(&mut outcome.written_later);

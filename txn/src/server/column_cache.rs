@@ -40,7 +40,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use bytes::Bytes;
 use kv::api::{BatchOp, RangeEvent};
 use kv::clock::Timestamp;
-use kv::ids::RangeId;
 use kv::keys::Space;
 use kv::range::descriptor::RangeDescriptor;
 use xxhash_rust::xxh3::xxh3_64;
@@ -49,6 +48,7 @@ pub(super) use self::assembly::Assembler;
 use self::keys::Keys;
 use self::patches::Patches;
 pub(super) use self::patches::{Patch, Sight, max_patches};
+pub(super) use crate::concurrency::Epoch;
 use crate::mvcc::{Intent, Version};
 use crate::processor::Column;
 use crate::rows::Rows;
@@ -66,26 +66,6 @@ const MAX_ABSORBED: usize = 1_024;
 const IDLE_MERGES: u32 = 16;
 /// A large batch releases the cache's lock after this many operations.
 pub(super) const OPS_PER_LOCK: usize = 128;
-
-/// A period in which only this node proposes a range's writes (COLUMN-CACHE-3).
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Epoch {
-    pub(super) range: RangeId,
-    pub(super) lease_sequence: u64,
-    pub(super) generation: u64,
-}
-
-impl Epoch {
-    /// Continues on one side of a split, whose left side is `left`. Returns false if it has ended
-    /// before the split.
-    pub(super) fn split(&mut self, left: &RangeDescriptor, side: &RangeDescriptor) -> bool {
-        let continues = (self.range, self.generation + 1) == (left.id(), left.generation);
-        if continues {
-            (self.range, self.generation) = (side.id(), side.generation);
-        }
-        continues
-    }
-}
 
 /// Identifies one base of a chunk (COLUMN-CACHE-4).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -651,6 +631,8 @@ impl ColumnCache {
 
 #[cfg(test)]
 mod tests {
+    use kv::ids::RangeId;
+
     use super::*;
 
     const EPOCH: Epoch = Epoch { range: RangeId(1), lease_sequence: 1, generation: 1 };

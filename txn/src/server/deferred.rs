@@ -43,10 +43,11 @@ use prost::Message;
 use tokio::sync::{Semaphore, oneshot};
 
 use self::rates::WriteRates;
-use super::evaluation::{Effect, Evaluation};
+use super::evaluation::{Effects, Evaluation, Terms};
+use super::plan::Times;
 use super::{ServerState, command};
 use crate::api::{BatchRequest, BatchResponse, Request, RequestKind, Response};
-use crate::concurrency::LatchGuard;
+use crate::concurrency::Guards;
 use crate::mvcc::{Finished, Intent, Owners};
 use crate::observer::{self, TxnEvent};
 use crate::sync::{Mutex, MutexGuard};
@@ -104,8 +105,8 @@ pub(super) struct Carrier {
     pub(super) batch: WriteBatch,
     /// The highest timestamp in `batch`.
     pub(super) batch_ts: Timestamp,
-    pub(super) effects: Vec<Effect>,
-    pub(super) guards: Vec<LatchGuard>,
+    pub(super) effects: Effects,
+    pub(super) guards: Guards,
 }
 
 /// The responses of carried requests.
@@ -448,9 +449,9 @@ impl ServerState {
         request: &BatchRequest,
     ) -> Option<Vec<Response>> {
         let plan = command::plan(request).ok()?;
-        let mut guards = Vec::new();
+        let mut guards = Guards::new();
         for (latches, spans) in
-            [(&self.latches, &plan.spans), (&self.record_latches, &plan.records)]
+            [(&self.latches, &plan.spans[..]), (&self.record_latches, &plan.records[..])]
         {
             if !spans.is_empty() {
                 // The carrier holds latches, so waiting for more could deadlock.
@@ -473,17 +474,10 @@ impl ServerState {
         {
             return None;
         }
-        let (alive, owners, zero) = (BTreeSet::new(), Owners::default(), Timestamp::ZERO);
-        let mut evaluation = Evaluation::new(
-            self,
-            &eval,
-            request,
-            &plan,
-            None,
-            (&alive, &owners),
-            (now, zero, zero),
-        );
-        let responses = evaluation.run().await.ok()?;
+        let (terms, zero) = (Terms::of_batch(self, request, now), Timestamp::ZERO);
+        let times = Times { now, read_ts: zero, write_ts: zero };
+        let mut evaluation = Evaluation::new(self, &eval, terms, &plan, None, times);
+        let responses = evaluation.run(&request.requests).await.ok()?;
         let Evaluation { batch, batch_ts, mut effects, .. } = evaluation;
         // Either would make the store refuse the carrier.
         if carrier.batch.bytes() + batch.bytes() > MAX_CARRIER_BYTES

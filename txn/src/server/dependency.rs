@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv::mutant::Mutant;
 
 use super::evaluation::{Dependency, Evaluation, Stop};
-use crate::api::{Provisional, Put, Request, RequestKind};
+use crate::api::{Provisional, Put};
 use crate::concurrency::Predecessor;
 use crate::mvcc::{self, Intent, Outcome, Version, intent};
 use crate::observer::{self, TxnEvent};
@@ -115,15 +115,11 @@ impl Evaluation<'_> {
         let foreign = found.as_ref().filter(|intent| intent.txn.id != *id);
         let Some(on) = self.dependency(key, foreign, newest.as_ref())? else { return Ok(()) };
         if let Some(foreign) = foreign {
-            // For the same reason, a read in this batch would miss the version.
-            let is_write = |one: &Request| {
-                use RequestKind::{EndTxn, Put, Stage};
-                matches!(one.kind, Some(Put(_) | Stage(_) | EndTxn(_)))
-            };
             let replaced = newest.iter().chain([&on.version]).filter_map(|it| it.value.as_ref());
             if self.dependencies.len() >= MAX_RESOLVED
                 || !server.locks.is_held_by(key, id)
-                || !self.request.requests.iter().all(is_write)
+                // For the same reason, a read in this batch would miss the version.
+                || !self.terms.only_writes
                 || replaced.chain(&put.value).any(|value| value.len() > MAX_VALUE_BYTES)
             {
                 return Ok(());

@@ -12,6 +12,7 @@ use kv::ids::RangeId;
 use kv::keys::successor;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RangeError, RangeErrorReason};
+use smallvec::smallvec;
 
 use super::evaluation::Effect;
 use super::provisional::Succession;
@@ -82,7 +83,7 @@ impl ServerState {
         }
         if !batch.is_empty() {
             let order = (Urgency::Immediate, Succession::default());
-            let callbacks = self.callbacks(&eval, &batch, order, effects, vec![latch]);
+            let callbacks = self.callbacks(&eval, &batch, order, effects.into(), smallvec![latch]);
             let ts = ts.max(eval.min_write_ts());
             self.ranges.propose(eval, batch, ts, callbacks).await.map_err(refused)?;
         }

@@ -1,22 +1,55 @@
-//! Evaluates a latched batch once and replicates its writes, on one range or on several.
+//! Evaluates a latched batch once, and replicates the writes of an evaluation.
 
 use std::mem::take;
 use std::sync::Arc;
 
-use kv::api::{Access, JointPart, MAX_BATCH_BYTES, ProposeError};
+use kv::api::{Access, JointPart, ProposeError, Urgency, WriteBatch};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::mutant::Mutant;
+use smallvec::SmallVec;
 
 use super::deferred::{Carried, Carrier};
-use super::evaluation::{Evaluation, Stop};
-use super::joint::{Part, declined};
+use super::evaluation::{Effects, Evaluation, Stop, Terms};
 use super::plan::Plan;
 use super::provisional::{self, Release, Succession};
 use super::view::Leased;
 use super::{Attempt, ServerState, propose, refused, watch};
 use crate::api::{BatchRequest, RequestKind, Response};
-use crate::concurrency::LatchGuard;
+use crate::concurrency::{Guards, LatchGuard};
+
+/// All that is proposed besides the batches.
+pub(super) struct Proposal {
+    guards: Guards,
+    effects: Effects,
+    write_ts: Timestamp,
+    /// See [`Plan::puts`].
+    puts: bool,
+    urgency: Urgency,
+    /// Set for a one-phase commit.
+    pub(super) release: Option<Arc<Release>>,
+}
+
+/// One range's writes.
+pub(super) struct Writes {
+    batch: WriteBatch,
+    batch_ts: Timestamp,
+    required_term: Option<u64>,
+}
+
+impl Proposal {
+    pub(super) fn new(guards: Guards, write_ts: Timestamp, puts: bool, urgency: Urgency) -> Self {
+        Proposal { guards, effects: Effects::new(), write_ts, puts, urgency, release: None }
+    }
+
+    /// Takes the results of an evaluation. Its effects precede those of the earlier ones.
+    pub(super) fn take_from(&mut self, evaluation: &mut Evaluation<'_>) -> Writes {
+        evaluation.effects.append(&mut self.effects);
+        self.effects = take(&mut evaluation.effects);
+        let (batch_ts, required_term) = (evaluation.batch_ts, evaluation.required_term());
+        Writes { batch: take(&mut evaluation.batch), batch_ts, required_term }
+    }
+}
 
 /// Returns whether a batch only continues a wait, or keeps a transaction alive.
 fn is_waiting(request: &BatchRequest) -> bool {
@@ -27,32 +60,11 @@ fn is_waiting(request: &BatchRequest) -> bool {
 }
 
 impl ServerState {
-    /// Checks that this replica may serve a part, and takes its snapshot.
-    async fn begin_part(
-        &self,
-        part: &Part<'_>,
-        plan: &Plan,
-        (now, read_ts, write_ts): (Timestamp, Timestamp, Timestamp),
-    ) -> Result<Leased, Stop> {
-        // A transaction from a node with a fast clock may have a `min_ts` above `now`.
-        let ts = match plan.acts.map(|at_least| now.max(at_least)) {
-            Some(acts) if plan.reads => acts.max(read_ts),
-            acts => acts.unwrap_or(read_ts),
-        };
-        let access = Access {
-            span: (&part.start, &part.end),
-            ts,
-            // A refresh examines versions back to the original read, so the GC threshold must be
-            // below that.
-            oldest_read: plan.reads.then(|| plan.refreshes_from.unwrap_or(read_ts)),
-            min_write_ts: plan.writes.then_some(if part.puts { write_ts } else { now }),
-            is_feed: watch::is_feed(&part.request) || is_waiting(&part.request),
-        };
+    /// Checks that this replica may serve an access, and takes its snapshot.
+    pub(super) async fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Leased, Stop> {
         let eval = match self.env.tasks.preemption() {
-            None => self.ranges.begin(part.range, &access)?,
-            Some(preemption) => {
-                self.ranges.begin_preempted(part.range, &access, preemption).await?
-            }
+            None => self.ranges.begin(range, access)?,
+            Some(preemption) => self.ranges.begin_preempted(range, access, preemption).await?,
         };
         self.env.preemption().await;
         self.admit(eval).ok_or(Stop::UnreadLocks)
@@ -65,104 +77,64 @@ impl ServerState {
         request: &BatchRequest,
         plan: &Plan,
         attempt: &mut Attempt,
-        mut guards: Vec<LatchGuard>,
+        mut guards: Guards,
     ) -> Result<Vec<Response>, Stop> {
-        let parts = self.divide(range, request, plan)?;
-        let (now, mut write_ts) = (self.env.clock.now(), attempt.write_ts);
+        let times = attempt.times(self.env.clock.now());
         let predecessors = provisional::predecessors(&guards);
-        let mut evals = Vec::with_capacity(parts.len());
-        for part in &parts {
-            attempt.stopped_at = request.is_joint.then(|| (part.range, part.end.clone()));
-            match self.begin_part(part, plan, (now, attempt.read_ts, write_ts)).await {
-                // A commit with intents follows a range that has moved or lacks a lease.
-                Err(Stop::Refused(_)) if request.is_joint => return Err(declined()),
-                eval => evals.push(eval?),
+        let is_passive = watch::is_feed(request) || is_waiting(request);
+        let access = plan.access((&plan.start, &plan.end), times, plan.puts, is_passive);
+        let eval = self.begin(range, &access).await?;
+        let terms = Terms::of_batch(self, request, attempt.arrived);
+        let mut evaluation = Evaluation::new(self, &eval, terms, plan, Some(attempt), times);
+        evaluation.predecessors = &predecessors;
+        let result = evaluation.run(&request.requests).await;
+        let (read_ts, write_ts) = (evaluation.read_ts, evaluation.write_ts);
+        if result.is_ok() {
+            if evaluation.batch.is_empty() && self.env.mutation(Mutant::LatchesOffBeforeReads) {
+                guards.clear();
+                self.env.tasks.give_way().await;
+            }
+            self.env.preemption().await;
+            // Record the reads while the latches are held, or a write could slip below them
+            // (SERVER-1).
+            for (start, end) in &evaluation.reads {
+                self.reads.add(start, end, read_ts, request.txn.as_ref().map(|txn| &txn.id));
             }
         }
-
-        let (mut evaluations, mut responses) = (Vec::with_capacity(parts.len()), Vec::new());
-        for (part, eval) in parts.iter().zip(&evals) {
-            attempt.stopped_at = request.is_joint.then(|| (part.range, part.end.clone()));
-            let (place, others) = (attempt.place.as_ref(), (&attempt.alive, &attempt.owners));
-            let (times, at) = ((now, attempt.read_ts, write_ts), evaluations.len());
-            evaluations.push(Evaluation::new(
-                self,
-                eval,
-                &part.request,
-                plan,
-                place,
-                others,
-                times,
-            ));
-            let evaluation = &mut evaluations[at];
-            evaluation.arrived = attempt.arrived;
-            evaluation.takes_handoff = attempt.takes_handoff;
-            evaluation.predecessors = &predecessors;
-            let result = evaluation.run().await;
-            attempt.locked.append(&mut evaluation.locked);
-            if let Err(stop) = &result {
-                self.report_evaluation(eval, request, (now, evaluation.read_ts), Err(stop));
-            }
-            (responses, write_ts) = (result?, evaluation.write_ts);
-        }
-        let (last, others) = evaluations.split_last_mut().expect("a batch has a part");
-        let mut bytes = 0;
-        for (other, part) in others.iter_mut().zip(&parts) {
-            responses.splice(..0, vec![Response::default(); part.request.requests.len()]);
-            // An earlier delivery may have committed (SERVER-JOINT-1).
-            if last.has_committed {
-                if !self.env.mutation(Mutant::JointTimestampsDiffer) {
-                    other.write_ts = write_ts;
-                }
-                other.commit_in_one_phase(&last.txn()?.id, &part.locked)?;
-                last.effects.append(&mut other.effects);
-            }
-            bytes += other.batch.bytes();
-            if bytes + last.batch.bytes() > MAX_BATCH_BYTES {
-                return Err(declined());
-            }
-        }
-
-        if others.is_empty()
-            && last.batch.is_empty()
-            && self.env.mutation(Mutant::LatchesOffBeforeReads)
-        {
-            guards.clear();
-            self.env.tasks.give_way().await;
-        }
+        self.report_evaluation(&eval, request, (times.now, read_ts), result.as_deref());
+        let mut proposal = Proposal::new(guards, write_ts, plan.puts, propose::urgency_of(request));
+        let (writes, mut locked) =
+            (proposal.take_from(&mut evaluation), take(&mut evaluation.locked));
+        drop(evaluation);
+        drop(predecessors);
+        attempt.locked.append(&mut locked);
+        let responses = result?;
         self.env.preemption().await;
-        // Record the reads while the latches are held, or a write could slip below them (SERVER-1).
-        for (start, end) in &last.reads {
-            self.reads.add(start, end, last.read_ts, request.txn.as_ref().map(|txn| &txn.id));
-        }
-        self.report_evaluation(last.eval, request, (now, last.read_ts), Ok(&responses));
-        self.env.preemption().await;
-        (attempt.read_ts, attempt.write_ts) = (last.read_ts, write_ts);
-        let count = evaluations.iter().filter(|it| !it.batch.is_empty()).count();
-        let release = Release::of(plan, &mut evaluations, count);
-        let mut effects = take(&mut evaluations[parts.len() - 1].effects);
-        if count == 0 {
+        (attempt.read_ts, attempt.write_ts) = (read_ts, write_ts);
+        self.replicate(proposal, [(eval, writes)].into_iter()).await.map_err(refused)?;
+        Ok(responses)
+    }
+
+    /// Proposes the batches that are not empty, and returns when they have committed. Without any,
+    /// the effects apply at once.
+    pub(super) async fn replicate(
+        self: &Arc<Self>,
+        proposal: Proposal,
+        parts: impl Iterator<Item = (Leased, Writes)>,
+    ) -> Result<(), ProposeError> {
+        let Proposal { mut guards, mut effects, write_ts, puts, urgency, release } = proposal;
+        let mut parts: SmallVec<[_; 1]> = parts.collect();
+        if parts.iter().all(|(_, writes)| writes.batch.is_empty()) {
+            // The evaluations must last, because a lease transfer waits for them.
             self.apply(effects);
             drop(guards);
-            return Ok(responses);
+            return Ok(());
         }
-
-        let mut batches = Vec::with_capacity(parts.len());
-        for evaluation in &mut evaluations {
-            batches.push((
-                take(&mut evaluation.batch),
-                evaluation.batch_ts,
-                evaluation.required_term(),
-            ));
-        }
-        drop(evaluations);
-        drop(predecessors);
-        let (mut proposed, mut carried) = (Vec::with_capacity(count), Carried::default());
-        for (eval, (batch, batch_ts, required_term)) in evals.into_iter().zip(batches) {
-            if batch.is_empty() {
-                continue;
-            }
-            if plan.puts {
+        parts.retain(|(_, writes)| !writes.batch.is_empty());
+        let (count, mut carried) = (parts.len(), Carried::default());
+        let mut proposed = SmallVec::<[JointPart; 1]>::new();
+        for (eval, Writes { batch, batch_ts, required_term }) in parts {
+            if puts {
                 self.deferred.note_write(eval.descriptor.id(), self.env.clock.monotonic());
             }
             // One durable part proves all, so the first has the effects. All share the latches
@@ -179,8 +151,7 @@ impl ServerState {
             // The commit horizon must cover this write before it can be acknowledged (HORIZON-1).
             self.env.clock.note_write(write_ts.max(batch_ts));
             let succession = Succession { required_term, release: release.clone() };
-            let order = (propose::urgency_of(request), succession);
-            let callbacks = self.callbacks(&eval, &batch, order, effects, guards);
+            let callbacks = self.callbacks(&eval, &batch, (urgency, succession), effects, guards);
             proposed.push(JointPart {
                 eval: eval.into_eval(),
                 batch,
@@ -188,12 +159,10 @@ impl ServerState {
                 callbacks,
             });
         }
-        match self.ranges.propose_jointly(proposed).await {
-            Ok(()) => carried.answer(),
-            // SERVER-JOINT-3.
-            Err(ProposeError::Rejected(_)) if request.is_joint => return Err(declined()),
-            Err(error) => return Err(refused(error).into()),
-        }
-        Ok(responses)
+        let outcome = match proposed.into_inner() {
+            Ok([one]) => self.ranges.propose(one.eval, one.batch, one.write_ts, one.callbacks),
+            Err(several) => self.ranges.propose_jointly(several.into_vec()),
+        };
+        outcome.await.map(|()| carried.answer())
     }
 }

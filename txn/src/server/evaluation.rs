@@ -9,18 +9,18 @@ use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::mutant::Mutant;
 use kv::rpc::RangeError;
+use smallvec::SmallVec;
 
-use super::ServerState;
-use super::markers::committed_record;
-use super::plan::Plan;
+use super::plan::{Plan, Times};
 use super::prefetch::Window;
 use super::stock::{Refill, Stock};
-use super::view::Leased;
+use super::view::{Leased, NO_OWNERS};
+use super::{Attempt, ServerState};
 use crate::api::{
-    BatchError, BatchRequest, ErrorKind, KeyLocks, LockCondition, LockMode, LockNumbers,
-    LockStrength, Request, RequestKind, Response, Span, TxnMeta, WaitPolicy,
+    BatchError, BatchRequest, Commit, ErrorKind, KeyLocks, LockCondition, LockMode, LockNumbers,
+    LockStrength, Request, RequestKind, TxnMeta, WaitPolicy,
 };
-use crate::concurrency::{Predecessor, ProposedWrite, QueueGuard};
+use crate::concurrency::{Predecessor, QueueGuard};
 use crate::mvcc::{Finished, Intent, Owners, Version};
 
 /// How a request wants to lock its keys.
@@ -104,6 +104,8 @@ pub(super) enum Stop {
     UnreadLocks,
     /// Evaluate again without a [`Dependency`], once the last writers' versions are stored or lost.
     Unsettled,
+    /// Run the checks of a commit again, because it has lost a lock (CHECKED-COMMIT-3).
+    Unchecked,
     /// Respond with this error.
     Error(BatchError),
     /// This replica may not serve the batch, or its proposal has not succeeded.
@@ -145,15 +147,6 @@ pub(super) fn refresh_failed(key: &[u8], message: &str) -> Stop {
     })
 }
 
-/// The answers to a one-phase commit that took effect at `ts`.
-pub(super) fn committed_answers(request: &BatchRequest, ts: Timestamp) -> Vec<Response> {
-    let mut answers = vec![Response::default(); request.requests.len()];
-    if let Some(last) = answers.last_mut() {
-        last.record = Some(Box::new(committed_record(ts)));
-    }
-    answers
-}
-
 /// An in-memory change made when the batch takes effect, before its latches are released.
 #[derive(Debug)]
 pub(super) enum Effect {
@@ -181,14 +174,53 @@ pub(super) enum Effect {
     RollBack { id: Bytes, keys: Vec<Bytes>, numbers: LockNumbers, keeps_numbers: bool },
 }
 
-/// A pending write of a one-phase commit.
-pub(super) struct NewVersion {
-    /// Number of the write.
-    pub(super) sequence: u32,
-    /// None deletes.
-    pub(super) value: Option<Bytes>,
-    /// The version that it supersedes.
-    pub(super) newest: Option<Version>,
+/// The effects of one evaluation, in order.
+pub(super) type Effects = SmallVec<[Effect; 2]>;
+
+/// What the sender of a batch or a commit says about all its requests.
+#[derive(Clone, Copy)]
+pub(super) struct Terms<'a> {
+    pub(super) txn: Option<&'a TxnMeta>,
+    /// See [`BatchRequest::can_forward`].
+    pub(super) can_forward: bool,
+    /// See [`BatchRequest::packs_rows`].
+    pub(super) packs_rows: bool,
+    /// The transaction's first reading of this node's clock.
+    pub(super) observed: Timestamp,
+    /// No request reads.
+    pub(super) only_writes: bool,
+}
+
+impl<'a> Terms<'a> {
+    /// The batch has `arrived` at this reading of the node's clock.
+    pub(super) fn of_batch(
+        server: &ServerState,
+        batch: &'a BatchRequest,
+        arrived: Timestamp,
+    ) -> Self {
+        use RequestKind::{EndTxn, Put, Stage};
+        let is_write = |one: &Request| matches!(one.kind, Some(Put(_) | Stage(_) | EndTxn(_)));
+        Terms {
+            txn: batch.txn.as_ref(),
+            can_forward: batch.can_forward,
+            packs_rows: batch.packs_rows,
+            // The arrival is an observed timestamp too (STATE-3). Without it, each write that the
+            // batch waits for would be uncertain, and a read of a busy key would follow them for the
+            // maximum offset.
+            observed: server.observed(batch).unwrap_or(arrived),
+            only_writes: batch.requests.iter().all(is_write),
+        }
+    }
+
+    pub(super) fn of_commit(commit: &'a Commit, arrived: Timestamp) -> Self {
+        Terms {
+            txn: Some(&commit.txn),
+            can_forward: commit.can_forward,
+            packs_rows: true,
+            observed: arrived,
+            only_writes: commit.versions.is_empty() && commit.restock.is_empty(),
+        }
+    }
 }
 
 /// A version that a batch takes from a row's last writer before it is stored
@@ -217,9 +249,7 @@ pub(super) struct Spill {
 pub(super) struct Evaluation<'a> {
     pub(super) server: &'a ServerState,
     pub(super) eval: &'a Leased,
-    pub(super) request: &'a BatchRequest,
-    /// The node's clock when it took the batch.
-    pub(super) arrived: Timestamp,
+    pub(super) terms: Terms<'a>,
     /// The request's place in the queue of a lock, if it has been waiting.
     pub(super) place: Option<&'a QueueGuard>,
     /// Transactions that are not finished, as far as is known.
@@ -232,8 +262,6 @@ pub(super) struct Evaluation<'a> {
     pub(super) takes_handoff: bool,
     /// The versions that its writes follow.
     pub(super) dependencies: Vec<Dependency>,
-    /// The writes of its own one-phase commit, if that may be released early.
-    pub(super) committed: Option<Vec<ProposedWrite>>,
     /// The range may have locks that the lock table lacks (`server::spilled`).
     pub(super) has_spilled: bool,
     pub(super) spill: Spill,
@@ -247,17 +275,10 @@ pub(super) struct Evaluation<'a> {
     pub(super) now: Timestamp,
     pub(super) read_ts: Timestamp,
     pub(super) write_ts: Timestamp,
-    pub(super) one_phase: bool,
-    /// This evaluation, and not an earlier delivery, committed in one phase.
-    pub(super) has_committed: bool,
     /// Intents of this batch, not yet in `batch`.
     pub(super) intents: BTreeMap<Bytes, Intent>,
     /// The stored lengths of the intents that they replace.
     pub(super) replaced_intents: BTreeMap<Bytes, usize>,
-    /// Newest writes of a one-phase commit.
-    pub(super) versions: BTreeMap<Bytes, NewVersion>,
-    /// Spans that a one-phase commit deletes.
-    pub(super) deleted: Vec<Span>,
     /// Prefetched state for the next writes.
     pub(super) ahead: Window,
     pub(super) batch: WriteBatch,
@@ -269,32 +290,30 @@ pub(super) struct Evaluation<'a> {
     pub(super) answer_bytes: usize,
     /// The highest timestamp that a read of this batch has to be refreshed to; zero if none.
     pub(super) refresh_ts: Timestamp,
-    pub(super) effects: Vec<Effect>,
+    pub(super) effects: Effects,
 }
 
 impl<'a> Evaluation<'a> {
-    /// Creates an empty evaluation.
+    /// Creates an empty evaluation. Without an `attempt`, it knows nothing of other transactions.
     pub(super) fn new(
         server: &'a ServerState,
         eval: &'a Leased,
-        request: &'a BatchRequest,
+        terms: Terms<'a>,
         plan: &Plan,
-        place: Option<&'a QueueGuard>,
-        (alive, owners): (&'a BTreeSet<Bytes>, &'a Owners),
-        (now, read_ts, write_ts): (Timestamp, Timestamp, Timestamp),
+        attempt: Option<&'a Attempt>,
+        Times { now, read_ts, write_ts }: Times,
     ) -> Self {
+        static NO_TXNS: BTreeSet<Bytes> = BTreeSet::new();
         Evaluation {
             server,
             eval,
-            request,
-            arrived: now,
-            place,
-            alive,
-            owners,
+            terms,
+            place: attempt.and_then(|it| it.place.as_ref()),
+            alive: attempt.map_or(&NO_TXNS, |it| &it.alive),
+            owners: attempt.map_or(&NO_OWNERS, |it| &it.owners),
             predecessors: &[],
-            takes_handoff: false,
+            takes_handoff: attempt.is_some_and(|it| it.takes_handoff),
             dependencies: Vec::new(),
-            committed: None,
             has_spilled: server.may_have_spilled(&eval.descriptor),
             spill: Spill::default(),
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
@@ -303,19 +322,15 @@ impl<'a> Evaluation<'a> {
             now,
             read_ts,
             write_ts,
-            one_phase: plan.one_phase,
-            has_committed: false,
             intents: BTreeMap::new(),
             replaced_intents: BTreeMap::new(),
-            versions: BTreeMap::new(),
-            deleted: Vec::new(),
             ahead: Window::default(),
             batch: WriteBatch::default(),
             batch_ts: Timestamp::ZERO,
             reads: Vec::new(),
             answer_bytes: 0,
             refresh_ts: Timestamp::ZERO,
-            effects: Vec::new(),
+            effects: Effects::new(),
         }
     }
 
@@ -346,17 +361,13 @@ impl<'a> Evaluation<'a> {
     /// The batch's transaction.
     pub(super) fn txn(&self) -> Result<&'a TxnMeta, Stop> {
         let missing = || error(ErrorKind::Invalid, Timestamp::ZERO, "no transaction");
-        self.request.txn.as_ref().ok_or_else(missing)
+        self.terms.txn.ok_or_else(missing)
     }
 
     /// Requires a read timestamp of `ts`: retries here if there are no earlier reads, otherwise
     /// asks the gateway to refresh.
     pub(super) fn must_refresh(&self, ts: Timestamp, why: &str) -> Stop {
-        if self.request.can_forward {
-            Stop::Forward(ts)
-        } else {
-            error(ErrorKind::RetryAt, ts, why)
-        }
+        if self.terms.can_forward { Stop::Forward(ts) } else { error(ErrorKind::RetryAt, ts, why) }
     }
 
     /// Adds intents to the lock table. The latches order this before their resolution.

@@ -78,7 +78,7 @@ impl ServerState {
                         || self.env.mutation(Mutant::PastOverIntents) =>
                 {
                     bytes += outcome.bytes;
-                    answers.push(answer(request, outcome));
+                    answers.push(answer(request.packs_rows, outcome));
                 }
                 // Leave conflicts to the leaseholder.
                 _ => return Ok(None),

@@ -23,7 +23,6 @@ use kv::clock::Timestamp;
 use kv::keys::{self, Space};
 
 use super::plan::record_key;
-use crate::api::{TxnRecord, TxnStatus};
 use crate::concurrency::TimestampCache;
 use crate::sync::Mutex;
 
@@ -68,7 +67,7 @@ impl Markers {
             }
             // The mark comes from a lease transfer, and the previous leaseholder had no marker for
             // this transaction (MARKERS-3).
-            _ if self.with_exempt(|exempt| exempt.contains(&key)) => Creation::Allowed,
+            _ if self.with_exempt(|exempt| exempt.contains(&key[..])) => Creation::Allowed,
             _ => Creation::Refused,
         }
     }
@@ -91,11 +90,11 @@ impl Markers {
 
     /// The transaction committed in one phase at `ts`.
     pub(super) fn committed(&self, anchor: &[u8], id: &[u8], ts: Timestamp, min_ts: Timestamp) {
-        let commit_ts = Bytes::copy_from_slice(&ts.raw().to_be_bytes());
+        let commit_ts = ts.raw().to_be_bytes();
         self.mark(&record_key(anchor, id), ts.max(min_ts), Some(&commit_ts));
     }
 
-    fn mark(&self, key: &Bytes, ts: Timestamp, owner: Option<&Bytes>) {
+    fn mark(&self, key: &[u8], ts: Timestamp, owner: Option<&[u8]>) {
         let was_exempt =
             self.has_exempt.load(Ordering::SeqCst) && self.with_exempt(|exempt| exempt.remove(key));
         // The low-water mark would hide the owner of a marker below it.
@@ -130,14 +129,5 @@ impl Markers {
     pub(super) fn lease_began(&self, start: &[u8], end: &[u8], ts: Timestamp) {
         let span = keys::engine_span(Space::RangeLocal, start, end);
         self.cache.add(&span.start, &span.end, ts, None);
-    }
-}
-
-/// The record that a one-phase commit would have left.
-pub(super) fn committed_record(commit_ts: Timestamp) -> TxnRecord {
-    TxnRecord {
-        status: TxnStatus::Committed as i32,
-        commit_ts: commit_ts.raw(),
-        ..TxnRecord::default()
     }
 }

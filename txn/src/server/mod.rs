@@ -29,7 +29,9 @@
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! Most point reads bypass these steps ([`fast_read`], [`plain_gets`]). Follower reads
+//! The calls of [`Leaseholder`] take these steps without a batch: reads and locks that need not wait
+//! ([`direct`]), and one-phase commits ([`commit`]). Another node's requests become the same calls
+//! ([`decode`]). Follower reads
 //! skip most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
@@ -46,19 +48,22 @@ mod checked_commit;
 mod chunk_reader;
 mod column_cache;
 mod command;
+mod commit;
 mod deadlock;
+mod decode;
 mod deferred;
 mod dependency;
+mod direct;
 mod drain;
 mod evaluate;
 mod evaluation;
-mod fast_read;
 mod finished;
 mod follower_read;
 mod garbage;
 mod handoff;
 mod intents;
 mod joint;
+mod key_version;
 mod live_sizes;
 mod lost_locks;
 mod markers;
@@ -66,7 +71,6 @@ mod newest;
 mod node_feed;
 mod observed;
 mod pass;
-mod plain_gets;
 mod plan;
 mod prefetch;
 mod processed_scan;
@@ -101,8 +105,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use kv::api::{
-    Access, LeaseTransferState, ProposeError, RangeEvent, RangeObserver, RangeService, Ranges,
-    Routing,
+    LeaseTransferState, ProposeError, RangeEvent, RangeObserver, RangeService, Ranges, Routing,
 };
 use kv::clock::Timestamp;
 use kv::env::Env;
@@ -117,12 +120,12 @@ use tokio::sync::oneshot;
 
 use self::column_cache::ColumnCache;
 use self::deferred::DeferredCleanup;
-use self::evaluation::{Stop, committed_answers};
+use self::evaluation::Stop;
 use self::finished::FinishedTxns;
 use self::intents::Intents;
-use self::markers::{Creation, Markers};
+use self::markers::Markers;
 use self::newest::NewestVersions;
-use self::plan::Plan;
+use self::plan::{Plan, Times};
 use self::quarantine::Quarantine;
 use self::read_lease::{Grants, HeldLeases};
 use self::receipts::Receipts;
@@ -130,12 +133,12 @@ use self::recent_writes::RecentWrites;
 use self::replicated::UnloadedRanges;
 use self::wait::MAX_WAIT;
 use crate::api::{
-    BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, LocalServer, RequestKind,
-    Response, TxnMeta,
+    BatchError, BatchProtocol, BatchRequest, BatchResponse, Commit, ErrorKind, Leaseholder,
+    RequestKind, Response, Ticket, TxnMeta,
 };
 use crate::concurrency::{
-    CacheConfig, DeadSpans, EndedTxns, GrantHistory, LatchGuard, LatchSpan, Latches, LockTable,
-    Passes, QueueGuard, TimestampCache, Waits, Watchers,
+    CacheConfig, DeadSpans, EndedTxns, GrantHistory, Guards, LatchGuard, LatchSpan, Latches,
+    LockTable, Passes, QueueGuard, TimestampCache, Waits, Watchers,
 };
 use crate::db::{Config, Db};
 use crate::mvcc::Owners;
@@ -213,6 +216,11 @@ struct ServerState {
 struct Attempt {
     /// The node's clock when it took the batch.
     arrived: Timestamp,
+    /// The monotonic time then.
+    began: Duration,
+    evaluations: u32,
+    /// The commits whose latches it need not wait for.
+    passes: Passes,
     read_ts: Timestamp,
     write_ts: Timestamp,
     place: Option<QueueGuard>,
@@ -238,8 +246,47 @@ struct Attempt {
     asks_again: bool,
     /// Keys newly locked by this batch.
     locked: BTreeSet<Bytes>,
-    /// The range on which a joint commit stopped, and the end of its keys there.
+    /// The range on which a commit stopped, and the end of its keys there.
     stopped_at: Option<(RangeId, Bytes)>,
+}
+
+impl Attempt {
+    fn new(
+        server: &ServerState,
+        arrived: Timestamp,
+        txn: &TxnMeta,
+        max_wait_ms: Option<u32>,
+        tickets: &[Ticket],
+    ) -> Attempt {
+        let (began, read_ts) = (server.env.clock.monotonic(), Timestamp::from_raw(txn.read_ts));
+        let max_wait = max_wait_ms.map(|ms| Duration::from_millis(ms.into()));
+        let tickets = tickets.iter().filter(|ticket| ticket.number != 0);
+        Attempt {
+            arrived,
+            began,
+            evaluations: 0,
+            passes: Passes::Nothing,
+            read_ts,
+            write_ts: Timestamp::from_raw(txn.write_ts).max(read_ts),
+            place: None,
+            owners: Owners::default(),
+            may_pass: false,
+            awaits_until: Timestamp::ZERO,
+            yields: false,
+            takes_handoff: false,
+            alive: BTreeSet::new(),
+            tickets: tickets.map(|ticket| (ticket.key.clone(), ticket.number)).collect(),
+            waiting: None,
+            deadline: began + max_wait.map_or(MAX_WAIT, |wait| wait.min(MAX_WAIT)),
+            asks_again: max_wait.is_some(),
+            locked: BTreeSet::new(),
+            stopped_at: None,
+        }
+    }
+
+    fn times(&self, now: Timestamp) -> Times {
+        Times { now, read_ts: self.read_ts, write_ts: self.write_ts }
+    }
 }
 
 impl Server {
@@ -253,6 +300,7 @@ impl Server {
         let is_silent = env.mutation(Mutant::ReadsForgotten);
         let columns = ColumnCache::new(memory.column_bytes, env.tasks.observer().is_some());
         let recent = RecentWrites::new(env.clone(), memory.recent_write_bytes);
+        let locks = LockTable::sharded(memory.lock_keys, memory.shards);
         Arc::new(Server(Arc::new_cyclic(|own| ServerState {
             own: own.clone(),
             env,
@@ -261,12 +309,12 @@ impl Server {
             ranges,
             routing,
             collections: Latches::default(),
-            locks: LockTable::sharded(memory.lock_keys, memory.shards),
+            locks: locks.clone(),
             stores_locks_until: Mutex::default(),
             waits: Waits::default(),
             ended: EndedTxns::default(),
             watchers: Watchers::default(),
-            reads: TimestampCache::new(memory.read_spans).sharded(memory.shards).silent(is_silent),
+            reads: TimestampCache::beside(locks, memory.read_spans, is_silent),
             grants: Grants::default(),
             held: HeldLeases::default(),
             dead: DeadSpans::default(),
@@ -311,8 +359,8 @@ impl Server {
     }
 
     /// Returns the direct-call interface for local gateways.
-    pub fn local_server(&self) -> Weak<dyn LocalServer> {
-        let inner: Arc<dyn LocalServer> = self.0.clone();
+    pub fn local_server(&self) -> Weak<dyn Leaseholder> {
+        let inner: Arc<dyn Leaseholder> = self.0.clone();
         Arc::downgrade(&inner)
     }
 
@@ -348,12 +396,15 @@ impl RangeService<BatchProtocol> for Server {
             return async move { call::serve(&inner, range, *call).await }.boxed();
         }
         async move {
-            if let Some(response) = plain_gets::try_serve(&inner, range, &request) {
+            if let Some(response) = decode::serve_at_once(&inner, range, &request) {
                 scan_load::note(&*inner.ranges, range, &response);
                 return Ok(response);
             }
             if request.encoded_len() > MAX_REQUEST_BYTES {
                 return Err(refusal(RangeErrorReason::Invalid, "the batch is too large"));
+            }
+            if let Some(commit) = Commit::from_batch(&request) {
+                return Box::pin(decode::commit(&inner, range, &request, commit)).await;
             }
             if let Some(call) = &request.read_leases {
                 return Ok(read_lease::serve(&inner, call));
@@ -361,12 +412,6 @@ impl RangeService<BatchProtocol> for Server {
             backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
             let response = match deferred::concerns(&request) {
                 true => Box::pin(inner.run_or_defer(range, &request)).await?,
-                false
-                    if !request.checks.is_empty()
-                        && let Some(txn) = &request.txn =>
-                {
-                    Box::pin(inner.run_checked(range, &request, txn)).await?
-                }
                 false => inner.run(range, &request).await?,
             };
             scan_load::note(&*inner.ranges, range, &response);
@@ -535,6 +580,10 @@ fn refusal(reason: RangeErrorReason, message: &str) -> RangeError {
     RangeError { reason: reason as i32, message: message.into(), ..RangeError::default() }
 }
 
+fn invalid(message: String) -> BatchError {
+    BatchError { kind: ErrorKind::Invalid as i32, message, ..BatchError::default() }
+}
+
 fn refused(error: ProposeError) -> RangeError {
     match error {
         ProposeError::Rejected(refusal) => refusal,
@@ -576,25 +625,12 @@ impl ServerState {
         }
         let now = self.env.clock.now();
         let txn = request.txn.clone().unwrap_or_default();
-        let max_wait = request.max_wait_ms.map(|ms| Duration::from_millis(ms.into()));
-        let tickets = request.tickets.iter().filter(|ticket| ticket.number != 0);
         let mut attempt = Attempt {
-            arrived: now,
-            read_ts: Timestamp::from_raw(txn.read_ts),
-            write_ts: Timestamp::from_raw(txn.write_ts).max(Timestamp::from_raw(txn.read_ts)),
-            place: None,
-            owners: Owners::default(),
             may_pass: request.may_pass,
             awaits_until: Timestamp::from_raw(request.awaits_until),
             yields: request.yields,
             takes_handoff: self.takes_handoff(range, request),
-            alive: BTreeSet::new(),
-            tickets: tickets.map(|ticket| (ticket.key.clone(), ticket.number)).collect(),
-            waiting: None,
-            deadline: self.env.clock.monotonic() + max_wait.map_or(MAX_WAIT, |w| w.min(MAX_WAIT)),
-            asks_again: max_wait.is_some(),
-            locked: BTreeSet::new(),
-            stopped_at: None,
+            ..Attempt::new(self, now, &txn, request.max_wait_ms, &request.tickets)
         };
         if let Some(changes) = watch::waiting_request(request) {
             return Box::pin(watch::long_poll(self, range, request, changes)).await;
@@ -604,11 +640,7 @@ impl ServerState {
             return Ok(span_answer(now, answer));
         }
         let result = match command::plan(request) {
-            Err(message) => Err(BatchError {
-                kind: ErrorKind::Invalid as i32,
-                message,
-                ..BatchError::default()
-            }),
+            Err(message) => Err(invalid(message)),
             Ok(_) if request.is_node_wide => {
                 Box::pin(node_feed::serve(self, range, request)).await?
             }
@@ -622,15 +654,8 @@ impl ServerState {
         };
         let (responses, locked, error) = match result {
             Ok(responses) => (responses, Vec::new(), None),
-            Err(mut error) => {
-                // A sender that does not understand `Waiting` gets a plain abort instead.
-                if error.kind() == ErrorKind::Deadlock && !attempt.asks_again {
-                    error.kind = ErrorKind::Aborted as i32;
-                }
-                // Locks outlive the error (SERVER-2), so the gateway must learn which keys to
-                // release.
-                (Vec::new(), attempt.locked.into_iter().collect(), Some(error))
-            }
+            // Locks outlive the error (SERVER-2), so the gateway must learn which keys to release.
+            Err(error) => (Vec::new(), attempt.locked.into_iter().collect(), Some(error)),
         };
         Ok(BatchResponse {
             now: now.raw(),
@@ -651,17 +676,89 @@ impl ServerState {
         plan: &Plan,
         attempt: &mut Attempt,
     ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
-        let mut evaluations = 0;
         let mut tries_near = true;
-        let mut passes = self.passes(request, plan);
+        attempt.passes = self.passes(request, plan);
         loop {
-            match evaluations < EVALUATIONS_WITHOUT_PAUSE {
-                true => evaluations += 1,
-                false => self.env.clock.sleep(EVALUATION_PAUSE).await,
-            }
             let near = if tries_near { self.near_part(request) } else { None };
             let (part, its_plan) = near.as_ref().map_or((request, plan), |near| (&near.0, &near.1));
-            let guards = self.latch(its_plan, passes).await?;
+            let guards = self.latch(its_plan, attempt).await?;
+            let evaluated = self.evaluate(range, part, its_plan, attempt, guards).await;
+            // The latched part of the span did not fill the scan, so evaluate again with all of it
+            // latched.
+            if near.is_some() && !bounded_scan::suffices(&evaluated) {
+                tries_near = false;
+                continue;
+            }
+            let stop = match evaluated {
+                Ok(responses) => return Ok(Ok(responses)),
+                Err(stop) => stop,
+            };
+            if let Some(error) = Box::pin(self.overcome(range, txn, plan, stop, attempt)).await? {
+                return Ok(Err(error));
+            }
+        }
+    }
+
+    /// Prepares the next evaluation after one has stopped, or returns the error that ends them.
+    async fn overcome(
+        self: &Arc<Self>,
+        range: RangeId,
+        txn: &TxnMeta,
+        plan: &Plan,
+        stop: Stop,
+        attempt: &mut Attempt,
+    ) -> Result<Option<BatchError>, RangeError> {
+        let (at, end) = attempt.stopped_at.take().unwrap_or_else(|| (range, plan.end.clone()));
+        let stop = match stop {
+            Stop::Conflict(conflict) => match self.wait(at, (txn, &end), conflict, attempt).await {
+                Ok(()) => return Ok(None),
+                Err(stop) => stop,
+            },
+            stop => stop,
+        };
+        match stop {
+            // The transaction has no earlier reads to refresh, so it can move without a round trip
+            // to the gateway.
+            Stop::Forward(ts) => {
+                attempt.read_ts = attempt.read_ts.max(ts);
+                attempt.write_ts = attempt.write_ts.max(ts);
+            }
+            Stop::Error(mut error) => {
+                // A sender that does not understand `Waiting` gets a plain abort instead.
+                if error.kind() == ErrorKind::Deadlock && !attempt.asks_again {
+                    error.kind = ErrorKind::Aborted as i32;
+                }
+                return Ok(Some(error));
+            }
+            Stop::Engine(error) => {
+                self.ranges.damaged(&error);
+                return Err(RangeError::from(&error));
+            }
+            Stop::Refused(refusal) => return Err(*refusal),
+            Stop::Unsettled => (attempt.passes, attempt.takes_handoff) = (Passes::Nothing, false),
+            Stop::Unchecked => {}
+            Stop::UnreadLocks => self.read_locks(at).await?,
+            Stop::Conflict(_) => unreachable!("waited for above"),
+        }
+        Ok(None)
+    }
+
+    /// Takes the latches for the next evaluation.
+    async fn latch(&self, plan: &Plan, attempt: &mut Attempt) -> Result<Guards, RangeError> {
+        loop {
+            match attempt.evaluations < EVALUATIONS_WITHOUT_PAUSE {
+                true => attempt.evaluations += 1,
+                false => self.env.clock.sleep(EVALUATION_PAUSE).await,
+            }
+            let mut guards = Guards::new();
+            // Always latch keys before records, so that two batches cannot deadlock.
+            if !plan.spans.is_empty() {
+                let entered = self.latches.enter_passing(&plan.spans, attempt.passes);
+                guards.push(self.await_latches(entered).await?);
+            }
+            if !plan.records.is_empty() {
+                guards.push(self.latch_in_time(&self.record_latches, &plan.records).await?);
+            }
             // Every write passes here, and its latches exclude new grants (READ-LEASE-2).
             if plan.puts
                 && let Some(grants) =
@@ -674,71 +771,8 @@ impl ServerState {
                 continue;
             }
             self.env.preemption().await;
-            let evaluated = self.evaluate(range, part, its_plan, attempt, guards).await;
-            // The latched part of the span did not fill the scan, so evaluate again with all of it
-            // latched.
-            if near.is_some() && !bounded_scan::suffices(&evaluated) {
-                tries_near = false;
-                continue;
-            }
-            let stop = match evaluated {
-                Ok(responses) => return Ok(Ok(responses)),
-                Err(stop) => stop,
-            };
-            let (at, end) = attempt.stopped_at.take().unwrap_or_else(|| (range, plan.end.clone()));
-            let stop = match stop {
-                Stop::Conflict(conflict) => {
-                    match Box::pin(self.wait(at, (txn, &end), conflict, attempt)).await {
-                        Ok(()) => continue,
-                        Err(stop) => stop,
-                    }
-                }
-                stop => stop,
-            };
-            match stop {
-                // The transaction has no earlier reads to refresh, so it can move without a round
-                // trip to the gateway.
-                Stop::Forward(ts) => {
-                    attempt.read_ts = attempt.read_ts.max(ts);
-                    attempt.write_ts = attempt.write_ts.max(ts);
-                }
-                Stop::Error(error) => {
-                    let given_up = matches!(
-                        error.kind(),
-                        ErrorKind::LockTimeout
-                            | ErrorKind::Aborted
-                            | ErrorKind::DeadlineExceeded
-                            | ErrorKind::Deadlock
-                    );
-                    // Another delivery of this commit may still be waiting. It must not succeed
-                    // after the gateway has reported this failure (SERVER-3).
-                    if plan.one_phase && given_up {
-                        return Box::pin(self.give_up(range, request, txn, plan, error)).await;
-                    }
-                    return Ok(Err(error));
-                }
-                Stop::Engine(error) => {
-                    self.ranges.damaged(&error);
-                    return Err(RangeError::from(&error));
-                }
-                Stop::Refused(refusal) => return Err(*refusal),
-                Stop::Unsettled => (passes, attempt.takes_handoff) = (Passes::Nothing, false),
-                Stop::UnreadLocks => Box::pin(self.read_locks(at)).await?,
-                Stop::Conflict(_) => unreachable!("waited for above"),
-            }
+            return Ok(guards);
         }
-    }
-
-    async fn latch(&self, plan: &Plan, passes: Passes) -> Result<Vec<LatchGuard>, RangeError> {
-        let mut guards = Vec::new();
-        // Always latch keys before records, so that two batches cannot deadlock.
-        if !plan.spans.is_empty() {
-            guards.push(self.await_latches(self.latches.enter_passing(&plan.spans, passes)).await?);
-        }
-        if !plan.records.is_empty() {
-            guards.push(self.latch_in_time(&self.record_latches, &plan.records).await?);
-        }
-        Ok(guards)
     }
 
     async fn latch_in_time(
@@ -759,38 +793,5 @@ impl ServerState {
             return Err(refusal(RangeErrorReason::Unavailable, "latch wait timed out"));
         }
         Ok(guard)
-    }
-
-    /// Fails a one-phase commit and prevents other deliveries of it from succeeding. If one already
-    /// has, returns its success.
-    async fn give_up(
-        &self,
-        range: RangeId,
-        request: &BatchRequest,
-        txn: &TxnMeta,
-        plan: &Plan,
-        error: BatchError,
-    ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
-        // A delivery that is committing holds this latch, so its marker is visible below.
-        let _guard = self.latch_in_time(&self.record_latches, &plan.records).await?;
-        // Check the lease: a marker on a node that no longer serves would block nothing.
-        let (now, min_ts) = (self.env.clock.now(), Timestamp::from_raw(txn.min_ts));
-        let end = keys::successor(&txn.anchor);
-        let access = Access {
-            span: (&txn.anchor, &end),
-            ts: now.max(min_ts),
-            oldest_read: None,
-            min_write_ts: None,
-            is_feed: false,
-        };
-        let _eval = self.ranges.begin(range, &access)?;
-        match self.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
-            Creation::Committed(ts) => return Ok(Ok(committed_answers(request, ts))),
-            Creation::Refused => {}
-            Creation::Allowed => {
-                self.markers.fail(&txn.anchor, &txn.id, access.ts);
-            }
-        }
-        Ok(Err(error))
     }
 }

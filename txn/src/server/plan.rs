@@ -2,28 +2,42 @@
 //! here, and evaluation relies on that.
 
 use bytes::Bytes;
+use kv::api::Access;
 use kv::clock::Timestamp;
 use kv::keys::{self, Space};
+use smallvec::SmallVec;
 
-use crate::api::{BatchRequest, MAX_KEY_BYTES, Span, TxnMeta};
+use crate::api::{MAX_KEY_BYTES, Span, TxnMeta};
 use crate::concurrency::LatchSpan;
 
-/// Maximum span deletions per batch, sized for a table's indexes.
-const MAX_DELETED_SPANS: usize = 64;
 /// Timestamps at or above it are refused: arithmetic on the others cannot overflow.
 const TS_END: u64 = 1 << 63;
+
+/// A key that is built on the stack, unless it is long.
+pub(super) type ShortKey = SmallVec<[u8; 64]>;
+
+/// The timestamps of one evaluation.
+#[derive(Clone, Copy)]
+pub(super) struct Times {
+    /// The leaseholder's clock.
+    pub(super) now: Timestamp,
+    pub(super) read_ts: Timestamp,
+    pub(super) write_ts: Timestamp,
+}
 
 /// The spans and kinds of access that a batch declares.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     /// Spans of user keys.
-    pub(super) spans: Vec<LatchSpan>,
+    pub(super) spans: SmallVec<[LatchSpan; 8]>,
     /// Spans of transaction records, as [`record_key`]s.
-    pub(super) records: Vec<LatchSpan>,
+    pub(super) records: SmallVec<[LatchSpan; 1]>,
     /// Start of the smallest span that covers all declared keys.
     pub(super) start: Bytes,
-    /// End of that span, exclusive.
+    /// End of that span, exclusive. It covers the single keys only after [`Plan::finish`].
     pub(super) end: Bytes,
+    /// The greatest single key.
+    last: Option<Bytes>,
     /// The batch reads at the transaction's read timestamp.
     pub(super) reads: bool,
     /// The earliest `from_ts` of the batch's `Refresh` and `Changes` requests.
@@ -34,12 +48,6 @@ pub(super) struct Plan {
     pub(super) puts: bool,
     /// The batch acts at the later of this and the current time (records, resolutions).
     pub(super) acts: Option<Timestamp>,
-    /// The batch is a one-phase commit.
-    pub(super) one_phase: bool,
-    /// It also stores a receipt.
-    has_receipt: bool,
-    /// How many spans it deletes as a whole.
-    pub(super) deleted_spans: usize,
     /// How many resolutions it has.
     pub(super) resolves: usize,
     /// How many runs of writes it has.
@@ -47,15 +55,25 @@ pub(super) struct Plan {
 }
 
 /// Returns the key under which a transaction's record is stored, latched and marked.
-pub(super) fn record_key(anchor: &[u8], id: &[u8]) -> Bytes {
-    keys::engine_key(Space::RangeLocal, anchor, id)
+pub(super) fn record_key(anchor: &[u8], id: &[u8]) -> ShortKey {
+    keys::with_engine_key(Space::RangeLocal, anchor, &[], |prefix| joined(prefix, id))
+}
+
+/// Returns the end of the span that has only `key`.
+pub(super) fn after(key: &[u8]) -> ShortKey {
+    joined(key, &[0])
+}
+
+fn joined(first: &[u8], second: &[u8]) -> ShortKey {
+    let mut key = ShortKey::from_slice(first);
+    key.extend_from_slice(second);
+    key
 }
 
 impl Plan {
-    /// Validates the combination of requests in a batch. Errors are human-readable.
-    pub(super) fn check(&self, request: &BatchRequest) -> Result<(), String> {
-        let requests = request.requests.len();
-        if self.records.len() > 1 + usize::from(self.has_receipt) {
+    /// Validates the combination of a batch's `requests`. Errors are human-readable.
+    pub(super) fn check(&self, requests: usize) -> Result<(), String> {
+        if self.records.len() > 1 {
             return Err("more than one request on transaction records in a batch".into());
         }
         if self.resolves > 0 && self.resolves < requests {
@@ -64,20 +82,49 @@ impl Plan {
         if self.runs > 0 && self.runs < requests {
             return Err("a run of writes combined with other requests".into());
         }
-        let spans = self.deleted_spans;
-        if spans > MAX_DELETED_SPANS || spans > 0 && !(self.one_phase && spans + 1 == requests) {
-            return Err("too many span deletions, or not alone in a one-phase commit".into());
-        }
-        if self.one_phase && self.reads {
-            return Err("a read within a one-phase commit".into());
-        }
         Ok(())
+    }
+
+    /// Ends the declarations.
+    pub(super) fn finish(&mut self) {
+        if let Some(last) = self.last.take().filter(|last| *last >= self.end) {
+            self.end = keys::successor(&last);
+        }
+    }
+
+    /// Returns whether nothing is declared yet.
+    pub(super) fn is_empty(&self) -> bool {
+        self.end.is_empty() && self.last.is_none()
+    }
+
+    /// Returns what the lease must cover for a part of the span, which `puts` or not.
+    pub(super) fn access<'a>(
+        &self,
+        span: (&'a [u8], &'a [u8]),
+        Times { now, read_ts, write_ts }: Times,
+        puts: bool,
+        is_passive: bool,
+    ) -> Access<'a> {
+        // A transaction from a node with a fast clock may have a `min_ts` above `now`.
+        let ts = match self.acts.map(|at_least| now.max(at_least)) {
+            Some(acts) if self.reads => acts.max(read_ts),
+            acts => acts.unwrap_or(read_ts),
+        };
+        Access {
+            span,
+            ts,
+            // A refresh examines versions back to the original read, so the GC threshold must be
+            // below that.
+            oldest_read: self.reads.then(|| self.refreshes_from.unwrap_or(read_ts)),
+            min_write_ts: self.writes.then_some(if puts { write_ts } else { now }),
+            is_feed: is_passive,
+        }
     }
 
     /// Declares access to a key's in-memory state, which needs the lease but no latch.
     pub(super) fn memory(&mut self, key: &Bytes) -> Result<(), String> {
         self.acts = self.acts.max(Some(Timestamp::ZERO));
-        self.cover(key, &keys::successor(key))
+        self.cover_key(key)
     }
 
     /// Like `memory`, for a span.
@@ -103,28 +150,28 @@ impl Plan {
         if anchor.is_empty() {
             return Err("no anchor key".into());
         }
-        let start = record_key(anchor, id);
-        let end = keys::successor(&start);
         self.writes |= write;
-        self.records.push(LatchSpan { start, end, write });
+        self.records.push(LatchSpan::key(Bytes::from_owner(record_key(anchor, id)), write));
         self.acts = self.acts.max(Some(Timestamp::from_raw(min_ts)));
-        self.cover(anchor, &keys::successor(anchor))
+        self.cover_key(anchor)
     }
 
     /// Declares the write of a receipt. The gateway orders the writes of a slot, so the latch only
     /// excludes garbage collection. The anchor is left out of the span, which guides load splits.
     pub(super) fn receipt(&mut self, anchor: &Bytes, slot: &Bytes) -> Result<(), String> {
-        let start = record_key(anchor, slot);
-        self.records.push(LatchSpan { end: keys::successor(&start), start, write: false });
-        self.has_receipt = true;
+        self.records.push(LatchSpan::key(Bytes::from_owner(record_key(anchor, slot)), false));
         check_id(slot)
     }
 
     pub(super) fn key(&mut self, key: &Bytes, write: bool) -> Result<(), String> {
-        let end = keys::successor(key);
-        self.cover(key, &end)?;
-        self.spans.push(LatchSpan { start: key.clone(), end, write });
-        Ok(())
+        self.spans.push(LatchSpan::key(key.clone(), write));
+        self.cover_key(key)
+    }
+
+    /// Declares a write of a key at the transaction's write timestamp.
+    pub(super) fn put_key(&mut self, key: &Bytes) -> Result<(), String> {
+        (self.writes, self.puts) = (true, true);
+        self.key(key, true)
     }
 
     /// Declares a write of a half-open span at the transaction's write timestamp.
@@ -141,6 +188,19 @@ impl Plan {
         Ok(())
     }
 
+    fn cover_key(&mut self, key: &Bytes) -> Result<(), String> {
+        if key.len() > MAX_KEY_BYTES {
+            return Err(format!("a key of more than {MAX_KEY_BYTES} bytes"));
+        }
+        if self.is_empty() || *key < self.start {
+            self.start = key.clone();
+        }
+        if self.last.as_ref().is_none_or(|last| last < key) {
+            self.last = Some(key.clone());
+        }
+        Ok(())
+    }
+
     fn cover(&mut self, start: &Bytes, end: &Bytes) -> Result<(), String> {
         if start >= end {
             return Err("empty or inverted span".into());
@@ -148,7 +208,7 @@ impl Plan {
         if start.len() > MAX_KEY_BYTES + 1 || end.len() > MAX_KEY_BYTES + 1 {
             return Err(format!("a key of more than {MAX_KEY_BYTES} bytes"));
         }
-        if self.end.is_empty() || start < &self.start {
+        if self.is_empty() || start < &self.start {
             self.start = start.clone();
         }
         if end > &self.end {

@@ -49,6 +49,9 @@ impl Window {
         snapshot: &RangeSnapshot,
         next: impl Iterator<Item = &'k Bytes>,
     ) -> Result<Window, EngineError> {
+        if next.size_hint().1.is_some_and(|most| most < LEAST) {
+            return Ok(Window::default());
+        }
         let mut keys: Vec<&Bytes> = Vec::new();
         for key in next {
             match keys.last().map(|last| key.cmp(last)) {

@@ -27,11 +27,11 @@ use kv::range::bulk::Bulk;
 
 use super::ServerState;
 use super::column_cache::Unconfirmed;
-use super::evaluation::Effect;
+use super::evaluation::{Effect, Effects};
 use super::provisional::Succession;
 use super::quarantine::quarantine_time;
 use crate::api::{BatchRequest, RequestKind};
-use crate::concurrency::{LatchGuard, Wake};
+use crate::concurrency::{Guards, LatchGuard, Wake};
 
 /// The latches and effects attached to a proposal.
 struct PendingProposal {
@@ -44,8 +44,8 @@ struct PendingProposal {
     /// Expiration of the lease under which the batch was evaluated.
     expiration: Timestamp,
     /// Also dropped before the latches (STOCK-4).
-    effects: Vec<Effect>,
-    guards: Vec<LatchGuard>,
+    effects: Effects,
+    guards: Guards,
     /// Watchers of the written keys.
     watchers: Vec<Wake>,
     /// The batch writes intents.
@@ -83,7 +83,7 @@ impl ProposalCallbacks for PendingProposal {
 
     fn appended(&mut self, term: u64) {
         // The latches of a batch's keys come first.
-        if let (Some(release), Some(keys)) = (self.succession.release.take(), self.guards.first()) {
+        if let (Some(release), Some(keys)) = (&self.succession.release, self.guards.first()) {
             let sees_locks = release.part_appended(&self.inner, (self.range, term), keys);
             // The holders of those locks often await the refill, and so cannot share its sync.
             self.has_successors = sees_locks && !refills_stock(&self.effects);
@@ -96,6 +96,9 @@ impl ProposalCallbacks for PendingProposal {
 
     fn certain(&mut self) {
         self.inner.apply(std::mem::take(&mut self.effects));
+        if let Some(release) = self.succession.release.take() {
+            release.unlock(&self.inner);
+        }
         if self.inner.env.mutation(Mutant::LatchesOffAtCommit) {
             self.guards.clear();
         }
@@ -125,7 +128,7 @@ impl ProposalCallbacks for PendingProposal {
                 // without seeing it (PROPOSE-3).
                 self.inner.assume_applied(std::mem::take(&mut self.effects));
                 let guards = std::mem::take(&mut self.guards);
-                self.inner.quarantine(self.range, self.expiration, guards);
+                self.inner.quarantine(self.range, self.expiration, guards.into_vec());
             }
         }
     }
@@ -140,7 +143,7 @@ impl ServerState {
         guards: Vec<LatchGuard>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         let order = (Urgency::Immediate, Succession::default());
-        let callbacks = self.callbacks(&eval, &batch, order, Vec::new(), guards);
+        let callbacks = self.callbacks(&eval, &batch, order, Effects::new(), guards.into());
         self.ranges.propose(eval, batch, batch_ts, callbacks)
     }
 
@@ -150,8 +153,8 @@ impl ServerState {
         eval: &Eval,
         batch: &WriteBatch,
         (urgency, succession): (Urgency, Succession),
-        effects: Vec<Effect>,
-        guards: Vec<LatchGuard>,
+        effects: Effects,
+        guards: Guards,
     ) -> Box<dyn ProposalCallbacks> {
         let range = eval.descriptor.id();
         let is_written = |op: &&BatchOp| {
@@ -165,6 +168,7 @@ impl ServerState {
         if !self.env.mutation(Mutant::NewestVersionForgotten) {
             self.newest.note(range, batch);
         }
+        self.forget_versions(batch);
         self.recent.note(range, batch);
         let is_missed = self.env.mutation(Mutant::ChunkSurvivesWrite);
         let patched = self.columns.patch(if is_missed { &[] } else { &batch.ops });
@@ -211,7 +215,7 @@ impl ServerState {
     }
 
     /// Applies the in-memory effects of a successful batch.
-    pub(super) fn apply(&self, effects: Vec<Effect>) {
+    pub(super) fn apply(&self, effects: Effects) {
         for effect in effects {
             match effect {
                 Effect::Refuse { anchor, id, ts } => self.markers.refuse(&anchor, &id, ts),
@@ -242,7 +246,7 @@ impl ServerState {
     }
 
     /// After an unknown outcome, applies the restrictions needed in case the batch takes effect.
-    fn assume_applied(&self, effects: Vec<Effect>) {
+    fn assume_applied(&self, effects: Effects) {
         for effect in effects {
             match effect {
                 Effect::Refuse { anchor, id, ts } => self.markers.refuse(&anchor, &id, ts),

@@ -29,16 +29,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::mutant::Mutant;
 
 use super::ServerState;
-use super::evaluation::{Conflict, Effect, Evaluation, Stop, is_next_writer};
+use super::evaluation::{Conflict, Evaluation, Stop, is_next_writer};
 use super::plan::Plan;
-use crate::api::{BatchRequest, LockStrength, Request, RequestKind, WaitPolicy};
-use crate::concurrency::{LatchGuard, Passes, Predecessor, ProposedCommit, ProposedWrite};
-use crate::mvcc;
+use crate::api::{BatchRequest, Commit, LockStrength, Request, RequestKind, WaitPolicy};
+use crate::concurrency::{LatchGuard, Passes, Predecessor, ProposedCommit};
 use crate::sync::Mutex;
 
 /// The most keys of a commit that is released or passes latches. The release runs on the
@@ -56,50 +54,26 @@ pub(super) struct Succession {
 
 /// A commit that is released when all its parts are appended (SERVER-PROVISIONAL-1).
 pub(super) struct Release {
+    txn_id: Bytes,
     parts: usize,
     /// The keys that it has locked and not written. They stay locked until it is durable.
     kept_locks: usize,
     commit: Mutex<ProposedCommit>,
+    /// The written keys that are still locked.
+    written: Mutex<Vec<Bytes>>,
 }
 
 impl Release {
-    /// Prepares the release of a commit that has `parts` proposals. Returns `None` if it must keep
-    /// its keys until it is durable.
-    pub(super) fn of(
-        plan: &Plan,
-        evaluations: &mut [Evaluation<'_>],
+    /// Prepares the release of a commit that has `parts` proposals.
+    pub(super) fn new(
+        commit: &Commit,
+        proposed: ProposedCommit,
         parts: usize,
-    ) -> Option<Arc<Release>> {
-        // A successor's snapshot would still show an intent that this command resolves.
-        let is_plain = |it: &Evaluation<'_>| {
-            it.committed.is_some() && it.dependencies.iter().all(|on| on.term.is_some())
-        };
-        if !is_small_commit(plan) || !evaluations.iter().all(is_plain) {
-            return None;
-        }
-        // If the proposal is lost, its fences must still hold (FENCE-4).
-        let is_fenced = |request: &Request| match &request.kind {
-            Some(RequestKind::Put(put)) => put.lock.is_some_and(|lock| lock.fenced_at != 0),
-            _ => false,
-        };
-        if evaluations.iter().any(|it| it.request.requests.iter().any(is_fenced)) {
-            return None;
-        }
-        let unlocked = evaluations.iter().flat_map(|it| &it.effects).map(|effect| match effect {
-            Effect::Release { keys, .. } => keys.len(),
-            _ => 0,
-        });
-        let unlocked: usize = unlocked.sum();
-        let (first, others) = evaluations.split_first_mut()?;
-        let mut writes = first.committed.take()?;
-        writes.extend(others.iter_mut().filter_map(|other| other.committed.take()).flatten());
-        writes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        let (ts, written_by) = (first.write_ts, first.written_by());
-        let kept_locks = unlocked.saturating_sub(writes.len());
-        let txn_id = first.request.txn.as_ref()?.id.clone();
-        let commit =
-            Mutex::new(ProposedCommit { txn_id, ts, written_by, writes, terms: Vec::new() });
-        Some(Arc::new(Release { parts, kept_locks, commit }))
+        written: Vec<Bytes>,
+    ) -> Arc<Release> {
+        let (txn_id, kept_locks) = (commit.txn.id.clone(), commit.locked.len());
+        let (commit, written) = (Mutex::new(proposed), Mutex::new(written));
+        Arc::new(Release { txn_id, parts, kept_locks, commit, written })
     }
 
     /// Notes that a part was appended in `term`. `latches` are those of the commit's keys.
@@ -120,16 +94,22 @@ impl Release {
         };
         // The transaction does not count as ended yet. If the proposal is lost, its gateway may
         // still commit it, after validating its reads as for any lost lock.
-        let commit = latches.publish(commit);
-        for write in &commit.writes {
-            server.locks.release(&write.key, &commit.txn_id);
-        }
+        latches.publish(commit);
+        self.unlock(server);
         server.locks.len() > self.kept_locks
+    }
+
+    /// Releases the written keys, unless that is done. A commit can become certain without having
+    /// been reported as appended.
+    pub(super) fn unlock(&self, server: &ServerState) {
+        let written = std::mem::take(&mut *self.written.lock().expect("lock poisoned"));
+        written.iter().for_each(|key| server.locks.release(key, &self.txn_id));
     }
 }
 
-fn is_small_commit(plan: &Plan) -> bool {
-    plan.one_phase && plan.puts && plan.deleted_spans == 0 && plan.spans.len() <= MAX_KEYS
+/// Returns whether a commit may be released, and may pass others (SERVER-PROVISIONAL-2).
+pub(super) fn is_small(commit: &Commit) -> bool {
+    !commit.writes.is_empty() && commit.writes.len() + commit.versions.len() <= MAX_KEYS
 }
 
 /// Returns whether a request leaves out every row that another transaction is writing
@@ -156,7 +136,6 @@ impl ServerState {
     pub(super) fn passes(&self, request: &BatchRequest, plan: &Plan) -> Passes {
         let is_refresh = |one: &Request| matches!(one.kind, Some(RequestKind::Refresh(_)));
         match (&request.requests[..], plan.refreshes_from) {
-            _ if is_small_commit(plan) => Passes::All,
             _ if request.takes_provisional && is_next_writer(request) => Passes::All,
             ([Request { kind: Some(RequestKind::Get(_)) }], _)
                 if self.env.mutation(Mutant::ReadPassesProposal) =>
@@ -179,17 +158,6 @@ impl ServerState {
 }
 
 impl Evaluation<'_> {
-    /// Keeps the writes of a one-phase commit for its [`Release`].
-    pub(super) fn note_committed(&mut self) {
-        let range = self.eval.descriptor.id();
-        let writes = self.versions.iter().map(|(key, new)| ProposedWrite {
-            key: key.clone(),
-            value: new.value.clone(),
-            range,
-        });
-        self.committed = (self.versions.len() <= MAX_KEYS).then(|| writes.collect());
-    }
-
     /// Returns the keys that predecessors write among those that SKIP LOCKED `reads`
     /// (SERVER-PROVISIONAL-6).
     pub(super) fn committing_keys(
@@ -208,30 +176,5 @@ impl Evaluation<'_> {
         }
         keys.retain(|_| !self.server.env.mutation(Mutant::CommittingRowUnskipped));
         Ok(keys)
-    }
-
-    /// Fails if the batch has evaluated a commit whose answer no proposal would hold back
-    /// (SERVER-PROVISIONAL-5).
-    pub(super) fn check_dependent(&self) -> Result<(), Stop> {
-        // A part of a joint commit moves its versions into its batch later.
-        let writes_nothing = self.batch.is_empty() && self.versions.is_empty();
-        let is_exposed = self.one_phase && self.required_term().is_some() && writes_nothing;
-        match is_exposed {
-            true => Err(Stop::Unsettled),
-            false => Ok(()),
-        }
-    }
-
-    /// Returns whether the key has a version at `ts`, or is certain to if this batch commits.
-    pub(super) fn has_version(&mut self, key: &Bytes, ts: Timestamp) -> Result<bool, Stop> {
-        let newest = match self.versions.get(key) {
-            Some(written) => written.newest.as_ref().map(|version| version.ts),
-            // Without a write of the key, the batch could commit although the version is lost
-            // (SERVER-PROVISIONAL-4).
-            None if !self.predecessors.is_empty() => return Err(Stop::Unsettled),
-            None => mvcc::newest(&self.eval.snapshot, key)?.map(|version| version.ts),
-        };
-        let before = ts.prev().unwrap_or_default();
-        Ok(newest == Some(ts) || mvcc::has_older(&self.eval.snapshot, key, ts, before)?)
     }
 }

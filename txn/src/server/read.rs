@@ -19,9 +19,7 @@ use super::ServerState;
 use super::evaluation::{Conflict, Evaluation, Mode, Stop, error};
 use super::markers::Creation;
 use super::view::View;
-use crate::api::{
-    BatchRequest, ErrorKind, LockStrength, Response, Span, TXN_EXPIRY, TxnMeta, WaitPolicy,
-};
+use crate::api::{ErrorKind, LockStrength, Response, Span, TXN_EXPIRY, TxnMeta, WaitPolicy};
 use crate::concurrency::{DeadSpan, Holder, Predecessor, owned, without};
 use crate::mvcc::{Intent, Order, Outcome, Reader, Uncertainty};
 
@@ -31,7 +29,7 @@ const FEW_LOCKS: usize = 16;
 impl ServerState {
     /// Scans a latched span, skipping the known dead spans and recording new ones. Also returns the
     /// part that was read: a limited scan must push no writer beyond it (SERVER-READ-1).
-    pub(super) fn scan(
+    pub(super) fn scan_latched(
         &self,
         reader: Reader<'_>,
         (start, end): (&Bytes, &Bytes),
@@ -66,10 +64,7 @@ impl ServerState {
 
 impl Evaluation<'_> {
     pub(super) fn reader<'b>(&'b self, txn: &'b TxnMeta, lock: Option<LockStrength>) -> Reader<'b> {
-        // The arrival is an observed timestamp too (STATE-3). Without it, each write that the batch
-        // waits for would be uncertain, and a read of a busy key would follow them for the maximum offset.
-        let observed = self.server.observed(self.request).unwrap_or(self.arrived);
-        let view = View::Leased(self.eval, Some(observed));
+        let view = View::Leased(self.eval, Some(self.terms.observed));
         let plain = self.server.reader(view, txn);
         Reader { overlay: &self.intents, owners: self.owners, read_ts: self.read_ts, lock, ..plain }
     }
@@ -218,14 +213,14 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn response(&self, outcome: Outcome) -> Response {
-        answer(self.request, outcome)
+        answer(self.terms.packs_rows, outcome)
     }
 }
 
 /// Builds a read response in the row encoding that the sender supports.
-pub(super) fn answer(request: &BatchRequest, outcome: Outcome) -> Response {
+pub(super) fn answer(packs_rows: bool, outcome: Outcome) -> Response {
     let found = outcome.rows.finish();
-    let (listed, rows) = match request.packs_rows {
+    let (listed, rows) = match packs_rows {
         true => (Vec::new(), found.packed()),
         false => (found.to_vec(), Bytes::new()),
     };

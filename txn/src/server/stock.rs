@@ -15,10 +15,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use kv::api::RangeSnapshot;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 
+use super::ServerState;
+use super::view::Leased;
 use crate::api::{Draw, Drawn};
 use crate::concurrency::{Passes, Predecessor};
 use crate::mvcc::{self, Version, intent};
@@ -106,30 +107,6 @@ impl Stocks {
         version.map_or(Passes::Nothing, Passes::UpTo)
     }
 
-    /// Answers a draw. The caller holds a latch on its key, and an evaluation under the lease.
-    pub(super) fn serve(
-        &self,
-        draw: &Draw,
-        snapshot: &RangeSnapshot,
-        has_intents: bool,
-        passed: &[Predecessor],
-    ) -> Result<Option<Drawn>, EngineError> {
-        // The intent may be committed already, which voids the stock (STOCK-1).
-        if has_intents && intent::get(snapshot, &draw.key)?.is_some() {
-            return Ok(None);
-        }
-        let erased_at = mvcc::erased_at(snapshot, &draw.key)?;
-        let stored = mvcc::newest(snapshot, &draw.key)?.map(|it| (it.ts, it.value));
-        let commits = passed.iter().map(Predecessor::commit);
-        let unapplied =
-            commits.filter_map(|it| Some((it.ts, it.write_of(&draw.key)?.value.clone())));
-        let newest = unapplied.chain(stored).max_by_key(|(ts, _)| *ts);
-        Ok(newest.filter(|(ts, _)| *ts > erased_at).and_then(|(ts, value)| {
-            let value = value?;
-            Some(Drawn { value, stock: take(&mut self.all(), draw, ts.raw())? })
-        }))
-    }
-
     /// Returns a span's stocks for a lease transfer.
     pub(super) fn within(&self, start: &Bytes, end: &Bytes) -> Vec<Stock> {
         let all = self.all();
@@ -141,6 +118,31 @@ impl Stocks {
 
     pub(super) fn clear(&self, start: &Bytes, end: &Bytes) {
         self.all().retain(|key, _| !(start..end).contains(&key));
+    }
+}
+
+impl ServerState {
+    /// Answers a draw. The caller holds a latch on its key, and has `passed` these commits.
+    pub(super) fn serve_draw(
+        &self,
+        draw: &Draw,
+        eval: &Leased,
+        passed: &[Predecessor],
+    ) -> Result<Option<Drawn>, EngineError> {
+        // The intent may be committed already, which voids the stock (STOCK-1).
+        if eval.has_intents && intent::get(&eval.snapshot, &draw.key)?.is_some() {
+            return Ok(None);
+        }
+        let erased_at = mvcc::erased_at(&eval.snapshot, &draw.key)?;
+        let stored = self.latched_version(eval, &draw.key, passed)?.map(|it| (it.ts, it.value));
+        let commits = passed.iter().map(Predecessor::commit);
+        let unapplied =
+            commits.filter_map(|it| Some((it.ts, it.write_of(&draw.key)?.value.clone())));
+        let newest = unapplied.chain(stored).max_by_key(|(ts, _)| *ts);
+        Ok(newest.filter(|(ts, _)| *ts > erased_at).and_then(|(ts, value)| {
+            let value = value?;
+            Some(Drawn { value, stock: take(&mut self.stocks.all(), draw, ts.raw())? })
+        }))
     }
 }
 

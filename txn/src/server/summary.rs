@@ -100,7 +100,7 @@ pub(super) fn of_range(
             && range.contains_key(&txn.anchor)
             && markers.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed
         {
-            summary.exempt.push(record_key(&txn.anchor, &txn.id));
+            summary.exempt.push(Bytes::copy_from_slice(&record_key(&txn.anchor, &txn.id)));
         }
     }
     let mut out = vec![VERSION];

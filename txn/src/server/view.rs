@@ -17,7 +17,7 @@ use crate::api::{BatchRequest, ReadSeries, TxnMeta};
 use crate::mvcc::{Intent, Owners, Reader, Uncertainty};
 
 static NO_INTENTS: BTreeMap<Bytes, Intent> = BTreeMap::new();
-static NO_OWNERS: Owners = Owners { finished: BTreeMap::new(), pushed: BTreeMap::new() };
+pub(super) static NO_OWNERS: Owners = Owners { finished: BTreeMap::new(), pushed: BTreeMap::new() };
 
 /// An evaluation under this node's lease, of a range whose replicated locks are loaded.
 pub(super) struct Leased {

@@ -5,6 +5,7 @@
 use std::sync;
 
 mod cluster;
+mod watched;
 
 pub use cluster::{
     CrashableScope, FaultTrigger, LocalCluster, MAX_OFFSET, ProposalFault, START_MS, SendFault,

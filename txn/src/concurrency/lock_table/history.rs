@@ -123,6 +123,11 @@ impl RecentGrants {
         self.push(tenures, key, Grant::new(key, txn, strength, since));
     }
 
+    pub(super) fn record_kept(&mut self, tenures: &Tenures, key: &[u8], txn: &TxnMeta) {
+        let grant = Grant::new(key, txn, LockStrength::KeyShare, txn.read_ts);
+        self.push(tenures, key, Grant { is_note: true, ..grant });
+    }
+
     fn push(&mut self, tenures: &Tenures, key: &[u8], grant: Grant) {
         if self.0.len() == MAX_GRANTS {
             self.0.pop_front();
@@ -196,9 +201,7 @@ impl LockTable {
 
     /// Records that a transaction relies on a key that it has not locked (FENCE-2).
     pub fn note_kept(&self, key: &[u8], txn: &TxnMeta) {
-        let grant = Grant::new(key, txn, LockStrength::KeyShare, txn.read_ts);
-        let note = Grant { is_note: true, ..grant };
-        self.with(key, |state| state.grants.push(&self.0.tenures, key, note));
+        self.with(key, |state| state.grants.record_kept(&self.0.tenures, key, txn));
     }
 
     /// Records that a transaction's lock has become a fence at `ts`.

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use kv::clock::Timestamp;
 
-use super::{Holder, LockTable};
+use super::{Holder, LockTable, Numbered};
 use crate::api::{KeyLocks, LockInfo, LockNumbers, LockStrength, NumberedLock};
 
 fn numbered((number, strength): &(u32, LockStrength)) -> NumberedLock {
@@ -128,9 +128,9 @@ impl LockTable {
         for state in self.shards(start, end) {
             let of_txn =
                 |h: &Holder| h.txn.id == txn_id && (h.replicated.is_some() || !only_replicated);
-            let keys = state.keys.range::<Bytes, _>(start..end);
+            let keys = state.keys.range(start, end);
             let keys = keys.filter(|(_, k)| k.holders.iter().any(of_txn));
-            found.extend(keys.map(|(key, _)| key.clone()).take(most));
+            found.extend(keys.map(|(key, _)| Bytes::copy_from_slice(key)).take(most));
         }
         found.sort_unstable();
         found.truncate(most);
@@ -141,7 +141,7 @@ impl LockTable {
     /// must be in a spilled span.
     pub fn restore(&self, key: &Bytes, of_key: &KeyLocks, pins: bool) {
         let strength = |lock: &NumberedLock| (lock.number, lock.strength());
-        let mut locks: Vec<_> = of_key.locks.iter().map(strength).collect();
+        let mut locks: Numbered = of_key.locks.iter().map(strength).collect();
         locks.sort_unstable();
         let last_active = Timestamp::from_raw(of_key.last_active);
         self.with(key, |state| {
@@ -158,9 +158,9 @@ impl LockTable {
         let mut shown = Vec::new();
         for state in self.shards(start, end) {
             let before = shown.len();
-            for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
+            for (key, of_key) in state.keys.range(start, end) {
                 let mut push = |strength: LockStrength, granted, connection| {
-                    let (key, strength) = (key.clone(), strength as i32);
+                    let (key, strength) = (Bytes::copy_from_slice(key), strength as i32);
                     shown.push(LockInfo { key, strength, granted, connection });
                 };
                 for holder in &of_key.holders {

@@ -87,7 +87,8 @@ impl World {
 
     fn show(&self) -> String {
         let shards: Vec<_> = self.table.0.shards.each(ShardSet::ALL).collect();
-        let keys: BTreeMap<_, _> = shards.iter().flat_map(|state| &state.keys).collect();
+        let keys: BTreeMap<_, _> =
+            shards.iter().flat_map(|state| state.keys.range(b"", b"\xff")).collect();
         let mut out = String::new();
         for (key, of_key) in keys {
             let mut parts = Vec::new();

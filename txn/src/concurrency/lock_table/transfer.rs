@@ -67,7 +67,7 @@ impl LockTable {
     ) -> Option<Vec<TxnLocks>> {
         let (mut found, mut size) = (BTreeMap::<Bytes, TxnLocks>::new(), 0);
         for state in self.shards(start, end) {
-            for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
+            for (key, of_key) in state.keys.range(start, end) {
                 let is_lost = |holder: &&Holder| {
                     (holder.is_pinned || !only_pinned)
                         && !holder.locks.is_empty()
@@ -85,7 +85,8 @@ impl LockTable {
                     };
                     let locks = holder.locks.iter().map(lock).collect();
                     of_txn.last_active = of_txn.last_active.max(holder.last_active.raw());
-                    let (key, is_pinned) = (key.clone(), holder.is_pinned && held_since.is_some());
+                    let key = Bytes::copy_from_slice(key);
+                    let is_pinned = holder.is_pinned && held_since.is_some();
                     let locked = LockedKey { key, locks, held_since, is_pinned };
                     size += locked.encoded_len() + OVERHEAD_BYTES;
                     if size > bytes {
@@ -102,10 +103,10 @@ impl LockTable {
     pub fn unreplicated_in(&self, start: &Bytes, end: &Bytes) -> Vec<(Bytes, Bytes)> {
         let mut found = Vec::new();
         for state in self.shards(start, end) {
-            for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
+            for (key, of_key) in state.keys.range(start, end) {
                 for holder in &of_key.holders {
                     if holder.is_pinned && holder.replicated.as_ref() != Some(&holder.locks) {
-                        found.push((key.clone(), holder.txn.id.clone()));
+                        found.push((Bytes::copy_from_slice(key), holder.txn.id.clone()));
                     }
                 }
             }
@@ -127,7 +128,7 @@ impl LockTable {
                 locks.iter().for_each(|lock| holder.add_lock(lock.number, lock.strength()));
                 self.with(key, |state| {
                     // Even a full table takes them (LOCK-TABLE-7). TRANSFER-2 bounds the excess.
-                    state.keys.entry(Bytes::copy_from_slice(key)).or_default().add(holder);
+                    state.keys.get_or_add(key).holders.push(holder);
                 });
             }
         }

@@ -12,7 +12,6 @@
 //! exclude such writers, or have them write the new form themselves.
 
 use kv::clock::Timestamp;
-use kv::keys;
 
 use super::{BatchContext, Command};
 use crate::api::{Amend, ErrorKind, MAX_VALUE_BYTES, Response};
@@ -24,11 +23,11 @@ impl Command for Amend {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         batch.txn()?;
         // The evaluation does not see the batch's own versions.
-        let ascends = plan.spans.last().is_none_or(|last| last.end <= self.key);
+        let ascends = plan.spans.last().is_none_or(|last| last.is_before(&self.key));
         if !ascends || self.value.len() > MAX_VALUE_BYTES {
             return Err("malformed amendment".into());
         }
-        plan.put(&self.key, &keys::successor(&self.key))
+        plan.put_key(&self.key)
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {

@@ -13,11 +13,10 @@
 //! other requests wait while they are checked. Beyond either limit the response is `TooLarge`, and
 //! the caller deletes key by key.
 
-use futures::future::{BoxFuture, FutureExt};
 use kv::clock::Timestamp;
 
 use super::{BatchContext, Command};
-use crate::api::{DeleteSpan, ErrorKind, LockStrength, MAX_DELETED_KEYS, Response};
+use crate::api::{DeleteSpan, ErrorKind, LockStrength, MAX_DELETED_KEYS, Response, Span};
 use crate::mvcc::{self, Order, RangeTombstone, Times, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error};
 use crate::server::plan::Plan;
@@ -36,30 +35,19 @@ const SLICE: usize = 4_096;
 const DELETE: Mode = Mode { strength: LockStrength::Update, ..Mode::WRITE };
 
 impl Command for DeleteSpan {
-    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
-        plan.deleted_spans += 1;
-        batch.anchored()?;
-        plan.put(&self.span.start, &self.span.end)
+    fn declare(&self, _: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
+        Err("a span deletion outside of a one-phase commit".into())
     }
 
     fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        unreachable!("span deletions use evaluate_long")
-    }
-
-    const TAKES_LONG: bool = true;
-
-    fn evaluate_long<'e>(
-        &'e self,
-        evaluation: &'e mut Evaluation<'_>,
-    ) -> BoxFuture<'e, Result<Response, Stop>> {
-        note(self, evaluation).boxed()
+        unreachable!("its declaration fails")
     }
 }
 
-/// Checks a span deletion for conflicts and queues it for the commit.
-async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
+/// Implements [`Evaluation::admit_deletion`].
+async fn admit(span: &Span, evaluation: &mut Evaluation<'_>) -> Result<(), Stop> {
     let txn = evaluation.txn()?;
-    let (start, end) = (&delete.span.start, &delete.span.end);
+    let (start, end) = (&span.start, &span.end);
     let snapshot = &evaluation.eval.snapshot;
     if start.len().max(end.len()) > MAX_BOUND_BYTES
         || is_full(evaluation)
@@ -89,7 +77,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
     let mut from = Some(start.clone());
     let mut slices = 0;
     while let Some(start) = from {
-        if slices * SLICE >= MAX_DELETED_KEYS && !evaluation.request.can_forward {
+        if slices * SLICE >= MAX_DELETED_KEYS && !evaluation.terms.can_forward {
             return Err(key_by_key("there are too many keys in the span"));
         }
         if slices > 0 {
@@ -102,18 +90,21 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
     }
     let above_closed = evaluation.above_closed();
     evaluation.write_ts = evaluation.write_ts.max(above_reads).max(newest.next()).max(above_closed);
-    evaluation.deleted.push(delete.span.clone());
-    Ok(Response::default())
+    Ok(())
 }
 
 impl Evaluation<'_> {
-    /// Writes the queued range tombstones at the commit timestamp.
-    pub(super) fn commit_deletions(&mut self) {
+    /// Checks a span deletion for conflicts, and raises the write timestamp as far as it must.
+    pub(in crate::server) async fn admit_deletion(&mut self, span: &Span) -> Result<(), Stop> {
+        admit(span, self).await
+    }
+
+    /// Writes a range tombstone at the commit timestamp.
+    pub(in crate::server) fn delete_span(&mut self, span: &Span) {
+        let (start, end) = (span.start.clone(), span.end.clone());
         let at = Times::new(self.write_ts, self.written_by());
-        for span in std::mem::take(&mut self.deleted) {
-            self.batch.put_span(&RangeTombstone { start: span.start, end: span.end, at }.entry());
-            self.batch_ts = self.write_ts;
-        }
+        self.batch.put_span(&RangeTombstone { start, end, at }.entry());
+        self.batch_ts = self.batch_ts.max(self.write_ts);
     }
 }
 

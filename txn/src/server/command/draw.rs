@@ -1,10 +1,9 @@
 //! Draws from the stock of a counter, and refills it (`server::stock`).
 
-use kv::clock::Timestamp;
-
 use super::{BatchContext, Command};
-use crate::api::{Draw, ErrorKind, Response, Restock};
-use crate::server::evaluation::{Effect, Evaluation, Stop, error};
+use crate::api::{Draw, Response, Restock};
+use crate::mvcc::Version;
+use crate::server::evaluation::{Effect, Evaluation, Stop};
 use crate::server::plan::Plan;
 use crate::server::stock::Stock;
 
@@ -15,27 +14,29 @@ impl Command for Draw {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (server, eval) = (evaluation.server, &evaluation.eval);
-        let drawn = server.stocks.serve(self, &eval.snapshot, eval.has_intents, &[])?.map(Box::new);
+        let (server, eval) = (evaluation.server, evaluation.eval);
+        let drawn = server.serve_draw(self, eval, &[])?.map(Box::new);
         Ok(Response { drawn, ..Response::default() })
     }
 }
 
 impl Command for Restock {
-    fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
-        plan.memory(&self.key)
+    fn declare(&self, _: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
+        Err("a stock outside of a one-phase commit".into())
     }
 
-    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let Some(written) = evaluation.versions.get(&self.key) else {
-            return Err(error(ErrorKind::Invalid, Timestamp::ZERO, "a stock without a write"));
-        };
-        let replaced = written.newest.as_ref().filter(|_| self.inherits);
-        let stocks = &evaluation.server.stocks;
-        let refill = replaced.and_then(|it| stocks.begin_refill(&self.key, it, self.label));
-        let (key, version) = (self.key.clone(), evaluation.write_ts.raw());
-        let stock = Stock { key, version, units: self.count, label: self.label };
-        evaluation.effects.push(Effect::Restock(stock, refill));
-        Ok(Response::default())
+    fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<Response, Stop> {
+        unreachable!("its declaration fails")
+    }
+}
+
+impl Evaluation<'_> {
+    /// Gives a stock to the version that a commit writes over `replaced`.
+    pub(in crate::server) fn restock(&mut self, restock: &Restock, replaced: Option<&Version>) {
+        let Restock { key, count, label, inherits } = restock.clone();
+        let replaced = replaced.filter(|_| inherits);
+        let refill = replaced.and_then(|it| self.server.stocks.begin_refill(&key, it, label));
+        let stock = Stock { key, version: self.write_ts.raw(), units: count, label };
+        self.effects.push(Effect::Restock(stock, refill));
     }
 }

@@ -68,6 +68,12 @@ impl Command for Get {
         let reader = evaluation.reader(txn, mode.map(|mode| mode.strength));
         let mut outcome = match found {
             Some((intent, newest)) => reader.get_prefetched(&self.key, intent, newest)?,
+            // The write that follows a lock finds this version in the key's record.
+            None if mode.is_some() => {
+                let (server, passed) = (evaluation.server, evaluation.predecessors);
+                let newest = server.latched_version(evaluation.eval, &self.key, passed)?;
+                reader.get_over(&self.key, newest)?
+            }
             None => reader.get(&self.key)?,
         };
         let provisional = match mode {

@@ -6,7 +6,7 @@ use super::{BatchContext, Command};
 use crate::api::{Heartbeat, Response, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
-use crate::server::markers::{Creation, committed_record};
+use crate::server::markers::Creation;
 use crate::server::plan::Plan;
 use crate::server::records::{aborted, answer, is_finished};
 
@@ -25,7 +25,7 @@ impl Command for Heartbeat {
             Some(found) if is_finished(&found) => return Ok(answer(found)),
             Some(found) => found,
             None => match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
-                Creation::Committed(ts) => return Ok(answer(committed_record(ts))),
+                Creation::Committed(ts) => return Ok(answer(TxnRecord::committed(ts))),
                 // Recreating the record would revive a transaction that a pusher has treated as
                 // aborted.
                 Creation::Refused if !evaluation.server.env.mutation(Mutant::BeatAfterGivenUp) => {

@@ -30,7 +30,7 @@ impl Command for Ingest {
         check_ts(self.stamp)?;
         // The run chooses the batch's timestamp, and a duplicate discards all of its writes
         // (COMMAND-INGEST-2).
-        if !batch.is_last || !plan.end.is_empty() {
+        if !batch.is_last || !plan.is_empty() {
             return Err("ingestion combined with other requests".into());
         }
         if self.stamp > batch.txn()?.write_ts || !self.run.is_valid(MAX_KEY_BYTES, MAX_VALUE_BYTES)

@@ -28,8 +28,6 @@ mod scan;
 mod show_locks;
 mod stage;
 
-use futures::future::{BoxFuture, FutureExt};
-
 pub(super) use changes::{answer as answer_changes, find as find_changes};
 pub(super) use get::MAX_ANSWER_BYTES;
 pub(super) use scan::rows_limit;
@@ -37,11 +35,13 @@ pub(super) use scan::rows_limit;
 use super::evaluation::{Evaluation, Stop};
 use super::plan::{Plan, check_txn};
 use crate::api::{
-    BatchRequest, MAX_ONE_PHASE_WRITES, RequestKind, Response, TxnMeta, Visit, Visitor,
+    BatchRequest, Commit, MAX_ONE_PHASE_WRITES, RequestKind, Response, TxnMeta, Visit, Visitor,
 };
 
 /// The largest batch that a coordinator sends: a one-phase commit's writes and its `EndTxn`.
 const MAX_REQUESTS: usize = MAX_ONE_PHASE_WRITES + 1;
+/// Maximum span deletions per commit, sized for a table's indexes.
+const MAX_DELETED_SPANS: usize = 64;
 
 /// The implementation of a request kind.
 trait Command {
@@ -50,17 +50,6 @@ trait Command {
 
     /// Evaluates the request, recording its writes and in-memory effects.
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop>;
-
-    /// True if evaluation is slow and must yield, in which case `evaluate_long` is used.
-    const TAKES_LONG: bool = false;
-
-    /// Like [`Command::evaluate`], but may yield.
-    fn evaluate_long<'e>(
-        &'e self,
-        evaluation: &'e mut Evaluation<'_>,
-    ) -> BoxFuture<'e, Result<Response, Stop>> {
-        std::future::ready(self.evaluate(evaluation)).boxed()
-    }
 }
 
 /// The batch that a request is part of.
@@ -98,20 +87,48 @@ pub(super) fn plan(request: &BatchRequest) -> Result<Plan, String> {
         let batch = BatchContext { txn, is_last: n + 1 == request.requests.len() };
         kind.visit(Declare { plan: &mut plan, batch })?;
     }
-    plan.check(request)?;
+    if request.is_joint {
+        return Err("a joint batch must be a one-phase commit".into());
+    }
+    plan.check(request.requests.len())?;
+    plan.finish();
+    Ok(plan)
+}
+
+/// Like [`plan`], for a one-phase commit.
+pub(super) fn plan_commit(commit: &Commit) -> Result<Plan, String> {
+    let Commit { txn, writes, deletions, versions, restock, .. } = commit;
+    let others = writes.len() + versions.len() + restock.len();
+    if others >= MAX_REQUESTS {
+        return Err(format!("invalid batch size: {others} requests"));
+    }
+    if deletions.len() > MAX_DELETED_SPANS
+        || !deletions.is_empty() && (others > 0 || commit.is_joint)
+    {
+        return Err("too many span deletions, or not alone in a one-phase commit".into());
+    }
+    if restock.iter().any(|it| commit.position_of(&it.key).is_none()) {
+        return Err("a stock without a write".into());
+    }
+    debug_assert!(writes.is_sorted_by(|a, b| a.key < b.key), "a key has one write");
+    check_txn(txn)?;
+    let (mut plan, batch) = (Plan::default(), BatchContext { txn: Some(txn), is_last: false });
+    plan.spans.reserve(others);
+    deletions.iter().try_for_each(|it| plan.put(&it.span.start, &it.span.end))?;
+    writes.iter().try_for_each(|put| put.declare(&mut plan, batch))?;
+    versions.iter().try_for_each(|version| version.declare(&mut plan, batch))?;
+    commit.receipt.iter().try_for_each(|it| plan.receipt(&it.anchor, &it.slot))?;
+    plan.record(&txn.anchor, &txn.id, txn.min_ts, true)?;
+    plan.finish();
     Ok(plan)
 }
 
 /// Evaluates a request.
-pub(super) async fn evaluate(
+pub(super) fn evaluate(
     kind: &RequestKind,
     evaluation: &mut Evaluation<'_>,
 ) -> Result<Response, Stop> {
-    // Avoid boxing a future for each of a batch's many writes.
-    match kind.visit(LongRunning) {
-        true => kind.visit(EvaluateLong { evaluation }).await,
-        false => kind.visit(Evaluate { evaluation }),
-    }
+    kind.visit(Evaluate { evaluation })
 }
 
 struct Declare<'p, 'b> {
@@ -140,31 +157,5 @@ impl Visitor for Evaluate<'_, '_> {
 impl<'r, C: Command> Visit<'r, C> for Evaluate<'_, '_> {
     fn visit(self, request: &'r C) -> Self::Out {
         request.evaluate(self.evaluation)
-    }
-}
-
-struct LongRunning;
-
-impl Visitor for LongRunning {
-    type Out = bool;
-}
-
-impl<'r, C: Command> Visit<'r, C> for LongRunning {
-    fn visit(self, _: &'r C) -> bool {
-        C::TAKES_LONG
-    }
-}
-
-struct EvaluateLong<'e, 'a> {
-    evaluation: &'e mut Evaluation<'a>,
-}
-
-impl<'e> Visitor for EvaluateLong<'e, '_> {
-    type Out = BoxFuture<'e, Result<Response, Stop>>;
-}
-
-impl<'e, C: Command> Visit<'e, C> for EvaluateLong<'e, '_> {
-    fn visit(self, request: &'e C) -> Self::Out {
-        request.evaluate_long(self.evaluation)
     }
 }

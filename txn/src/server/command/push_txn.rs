@@ -17,7 +17,7 @@ use super::{BatchContext, Command};
 use crate::api::{PushTxn, Response, TXN_EXPIRY, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
-use crate::server::markers::{Creation, committed_record};
+use crate::server::markers::Creation;
 use crate::server::plan::{Plan, check_ts, check_txn};
 use crate::server::records::{self, is_finished};
 
@@ -56,7 +56,7 @@ impl Command for PushTxn {
                     // Short transactions have no record before their commit, so its absence does
                     // not mean an abort.
                     Creation::Allowed => pending,
-                    Creation::Committed(ts) => return answer(committed_record(ts)),
+                    Creation::Committed(ts) => return answer(TxnRecord::committed(ts)),
                     Creation::Refused => {
                         // The transaction can never commit, so the pusher need not wait for it to
                         // expire (PUSH-TXN-3).

@@ -1,4 +1,4 @@
-//! Writes an intent, or buffers a version for a one-phase commit.
+//! Admits the write of a key, for an intent or a one-phase commit, and writes the intent.
 //!
 //! - PUT-1. A write is above all other transactions' reads of its key (timestamp cache), its newest
 //!   version or range tombstone, and the closed timestamp. A later write by the same transaction
@@ -11,17 +11,24 @@
 
 use kv::api::{DiskShortage, DiskStatus};
 use kv::clock::Timestamp;
-use kv::keys;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::SYSTEM_PREFIX;
 
 use super::{BatchContext, Command};
 use crate::api::{ABOUT_DELETIONS, ErrorKind, HeldLock, LOCK_LOST, LockStrength, Put, Response};
-use crate::mvcc::{self, Intent, intent};
-use crate::server::evaluation::{
-    Conflict, Evaluation, Mode, NewVersion, Stop, error, refresh_failed,
-};
+use crate::concurrency::{Epoch, Newest};
+use crate::mvcc::{self, Intent, Version, intent};
+use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error, refresh_failed};
 use crate::server::plan::Plan;
+
+/// What an admitted write has found on its key.
+pub(in crate::server) struct Found {
+    /// The transaction's own intent.
+    pub(in crate::server) intent: Option<Intent>,
+    pub(in crate::server) newest: Option<Version>,
+    /// The key has a holder or a waiter.
+    pub(in crate::server) is_locked: bool,
+}
 
 /// Returns the strength with which a write waits. The removal of a key must wait for FOR KEY SHARE
 /// even if its own lock was lost, or was never taken.
@@ -73,84 +80,14 @@ impl Command for Put {
             return Err("a write without its sequence number".into());
         }
         batch.anchored()?;
-        plan.put(&self.key, &keys::successor(&self.key))
+        plan.put_key(&self.key)
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
-        if !evaluation.one_phase {
-            evaluation.not_ended(txn)?;
-        }
-        self.fits_disk(evaluation.shortage)?;
-        let strength = write_strength(self.value.is_none(), self.lock);
-        let mode = Mode { strength, ..Mode::WRITE };
-        if !evaluation.ahead.is_free(&self.key)
-            && !evaluation.server.env.mutation(Mutant::WriteOverLocks)
-            && !evaluation.admits(&self.key, &txn.id, mode.strength)?
-        {
-            return Err(Stop::Conflict(Conflict::Locked(self.key.clone(), mode)));
-        }
-        let (mut stored, mut newest) = match evaluation.ahead.find(&self.key) {
-            Some(found) => found,
-            None => {
-                let snapshot = &evaluation.eval.snapshot;
-                let intent = match evaluation.eval.has_intents {
-                    true => intent::get(snapshot, &self.key)?,
-                    false => None,
-                };
-                (intent, mvcc::newest(snapshot, &self.key)?)
-            }
-        };
-        evaluation.follow_dependency(self, &mut stored, &mut newest)?;
-        // A rewritten intent replaces this one, so the range's size changes only by the difference.
-        if let Some(stored) = &stored {
-            evaluation.replaced_intents.insert(self.key.clone(), stored.stored_len());
-        }
-        // An earlier write of this batch is not in the snapshot yet.
-        let mut existing = evaluation.intents.remove(&self.key).or(stored);
-        if evaluation.server.env.mutation(Mutant::IntentsOverwritten) {
-            existing = existing.filter(|intent| intent.txn.id == txn.id);
-        }
-        if let Some(foreign) = existing.as_ref().filter(|intent| intent.txn.id != txn.id) {
-            let found = vec![(self.key.clone(), foreign.clone())];
-            // Enter the intent in the lock table, so that this request can queue behind its owner.
-            evaluation.discovered(&found);
-            return Err(Stop::Conflict(Conflict::Intents { found, mode: Some(mode) }));
-        }
-        let is_unread = evaluation.ahead.is_unread(&self.key)
-            || evaluation.server.env.mutation(Mutant::WriteUnderReads);
-        let above_reads = match is_unread {
-            true => Timestamp::ZERO,
-            false => evaluation.server.reads.first_write(&self.key, &txn.id, evaluation.write_ts),
-        };
-        let stored_ts = newest.as_ref().map_or(Timestamp::ZERO, |version| version.ts);
-        // A write below a range tombstone would be hidden by a deletion that never saw it.
-        let erased_ts = mvcc::erased_at(&evaluation.eval.snapshot, &self.key)?;
-        let newest_ts = stored_ts.max(erased_ts);
-        // An earlier write has been checked, or the locking read saw it instead of any version.
-        if existing.as_ref().is_none_or(|own| own.visible_at(u32::MAX, &txn.ignored).is_none()) {
-            let changed = newest.as_ref().map(|it| it.changed.max(erased_ts));
-            self.check_lock(evaluation, changed, existing.is_some())?;
-        }
-        // Followers already serve reads at closed timestamps, without the timestamp cache.
-        let above_closed = evaluation.above_closed();
-        let ts = evaluation.write_ts.max(above_reads).max(newest_ts.next()).max(above_closed);
-        evaluation.write_ts = ts;
-        if evaluation.one_phase {
-            // A one-phase commit leaves no record, so nothing could commit that intent.
-            if existing.is_some() {
-                let message = "a one-phase commit of a transaction that has intents";
-                return Err(error(ErrorKind::Invalid, Timestamp::ZERO, message));
-            }
-            // A key gets one version per commit: that of its last write.
-            let new = NewVersion { sequence: self.sequence, value: self.value.clone(), newest };
-            if let Some(other) = evaluation.versions.insert(self.key.clone(), new)
-                && other.sequence > self.sequence
-            {
-                evaluation.versions.insert(self.key.clone(), other);
-            }
-            return Ok(Response::default());
-        }
+        evaluation.not_ended(txn)?;
+        let existing = evaluation.admit_write(self)?.intent;
+        let ts = evaluation.write_ts;
         let locks = evaluation.replaced_locks(&self.key, txn, self.lock, existing.as_ref())?;
         let mut intent = match existing {
             None => {
@@ -169,5 +106,72 @@ impl Command for Put {
         intent.replace_locks(locks);
         evaluation.intents.insert(self.key.clone(), intent);
         Ok(Response::default())
+    }
+}
+
+impl Evaluation<'_> {
+    /// Checks that a key may be written, and raises the write timestamp as far as it must (PUT-1).
+    pub(in crate::server) fn admit_write(&mut self, put: &Put) -> Result<Found, Stop> {
+        let (server, eval, txn, key) = (self.server, self.eval, self.txn()?, &put.key);
+        put.fits_disk(self.shortage)?;
+        let strength = write_strength(put.value.is_none(), put.lock);
+        let mode = Mode { strength, ..Mode::WRITE };
+        // The window of a bulk write may have all that the key's record could tell.
+        let (is_free, is_unread) = (self.ahead.is_free(key), self.ahead.is_unread(key));
+        let view = (!is_free || !is_unread)
+            .then(|| server.locks.view(key, Epoch::of(eval), &txn.id, strength, self.place));
+        let is_admitted = is_free || view.as_ref().is_some_and(|it| it.admits) && !self.has_spilled;
+        if !is_admitted
+            && !server.env.mutation(Mutant::WriteOverLocks)
+            && !self.admits(key, &txn.id, strength)?
+        {
+            return Err(Stop::Conflict(Conflict::Locked(key.clone(), mode)));
+        }
+        let is_locked = view.as_ref().is_some_and(|view| view.is_locked);
+        let above_reads = match &view {
+            Some(view) if !is_unread && !server.env.mutation(Mutant::WriteUnderReads) => {
+                server.reads.first_write(key, view.read, &txn.id, self.write_ts)
+            }
+            _ => Timestamp::ZERO,
+        };
+        let (mut stored, mut newest) = match self.ahead.find(key) {
+            Some(found) => found,
+            None => {
+                let intent = match eval.has_intents {
+                    true => intent::get(&eval.snapshot, key)?,
+                    false => None,
+                };
+                let known = view.map_or(Newest::Unknown(None), |view| view.newest);
+                (intent, server.version(eval, key, known)?)
+            }
+        };
+        self.follow_dependency(put, &mut stored, &mut newest)?;
+        // A rewritten intent replaces this one, so the range's size changes only by the difference.
+        if let Some(stored) = &stored {
+            self.replaced_intents.insert(key.clone(), stored.stored_len());
+        }
+        // An earlier write of this batch is not in the snapshot yet.
+        let mut intent = self.intents.remove(key).or(stored);
+        if server.env.mutation(Mutant::IntentsOverwritten) {
+            intent = intent.filter(|intent| intent.txn.id == txn.id);
+        }
+        if let Some(foreign) = intent.as_ref().filter(|intent| intent.txn.id != txn.id) {
+            let found = vec![(key.clone(), foreign.clone())];
+            // Enter the intent in the lock table, so that this request can queue behind its owner.
+            self.discovered(&found);
+            return Err(Stop::Conflict(Conflict::Intents { found, mode: Some(mode) }));
+        }
+        let stored_ts = newest.as_ref().map_or(Timestamp::ZERO, |version| version.ts);
+        // A write below a range tombstone would be hidden by a deletion that never saw it.
+        let erased_ts = mvcc::erased_at(&eval.snapshot, key)?;
+        // An earlier write has been checked, or the locking read saw it instead of any version.
+        if intent.as_ref().is_none_or(|own| own.visible_at(u32::MAX, &txn.ignored).is_none()) {
+            let changed = newest.as_ref().map(|it| it.changed.max(erased_ts));
+            put.check_lock(self, changed, intent.is_some())?;
+        }
+        // Followers already serve reads at closed timestamps, without the timestamp cache.
+        let lowest = above_reads.max(stored_ts.max(erased_ts).next()).max(self.above_closed());
+        self.write_ts = self.write_ts.max(lowest);
+        Ok(Found { intent, newest, is_locked })
     }
 }

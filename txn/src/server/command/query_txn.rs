@@ -10,7 +10,7 @@ use super::{BatchContext, Command};
 use crate::api::{QueryTxn, Response, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
-use crate::server::markers::{Creation, committed_record};
+use crate::server::markers::Creation;
 use crate::server::plan::Plan;
 use crate::server::records::{answer, is_finished};
 
@@ -40,7 +40,7 @@ impl Command for QueryTxn {
             None => {
                 // A marker with an owner proves a commit. One without may stem from a lease change.
                 if let Creation::Committed(ts) = markers.creation(anchor, id, 0) {
-                    return Ok(answer(committed_record(ts)));
+                    return Ok(answer(TxnRecord::committed(ts)));
                 }
                 // If the markers already refuse the record, an earlier leaseholder may have
                 // committed the transaction, and the outcome stays unknown, unless it was given up here.

@@ -9,21 +9,22 @@
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
-use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::{BatchContext, Command};
 use crate::api::{KeyChange, LOCK_LOST, LockStrength, NumberedLock, Refresh, Response};
+use crate::concurrency::{Epoch, Newest};
 use crate::mvcc::{self, Refreshed, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, refresh_failed};
-use crate::server::plan::Plan;
+use crate::server::newest::ts_of;
+use crate::server::plan::{Plan, after};
 
 impl Command for Refresh {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         batch.txn()?;
         if let Some(lock) = self.lock {
             batch.anchored()?;
-            if self.span.end != successor(&self.span.start) {
+            if self.span.end != after(&self.span.start)[..] {
                 return Err("a refresh can lock only one key".into());
             }
             if lock.replicated {
@@ -192,6 +193,18 @@ impl Refresh {
         Err(refresh_failed(&key, message))
     }
 
+    /// Returns true if the range's bound or the key's record shows no version above `from`.
+    fn is_unwritten(&self, evaluation: &Evaluation<'_>, from: Timestamp) -> bool {
+        let (server, key) = (evaluation.server, &self.span.start);
+        let is_older = |stored: Option<Bytes>| stored.is_none_or(|stored| ts_of(&stored) <= from);
+        server.newest.bound(evaluation.eval) <= from
+            || self.span.end == after(key)[..]
+                && match server.locks.newest(key, Epoch::of(evaluation.eval)).1 {
+                    Newest::Known(stored) => is_older(stored),
+                    Newest::Unknown(_) => false,
+                }
+    }
+
     /// Returns a key of the span that another transaction has written between `from` and `until`.
     fn find_change(
         &self,
@@ -205,8 +218,11 @@ impl Refresh {
         let whose = (&txn.id[..], evaluation.owners);
         let span = (&start[..], &end[..]);
         let dead = evaluation.server.dead.within(span, from);
-        let refreshed = match evaluation.server.newest.bound(evaluation.eval) <= from {
-            true => mvcc::refresh_unwritten(snapshot, whose, (span, &dead), from, until)?,
+        let has_intents = evaluation.eval.has_intents;
+        let refreshed = match self.is_unwritten(evaluation, from) {
+            true => {
+                mvcc::refresh_unwritten(snapshot, whose, (span, &dead), from, until, has_intents)?
+            }
             false => mvcc::refresh(snapshot, whose, (span, &dead), from, until)?,
         };
         match refreshed {

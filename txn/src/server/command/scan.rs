@@ -73,7 +73,7 @@ impl Scan {
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         let reader = evaluation.reader(txn, mode.map(|mode| mode.strength));
         let (mut outcome, read) =
-            evaluation.server.scan(reader, span, order, (limit, None), passed)?;
+            evaluation.server.scan_latched(reader, span, order, (limit, None), passed)?;
         for key in evaluation.committing_keys(|key| read.start <= *key && *key < read.end)? {
             outcome.rows.retain(|other| *other != key[..]);
             outcome.newer.retain(|other| *other != key);

@@ -9,7 +9,7 @@ use super::{BatchContext, Command};
 use crate::api::{ErrorKind, MAX_ONE_PHASE_WRITES, Response, Stage, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop, error};
-use crate::server::markers::{Creation, committed_record};
+use crate::server::markers::Creation;
 use crate::server::plan::Plan;
 use crate::server::records::{aborted, answer, is_finished, pushed_beyond};
 
@@ -43,7 +43,7 @@ impl Command for Stage {
             // Staging creates the record, so it obeys the markers like a commit does.
             match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
                 Creation::Allowed => {}
-                Creation::Committed(ts) => return Ok(answer(committed_record(ts))),
+                Creation::Committed(ts) => return Ok(answer(TxnRecord::committed(ts))),
                 Creation::Refused => return Err(aborted()),
             }
         }

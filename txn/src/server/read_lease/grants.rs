@@ -145,7 +145,8 @@ impl Grants {
         }
         let (mut table, mut found) = (self.swept((clock, reads)), Revocations::new());
         for (span, grants) in table.spans.iter_mut().take_while(|(span, _)| span.start < *end) {
-            let writes = |it: &LatchSpan| it.write && it.start < span.end && span.start < it.end;
+            let writes =
+                |it: &LatchSpan| it.write && it.start < span.end && !it.is_before(&span.start);
             if span.end <= *start || !latched.iter().any(writes) {
                 continue;
             }

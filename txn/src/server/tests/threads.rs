@@ -1,4 +1,4 @@
-//! Tests thread interleavings of latch-free reads (`server::fast_read`), intent tracking
+//! Tests thread interleavings of latch-free reads (`server::direct`), intent tracking
 //! (`server::intents`) and the timestamp cache. Each read must return the value committed as of its
 //! timestamp, regardless of concurrent and later writes.
 

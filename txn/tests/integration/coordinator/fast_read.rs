@@ -1,4 +1,4 @@
-//! Tests of fast-path point reads from a local leaseholder (`server::fast_read`).
+//! Tests of fast-path point reads from a local leaseholder (`server::direct`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -25,6 +25,7 @@ mod handoff;
 mod joint;
 mod large;
 mod lifetimes;
+mod lookups;
 mod one_round;
 mod passing;
 mod reads;

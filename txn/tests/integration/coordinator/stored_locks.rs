@@ -375,9 +375,10 @@ async fn the_stored_locks_of_a_page_are_looked_up_together() {
 
 #[tokio::test(start_paused = true)]
 async fn spilled_locks_cost_the_other_keys_of_their_range_nothing() {
-    async fn lookups(cluster: &LocalCluster, db: &Db) -> [usize; 2] {
+    // Each round has keys of its own, because a key's record spares the second lookup.
+    async fn lookups(cluster: &LocalCluster, db: &Db, round: u8) -> [usize; 2] {
         let mut counts = [0; 2];
-        for (count, other) in counts.iter_mut().zip(["a", "x"]) {
+        for (count, other) in counts.iter_mut().zip(["a", "x"].map(|it| format!("{it}{round}"))) {
             let mut txn = db.begin(TxnOptions::default());
             cluster.take_work();
             txn.get_for_update(other.into()).await.unwrap();
@@ -388,15 +389,15 @@ async fn spilled_locks_cost_the_other_keys_of_their_range_nothing() {
         counts
     }
     let (cluster, db) = start(config(128, 5), 400).await;
-    let alone = lookups(&cluster, &db).await;
+    let alone = lookups(&cluster, &db, 1).await;
     let mut large = begin(&db, Isolation::Serializable);
     large.get_many_for_update(&keys(0..400)).await.unwrap();
     assert!(cluster.server().locked_keys() <= 128);
-    assert_eq!(lookups(&cluster, &db).await, alone);
+    assert_eq!(lookups(&cluster, &db, 2).await, alone);
     // The new leaseholder marks all that follows the loaded locks, until its first check.
     cluster.change_lease(&key(0));
     sleep(Duration::from_millis(8_500)).await;
-    assert!(lookups(&cluster, &db).await.iter().zip(alone).all(|(now, then)| *now <= then));
+    assert!(lookups(&cluster, &db, 3).await.iter().zip(alone).all(|(now, then)| *now <= then));
     assert!(free_rows(&db, Update).await.is_empty());
 }
 

@@ -1,0 +1,30 @@
+//! The period in which a leaseholder may trust what it has cached of a range.
+
+use kv::api::Eval;
+use kv::ids::RangeId;
+use kv::range::descriptor::RangeDescriptor;
+
+/// A period in which only this node proposes a range's writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Epoch {
+    pub(crate) range: RangeId,
+    pub(crate) lease_sequence: u64,
+    pub(crate) generation: u64,
+}
+
+impl Epoch {
+    pub(crate) fn of(eval: &Eval) -> Epoch {
+        let (range, generation) = (eval.descriptor.id(), eval.descriptor.generation);
+        Epoch { range, lease_sequence: eval.lease.sequence, generation }
+    }
+
+    /// Continues on one side of a split, whose left side is `left`. Returns false if it has ended
+    /// before the split.
+    pub(crate) fn split(&mut self, left: &RangeDescriptor, side: &RangeDescriptor) -> bool {
+        let continues = (self.range, self.generation + 1) == (left.id(), left.generation);
+        if continues {
+            (self.range, self.generation) = (side.id(), side.generation);
+        }
+        continues
+    }
+}

@@ -1,0 +1,143 @@
+//! A key is looked up once: the commit finds its version in the key's record
+//! (`concurrency::records`), and a leaseholder on this node gets no request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::keys::Space;
+use txn::api::{LockStrength, RequestKind};
+use txn::coordinator::RowLock;
+use txn::db::{Db, Isolation, Txn, TxnOptions};
+use txn_testing::LocalCluster;
+
+use super::end_to_end::{bytes, db, number};
+
+const ROW: Bytes = Bytes::from_static(b"row");
+const PARENT: Bytes = Bytes::from_static(b"parent");
+
+/// Returns a node with both rows, whose range is known to have no intents.
+async fn node() -> (Arc<LocalCluster>, Db) {
+    let cluster = LocalCluster::new();
+    let here = db(&cluster).beside(cluster.server().local_server());
+    set(&here, ROW, 1).await;
+    set(&here, PARENT, 1).await;
+    for _ in 0..40 {
+        here.begin(TxnOptions::default()).get(ROW).await.unwrap();
+    }
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    cluster.take_work();
+    (cluster, here)
+}
+
+async fn set(db: &Db, key: Bytes, value: i64) {
+    let mut txn = db.begin(TxnOptions::default());
+    txn.put(key, bytes(value)).unwrap();
+    txn.commit().await.unwrap();
+}
+
+fn lookups(cluster: &LocalCluster) -> usize {
+    cluster.take_work().lookups
+}
+
+/// Begins a READ COMMITTED block that references the parent and inserts a row.
+async fn reference(db: &Db, child: &'static str) -> Txn {
+    let mut txn =
+        db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
+    txn.protect_locks(true);
+    assert_eq!(txn.get_for_update(child.into()).await, Ok(None));
+    let shared = RowLock { strength: LockStrength::KeyShare, ..RowLock::UPDATE };
+    assert!(txn.get_locked(PARENT, shared).await.unwrap().is_some());
+    txn.put(child.into(), bytes(1)).unwrap();
+    txn
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_takes_one_lookup_with_or_without_a_lock_and_from_any_node() {
+    let (cluster, here) = node().await;
+    for (gateway, locks, requests) in
+        [(&here, false, 0), (&here, true, 0), (&db(&cluster), true, 2)]
+    {
+        let (mut txn, sent) = (gateway.begin(TxnOptions::default()), cluster.sent().len());
+        let value = match locks {
+            true => txn.get_for_update(ROW).await.unwrap(),
+            false => txn.get_unlocked(&ROW).unwrap().expect("the row is free"),
+        };
+        txn.put(ROW, bytes(number(value) + 1)).unwrap();
+        txn.commit().await.unwrap();
+        assert_eq!((lookups(&cluster), cluster.sent().len() - sent), (1, requests));
+    }
+    assert_eq!(number(here.begin(TxnOptions::default()).get(ROW).await.unwrap()), 4);
+    assert_eq!((cluster.count(Space::History), cluster.server().locked_keys()), (3, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reference_needs_no_request_and_no_second_lookup_of_its_parent() {
+    let (cluster, here) = node().await;
+    let sent = cluster.sent().len();
+    for (child, expected) in [("a", 2), ("b", 1)] {
+        reference(&here, child).await.commit().await.unwrap();
+        assert_eq!(lookups(&cluster), expected);
+    }
+    assert_eq!((cluster.sent().len(), cluster.server().locked_keys()), (sent, 0));
+}
+
+/// CHECKED-COMMIT-3.
+#[tokio::test(start_paused = true)]
+async fn a_removal_of_the_parent_commits_above_a_reference_that_kept_its_lock() {
+    let (_cluster, here) = node().await;
+    let mut remover = here.begin(TxnOptions::default());
+    let mut referrer = reference(&here, "a").await;
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    referrer.commit_after(here.begin(TxnOptions::default()).read_ts());
+    let referenced = referrer.commit().await.unwrap();
+    remover.delete(PARENT).unwrap();
+    assert!(remover.commit().await.unwrap() > referenced);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reference_fails_if_its_lock_was_lost_and_the_parent_removed() {
+    let (cluster, here) = node().await;
+    let mut referrer = reference(&here, "p").await;
+    cluster.change_lease(&PARENT);
+    let mut remover = here.begin(TxnOptions::default());
+    remover.delete(PARENT).unwrap();
+    remover.commit().await.unwrap();
+    assert!(referrer.commit().await.unwrap_err().is_retry());
+    assert_eq!(here.begin(TxnOptions::default()).get("p".into()).await, Ok(None));
+}
+
+/// KEY-RECORDS-1.
+#[tokio::test(start_paused = true)]
+async fn a_record_forgets_its_version_at_a_write_and_with_the_lease() {
+    let (cluster, here) = node().await;
+    let peek = || here.begin(TxnOptions::default()).get_unlocked(&ROW).unwrap().map(number);
+    assert_eq!((peek(), peek(), lookups(&cluster)), (Some(1), Some(1), 1));
+    set(&db(&cluster), ROW, 2).await;
+    assert_eq!(peek(), Some(2));
+    cluster.change_lease(&ROW);
+    for _ in 0..40 {
+        here.begin(TxnOptions::default()).get(PARENT).await.unwrap();
+    }
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    cluster.take_work();
+    assert_eq!((peek(), lookups(&cluster)), (Some(2), 1));
+    // The version goes with the resolution of an intent, too.
+    let mut large = here.begin(TxnOptions::default());
+    large.write_through([(ROW, Some(bytes(3)))]).await.unwrap();
+    large.commit().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(peek(), Some(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_that_this_node_refuses_goes_to_the_router() {
+    let (cluster, here) = node().await;
+    let sent = cluster.sent().len();
+    cluster.next_proposal(txn_testing::ProposalFault::Rejected);
+    set(&here, ROW, 2).await;
+    let last =
+        cluster.sent()[sent..].iter().map(|it| it.requests.last().cloned()).collect::<Vec<_>>();
+    assert!(matches!(&last[..], [Some(it)] if matches!(it.kind, Some(RequestKind::EndTxn(_)))));
+    assert_eq!(cluster.count(Space::History), 1);
+}
