@@ -94,6 +94,11 @@ impl ProposalCallbacks for PendingProposal {
         self.has_successors
     }
 
+    fn is_contended(&self) -> bool {
+        let Succession { required_term, release } = &self.succession;
+        required_term.is_some() || release.as_ref().is_some_and(|it| it.is_awaited(&self.inner))
+    }
+
     fn certain(&mut self) {
         self.inner.apply(std::mem::take(&mut self.effects));
         if let Some(release) = self.succession.release.take() {

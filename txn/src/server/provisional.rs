@@ -105,6 +105,12 @@ impl Release {
         let written = std::mem::take(&mut *self.written.lock().expect("lock poisoned"));
         written.iter().for_each(|key| server.locks.release(key, &self.txn_id));
     }
+
+    /// Returns whether a request waits for a written key.
+    pub(super) fn is_awaited(&self, server: &ServerState) -> bool {
+        let written = self.written.lock().expect("lock poisoned");
+        written.iter().any(|key| server.locks.has_waiters(key))
+    }
 }
 
 /// Returns whether a commit may be released, and may pass others (SERVER-PROVISIONAL-2).
