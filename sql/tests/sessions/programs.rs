@@ -168,7 +168,7 @@ async fn the_statements_of_a_function_do_not_refresh_earlier_locks() {
         execute(client, "bump", last).await;
         requests.push(cluster.sent().len() - sent);
     }
-    assert_eq!(requests[2..], [1, 1], "only the commit");
+    assert_eq!(requests[2..], [0, 0], "a local commit is no request");
     assert_eq!(rows(client, "select sum(g / 10) from t").await, ["12"]);
 }
 
