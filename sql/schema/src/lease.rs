@@ -80,6 +80,7 @@ use crate::node_snapshot::NodeSnapshot;
 use crate::renewals::Renewals;
 use crate::schema_lock_state::{HeldLock, held_schema_locks};
 use crate::schema_notices::{SchemaNotices, SchemaWatch};
+use crate::snapshot::Snapshot;
 use crate::statistics::Statistics;
 use crate::survey::Survey;
 use crate::transaction_ids::TransactionIds;
@@ -187,6 +188,8 @@ pub struct Leases {
     acquisitions: Meter,
     /// The snapshot of the first database's catalog.
     pub(crate) snapshot: Arc<NodeSnapshot>,
+    /// Holds the version of the roles that a transaction has last read without a lease.
+    pub(crate) roles_read: std::sync::Mutex<Snapshot>,
     statistics: Arc<Statistics>,
     pub(crate) absent_overloads: AbsentOverloads,
     /// The work of the node's migration.
@@ -221,6 +224,7 @@ impl Leases {
             settled,
             acquisitions: Meter::default(),
             snapshot: Arc::default(),
+            roles_read: Default::default(),
             statistics,
             absent_overloads,
             migration: Arc::default(),

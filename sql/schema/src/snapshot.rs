@@ -193,6 +193,12 @@ impl Snapshot {
         self.replace(object.id, Some(Entry { object, stored: Bytes::new() }));
     }
 
+    /// Like [`Snapshot::insert`], for a descriptor that was decoded from `stored`.
+    pub(crate) fn insert_stored(&mut self, object: Descriptor, stored: &[u8]) {
+        // A slice would keep the whole response in memory.
+        self.replace(object.id, Some(Entry { object, stored: Bytes::copy_from_slice(stored) }));
+    }
+
     /// Removes a descriptor, if it is there.
     pub fn remove(&mut self, id: TableId) {
         self.replace(id, None);

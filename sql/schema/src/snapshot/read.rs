@@ -13,7 +13,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
 use txn::version::NodeVersion;
 
-use super::{CommentKey, Entry, Snapshot};
+use super::{CommentKey, Snapshot};
 use crate::comments::SHARED;
 use crate::{codec, keys};
 
@@ -98,11 +98,7 @@ impl Snapshot {
         match value {
             None => self.remove(id),
             Some(stored) if self.decoded_from(id, stored).is_some() => {}
-            Some(stored) => {
-                let object = codec::read_table(stored, node)?;
-                // A slice would keep the whole response in memory.
-                self.replace(id, Some(Entry { object, stored: Bytes::copy_from_slice(stored) }));
-            }
+            Some(stored) => self.insert_stored(codec::read_table(stored, node)?, stored),
         }
         Ok(())
     }

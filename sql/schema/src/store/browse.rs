@@ -10,8 +10,8 @@
 //! - BROWSE-2. Afterwards the snapshot follows the transaction's changes of descriptors. The
 //!   descriptors that the transaction has acquired take precedence over it.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,17 +19,17 @@ use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_catalog::system::is_temporary_schema;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
-use txn::Timestamp;
 use txn::db::{Isolation, RowLock, Txn};
 
 use super::{TxnCatalog, Used};
 use crate::comments::{Comment, Place};
 use crate::level::Level;
-use crate::node_snapshot::{NodeSnapshot, Source};
-use crate::snapshot::{Key, Records, Snapshot};
+use crate::node_snapshot::{Need, NodeSnapshot, Source, Version};
+use crate::snapshot::{Admit, Key, Records, Snapshot};
 use crate::{ALL_ROWS, codec, databases, keys, nearby};
 
 /// The memory that a catalog query needs for each descriptor.
@@ -43,10 +43,9 @@ const BROWSE_PATIENCE: Duration = Duration::from_secs(1);
 const BIND_PATIENCE: Duration = Duration::from_millis(20);
 const REGIONAL_BIND_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Returns a time after which a refresh must have begun to include all commits that precede the
-/// running statement's snapshot.
-fn start_of(txn: &Txn) -> Timestamp {
-    txn.read_ts().max(txn.began())
+/// Asks for all commits that the running statement must see.
+fn all_before(txn: &Txn) -> Need {
+    Need::AcknowledgedBefore(txn.read_ts().max(txn.began()))
 }
 
 impl TxnCatalog {
@@ -87,6 +86,13 @@ impl TxnCatalog {
         latest.map(|version| version.snapshot.clone()).unwrap_or_default()
     }
 
+    /// Returns whether an unknown name is a reason to refresh the node's snapshot before reading the
+    /// name: the node has none, or needs to know all of a statement's objects at once (`nearby`).
+    pub fn refreshes_early(&self) -> bool {
+        self.node_snapshot().is_some_and(|node| node.latest().is_none())
+            || nearby::regions_of(self.leases.db(), self.leases.env(), self.database).is_some()
+    }
+
     /// Tries to bring [`TxnCatalog::node_view`] up to the start of the running statement.
     #[txn::boxed]
     pub async fn refresh_node_view(&self, txn: &Txn) {
@@ -99,7 +105,7 @@ impl TxnCatalog {
         } else {
             BIND_PATIENCE
         };
-        node.refreshed(&source, start_of(txn), patience).await;
+        node.refreshed(&source, all_before(txn), patience).await;
     }
 
     /// Browses as much as a statement may ask for.
@@ -171,17 +177,24 @@ impl TxnCatalog {
         self.has_stale_comments = true;
     }
 
-    /// Decodes a stored descriptor, unless the node's snapshot has it.
+    /// Decodes a stored descriptor, unless the node has done so.
     pub(super) fn decode(
         &self,
         id: TableId,
         stored: Option<Bytes>,
     ) -> SqlResult<Option<Descriptor>> {
         let Some(stored) = stored else { return Ok(None) };
-        match self.node_view().decoded_from(id, &stored) {
-            Some(known) => Ok(Some(known.clone())),
-            None => codec::read_table(&stored, self.leases.db().version()).map(Some),
+        // A change of the roles reads them several times, because no node can lease them meanwhile.
+        let roles = || self.leases.roles_read.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = if id == ROLES { roles().clone() } else { self.node_view() };
+        if let Some(known) = read.decoded_from(id, &stored) {
+            return Ok(Some(known.clone()));
         }
+        let object = codec::read_table(&stored, self.leases.db().version())?;
+        if id == ROLES {
+            roles().insert_stored(object.clone(), &stored);
+        }
+        Ok(Some(object))
     }
 
     /// Returns whether the transaction lists the catalog and can change nothing, as a dump does.
@@ -199,11 +212,34 @@ impl TxnCatalog {
         schema: &str,
         name: &str,
     ) -> SqlResult<bool> {
+        let key = Key::Constraint(schema, name);
         let snapshot = match self.snapshot.take() {
             Some(snapshot) => snapshot,
-            None => self.read_snapshot(txn, &mut |_| Ok(())).await?,
+            // Steady refreshes would delay the commits of other sessions' temporary tables.
+            None if is_temporary_schema(schema) => {
+                return Ok(self.peek_schema(txn, schema).await?.iter().any(|it| key.matches(it)));
+            }
+            None => {
+                // A refresh at the read timestamp would push this transaction's own commit.
+                let need = Need::UpTo(txn.read_ts().prev().unwrap_or_default());
+                self.read_snapshot(txn, need, &mut |_| Ok(())).await?
+            }
         };
-        Ok(!self.snapshot.insert(snapshot).find(Key::Constraint(schema, name)).is_empty())
+        Ok(!self.snapshot.insert(snapshot).find(key).is_empty())
+    }
+
+    /// Reads the descriptors of one schema, outside the read set.
+    async fn peek_schema(&self, txn: &mut Txn, schema: &str) -> SqlResult<Vec<Descriptor>> {
+        let names = keys::names_in(self.database, schema);
+        let mut wanted = Vec::new();
+        for (_, value) in txn.peek_span(names, ALL_ROWS).await.or_sql()?.iter() {
+            let object = codec::decode_object(value)?;
+            if object.kind.has_descriptor() {
+                wanted.push(keys::descriptor(self.database, object.table));
+            }
+        }
+        let stored = txn.look_at_many(&wanted, RowLock::UPDATE).await.or_sql()?;
+        stored.iter().flatten().map(|bytes| codec::read_table(bytes, txn.version())).collect()
     }
 
     async fn load_whole(&mut self, txn: &mut Txn) -> SqlResult<()> {
@@ -214,7 +250,8 @@ impl TxnCatalog {
             let read_ts = txn.read_ts();
             self.schemas = None;
             self.load_schemas(txn).await?;
-            let snapshot = self.read_snapshot(txn, &mut |it| charge.cover(it)).await?;
+            let snapshot =
+                self.read_snapshot(txn, all_before(txn), &mut |it| charge.cover(it)).await?;
             if txn.read_ts() == read_ts {
                 break snapshot;
             }
@@ -253,13 +290,19 @@ impl TxnCatalog {
     async fn read_snapshot(
         &self,
         txn: &mut Txn,
-        admit: crate::snapshot::Admit<'_>,
+        need: Need,
+        admit: Admit<'_>,
     ) -> SqlResult<Snapshot> {
         let records = Records::of(self.database);
         let refreshable = self.refreshable(txn);
         let mut derived = None;
-        if let Some((node, source)) = refreshable.as_ref().filter(|it| !it.1.scans_nearby()) {
-            derived = self.derive(txn, &records, node, source).await?;
+        if let Some((node, source)) = refreshable.as_ref().filter(|it| !it.1.scans_nearby())
+            && let Some(version) = node.refreshed(source, need, BROWSE_PATIENCE).await
+        {
+            derived = self.derive(txn, &records, &version).await?;
+            // An uncertain commit may have moved the transaction beyond the version.
+            let is_exact = matches!(need, Need::AcknowledgedBefore(_));
+            derived.take_if(|_| is_exact && version.as_of < txn.read_ts());
         }
         // No list tells which comments the transaction has written.
         let needs_comments = derived.is_none()
@@ -274,7 +317,7 @@ impl TxnCatalog {
                 if let Some((node, source)) = refreshable.filter(|_| !self.is_changing())
                     && !snapshot.is_same(&known)
                 {
-                    node.begin_refresh(&source);
+                    node.begin_refresh(&source, need);
                 }
                 snapshot
             }
@@ -290,12 +333,8 @@ impl TxnCatalog {
         &self,
         txn: &mut Txn,
         records: &Records,
-        node: &Arc<NodeSnapshot>,
-        source: &Source,
+        version: &Version,
     ) -> SqlResult<Option<Snapshot>> {
-        let Some(version) = node.refreshed(source, start_of(txn), BROWSE_PATIENCE).await else {
-            return Ok(None);
-        };
         let oldest = txn.snapshot_ts().map_or(txn.read_ts(), |ts| ts.min(txn.read_ts()));
         let Some(mut differing) = version.changed_after(oldest) else { return Ok(None) };
         let own = self.changing.iter().filter(|id| **id != ROLES);
@@ -307,8 +346,7 @@ impl TxnCatalog {
                 snapshot.apply(records, key, value.as_deref(), txn.version())?;
             }
         }
-        // An uncertain commit may have moved the transaction beyond the version.
-        Ok((txn.read_ts() <= version.as_of).then_some(snapshot))
+        Ok(Some(snapshot))
     }
 
     /// Scans all descriptors at one timestamp: the read timestamp on return.

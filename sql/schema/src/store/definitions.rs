@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_catalog::system::is_temporary_schema;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use txn::db::Txn;
@@ -51,6 +52,7 @@ pub struct Binding {
     attempt: Mutex<Attempt>,
     /// The lookups that have been confirmed, and whether each found an object.
     confirmed: BTreeMap<Lookup, bool>,
+    is_outdated: bool,
 }
 
 /// The outcome of [`TxnCatalog::confirm`].
@@ -67,13 +69,23 @@ pub enum Confirmation {
 impl Binding {
     /// Begins with the node's latest snapshot.
     pub fn new(catalog: &TxnCatalog) -> Self {
-        Binding { snapshot: catalog.node_view(), attempt: Mutex::default(), confirmed: [].into() }
+        Binding {
+            snapshot: catalog.node_view(),
+            attempt: Mutex::default(),
+            confirmed: BTreeMap::new(),
+            is_outdated: false,
+        }
     }
 
     /// Continues with the node's latest snapshot, and returns whether it has other descriptors.
     pub fn update(&mut self, catalog: &TxnCatalog) -> bool {
         let earlier = std::mem::replace(&mut self.snapshot, catalog.node_view());
         !earlier.is_same(&self.snapshot)
+    }
+
+    /// Returns whether the node's snapshot has been wrong about an object that other sessions use too.
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated
     }
 
     /// Forgets the lookups of the last attempt.
@@ -321,6 +333,9 @@ impl TxnCatalog {
             has_learned |= binding.confirmed.insert(asked, found.is_some()).is_none();
             if !are_alike(answer, found.as_ref()) {
                 is_right = false;
+                let is_shared =
+                    |it: &Descriptor| !is_temporary_schema(&it.schema) && !self.is_changed(it.id);
+                binding.is_outdated |= found.as_ref().or(answer).is_some_and(is_shared);
                 // DEFINITIONS-2. The other partitions are needed all the same.
                 if answer.is_some() && !is_glance {
                     break;

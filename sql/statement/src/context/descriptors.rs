@@ -103,7 +103,8 @@ impl Attempts {
     ) -> SqlResult<bool> {
         let undecided = self.policies.take_wanted();
         // The binder stops at the first unknown name. A newer snapshot may have them all.
-        if outcome.is_err() && self.binding.may_lack_objects() && self.refresh(cx).await {
+        let is_unknown = outcome.is_err() && self.binding.may_lack_objects();
+        if is_unknown && cx.open.catalog.refreshes_early() && self.refresh(cx).await {
             return Ok(false);
         }
         if cx.open.catalog.leases_together(&cx.open.txn) {
@@ -116,7 +117,9 @@ impl Attempts {
             return Err(concurrent_change());
         }
         if confirmation != Confirmation::Confirmed {
-            self.refresh(cx).await;
+            if self.binding.is_outdated() {
+                self.refresh(cx).await;
+            }
             return Ok(false);
         }
         catalog.check_one_version(txn).await?;

@@ -92,7 +92,7 @@ pub(super) async fn run(
     let mut outer_reads = None;
     if open.is_read_committed() {
         outer_reads = Some(open.txn.begin_nested_statement().await.or_sql()?);
-        open.catalog.forget_read();
+        open.catalog.advance_statement();
     }
     let active = active_tables(cx).await?;
 
