@@ -505,6 +505,18 @@ pub fn is_readable(bytes: &[u8]) -> bool {
 
 /// Encodes a descriptor.
 pub fn encode_table(descriptor: &Descriptor) -> Bytes {
+    encode_without(descriptor, Lists::default())
+}
+
+/// Selects the lists of a table that grow with the number of other tables.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Lists {
+    pub(crate) children: bool,
+    pub(crate) references: bool,
+}
+
+/// Encodes a descriptor as if the `omitted` lists were empty, for comparisons.
+pub(crate) fn encode_without(descriptor: &Descriptor, omitted: Lists) -> Bytes {
     let version_byte = version::byte_of(descriptor);
     // All kinds share one message, in which other objects have the fields of an empty table.
     let empty = TableDescriptor::new(descriptor.id, "", "", RelationKind::Table);
@@ -546,7 +558,9 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         no_inherit: check.no_inherit,
     });
     let made = descriptor.user_type().and_then(|ty| made_of(ty.ty()));
-    let family = encode_family(&table.family);
+    let children = if omitted.children { &[] } else { table.family.children.as_slice() };
+    let references = if omitted.references { &[] } else { table.references.as_slice() };
+    let family = encode_family(&table.family, children);
     let rights = encode_table_rights(&descriptor.rights);
     let roles = descriptor.roles().map(encode_roles);
     let layout = encode_layout(&table.layout);
@@ -580,7 +594,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         replica_index: table.replica_index,
         sequence: table.sequence().map(encode_sequence),
         foreign_keys: table.foreign_keys.iter().map(encode_foreign_key).collect(),
-        references: table.references.iter().map(encode_reference).collect(),
+        references: references.iter().map(encode_reference).collect(),
         view: table.view().map(|view| encode_view(view, table.is_stored())),
         enumeration: descriptor.user_type().and_then(|ty| enum_of(ty.ty())).map(encode_enum),
         persistence: number_of(&PERSISTENCES, &table.persistence),

@@ -28,6 +28,8 @@ use sql_catalog::descriptor::{
 };
 use sql_values::types::{SqlType, UserType};
 
+use crate::codec::{Lists, encode_without};
+
 /// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
@@ -120,7 +122,13 @@ impl Level {
             || old.event_trigger().is_some()
             || matches!(old.definition(), Some(ObjectDefinition::Publications(_)))
             || self <= Level::Writes && is_object(old);
-        let mut expected = match (old.relation().zip(new.relation()), new.definition()) {
+        let tables = old.relation().zip(new.relation());
+        // The level may change these lists in any way. They can be long, so they are not compared.
+        let free = Lists {
+            children: tables.is_some_and(|(old, new)| keeps_children(old, new)),
+            references: self <= Level::Writes,
+        };
+        let mut expected = match (tables, new.definition()) {
             (Some((old, new)), _) => Descriptor::from(self.with_permitted_changes(old, new)),
             (None, Some(definition)) if may_redefine => old.with_definition(definition.clone()),
             (None, _) => old.clone(),
@@ -132,12 +140,17 @@ impl Level {
         }
         expected.rights.clone_from(&new.rights);
         expected.format = new.format;
+        if let Some((_, new)) = tables.filter(|_| free.children)
+            && let Some(expected) = expected.relation_mut()
+        {
+            expected.family.departures = new.family.departures;
+        }
         expected.subobject_oids.clone_from(&new.subobject_oids);
         // Compares the stored form, because a NaN default is not equal to itself.
-        crate::codec::encode_table(&expected) == crate::codec::encode_table(new)
+        encode_without(&expected, free) == encode_without(new, free)
     }
 
-    /// Returns `old` with the parts of `new` that this level may change.
+    /// Returns `old` with the parts of `new` that this level may change, except the [`Lists`].
     fn with_permitted_changes(
         self,
         old: &TableDescriptor,
@@ -169,11 +182,6 @@ impl Level {
             trigger.function.group = new.function.group;
         }
         renew_types(&mut expected, new);
-        let kept: BTreeSet<_> = new.family.children.iter().map(|child| child.table).collect();
-        if old.family.present().all(|child| kept.contains(&child.table)) {
-            expected.family.children.clone_from(&new.family.children);
-            expected.family.departures = new.family.departures;
-        }
         if self <= Level::Writes {
             // Index expressions and predicates become hidden columns.
             let added = new.columns.iter().skip(old.columns.len());
@@ -188,7 +196,6 @@ impl Level {
             }
             expected.foreign_keys.clone_from(&new.foreign_keys);
             expected.disabled_foreign_keys.clone_from(&new.disabled_foreign_keys);
-            expected.references.clone_from(&new.references);
             expected.triggers.clone_from(&new.triggers);
             expected.indexes.extend(new.indexes.iter().skip(old.indexes.len()).cloned());
             expected.building.clone_from(&new.building);
@@ -204,6 +211,12 @@ impl Level {
         }
         expected
     }
+}
+
+/// Returns whether `new` has every child of `old` that has not begun to leave.
+fn keeps_children(old: &TableDescriptor, new: &TableDescriptor) -> bool {
+    let kept: BTreeSet<_> = new.family.children.iter().map(|child| child.table).collect();
+    old.family.present().all(|child| kept.contains(&child.table))
 }
 
 /// Returns whether two definitions have the same text outside their string constants.

@@ -39,21 +39,24 @@ use crate::errors::{
 use crate::recursion::Propagate;
 use crate::rows;
 
+/// Returns the name of a partition, for an error.
+async fn name_of(cx: &mut DataEditor<'_>, id: TableId) -> SqlResult<String> {
+    let partition = Catalog::of(cx).table_by_id(id).await?;
+    Ok(partition.map(|partition| partition.name.clone()).unwrap_or_default())
+}
+
 /// Fails with 42P17 if a bound conflicts with another partition.
-fn check_apart(
+async fn check_apart(
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
-    names: &[(TableId, String)],
     name: &str,
     bound: &Bound,
 ) -> SqlResult<()> {
     let Some(by) = &table.family.partitioning else { return Ok(()) };
-    let called = |id: TableId| {
-        names.iter().find(|(known, _)| *known == id).map_or("", |(_, name)| name.as_str())
-    };
     if *bound == Bound::Default {
         return match table.family.default_partition() {
             Some(other) => {
-                let other = called(other);
+                let other = name_of(cx, other).await?;
                 Err(invalid_object(format!(
                     "partition \"{name}\" conflicts with existing default partition \"{other}\""
                 )))
@@ -61,37 +64,32 @@ fn check_apart(
             None => Ok(()),
         };
     }
-    if let Bound::Hash { modulus, .. } = bound {
-        let others = table.family.children.iter().filter_map(|child| match child.bound {
-            Some(Bound::Hash { modulus, .. }) => Some((modulus, child.table)),
-            _ => None,
-        });
-        let below = others.clone().filter(|(other, _)| other <= modulus).max_by_key(|o| o.0);
-        let above = others.filter(|(other, _)| other > modulus).min_by_key(|o| o.0);
+    if let Bound::Hash { modulus, .. } = *bound
+        && let Some((other, id)) = unfitting_modulus(table, modulus)
+    {
+        let relation = if other < modulus { "divisible by" } else { "a factor of" };
+        let partition = name_of(cx, id).await?;
         let text = "every hash partition modulus must be a factor of the next larger modulus";
-        let wrong = |detail: String| Err(invalid_object(text).detail(detail));
-        if let Some((other, id)) = below.filter(|(other, _)| modulus % other != 0) {
-            return wrong(format!(
-                "The new modulus {modulus} is not divisible by {other}, the modulus of existing partition \"{}\".",
-                called(id)
-            ));
-        }
-        if let Some((other, id)) = above.filter(|(other, _)| other % modulus != 0) {
-            return wrong(format!(
-                "The new modulus {modulus} is not a factor of {other}, the modulus of existing partition \"{}\".",
-                called(id)
-            ));
-        }
+        return Err(invalid_object(text).detail(format!(
+            "The new modulus {modulus} is not {relation} {other}, the modulus of existing partition \"{partition}\"."
+        )));
     }
-    let mut children = table.family.children.iter();
     let overlaps = |child: &&Child| child.bound.as_ref().is_some_and(|b| by.overlap(b, bound));
-    match children.find(overlaps) {
-        Some(other) => Err(invalid_object(format!(
-            "partition \"{name}\" would overlap partition \"{}\"",
-            called(other.table)
-        ))),
-        None => Ok(()),
-    }
+    let Some(other) = table.family.children.iter().find(overlaps) else { return Ok(()) };
+    let other = name_of(cx, other.table).await?;
+    Err(invalid_object(format!("partition \"{name}\" would overlap partition \"{other}\"")))
+}
+
+/// Returns the next smaller or larger modulus, with its partition, if it and `modulus` do not divide.
+fn unfitting_modulus(table: &TableDescriptor, modulus: u32) -> Option<(u32, TableId)> {
+    let others = table.family.children.iter().filter_map(|child| match child.bound {
+        Some(Bound::Hash { modulus, .. }) => Some((modulus, child.table)),
+        _ => None,
+    });
+    let below = others.clone().filter(|(other, _)| *other <= modulus).max_by_key(|o| o.0);
+    let above = others.filter(|(other, _)| *other > modulus).min_by_key(|o| o.0);
+    let below = below.filter(|(other, _)| !modulus.is_multiple_of(*other));
+    below.or(above.filter(|(other, _)| !other.is_multiple_of(modulus)))
 }
 
 /// Binds a PARTITION BY clause.
@@ -354,12 +352,7 @@ pub(super) async fn bound_for(
             Bound::Hash { modulus, remainder }
         }
     };
-    let mut names = Vec::new();
-    for child in &table.family.children {
-        let found = Catalog::of(cx).table_by_id(child.table).await?;
-        names.extend(found.map(|found| (found.id, found.name.clone())));
-    }
-    check_apart(table, &names, name, &bound)?;
+    check_apart(cx, table, name, &bound).await?;
     Ok(bound)
 }
 

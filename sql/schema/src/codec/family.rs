@@ -1,12 +1,12 @@
 //! The stored form of inheritance and partitioning.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::family::{
     Bound, BoundValue, Child, Family, KeyPart, KeySource, Partitioning, Strategy,
 };
-use sql_rows::row::{decode_datum, encode_datum};
+use sql_rows::row::{append_datum, decode_datum};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
@@ -89,29 +89,35 @@ struct End {
     is_greatest: bool,
 }
 
+/// The usual size of the values in a bound.
+const BOUND_BYTES: usize = 32;
+
 const STRATEGIES: [Strategy; 3] = [Strategy::Range, Strategy::List, Strategy::Hash];
 
-fn put(value: &Datum) -> Bytes {
-    encode_datum(value).expect("checked when the partition was made")
+/// Encodes a value in a buffer that all bounds share, which saves an allocation for each.
+fn put(buffer: &mut BytesMut, value: &Datum) -> Bytes {
+    append_datum(buffer, value).expect("checked when the partition was made");
+    buffer.split().freeze()
 }
 
-fn encode_end(edge: &BoundValue) -> End {
+fn encode_end(buffer: &mut BytesMut, edge: &BoundValue) -> End {
     match edge {
         BoundValue::Least => End { value: None, is_greatest: false },
         BoundValue::Greatest => End { value: None, is_greatest: true },
-        BoundValue::Value(value) => End { value: Some(put(value)), is_greatest: false },
+        BoundValue::Value(value) => End { value: Some(put(buffer, value)), is_greatest: false },
     }
 }
 
-fn encode_bound(bound: &Bound) -> StoredBound {
+fn encode_bound(buffer: &mut BytesMut, bound: &Bound) -> StoredBound {
     match bound {
         Bound::Default => StoredBound::default(),
-        Bound::List(values) => {
-            StoredBound { values: values.iter().map(put).collect(), ..StoredBound::default() }
-        }
+        Bound::List(values) => StoredBound {
+            values: values.iter().map(|value| put(buffer, value)).collect(),
+            ..StoredBound::default()
+        },
         Bound::Range(from, to) => StoredBound {
-            from: from.iter().map(encode_end).collect(),
-            to: to.iter().map(encode_end).collect(),
+            from: from.iter().map(|edge| encode_end(buffer, edge)).collect(),
+            to: to.iter().map(|edge| encode_end(buffer, edge)).collect(),
             ..StoredBound::default()
         },
         Bound::Hash { modulus, remainder } => {
@@ -120,9 +126,11 @@ fn encode_bound(bound: &Bound) -> StoredBound {
     }
 }
 
-/// Encodes `family`, or returns `None` for a standalone table.
-pub(super) fn encode_family(family: &Family) -> Option<Relatives> {
-    if *family == Family::default() {
+/// Encodes `family` with these children, or returns `None` for a standalone table.
+pub(super) fn encode_family(family: &Family, children: &[Child]) -> Option<Relatives> {
+    let Family { parents, is_partition, children: _, partitioning, departures } = family;
+    let is_related = *is_partition || !parents.is_empty() || !children.is_empty();
+    if !is_related && partitioning.is_none() && *departures == 0 {
         return None;
     }
     let partitioning = family.partitioning.as_ref();
@@ -133,15 +141,16 @@ pub(super) fn encode_family(family: &Family) -> Option<Relatives> {
         };
         Part { column, expression, ty: Some(encode_any(part.ty)) }
     };
+    let mut buffer = BytesMut::with_capacity(children.len() * BOUND_BYTES);
     let below = |child: &Child| StoredChild {
         table: child.table.0,
-        bound: child.bound.as_ref().map(encode_bound),
+        bound: child.bound.as_ref().map(|bound| encode_bound(&mut buffer, bound)),
         is_leaving: child.is_leaving,
     };
     Some(Relatives {
         parents: family.parents.iter().map(|id| id.0).collect(),
         is_partition: family.is_partition,
-        children: family.children.iter().map(below).collect(),
+        children: children.iter().map(below).collect(),
         strategy: partitioning.map_or(0, |by| number_of(&STRATEGIES, &by.strategy)),
         key: partitioning.iter().flat_map(|by| &by.key).map(part).collect(),
         departures: family.departures,

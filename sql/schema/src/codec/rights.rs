@@ -1,5 +1,7 @@
 //! How owners, privileges and roles are stored.
 
+use std::borrow::Cow;
+
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_catalog::descriptor::rights::{Grant, Privileges, Rights, Securable, TableRights};
@@ -268,7 +270,10 @@ pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
         defaults: there.defaults.iter().map(default).collect(),
         languages: there.languages.iter().map(language).collect(),
     };
-    let roles = roles.seen_from(&Database::new(DatabaseId::FIRST, FIRST_NAME));
+    let roles = match roles.here {
+        DatabaseId::FIRST => Cow::Borrowed(roles),
+        _ => Cow::Owned(roles.seen_from(&Database::new(DatabaseId::FIRST, FIRST_NAME))),
+    };
     StoredRoles {
         roles: roles.roles.iter().map(role).collect(),
         members: roles.members.iter().map(member).collect(),

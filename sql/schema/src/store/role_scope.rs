@@ -102,10 +102,16 @@ fn differing_keys<K: Ord + Clone, V: PartialEq>(
     old.keys().chain(new.keys()).filter(|key| old.get(key) != new.get(key)).cloned().collect()
 }
 
+/// Returns both lists without the items with which both begin and end.
+fn unequal_parts<'l, T: PartialEq>(old: &'l [T], new: &'l [T]) -> [&'l [T]; 2] {
+    let start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+    let (old, new) = (&old[start..], &new[start..]);
+    let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
+    [&old[..old.len() - end], &new[..new.len() - end]]
+}
+
 fn differing<T: PartialEq>(old: &[T], new: &[T], scope: impl Fn(&T) -> Scope) -> Vec<Scope> {
-    if old == new {
-        return Vec::new();
-    }
+    let [old, new] = unequal_parts(old, new);
     differing_keys(&grouped(old, &scope), &grouped(new, &scope))
 }
 
@@ -125,13 +131,12 @@ pub(super) fn changed(old: &Roles, new: &Roles) -> BTreeSet<Scope> {
         logins: Logins { roles: logins, database_limits, rules, mock_key: _ },
     } = new;
     let mut found = BTreeSet::new();
-    if old.roles != *roles {
-        found.extend(differing(&old.roles, roles, |role| Scope::Role(role.oid)));
-        let [before, after] = [&old.roles, roles].map(|all| {
-            all.iter().map(|role| (role.name.as_str(), role.oid)).collect::<BTreeMap<_, _>>()
-        });
-        found.extend(differing_keys(&before, &after).into_iter().map(|it| Scope::Name(it.into())));
-    }
+    let changed_roles = unequal_parts(&old.roles, roles);
+    found.extend(differing(changed_roles[0], changed_roles[1], |role| Scope::Role(role.oid)));
+    let [before, after] = changed_roles.map(|all| {
+        all.iter().map(|role| (role.name.as_str(), role.oid)).collect::<BTreeMap<_, _>>()
+    });
+    found.extend(differing_keys(&before, &after).into_iter().map(|it| Scope::Name(it.into())));
     found.extend(differing_keys(&old.logins.roles, logins).into_iter().map(Scope::Role));
     found.extend(differing(&old.members, members, of_membership));
     found.extend(differing(&old.settings, settings, of_setting));

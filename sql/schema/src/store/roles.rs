@@ -14,6 +14,7 @@
 //!   caches. The commit takes that lock after it has stored its other writes, so it waits for no
 //!   client meanwhile.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
@@ -114,9 +115,15 @@ impl TxnCatalog {
 
     /// Returns the contents of a version, seen from the session's database.
     pub fn roles_of(&self, table: Option<&Descriptor>) -> Roles {
-        let roles = table.and_then(Descriptor::roles).cloned().unwrap_or_default();
+        self.roles_seen(table).into_owned()
+    }
+
+    fn roles_seen<'t>(&self, table: Option<&'t Descriptor>) -> Cow<'t, Roles> {
+        let roles = table.and_then(Descriptor::roles).map(Cow::Borrowed).unwrap_or_default();
         match &self.presence {
-            Some(presence) if roles.here != self.database => roles.seen_from(&presence.database),
+            Some(presence) if roles.here != self.database => {
+                Cow::Owned(roles.seen_from(&presence.database))
+            }
             _ => roles,
         }
     }
@@ -128,7 +135,7 @@ impl TxnCatalog {
             return Ok(edit.clone());
         }
         let [base, own, theirs] = [edit.base.as_ref(), Some(&edit.own), committed.as_ref()]
-            .map(|table| self.roles_of(table));
+            .map(|table| self.roles_seen(table));
         let scopes = role_scope::changed(&base, &own);
         if !scopes.is_disjoint(&role_scope::changed(&base, &theirs)) {
             return Err(concurrent_change());
@@ -150,7 +157,7 @@ impl TxnCatalog {
         new: Roles,
     ) -> SqlResult<()> {
         let seen = self.current_roles(txn).await?;
-        let scopes = role_scope::changed(&self.roles_of(seen.as_ref()), &new);
+        let scopes = role_scope::changed(&self.roles_seen(seen.as_ref()), &new);
         if scopes.is_empty() {
             return Ok(());
         }

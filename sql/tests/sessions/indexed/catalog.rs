@@ -236,3 +236,39 @@ async fn a_dump_takes_no_leases() {
     let writes = sent[before..].iter().filter(|batch| format!("{batch:?}").contains("Put")).count();
     assert!(writes < TABLES / 10, "{writes} writes");
 }
+
+/// Returns the records that the store reads, and the allocations, to create `count` objects.
+async fn cost_of([before, each, after]: [&str; 3], count: usize) -> [u64; 2] {
+    let cluster = LocalCluster::new();
+    let mut one = session(&engine(&cluster));
+    ok(&mut one, "create table target (id int primary key)").await;
+    cluster.take_work();
+    let allocated = allocator::counting::allocated().count;
+    ok(&mut one, before).await;
+    for number in 0..count {
+        ok(&mut one, &each.replace('#', &number.to_string())).await;
+    }
+    ok(&mut one, after).await;
+    let work = cluster.take_work();
+    [(work.lookups + work.scanned) as u64, allocator::counting::allocated().count - allocated]
+}
+
+#[tokio::test(start_paused = true)]
+async fn ten_times_the_objects_take_at_most_fifteen_times_the_work_to_create() {
+    let table = "create table t# (id int primary key, a int unique check (a > 0))";
+    let single = |each| ["select 1", each, "select 1"];
+    let mut excessive = Vec::new();
+    for statements in [
+        single(table),
+        ["begin", table, "commit"],
+        single("create table c# (id int primary key references target)"),
+        single("create role r#"),
+    ] {
+        let (few, many) = (cost_of(statements, 20).await, cost_of(statements, 200).await);
+        eprintln!("{few:?} to {many:?}: {statements:?}");
+        if many[0] > 15 * few[0] || many[1] > 15 * few[1] {
+            excessive.push((statements, few, many));
+        }
+    }
+    assert!(excessive.is_empty(), "{excessive:?}");
+}
