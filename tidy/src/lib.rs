@@ -4,6 +4,7 @@
 //! - [`order`]: a module uses only modules that its crate's `lib.rs` lists before it.
 //! - [`cycles`]: nested modules have no dependency cycles.
 //! - [`labels`]: invariant labels are unique per file, and every cited label exists.
+//! - [`ownership`]: the executor and schema changes cannot name the owner of a transaction.
 //! - [`lengths`]: files and functions stay within length limits.
 //! - [`messages`]: code that handles user data logs only constant messages.
 //! - [`links`]: links in the manual lead to existing pages and headings.
@@ -30,6 +31,8 @@ mod links;
 mod messages;
 #[cfg(test)]
 mod order;
+#[cfg(test)]
+mod ownership;
 #[cfg(test)]
 mod tables;
 #[cfg(test)]

@@ -24,13 +24,16 @@ use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
 pub use crate::coordinator::spill::{SpillFile, SpillStorage};
+pub use crate::coordinator::{At, AwaitWritesUntil, LockTimeout, OnDeadlock, OwnWrites, Replicate};
 pub use crate::coordinator::{
     BodyError, CommitDeadline, EarlyMove, Isolation, LockWaitObserver, PageRead, ReadLog, Released,
-    RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SnapshotScope, SpanPage,
-    StatementSnapshot, Suspended, Txn, TxnError, WriteView,
+    RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SpanPage, StatementSnapshot, Txn,
+    TxnError, WriteView,
 };
 pub use crate::coordinator::{BufferBudget, KeyScope, OuterReads, SuspendedWait, change_tag};
 pub use crate::coordinator::{CallOutcome, LoanTerms, LockBatch, TakenKey, TentativeLocks};
+pub use crate::coordinator::{OwnedTxn, Scope, SharedAdmission, StatementOptions, Validate};
+pub use crate::coordinator::{WithPolicy, Writers};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
 use crate::ingest::{self, IngestOptions, Ingester};
@@ -146,7 +149,7 @@ impl Db {
         list_locks(&self.sender, Span { start, end }).await
     }
 
-    /// Lists the locks that requests wait for in this node's ranges. See [`Txn::set_connection`].
+    /// Lists the locks that requests wait for in this node's ranges. See [`StatementOptions::connection`].
     pub fn contended_locks(&self) -> Vec<ContendedLock> {
         self.sender.here().map(|here| here.contended_locks()).unwrap_or_default()
     }
@@ -158,14 +161,20 @@ impl Db {
     }
 
     /// Begins a transaction, now. Sends nothing.
-    pub fn begin(&self, options: TxnOptions) -> Txn {
-        Txn::begin(self.sender.clone(), options)
+    pub fn begin(&self, options: TxnOptions) -> OwnedTxn {
+        OwnedTxn(Txn::begin(self.sender.clone(), options))
+    }
+
+    /// Begins a read-only transaction at `ts`, which the local clock must have reached. It has
+    /// nothing to commit, and so needs no owner.
+    pub fn snapshot(&self, ts: Timestamp) -> Txn {
+        Txn::begin(self.sender.clone(), TxnOptions { as_of: Some(ts), ..TxnOptions::default() })
     }
 
     /// Returns an ended transaction, which can take the place of one that is lent. It costs no ID,
     /// clock reading or hold on garbage collection.
-    pub fn placeholder(&self) -> Txn {
-        Txn::placeholder(self.sender.clone())
+    pub fn placeholder(&self) -> OwnedTxn {
+        OwnedTxn(Txn::placeholder(self.sender.clone()))
     }
 
     /// Subscribes to commits in a non-empty half-open span after `from`, which is a read, commit or
@@ -185,7 +194,7 @@ impl Db {
     }
 
     /// Returns the latest timestamp that is closed on all local replicas, usually a few seconds
-    /// ago, or `None` without replicas. Reads there need no other node ([`Txn::look_back`]).
+    /// ago, or `None` without replicas. Reads there need no other node ([`OwnedTxn::look_back`]).
     pub fn closed_here(&self) -> Option<Timestamp> {
         self.sender.routing().closed_here()
     }

@@ -6,6 +6,7 @@ use sql_schema::jobs::{self, Job, JobKey, Status, Task};
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Validate, WithPolicy};
 
 use crate::errors::refused;
 use crate::manifest::{manifest_path, pending_path};
@@ -54,7 +55,7 @@ pub async fn transfer(engine: &SqlEngine, job: Job) -> SqlResult<()> {
 #[txn::boxed]
 pub async fn finish(cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
     let mut state = JobState::load(cx.session.engine, job.clone()).await?;
-    cx.open.txn.rely(true);
+    let cx = &mut *cx.with_policy(Validate::AtCommit);
     let reverts = job.status() == Status::Reverting;
     match (&state.plan.restore, reverts) {
         (None, false) => {

@@ -16,7 +16,7 @@ use sql_schema::jobs::{self, Job};
 use sql_schema::{codec, keys};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{OwnedTxn, Txn, TxnOptions};
 use txn::{Timestamp, garbage};
 
 use crate::encryption::Cipher;
@@ -368,7 +368,7 @@ impl<'e> JobState<'e> {
     }
 
     /// Begins a checkpoint. Fails if an earlier one with an unknown outcome has committed since.
-    pub(crate) async fn begin_checkpoint(&self) -> SqlResult<Txn> {
+    pub(crate) async fn begin_checkpoint(&self) -> SqlResult<OwnedTxn> {
         let mut txn = self.engine.db.begin(TxnOptions::default());
         self.lock_job(&mut txn).await?;
         Ok(txn)
@@ -385,7 +385,7 @@ impl<'e> JobState<'e> {
     /// Records that `rows` more are done, and where to resume. `None` means that nothing is left.
     pub(crate) async fn commit_checkpoint(
         &mut self,
-        mut txn: Txn,
+        mut txn: OwnedTxn,
         rows: u64,
         next: Option<Bytes>,
     ) -> SqlResult<()> {

@@ -71,10 +71,7 @@ pub(crate) async fn check_size(cx: &mut CatalogEditor<'_>, change: &Ddl) -> SqlR
 
 /// Keeps the roles that a statement has named from being dropped until the transaction ends.
 pub(crate) async fn keep_named_roles(open: &mut OpenTxn) -> SqlResult<()> {
-    Box::pin(open.catalog.keep_named_roles(&mut open.txn)).await?;
-    // Locks on roles are replicated. Return to the transaction's own kind of row lock.
-    open.set_alone(open.alone);
-    Ok(())
+    Box::pin(open.catalog.keep_named_roles(&mut open.txn)).await
 }
 
 /// Verifies that defaults and checks bind (DDL-3).

@@ -28,10 +28,7 @@ pub(crate) async fn locked(
     lock: PublicationLock<'_>,
 ) -> SqlResult<Vec<Publication>> {
     let open = &mut *cx.open;
-    let all = open.catalog.lock_publications(&mut open.txn, cx.schema_locks, lock).await?;
-    // That lock is replicated. Return to the transaction's own kind of row lock.
-    open.set_alone(open.alone);
-    Ok(all)
+    open.catalog.lock_publications(&mut open.txn, cx.schema_locks, lock).await
 }
 
 /// Locks a publication and returns its latest version. Fails with 40001 if it has lost its name.

@@ -20,7 +20,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use txn::db::Txn;
+use txn::db::{RowLock, Txn, WithPolicy};
 
 use crate::change::{self, Table};
 use crate::columns::column_name;
@@ -217,7 +217,7 @@ async fn add_entries(
         entries.push((entry.key, entry.value));
     }
     let keys: Vec<Bytes> = exclusive.iter().map(|(key, _)| key.clone()).collect();
-    let (there, _) = txn.get_many_newest_for_update(&keys).await.or_sql()?;
+    let (there, _) = txn.lock_newest(&keys, RowLock::UPDATE, None).await.or_sql()?;
     if let Some(at) = there.iter().position(Option::is_some) {
         return Err(duplicated(table, index, exclusive[at].1));
     }
@@ -275,11 +275,10 @@ async fn move_rows(
     cx.open.txn.write_through([]).await.or_sql()?;
     let index_expressions = IndexExpressions::take(old, new, &mut values);
     let mut scan = TableScan::new(old, values, &cx.memory());
-    // A called function resets the statement's snapshot, so restore it for each batch.
-    let before = cx.open.txn.suspend();
+    // The end of a called function removes the pin, so each batch names the writes that it sees.
+    let before = cx.open.txn.visible_writes();
     loop {
-        cx.open.txn.resume(before);
-        let rows = cx.next_rows(&mut scan, BATCH).await?;
+        let rows = cx.with_policy(before).next_rows(&mut scan, BATCH).await?;
         if rows.is_empty() {
             return Ok(());
         }

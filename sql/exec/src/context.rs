@@ -632,3 +632,9 @@ impl Run<'_> {
         if interrupt.is_due() { interrupt.give_way().await } else { Ok(()) }
     }
 }
+
+impl AsMut<Txn> for Run<'_> {
+    fn as_mut(&mut self) -> &mut Txn {
+        self.txn
+    }
+}

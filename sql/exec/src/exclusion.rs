@@ -27,7 +27,7 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Bound, Datum, Network, Range as RangeValue, TextFormat};
-use txn::db::{Isolation, LockStrength, RowLock, Txn, WaitPolicy};
+use txn::db::{Isolation, LockStrength, OwnWrites, RowLock, Txn, Validate, WaitPolicy, Writers};
 
 use crate::pending::Pending;
 use crate::search::ExclusionPlace;
@@ -94,7 +94,7 @@ impl ExclusionCheck<'_> {
         if probes.is_empty() || probes.len() > MAX_LOCKED_PROBES {
             return self.find(&probes, None, is_final, txn).await;
         }
-        let visible = txn.lift_pin();
+        let txn = &mut *txn.with(OwnWrites::ALL);
         let unlocked = txn.savepoint().or_sql()?;
         self.lock(&probes, txn).await?;
         if is_final && txn.isolation() == Isolation::ReadCommitted {
@@ -111,7 +111,6 @@ impl ExclusionCheck<'_> {
             self.wait_for_removals(&probes, txn).await?;
         }
         txn.release(unlocked).or_sql()?;
-        txn.resume(visible);
         Ok(found)
     }
 
@@ -196,14 +195,13 @@ impl ExclusionCheck<'_> {
             true => Some(txn.begin_nested_statement().await.or_sql()?),
             false => None,
         };
-        let awaited = txn.await_writers(true);
+        let txn = &mut *txn.with(Writers::Wait);
         let mut entries = Vec::new();
         for probe in probes {
             let pages = txn.scan_spans(&probe.spans(), PAGE).await.or_sql()?;
             let found = pages.iter().flat_map(|(page, _)| page.iter()).take(PAGE);
             entries.extend(found.map(|(key, _)| Bytes::copy_from_slice(key)));
         }
-        txn.await_writers(awaited);
         if let Some(outer) = outer {
             txn.end_nested_statement(outer);
         }
@@ -222,8 +220,8 @@ impl ExclusionCheck<'_> {
             true => Some(txn.begin_nested_statement().await.or_sql()?),
             false => None,
         };
-        let (visible, relied) = (txn.lift_pin(), txn.rely(is_final));
-        let awaited = txn.await_writers(true);
+        let validate = if is_final { Validate::AtCommit } else { Validate::ByLevel };
+        let txn = &mut *txn.with((OwnWrites::ALL, validate, Writers::Wait));
         let mut found = Ok(None);
         for probe in probes {
             found = Box::pin(self.find_in(probe, pending, txn)).await;
@@ -231,9 +229,6 @@ impl ExclusionCheck<'_> {
                 break;
             }
         }
-        txn.await_writers(awaited);
-        txn.rely(relied);
-        txn.resume(visible);
         if let Some(outer) = outer {
             txn.end_nested_statement(outer);
         }

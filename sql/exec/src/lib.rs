@@ -91,7 +91,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::stack::GrowStack;
 use sql_values::types::Datum;
-use txn::db::{StatementSnapshot, Txn, WriteView};
+use txn::db::{At, StatementSnapshot, Txn, WriteView};
 
 use crate::sink::ResultSink;
 pub use authorized::{Approval, Authorized, PrivilegeCheck};
@@ -543,10 +543,8 @@ impl Execution {
     ) -> SqlResult<()> {
         // After the last read, an advance of the snapshot would only restart the statement.
         let reads_on = !(self.has_ended() || plan.root.is_modification() && plan.ctes.is_empty());
-        let was_used = txn.use_snapshot(reads_on);
-        let flushed = flush_if_full(txn, sink).await;
-        txn.use_snapshot(was_used);
-        flushed?;
+        let at = if reads_on { At::Snapshot } else { At::Transaction };
+        flush_if_full(&mut txn.with(at), sink).await?;
         self.shared.has_output = !sink.can_discard();
         if self.shared.has_output {
             ctx.routines.note_sent_rows();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{RowLock, Txn};
+use txn::db::{At, OwnWrites, RowLock, Txn, Validate};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -172,15 +172,10 @@ pub async fn fetch(txn: &mut Txn, mut keys: Vec<Bytes>, found: &mut Chunks) -> S
         return Ok(true);
     }
     // A locking read can return a row that is newer than the statement's snapshot, or its pin.
-    let was_used = txn.use_snapshot(false);
-    let mut read = peek(txn, &mut keys, found).await;
-    if read.is_ok() {
-        let pin = txn.lift_pin();
-        read = peek(txn, &mut keys, found).await;
-        txn.resume(pin);
-    }
-    txn.use_snapshot(was_used);
-    read.map(|()| keys.is_empty())
+    let txn = &mut *txn.with(At::Transaction);
+    peek(txn, &mut keys, found).await?;
+    peek(&mut txn.with(OwnWrites::ALL), &mut keys, found).await?;
+    Ok(keys.is_empty())
 }
 
 /// Reads chunks, and leaves the keys of the missing ones.
@@ -210,8 +205,6 @@ pub async fn are_in(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<bool> {
     if !rows.or_sql()?.is_empty() {
         return Ok(true);
     }
-    let relied = txn.rely(true);
-    let rows = txn.scan(span.start, span.end, 1).await;
-    txn.rely(relied);
+    let rows = txn.with(Validate::AtCommit).scan(span.start, span.end, 1).await;
     Ok(!rows.or_sql()?.is_empty())
 }

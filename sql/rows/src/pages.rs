@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{Db, Txn, TxnOptions};
+use txn::db::{Db, Txn};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -20,7 +20,7 @@ const PAGE_BYTES: usize = 1 << 20;
 
 /// Begins a read-only transaction at `ts`, which the local clock must have reached.
 pub fn snapshot(db: &Db, ts: Timestamp) -> Txn {
-    db.begin(TxnOptions { as_of: Some(ts), ..TxnOptions::default() })
+    db.snapshot(ts)
 }
 
 /// The position of an ascending scan.

@@ -170,7 +170,6 @@ fn related(object: &Descriptor, is_requested: bool) -> Vec<TableId> {
 }
 
 async fn write_order(txn: &mut Txn, order: Arc<Order>) -> Result<Granted, TxnError> {
-    txn.set_lock_timeout(Some(LOCK_TIMEOUT));
     let mut seen: BTreeSet<u32> = order.ids.iter().chain(&order.held).copied().collect();
     let mut requested: Vec<TableId> = order.ids.iter().copied().map(TableId).collect();
     if !order.names.is_empty() {
@@ -201,7 +200,9 @@ pub(crate) fn serve(db: Db, order: Bytes) -> BoxFuture<'static, Option<Bytes>> {
     Box::pin(async move {
         let order = Arc::new(Order::decode(order).ok()?);
         let granted = db
-            .run(TxnOptions::default(), move |txn| Box::pin(write_order(txn, order.clone())))
+            .run(TxnOptions::waiting_at_most(Some(LOCK_TIMEOUT)), move |txn| {
+                Box::pin(write_order(txn, order.clone()))
+            })
             .await;
         Some(Bytes::from(granted.ok()?.encode_to_vec()))
     })

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::row;
 use txn::Env;
-use txn::db::{Db, Txn, TxnOptions};
+use txn::db::{Db, OwnedTxn, Txn, TxnOptions};
 use txn::zone_config::RegionConfig;
 
 use crate::{comments, keys, regions};
@@ -30,7 +30,7 @@ pub fn regions_of(db: &Db, env: &Env, database: DatabaseId) -> Option<Arc<Region
 }
 
 /// Begins a transaction that reads roles or databases.
-pub fn begin_for_login(db: &Db) -> Txn {
+pub fn begin_for_login(db: &Db) -> OwnedTxn {
     let mut txn = db.begin(TxnOptions::default());
     if db.system_regions().is_some() {
         login_spans().into_iter().for_each(|span| txn.use_read_leases(span));

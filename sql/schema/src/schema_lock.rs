@@ -252,11 +252,10 @@ async fn read_lock(
     options: &WaitOptions,
 ) -> Result<Option<HeldLock>, TxnError> {
     let (limit, holds) = (options.limit, Arc::<[TableId]>::from(&options.holds[..]));
-    let looked = leases.db().run(TxnOptions::default(), move |txn| {
+    // A change that is being committed has an intent on its schema lock row.
+    let looked = leases.db().run(TxnOptions::waiting_at_most(limit), move |txn| {
         let holds = holds.clone();
         Box::pin(async move {
-            // A change that is being committed has an intent on its schema lock row.
-            txn.set_lock_timeout(limit);
             let found = held_lock(txn, table).await?;
             with_wanted(txn, found, &holds).await
         })
@@ -397,10 +396,10 @@ impl SchemaLockGuard {
         let SchemaLockGuard { table, level, .. } = *self;
         let has_members = Arc::new(AtomicBool::new(false));
         let found_members = has_members.clone();
-        let seized = self.claim.write(TxnOptions::default(), move |txn, term| {
+        let options = TxnOptions::waiting_at_most(lock_timeout);
+        let seized = self.claim.write(options, move |txn, term| {
             let found_members = found_members.clone();
             Box::pin(async move {
-                txn.set_lock_timeout(lock_timeout);
                 // An earlier attempt may have committed without an acknowledgement.
                 match held_lock(txn, table).await? {
                     Some(found) if found.owner != term.owner => {

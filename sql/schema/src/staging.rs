@@ -19,7 +19,7 @@ use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor};
 use sql_rows::{OrSql, pages, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, OwnWrites, Txn, TxnError, TxnOptions};
 
 use crate::claim::{self, Claim, Heartbeat, Kind};
 use crate::codec;
@@ -127,9 +127,8 @@ impl Staging {
     /// See [`Staging::set_pending`].
     #[txn::boxed]
     pub async fn is_pending(&self, txn: &mut Txn) -> SqlResult<bool> {
-        let pin = txn.lift_pin();
-        let flag = txn.get(keys::staging(StagingRow::Pending, self.claim.owner)).await;
-        txn.resume(pin);
+        let key = keys::staging(StagingRow::Pending, self.claim.owner);
+        let flag = txn.with(OwnWrites::ALL).get(key).await;
         Ok(flag.or_sql()?.is_some())
     }
 }

@@ -30,7 +30,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions, Validate};
 use txn::{NodeId, Timestamp};
 
 use self::snapshots::{Issuer, Ledger};
@@ -261,10 +261,7 @@ impl TransactionId {
 
 /// Reads keys, and makes the commit depend on them at every isolation level.
 async fn are_present<const N: usize>(txn: &mut Txn, keys: [Bytes; N]) -> SqlResult<[bool; N]> {
-    let relied = txn.rely(true);
-    let found = txn.get_many(&keys).await;
-    txn.rely(relied);
-    let found = found.or_sql()?;
+    let found = txn.with(Validate::AtCommit).get_many(&keys).await.or_sql()?;
     Ok(std::array::from_fn(|at| found.get(at).is_some_and(Option::is_some)))
 }
 

@@ -11,6 +11,7 @@ use sql_values::accounts;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use txn::Mutant;
+use txn::db::StatementOptions;
 
 use super::cursor::plpgsql;
 use super::faults::INJECTED_RETRY;
@@ -238,7 +239,8 @@ impl Session {
             return Err(self.inject(fault));
         }
         self.resources.advisory.bind(&mut open.txn, true);
-        open.txn.set_commit_wait(self.settings.present().commit_wait);
+        let has_commit_wait = self.settings.present().commit_wait;
+        open.txn.configure(StatementOptions { has_commit_wait, ..open.txn.options() });
         // If the commit fails, dropping these cancels the jobs in case it applied after all.
         let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
         self.audit.may_have_committed = true;

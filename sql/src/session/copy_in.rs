@@ -295,7 +295,7 @@ impl Session {
     #[txn::boxed]
     pub async fn copy_data(&mut self, data: &[u8]) -> SqlResult<()> {
         if let State::Open(open) = &mut self.state {
-            open.txn.note_request();
+            open.txn.note_request(self.engine.env.clock.now());
         }
         let result = self.payer().charge(pin!(self.take_data(data, false))).await;
         result.map_err(|error| self.failed(error))

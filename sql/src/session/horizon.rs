@@ -30,23 +30,30 @@ pub(super) struct HorizonChoice {
 }
 
 impl HorizonChoice {
-    /// Applies the choice to the statement that begins.
-    pub(super) fn apply(&self, engine: &SqlEngine, open: &mut OpenTxn, setting: StableReads) {
-        open.txn.wake();
+    /// Returns whether the statement that begins may poll only its region.
+    pub(super) fn prefers_region(
+        &self,
+        engine: &SqlEngine,
+        open: &OpenTxn,
+        setting: StableReads,
+    ) -> bool {
         let modes = open.modes();
         // `pg_dump` runs in one of these modes.
         let must_not_fail = modes.deferrable
             || open.explicit && matches!(modes.isolation, IsolationLevel::RepeatableRead)
             || setting == StableReads::Always;
-        open.txn.prefer_region(
-            !must_not_fail
-                && engine.regions().is_some()
-                && engine.env.clock.monotonic() >= self.global_until,
-        );
-        open.txn.set_early_move(self.early_move(engine, open, setting));
+        !must_not_fail
+            && engine.regions().is_some()
+            && engine.env.clock.monotonic() >= self.global_until
     }
 
-    fn early_move(&self, engine: &SqlEngine, open: &OpenTxn, setting: StableReads) -> EarlyMove {
+    /// Returns when that statement polls before it reads.
+    pub(super) fn early_move(
+        &self,
+        engine: &SqlEngine,
+        open: &OpenTxn,
+        setting: StableReads,
+    ) -> EarlyMove {
         // These statements can restart, or have a stable snapshot.
         if !open.explicit || open.read_only || open.is_read_committed() {
             return EarlyMove::Never;

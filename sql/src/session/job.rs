@@ -31,7 +31,7 @@ use sql_statement::sinks::Collected;
 use sql_system::settings::MAINTENANCE_PATH;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Txn, TxnError, TxnOptions};
+use txn::db::{OwnedTxn, Txn, TxnError, TxnOptions};
 
 use super::retry::is_transient;
 use super::{Login, Session, SqlEngine, replication};
@@ -255,7 +255,7 @@ struct Runner {
     /// The deadlocks since the last successful step.
     deadlocks: u32,
     /// A transaction that protects the validation timestamp from GC between steps.
-    keeps: Option<Txn>,
+    keeps: Option<OwnedTxn>,
     rebuild: Rebuild,
 }
 

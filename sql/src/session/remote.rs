@@ -8,6 +8,7 @@ use sql_statement::context::transaction::State;
 use sql_statement::sinks::Collected;
 use sql_values::encoding::Encoding;
 use sql_values::error::SqlResult;
+use txn::db::StatementOptions;
 
 use super::{Mode, Session};
 
@@ -33,7 +34,7 @@ impl Session {
             && self.is_repeatable(false, sink)
             && let State::Open(open) = &mut self.state
         {
-            open.txn.allow_unlocked_reads();
+            open.txn.configure(StatementOptions { is_optimistic: true, ..open.txn.options() });
         }
     }
 

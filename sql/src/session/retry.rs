@@ -31,7 +31,7 @@ use sql_schema::store::SchemaLocks;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::TxnError;
+use txn::db::{StatementOptions, TxnError};
 use txn::{Env, Mutant};
 
 use super::Session;
@@ -244,7 +244,8 @@ impl Session {
             .scope
             .is_some_and(|scope| scope.commits == self.retry.commits && !scope.has_side_effects);
         let restarts = open.statements == 0 || open.is_read_committed();
-        open.txn.set_restartable(restarts || repeats && !open.explicit);
+        let is_restartable = restarts || repeats && !open.explicit;
+        open.txn.configure(StatementOptions { is_restartable, ..open.txn.options() });
     }
 
     /// Marks the scope as not retryable.

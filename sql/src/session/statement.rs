@@ -9,6 +9,7 @@ use sql_statement::context::footprint::needs_values;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::context::{StatementContext, loads, nested, paused, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{OnDeadlock, StatementOptions, Validate, WithPolicy};
 
 use super::context::session_context;
 use super::cursor::plpgsql;
@@ -100,7 +101,7 @@ impl Session {
         } else if let State::Open(open) = &mut self.state {
             // SET ROLE and LOCK TABLE check current privileges too.
             open.catalog.begin_statement();
-            open.txn.note_timed_request();
+            open.txn.note_request(self.engine.env.clock.latest());
         }
         if streams_rows(&parsed.statement) {
             self.update_restartable();
@@ -158,11 +159,9 @@ impl Session {
         }
         let State::Open(open) = &mut self.state else { return Ok(()) };
         open.catalog.begin_statement();
-        match portal {
-            // Execute has just read the clock for the statement's start time.
-            Some(_) => open.txn.note_timed_request(),
-            None => open.txn.note_request(),
-        }
+        // Execute has just read the clock for the statement's start time.
+        let clock = &self.engine.env.clock;
+        open.txn.note_request(if portal.is_some() { clock.latest() } else { clock.now() });
         if open.is_read_committed() {
             open.begin_statement().await?;
         } else if open.explicit && open.statements == 0 && !open.txn.has_read() {
@@ -209,20 +208,30 @@ impl Session {
         let State::Open(open) = &mut self.state else {
             return Err(SqlError::internal("no open transaction"));
         };
-        let lock_timeout = self.settings.present().lock_timeout;
+        let present = self.settings.present();
+        let lock_timeout = present.lock_timeout;
         let longest = self.running.changes_schema.then_some(CHANGE_LOCK_TIMEOUT);
-        open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         // A first statement restarts instead, and a schema change must give up its schema locks.
         let can_recover = open.depth() > 0 && open.statements > 0 && !self.running.changes_schema;
-        open.txn.survive_deadlocks(can_recover);
-        open.txn.set_connection(self.client.connection_id);
-        open.txn.set_synchronous_locks(self.settings.present().synchronous_locks);
+        let options = StatementOptions {
+            connection: self.client.connection_id,
+            lock_timeout: lock_timeout.into_iter().chain(longest).min(),
+            on_deadlock: if can_recover {
+                OnDeadlock::EndWait
+            } else {
+                OnDeadlock::FailTransaction
+            },
+            has_synchronous_locks: present.synchronous_locks,
+            prefers_region: self.horizon.prefers_region(&self.engine, open, present.stable_reads),
+            early_move: self.horizon.early_move(&self.engine, open, present.stable_reads),
+            ..open.txn.options()
+        };
+        open.txn.configure(options);
         if let Some(entry) = &self.client.activity
             && let Some(locks) = open.catalog.table_locks()
         {
             entry.set_locks(locks);
         }
-        self.horizon.apply(&self.engine, open, self.settings.present().stable_reads);
         if open.read_only && open.explicit {
             open.txn.declare_read_only();
         }
@@ -323,8 +332,9 @@ impl Session {
                 }
                 // At every isolation level, a schema change's catalog and row reads must hold at
                 // commit.
-                self.state.validate_reads(self.running.changes_schema);
+                let validate = self.running.changes_schema.then_some(Validate::AtCommit);
                 let mut cx = self.statement_context()?;
+                let mut cx = cx.with_policy(validate);
                 cx.open.change = cx.open.alone.then(|| parsed.text.clone());
                 sql_ddl::migration::bind_remaining(&mut cx.editor()).await?;
                 if let Some(command) = &mut command {
@@ -348,7 +358,7 @@ impl Session {
                     }
                     None => done?,
                 };
-                self.state.validate_reads(false);
+                drop(cx);
                 self.apply_loads(false).await?;
                 if self.temporary.is_some() {
                     self.settings.note_shadows();
@@ -383,8 +393,8 @@ impl Session {
             return Ok(());
         }
         self.ensure_open();
-        self.state.validate_reads(true);
-        sql_ddl::run_first_step(&mut self.statement_context()?.editor(), change).await?;
+        let mut cx = self.statement_context()?;
+        sql_ddl::run_first_step(&mut cx.with_policy(Validate::AtCommit).editor(), change).await?;
         self.finish_implicit(sink).await?;
         self.begin_statement(None).await?;
         self.running.changes_schema = true;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use txn::Clock;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Db, LockTimeout, TxnOptions};
 
 use crate::engine::SqlEngine;
 use crate::node_blocks::{self, NodeBlocks, TRUSTED};
@@ -25,19 +25,20 @@ const RESERVE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) fn before_use(engine: &SqlEngine, request: Request) -> BoxFuture<'_, ()> {
     let (blocks, clock, id) = (&engine.node_blocks, &engine.env.clock, request.id);
     let request = Request { lock_timeout: Some(MAX_LOCK_WAIT), ..request };
+    let options = TxnOptions::waiting_at_most(request.lock_timeout);
     let work = async move {
         // A call that is under way renews the block itself.
         let _head = engine.sequence_queues.wait(request.database, id).now_or_never()?;
         let check = blocks.begin_check(request.known?.version, clock.monotonic());
         if blocks.has_values(id) {
-            let mut txn = engine.db.begin(TxnOptions::default());
+            let mut txn = engine.db.begin(options);
             blocks.finish_check(id, check, read_mark(&mut txn, request).await.ok()?.ok()?);
             return Some(());
         }
         let reserved = match sequence_call::send(&engine.sequence_call, request).await {
             Some(reserved) => reserved,
             None => {
-                let taken = engine.db.run(TxnOptions::default(), move |txn| take(txn, request));
+                let taken = engine.db.run(options, move |txn| take(txn, request));
                 taken.await.ok()?.ok()?
             }
         };
@@ -86,7 +87,9 @@ fn within(clock: &Clock, limit: Duration) -> TxnOptions {
 async fn watch(db: Db, clock: Clock, blocks: Arc<NodeBlocks>, request: Request) {
     while let Some(check) = blocks.next_check(request.id, clock.monotonic()) {
         let next = clock.monotonic() + CHECK_INTERVAL;
-        let read = read_mark(&mut db.begin(within(&clock, TRUSTED)), request).await;
+        let lock_timeout = Some(LockTimeout(request.lock_timeout));
+        let options = TxnOptions { lock_timeout, ..within(&clock, TRUSTED) };
+        let read = read_mark(&mut db.begin(options), request).await;
         if let Ok(Ok(stored)) = read {
             blocks.finish_check(request.id, check, stored);
         }

@@ -198,7 +198,6 @@ pub(crate) fn return_stock(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {
 pub(crate) fn read_mark(txn: &mut Txn, request: Request) -> Outcome<'_, Option<Mark>> {
     Box::pin(async move {
         let Some(known) = request.known else { return Ok(Ok(None)) };
-        txn.set_lock_timeout(request.lock_timeout);
         Ok(Ok(sequence::read_marked(txn, request.place(known)).await?.map(|(_, mark)| mark)))
     })
 }
@@ -263,7 +262,6 @@ async fn take_marked(txn: &mut Txn, request: Request) -> Result<Option<ReservedB
 
 pub(crate) fn take(txn: &mut Txn, request: Request) -> Outcome<'_, ReservedBlock> {
     Box::pin(async move {
-        txn.set_lock_timeout(request.lock_timeout);
         if let Some(reserved) = take_marked(txn, request).await? {
             return Ok(Ok(reserved));
         }
@@ -316,7 +314,6 @@ pub(crate) fn set(txn: &mut Txn, request: Request) -> Outcome<'_, bool> {
         // Returning values voids no other node's block, so it keeps the mark.
         let keeps_mark = request.stamp.is_some() || txn.mutation(Mutant::SetvalKeepsMark);
         let Request { value, is_called, .. } = request;
-        txn.set_lock_timeout(request.lock_timeout);
         if let Some(known) = request.known
             && let place = request.place(known)
             && let Some((state, mark)) = sequence::lock_marked(txn, place, known.version).await?

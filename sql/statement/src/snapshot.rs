@@ -10,7 +10,7 @@ use sql_rows::{OrSql, row};
 use sql_schema::keys;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Db, Isolation, LockStrength, RowLock, SessionLocks, Txn};
+use txn::db::{Db, Isolation, LockStrength, OwnedTxn, RowLock, SessionLocks, Txn};
 
 /// Formats a timestamp in the shape of PostgreSQL's identifiers.
 fn identifier(raw: u64) -> String {
@@ -50,7 +50,12 @@ pub async fn export_at(
 
 /// Makes a transaction that has run no query read an exported snapshot.
 #[txn::boxed]
-pub async fn import(db: &Db, database: DatabaseId, txn: &mut Txn, text: &str) -> SqlResult<()> {
+pub async fn import(
+    db: &Db,
+    database: DatabaseId,
+    txn: &mut OwnedTxn,
+    text: &str,
+) -> SqlResult<()> {
     if txn.isolation() == Isolation::ReadCommitted {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,

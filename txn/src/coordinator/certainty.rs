@@ -29,9 +29,8 @@ use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
 use super::error::TxnError;
-use super::{Isolation, Phase, Txn};
+use super::{Isolation, OwnedTxn, Txn};
 use crate::api::Loan;
-use crate::observer::{self, TxnEvent};
 
 /// A restartable statement moves once it has scanned this many rows, while a refresh or a restart
 /// is still cheap.
@@ -57,22 +56,20 @@ pub enum EarlyMove {
 /// Decides when a transaction ends its uncertainty.
 #[derive(Default)]
 pub(super) struct Certainty {
-    /// See [`Txn::require_stable_snapshot`].
+    /// See [`OwnedTxn::require_stable_snapshot`].
     is_required: bool,
-    /// See [`Txn::declare_read_only`].
+    /// See [`OwnedTxn::declare_read_only`].
     is_read_only: bool,
-    /// See [`Txn::set_restartable`].
-    is_restartable: bool,
-    /// See [`Txn::set_early_move`].
-    early_move: EarlyMove,
+    /// See [`super::StatementOptions`].
+    pub(super) is_restartable: bool,
+    pub(super) early_move: EarlyMove,
     /// Earlier reads have changed, so a further early move would fail too.
     has_failed_to_move: bool,
-    /// See [`Txn::prefer_region`].
-    prefers_region: bool,
+    pub(super) prefers_region: bool,
     /// See [`Txn::note_first_read`].
     has_read_in_region: bool,
     /// Whether all of the statement's plans read within the region, once one has begun.
-    reads_locally: Option<bool>,
+    pub(super) reads_locally: Option<bool>,
     /// Rows that the current statement has scanned.
     pub(super) scanned_rows: usize,
 }
@@ -108,32 +105,7 @@ impl Certainty {
 }
 
 impl Txn {
-    /// Fixes the read timestamp at the first read, so that plain reads never ask for a retry. Has
-    /// no effect after the first read, lock or write, or at READ COMMITTED.
-    pub fn require_stable_snapshot(&mut self) {
-        self.certainty.is_required |= !self.has_read();
-    }
-
-    /// As [`Txn::require_stable_snapshot`], and [`Txn::try_catch_up`] leaves the snapshot alone
-    /// once it has served peeks. A transaction that may write must remain able to catch up.
-    pub fn declare_read_only(&mut self) {
-        self.certainty.is_read_only = true;
-        self.require_stable_snapshot();
-    }
-
-    /// Declares whether the caller can restart the statement that begins now, until its first rows
-    /// are sent. It must call [`Txn::resolve_uncertainty`] before it sends them.
-    pub fn set_restartable(&mut self, is_restartable: bool) {
-        (self.certainty.is_restartable, self.certainty.scanned_rows) = (is_restartable, 0);
-        (self.certainty.reads_locally, self.waits.inherited) = (None, None);
-    }
-
-    /// Sets when plans, including those of functions, should call [`Txn::try_early_move`].
-    pub fn set_early_move(&mut self, when: EarlyMove) {
-        self.certainty.early_move = when;
-    }
-
-    /// Returns that setting, or [`EarlyMove::Never`] if a move would gain nothing.
+    /// Returns that option of the statement, or [`EarlyMove::Never`] if a move would gain nothing.
     pub fn early_move(&self) -> EarlyMove {
         let Certainty { early_move, has_failed_to_move, prefers_region, .. } = self.certainty;
         let is_needless = early_move == EarlyMove::Never
@@ -168,12 +140,6 @@ impl Txn {
         self.state.is_uncertain() && self.has_only_read()
     }
 
-    /// Sets whether read-only work may poll only the gateway's region (CERTAINTY-3). Its reads are
-    /// as current as otherwise, but those of a stable snapshot can then ask for a retry.
-    pub fn prefer_region(&mut self, is_preferred: bool) {
-        self.certainty.prefers_region = is_preferred;
-    }
-
     /// True if the caller should call [`Txn::note_first_read`] before a plan that only reads.
     pub fn awaits_first_read(&self) -> bool {
         let Certainty { prefers_region, has_read_in_region, is_read_only, early_move, .. } =
@@ -198,29 +164,9 @@ impl Txn {
         *self.certainty.reads_locally.get_or_insert(true) &= are_local;
     }
 
-    /// True if read-only work has polled only its region, and so can still meet uncertain versions.
-    pub fn has_regional_snapshot(&self) -> bool {
-        self.state.has_observed_region() && self.is_uncertain_reader()
-    }
-
     /// True if the transaction has neither locked nor written anything.
     pub fn has_only_read(&self) -> bool {
         self.state.meta.anchor.is_empty() && self.buffer.is_empty()
-    }
-
-    /// Commits a transaction that has only read, which needs no request. Returns false, without
-    /// effect, if that is a case for [`Txn::commit`].
-    pub fn commit_reads(&mut self) -> bool {
-        let ts = self.read_ts();
-        let is_done = self.phase.is_open()
-            && self.has_only_read()
-            && !(self.has_writes() || self.commit.waits)
-            && self.commit.check_deadline(ts).is_ok();
-        if is_done {
-            observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
-            self.end_as(Phase::Ended);
-        }
-        is_done
     }
 
     /// Ensures that the remaining plain reads of a restartable statement cannot ask for a retry.
@@ -328,5 +274,25 @@ impl Txn {
         // Reading ahead of the clocks would push writers into the future.
         clock.reach(limit).await;
         limit
+    }
+}
+
+impl OwnedTxn {
+    /// Fixes the read timestamp at the first read, so that plain reads never ask for a retry. Has
+    /// no effect after the first read, lock or write, or at READ COMMITTED.
+    pub fn require_stable_snapshot(&mut self) {
+        self.certainty.is_required |= !self.has_read();
+    }
+
+    /// As [`OwnedTxn::require_stable_snapshot`], and [`Txn::try_catch_up`] leaves the snapshot alone
+    /// once it has served peeks. A transaction that may write must remain able to catch up.
+    pub fn declare_read_only(&mut self) {
+        self.certainty.is_read_only = true;
+        self.require_stable_snapshot();
+    }
+
+    /// True if read-only work has polled only its region, and so can still meet uncertain versions.
+    pub fn has_regional_snapshot(&self) -> bool {
+        self.state.has_observed_region() && self.is_uncertain_reader()
     }
 }

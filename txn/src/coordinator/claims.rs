@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::row_lock::RowLock;
 use super::sender::request;
 use super::wait::LockWait;
-use super::{Isolation, Txn};
+use super::{Isolation, OwnedTxn, Txn};
 use crate::api::{
     BatchRequest, Claim, Get, LockCondition, LockMode, LockStrength, RequestKind, WaitPolicy,
 };
@@ -51,8 +51,10 @@ impl Txn {
             self.buffer.get_sealed(key, u32::MAX).is_none() && !self.is_in_flight(key)
         })
     }
+}
 
-    /// True if [`Txn::withdraw_claims`] has work to do.
+impl OwnedTxn {
+    /// True if [`OwnedTxn::withdraw_claims`] has work to do.
     pub fn has_idle_claims(&self) -> bool {
         self.idle_claims().next().is_some()
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use kv::clock::Timestamp;
 
 use super::isolation::Isolation;
+use super::policy::LockTimeout;
 use super::running::KeyScope;
 use crate::api::{MAX_ONE_PHASE_BYTES, MAX_ONE_PHASE_WRITES};
 use crate::concurrency::CacheConfig;
@@ -18,7 +19,7 @@ pub struct Config {
     /// How long a server waits for locks before it answers `Waiting`. Must be well below the
     /// timeout of one RPC attempt.
     pub lock_poll: Duration,
-    /// Default lock timeout. See [`crate::db::Txn::set_lock_timeout`].
+    /// The default of [`TxnOptions::lock_timeout`].
     pub lock_timeout: Duration,
     /// Timeout for each cleanup step.
     pub cleanup_timeout: Duration,
@@ -106,12 +107,21 @@ pub struct TxnOptions {
     pub priority: u32,
     /// Deadline for all operations on the node's monotonic clock, in addition to their timeouts.
     pub deadline: Option<Duration>,
+    /// Replaces [`Config::lock_timeout`].
+    pub lock_timeout: Option<LockTimeout>,
     /// The isolation level.
     pub isolation: Isolation,
-    /// Reads as of this time and writes nothing: [`crate::db::Txn::look_back`].
+    /// Reads as of this time and writes nothing: [`crate::db::OwnedTxn::look_back`].
     pub as_of: Option<Timestamp>,
-    /// As by [`crate::db::Txn::set_commit_wait`].
+    /// See [`crate::db::StatementOptions::has_commit_wait`].
     pub commit_wait: bool,
     /// The keys that it protects from garbage collection. `None` stands for all.
     pub scope: Option<KeyScope>,
+}
+
+impl TxnOptions {
+    /// Returns the default options with another lock timeout. `None` waits indefinitely.
+    pub fn waiting_at_most(lock_timeout: Option<Duration>) -> Self {
+        TxnOptions { lock_timeout: Some(LockTimeout(lock_timeout)), ..TxnOptions::default() }
+    }
 }

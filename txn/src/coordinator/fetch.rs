@@ -44,7 +44,7 @@ impl Txn {
     fn fetch_locally(&mut self, keys: &mut Rows) -> Option<Rows> {
         let has_intents = self.flushed || self.flight.is_some();
         if has_intents
-            || self.statement.validates_reads
+            || self.policy.validates()
             || self.state.is_historical()
             || self.must_end_uncertainty()
         {

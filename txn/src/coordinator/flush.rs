@@ -12,64 +12,50 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Txn;
 use super::budget::{BufferBudget, BufferGrant, WRITE_BYTES};
 use super::buffer::WriteView;
 use super::error::TxnError;
-use super::row_lock::{Replication, RowLock};
+use super::policy::OwnWrites;
+use super::row_lock::Replication;
 use super::spans::SpanSet;
+use super::{OwnedTxn, Txn};
 
 /// The read set of the statements that enclose a nested statement.
 pub struct OuterReads(SpanSet);
 
-/// The write visibility of a statement suspended by [`Txn::suspend`].
-#[derive(Clone, Copy, Debug)]
-pub struct Suspended(Option<u32>);
-
-impl From<&WriteView> for Suspended {
-    fn from(view: &WriteView) -> Self {
-        Suspended(Some(view.sequence()))
-    }
-}
-
 impl Txn {
-    /// Charges the writes that the gateway keeps to `budget` (FLUSH-3).
-    pub fn set_buffer_budget(&mut self, budget: Arc<dyn BufferBudget>) {
-        self.grant = BufferGrant::of(budget);
-    }
-
     /// Flushes the buffer if it exceeds the flush threshold or the budget. Call between the writes of
     /// a potentially large transaction. An error may come from an earlier flush.
-    #[kv::boxed]
     pub async fn make_room(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (keys, bytes) = self.room();
         if self.buffer.exceeds(keys, bytes) {
-            self.send_buffered().await?;
+            self.send_all_buffered().await?;
         }
-        if self.resize_grant() {
-            return Ok(());
-        }
-        self.send_buffered().await?;
-        let landed = Box::pin(self.await_pipelined_writes()).await;
+        if self.resize_grant() { Ok(()) } else { self.return_grant().await }
+    }
+
+    /// Waits until all writes are intents, which the budget does not count (FLUSH-3).
+    #[kv::boxed]
+    async fn return_grant(&mut self) -> Result<(), TxnError> {
+        self.send_all_buffered().await?;
+        let landed = self.await_pipelined_writes().await;
         self.resize_grant();
         self.settle(landed)
     }
 
-    fn resize_grant(&mut self) -> bool {
-        let in_flight = self.flight.as_ref().map_or(0, |flight| flight.bytes);
-        self.grant.resize(self.buffer.bytes() + WRITE_BYTES * self.buffer.len() + in_flight)
-    }
-
-    /// Like [`Txn::make_room`], but flushes regardless of size.
     #[kv::boxed]
-    pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
-        self.ensure_open()?;
+    async fn send_all_buffered(&mut self) -> Result<(), TxnError> {
         let sent = match self.confirm_all().await {
             Ok(()) => self.pipeline_buffer().await,
             failed => failed,
         };
         self.settle(sent)
+    }
+
+    fn resize_grant(&mut self) -> bool {
+        let in_flight = self.flight.as_ref().map_or(0, |flight| flight.bytes);
+        self.grant.resize(self.buffer.bytes() + WRITE_BYTES * self.buffer.len() + in_flight)
     }
 
     /// Exempts `key` from all flushes, so that its readers meet no intent before the commit. Meant
@@ -90,36 +76,25 @@ impl Txn {
     }
 
     /// Hides subsequent writes from plain reads until [`Txn::unpin`] or a savepoint rollback.
-    /// [`Txn::get_many_newest_for_update`] still sees them. Used by statements that must not see
+    /// [`Txn::lock_newest`] still sees them. Used by statements that must not see
     /// their own writes and cannot hold them all back.
     pub fn pin(&mut self) {
-        self.statement.pinned.get_or_insert(self.buffer.sequence());
+        self.policy.own_writes.until.get_or_insert(self.buffer.sequence());
     }
 
     /// Reverses [`Txn::pin`].
     pub fn unpin(&mut self) {
-        self.statement.pinned = None;
+        self.policy.own_writes.until = None;
     }
 
-    /// Suspends a statement so that a nested one can run without the outer one seeing its writes.
-    /// All writes are visible until [`Txn::resume`].
-    pub fn suspend(&mut self) -> Suspended {
-        self.pin();
-        self.lift_pin()
+    /// Returns the writes that plain reads see now, without any that follow. The caller must keep a
+    /// savepoint for as long as it uses the result.
+    pub fn visible_writes(&self) -> OwnWrites {
+        OwnWrites { until: self.policy.own_writes.until.or(Some(self.buffer.sequence())) }
     }
 
-    /// Makes all of the transaction's writes visible until [`Txn::resume`].
-    pub fn lift_pin(&mut self) -> Suspended {
-        Suspended(self.statement.pinned.take())
-    }
-
-    /// Hides all of the transaction's writes from plain reads until [`Txn::resume`].
-    pub fn hide_writes(&mut self) -> Suspended {
-        Suspended(self.statement.pinned.replace(0))
-    }
-
-    /// Preserves the transaction's writes as they are now. [`Txn::resume`] with the view hides all
-    /// later ones, whichever savepoints have been released since.
+    /// Preserves the transaction's writes as they are now. The view's [`OwnWrites`] hides all later
+    /// ones, whichever savepoints have been released since.
     pub fn view_writes(&mut self) -> WriteView {
         self.buffer.view()
     }
@@ -136,12 +111,7 @@ impl Txn {
 
     /// Returns the number of the last write that the read in progress may see.
     pub(super) fn last_visible(&self) -> u32 {
-        self.statement.pinned.map_or(u32::MAX, |_| self.state.meta.sequence)
-    }
-
-    /// Resumes a suspended statement with its earlier write visibility, until [`Txn::unpin`].
-    pub fn resume(&mut self, suspended: Suspended) {
-        self.statement.pinned = suspended.0;
+        self.policy.own_writes.until.map_or(u32::MAX, |_| self.state.meta.sequence)
     }
 
     /// Begins a nested statement at READ COMMITTED. It reads the latest committed data, unless
@@ -162,18 +132,13 @@ impl Txn {
     }
 
     /// Returns the reads that the commit depends on below SERIALIZABLE.
-    pub fn firm_reads(&self) -> OuterReads {
+    pub fn validated_reads(&self) -> OuterReads {
         OuterReads(self.validated_reads.clone())
     }
 
-    /// Returns to an earlier [`Txn::firm_reads`]. Later reads must have led only to an error.
-    pub fn restore_firm_reads(&mut self, earlier: OuterReads) {
-        self.validated_reads = earlier.0;
-    }
-
-    /// Forgets the firm reads since `earlier`, except those that begin below `start`. The writes that
-    /// depended on them must have been undone.
-    pub fn undo_firm_reads(&mut self, earlier: &OuterReads, start: &[u8]) {
+    /// Forgets the validated reads since `earlier`, except those that begin below `start`. They must
+    /// have led only to an error, or to writes that have been undone.
+    pub fn undo_validated_reads(&mut self, earlier: &OuterReads, start: &[u8]) {
         let later = std::mem::replace(&mut self.validated_reads, earlier.0.clone());
         for span in later.iter().take_while(|span| span.start < start) {
             self.validated_reads.insert(span.start, span.end);
@@ -207,20 +172,6 @@ impl Txn {
         self.settle(sent)
     }
 
-    /// Like [`Txn::get_many_for_update`], but also sees writes since [`Txn::pin`] and returns their
-    /// keys.
-    #[kv::boxed]
-    pub async fn get_many_newest_for_update(
-        &mut self,
-        keys: &[Bytes],
-    ) -> Result<(Vec<Option<Bytes>>, BTreeSet<Bytes>), TxnError> {
-        keys.iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(None);
-        let read = self.read_keys(keys, Some(RowLock::UPDATE), None).await;
-        let read = self.settle(read)?;
-        Ok((read.values, self.since_pin(keys, read.own)))
-    }
-
     /// Those of the keys that were written since [`Txn::pin`].
     #[kv::boxed]
     pub async fn written_since_pin(&mut self, keys: &[Bytes]) -> Result<BTreeSet<Bytes>, TxnError> {
@@ -238,7 +189,8 @@ impl Txn {
     pub(super) fn since_pin(&self, keys: &[Bytes], mut own: Vec<(Bytes, u32)>) -> BTreeSet<Bytes> {
         let buffered = |key: &Bytes| self.buffer.sequence_of(key).map(|at| (key.clone(), at));
         own.extend(keys.iter().filter_map(buffered));
-        let is_later = |sequence| self.statement.pinned.is_some_and(|pinned| sequence > pinned);
+        let is_later =
+            |sequence| self.policy.own_writes.until.is_some_and(|pinned| sequence > pinned);
         own.into_iter().filter(|(_, sequence)| is_later(*sequence)).map(|(key, _)| key).collect()
     }
 
@@ -267,5 +219,18 @@ impl Txn {
         }
         self.buffer.forget();
         Ok(())
+    }
+}
+
+impl OwnedTxn {
+    /// Charges the writes that the gateway keeps to `budget` (FLUSH-3).
+    pub fn set_buffer_budget(&mut self, budget: Arc<dyn BufferBudget>) {
+        self.grant = BufferGrant::of(budget);
+    }
+
+    /// Like [`Txn::make_room`], but flushes regardless of size.
+    pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        self.send_all_buffered().await
     }
 }

@@ -15,7 +15,7 @@
 //!   to the commit timestamp, like all reads at SERIALIZABLE.
 //! - ISOLATION-2. A replicated lock gives the same guarantee without a refresh, since it blocks
 //!   writers until released. So does an asynchronous one, which is checked on its own
-//!   (`async_locks`). Transactions that must not fail at commit use them ([`Txn::protect_locks`]).
+//!   (`async_locks`). Transactions that must not fail at commit use them (`protects_locks`).
 //!   So does READ COMMITTED beyond [`MAX_VALIDATED`] keys, because merged refresh spans would cover
 //!   keys that others change.
 //! - ISOLATION-3. At READ COMMITTED, only the current statement's plain reads tie it to a
@@ -35,7 +35,7 @@
 //!   always waits, and an update does if it names its FOR UPDATE lock.
 //!
 //! If a write depends on data that no row lock protects (a table descriptor, or a span being
-//! empty), the reader must declare it validated with [`Txn::rely`].
+//! empty), the reader must read it with [`super::Validate::AtCommit`].
 //!
 //! A transaction normally advances its read timestamp when it meets a newer version. One that
 //! shares its snapshot does not: it ignores newer versions in plain reads, and fails if it locks
@@ -48,8 +48,9 @@ use kv::mutant::Mutant;
 
 use super::buffer::Savepoint;
 use super::error::TxnError;
-use super::row_lock::{Protection, Replication, RowLock};
-use super::{Operation, StatementMode, Txn};
+use super::policy::{At, Replicate};
+use super::row_lock::{Replication, RowLock};
+use super::{Operation, OwnedTxn, Txn};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
 /// Number of validated keys beyond which READ COMMITTED replicates its locks.
@@ -74,47 +75,15 @@ impl Txn {
         self.isolation
     }
 
-    /// Sets the isolation level. Call before any read or lock. Ignored by historical transactions.
-    pub fn set_isolation(&mut self, isolation: Isolation) {
-        if !self.state.is_historical() {
-            self.isolation = isolation;
-        }
-    }
-
-    /// Sets whether new locks are replicated, so that they survive lease changes. Each locking read
-    /// that takes a new lock then costs a round of consensus.
-    pub fn replicate_locks(&mut self, replicate: bool) {
-        self.locks.protection = if replicate { Protection::Replicated } else { Protection::None };
-    }
-
-    /// Sets whether new locks at READ COMMITTED must last until the commit, because the caller
-    /// cannot retry the transaction. At other levels, the commit checks that they had no second holder.
-    /// Ends the effect of [`Txn::replicate_locks`].
-    pub fn protect_locks(&mut self, protect: bool) {
-        self.locks.protection = if protect { Protection::UntilCommit } else { Protection::None };
-    }
-
     /// Protects new locks if that takes no round of consensus. Each later statement would otherwise
     /// refresh their rows (ISOLATION-2).
     pub fn expect_more_statements(&mut self) {
         if !self.locks.are_synchronous {
-            self.locks.protection = self.locks.protection.max(Protection::UntilCommit);
+            self.locks.are_protected = true;
         }
     }
 
-    /// Sets whether protected locks are replicated before they are granted. Otherwise a node failure can
-    /// lose one, which fails the transaction if another has changed or locked the row since.
-    pub fn set_synchronous_locks(&mut self, is_synchronous: bool) {
-        self.locks.are_synchronous = is_synchronous;
-    }
-
-    /// Lets [`Txn::get_unlocked`] succeed below SERIALIZABLE, until the next statement. The caller
-    /// must run the transaction again if its commit fails, because its client expects no such error.
-    pub fn allow_unlocked_reads(&mut self) {
-        self.locks.are_optional = true;
-    }
-
-    /// True after [`Txn::allow_unlocked_reads`]. The caller then sends no result before the commit.
+    /// See [`super::StatementOptions::is_optimistic`]. The caller then sends no result before the commit.
     pub fn is_optimistic(&self) -> bool {
         self.locks.are_optional
     }
@@ -125,13 +94,7 @@ impl Txn {
         self.locks.kept.insert(key);
     }
 
-    /// Sets whether subsequent reads are validated at commit at every isolation level. Returns the
-    /// previous setting.
-    pub fn rely(&mut self, rely: bool) -> bool {
-        std::mem::replace(&mut self.statement.validates_reads, rely)
-    }
-
-    /// Like [`Txn::rely`] for one key, as if the current statement had read it.
+    /// Makes the commit validate a key at every isolation level, as if the statement had read it.
     pub fn rely_on(&mut self, key: &Bytes) {
         self.deselect_snapshot();
         self.state.reads.insert(key.clone(), successor(key));
@@ -140,43 +103,8 @@ impl Txn {
         }
     }
 
-    /// Begins a statement. At READ COMMITTED, this takes a new snapshot.
-    #[kv::boxed]
-    pub async fn begin_statement(&mut self) -> Result<(), TxnError> {
-        self.locks.are_optional = false;
-        // Another statement must not skip the rows that were locked before it (READ-AHEAD-2).
-        self.locks.reads_ahead = None;
-        if self.isolation != Isolation::ReadCommitted {
-            return Ok(());
-        }
-        self.ensure_open()?;
-        self.check_locks().await?;
-        (self.statement.validates_reads, self.repeats) = (false, 0);
-        let now = self.restart_reads().await?;
-        self.state.begin_statement_at(&self.sender.env, now);
-        self.validated_before = self.validated_reads.clone();
-        // A second node may have joined.
-        self.start_replicator();
-        Ok(())
-    }
-
-    /// Lets garbage collection pass the transaction until its next use, if that can read at the present.
-    /// The caller must have no paused statement.
-    pub fn rest(&mut self) {
-        // Locks and writes are checked against the versions since they were made.
-        let is_free = self.phase.is_open() && self.has_only_read() && !self.has_writes();
-        let has_no_reads = match self.isolation {
-            Isolation::ReadCommitted => self.validated_reads.is_empty(),
-            Isolation::Serializable | Isolation::Snapshot => !self.has_read(),
-        };
-        if is_free && has_no_reads && self.state.may_advance() && !self.has_exported {
-            self.forget_statement_reads();
-            self.gc_guard = None;
-        }
-    }
-
-    /// Ends a [`Txn::rest`], by moving to the present. Every operation does so first.
-    pub fn wake(&mut self) {
+    /// Ends a [`OwnedTxn::rest`], by moving to the present. Every operation does so first.
+    pub(super) fn wake(&mut self) {
         if self.gc_guard.is_none() && self.phase.is_open() {
             let now = self.sender.env.clock.now();
             self.gc_guard = Some(self.sender.running.enter(now, self.scope));
@@ -194,52 +122,15 @@ impl Txn {
         self.state.meta.priority.saturating_add(self.repeats)
     }
 
-    /// Restarts a READ COMMITTED statement: undoes writes since the savepoint but keeps the locks.
-    #[kv::boxed]
-    pub async fn repeat_statement(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        self.check_locks().await?;
-        if let Some(undone) = self.buffer.rollback_to(savepoint)? {
-            self.state.ignore(undone);
-        }
-        // The locks stay, so the next attempt cannot lose the same rows again (ISOLATION-3).
-        self.locks.numbers.keep_since(savepoint);
-        self.repeats += 1;
-        self.statement = StatementMode::default();
-        // Nothing depends on the failed attempt's reads any more.
-        self.validated_reads = self.validated_before.clone();
-        // Keep the uncertainty interval and observed timestamps (ISOLATION-4).
-        self.restart_reads().await.map(drop)
-    }
-
-    /// At READ COMMITTED, keeps only the reads that the commit depends on. Call before a paused
-    /// statement continues, which the reads of finished ones must not fail (ISOLATION-3).
-    pub fn forget_statement_reads(&mut self) {
-        if self.isolation == Isolation::ReadCommitted {
-            self.snapshots.forget_reads();
-            self.state.reads = self.validated_reads.clone();
-        }
-    }
-
-    /// Keeps only the reads that the commit depends on, and moves to the present, which it returns.
-    async fn restart_reads(&mut self) -> Result<Timestamp, TxnError> {
-        self.forget_statement_reads();
-        let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.refresh_reads(now, deadline).await;
-        // Repeating the statement cannot repair these reads, so a failure ends the transaction.
-        self.operation = Operation::Ordinary;
-        self.settle(moved).map(|()| now)
-    }
-
     pub(super) fn protects_locks(&self) -> bool {
-        self.locks.protection != Protection::None
+        self.locks.are_protected
     }
 
     /// Returns how the next locks are replicated.
     pub(super) fn replication(&self) -> Replication {
         let must_last = self.isolation == Isolation::ReadCommitted
             && (self.protects_locks() || self.validated_reads.len() >= MAX_VALIDATED);
-        if self.locks.protection == Protection::Replicated {
+        if self.policy.replicate == Replicate::Always {
             Replication::Sync
         } else if !must_last {
             Replication::Never
@@ -248,16 +139,6 @@ impl Txn {
         } else {
             Replication::Async
         }
-    }
-
-    /// Takes pending locks again if they may have been lost (ASYNC-LOCKS-6).
-    async fn check_locks(&mut self) -> Result<(), TxnError> {
-        if self.may_have_lost_locks() {
-            let recovered = Box::pin(self.recover_locks()).await;
-            self.settle(recovered)?;
-            self.start_replicator();
-        }
-        Ok(())
     }
 
     /// True if this node appears to be the cluster's only one.
@@ -326,10 +207,10 @@ impl Txn {
             }
         }
         // A locking read protects only its rows, not the rest of the span.
-        if self.statement.validates_reads && lock.is_none() && level != Isolation::Serializable {
+        if self.policy.validates() && lock.is_none() && level != Isolation::Serializable {
             self.validated_reads.insert(start.clone(), end.clone());
         }
-        if lock.is_none() && self.allows_snapshots() && !self.snapshots.is_used {
+        if lock.is_none() && self.allows_snapshots() && self.policy.at != At::Snapshot {
             self.snapshots.unprotected.insert(start.clone(), end.clone());
             self.snapshots.unprotected.condense_reads(config);
         }
@@ -382,6 +263,111 @@ impl Txn {
             self.state.share(self.read_ts());
         }
         Ok(self.read_ts())
+    }
+}
+
+impl OwnedTxn {
+    /// Sets the isolation level. Call before any read or lock. Ignored by historical transactions.
+    pub fn set_isolation(&mut self, isolation: Isolation) {
+        if !self.state.is_historical() {
+            self.isolation = isolation;
+        }
+    }
+
+    /// Begins a statement. At READ COMMITTED, this takes a new snapshot.
+    pub async fn begin_statement(&mut self) -> Result<(), TxnError> {
+        self.locks.are_optional = false;
+        // Another statement must not skip the rows that were locked before it (READ-AHEAD-2).
+        self.locks.reads_ahead = None;
+        if self.isolation != Isolation::ReadCommitted {
+            return Ok(());
+        }
+        self.ensure_open()?;
+        if self.may_have_lost_locks() {
+            self.take_locks_again().await?;
+        }
+        self.repeats = 0;
+        let now = self.restart_reads().await?;
+        self.0.state.begin_statement_at(&self.0.sender.env, now);
+        self.validated_before = self.validated_reads.clone();
+        // A second node may have joined.
+        self.start_replicator();
+        Ok(())
+    }
+
+    /// Lets garbage collection pass the transaction until its next use, if that can read at the present.
+    /// The caller must have no paused statement.
+    pub fn rest(&mut self) {
+        // Locks and writes are checked against the versions since they were made.
+        let is_free = self.phase.is_open() && self.has_only_read() && !self.has_writes();
+        let has_no_reads = match self.isolation {
+            Isolation::ReadCommitted => self.validated_reads.is_empty(),
+            Isolation::Serializable | Isolation::Snapshot => !self.has_read(),
+        };
+        if is_free && has_no_reads && self.state.may_advance() && !self.has_exported {
+            self.forget_statement_reads();
+            self.gc_guard = None;
+        }
+    }
+
+    /// Restarts a READ COMMITTED statement: undoes writes since the savepoint but keeps the locks.
+    #[kv::boxed]
+    pub async fn repeat_statement(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        if self.may_have_lost_locks() {
+            self.take_locks_again().await?;
+        }
+        if let Some(undone) = self.buffer.rollback_to(savepoint)? {
+            self.state.ignore(undone);
+        }
+        // The locks stay, so the next attempt cannot lose the same rows again (ISOLATION-3).
+        self.locks.numbers.keep_since(savepoint);
+        self.repeats += 1;
+        self.unpin();
+        self.forget_attempt();
+        // Nothing depends on the failed attempt's reads any more.
+        self.validated_reads = self.validated_before.clone();
+        // Keep the uncertainty interval and observed timestamps (ISOLATION-4).
+        self.restart_reads().await.map(drop)
+    }
+
+    /// At READ COMMITTED, keeps only the reads that the commit depends on. Call before a paused
+    /// statement continues, which the reads of finished ones must not fail (ISOLATION-3).
+    pub fn forget_statement_reads(&mut self) {
+        if self.isolation == Isolation::ReadCommitted {
+            self.snapshots.forget_reads();
+            self.state.reads = self.validated_reads.clone();
+        }
+    }
+
+    /// Keeps only the reads that the commit depends on, and moves to the present, which it returns.
+    async fn restart_reads(&mut self) -> Result<Timestamp, TxnError> {
+        self.forget_statement_reads();
+        let now = self.sender.env.clock.now();
+        if self.has_read() || self.locks.asynchronous.has_unwritten() {
+            self.refresh_validated_reads(now).await?;
+        } else if now > self.read_ts() {
+            self.state.forward(now);
+        }
+        Ok(now)
+    }
+
+    #[kv::boxed]
+    async fn refresh_validated_reads(&mut self, to: Timestamp) -> Result<(), TxnError> {
+        let deadline = self.op_deadline();
+        let moved = self.refresh_reads(to, deadline).await;
+        // Repeating the statement cannot repair these reads, so a failure ends the transaction.
+        self.operation = Operation::Ordinary;
+        self.settle(moved)
+    }
+
+    /// Takes again the pending locks that may have been lost (ASYNC-LOCKS-6).
+    #[kv::boxed]
+    async fn take_locks_again(&mut self) -> Result<(), TxnError> {
+        let recovered = self.recover_locks().await;
+        self.settle(recovered)?;
+        self.start_replicator();
+        Ok(())
     }
 
     /// Reads at a timestamp that another transaction has exported. Allowed only before the first

@@ -18,13 +18,13 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
-use super::Txn;
 use super::config::Config;
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::loan_terms::LoanTerms;
 use super::row_lock::Replication;
 use super::spans::SpanSet;
+use super::{OwnedTxn, Txn};
 use crate::api::{CallReply, Decline, Loan, Put, Receipt, Span, StatementCall};
 
 /// Every call carries the whole state. Beyond these sizes, that costs more than the call saves.
@@ -61,28 +61,6 @@ impl Txn {
             && !self.sender.loan.as_deref().is_some_and(has_sent)
     }
 
-    /// Returns why the next statement cannot run on another node, if it cannot.
-    pub fn obstacle_to_call(&mut self) -> Option<&'static str> {
-        self.state.reads.sort_keys(&self.sender.config);
-        let items = self.buffer.len() + self.locks.keys.len() + self.state.reads.len();
-        if !self.state.may_advance() {
-            Some("the transaction reads a historical or shared snapshot")
-        } else if self.generation > 0 {
-            Some("the transaction has read the addresses of its own rows")
-        } else if self.replication() == Replication::Sync {
-            Some("the transaction replicates each lock")
-        } else if !self.is_self_contained() || self.may_have_lost_locks() {
-            Some("the transaction is writing in bulk, or may have lost locks")
-        } else if items > MAX_LENT_ITEMS
-            || self.buffer.bytes() > MAX_LENT_BYTES
-            || self.locks.numbers.current() > u32::MAX / 2
-        {
-            Some("the transaction is large")
-        } else {
-            None
-        }
-    }
-
     /// Copies the state, with the writes that follow number `after`.
     pub(super) fn export(&mut self, after: u32) -> Loan {
         self.deselect_snapshot();
@@ -116,22 +94,6 @@ impl Txn {
         loan
     }
 
-    /// Takes over the state after a statement that has run on another node (LOAN-2).
-    pub fn accept(&mut self, mut loan: Loan) -> Result<(), TxnError> {
-        if self.mutation(Mutant::CallReadsForgotten) {
-            loan.reads.clear();
-        }
-        if self.mutation(Mutant::CallGrantsForgotten) {
-            loan.grants.clear();
-        }
-        if !loan.writes.is_empty() {
-            self.requests.note_write();
-        }
-        self.import(loan)?;
-        self.start_replicator();
-        Ok(())
-    }
-
     fn import(&mut self, mut loan: Loan) -> Result<(), TxnError> {
         self.state.import(&loan);
         self.certainty.import(&loan);
@@ -152,6 +114,58 @@ impl Txn {
         self.is_marked_as_writer = loan.is_marked_as_writer;
         self.buffer.last_change = loan.last_change;
         self.buffer.replay(loan.writes, loan.sequence)
+    }
+
+    /// True if another node coordinates this transaction.
+    pub fn is_borrowed(&self) -> bool {
+        self.sender.loan.is_some()
+    }
+
+    /// Fails in a borrowed transaction, whose statement the gateway then runs.
+    pub fn require_gateway(&self, reason: Decline) -> Result<(), TxnError> {
+        let Some(terms) = &self.sender.loan else { return Ok(()) };
+        terms.decline(reason);
+        Err(TxnError::Invalid("the statement must run on its gateway".into()))
+    }
+}
+
+impl OwnedTxn {
+    /// Returns why the next statement cannot run on another node, if it cannot.
+    pub fn obstacle_to_call(&mut self) -> Option<&'static str> {
+        self.0.state.reads.sort_keys(&self.0.sender.config);
+        let items = self.buffer.len() + self.locks.keys.len() + self.state.reads.len();
+        if !self.state.may_advance() {
+            Some("the transaction reads a historical or shared snapshot")
+        } else if self.generation > 0 {
+            Some("the transaction has read the addresses of its own rows")
+        } else if self.replication() == Replication::Sync {
+            Some("the transaction replicates each lock")
+        } else if !self.is_self_contained() || self.may_have_lost_locks() {
+            Some("the transaction is writing in bulk, or may have lost locks")
+        } else if items > MAX_LENT_ITEMS
+            || self.buffer.bytes() > MAX_LENT_BYTES
+            || self.locks.numbers.current() > u32::MAX / 2
+        {
+            Some("the transaction is large")
+        } else {
+            None
+        }
+    }
+
+    /// Takes over the state after a statement that has run on another node (LOAN-2).
+    pub fn accept(&mut self, mut loan: Loan) -> Result<(), TxnError> {
+        if self.mutation(Mutant::CallReadsForgotten) {
+            loan.reads.clear();
+        }
+        if self.mutation(Mutant::CallGrantsForgotten) {
+            loan.grants.clear();
+        }
+        if !loan.writes.is_empty() {
+            self.requests.note_write();
+        }
+        self.import(loan)?;
+        self.start_replicator();
+        Ok(())
     }
 
     /// Makes a new transaction the copy of a call's. The isolation levels must agree. With
@@ -187,18 +201,6 @@ impl Txn {
         terms
     }
 
-    /// True if another node coordinates this transaction.
-    pub fn is_borrowed(&self) -> bool {
-        self.sender.loan.is_some()
-    }
-
-    /// Fails in a borrowed transaction, whose statement the gateway then runs.
-    pub fn require_gateway(&self, reason: Decline) -> Result<(), TxnError> {
-        let Some(terms) = &self.sender.loan else { return Ok(()) };
-        terms.decline(reason);
-        Err(TxnError::Invalid("the statement must run on its gateway".into()))
-    }
-
     /// Returns whether a borrowed transaction can commit here. If so, its commit stores `output`.
     #[kv::boxed]
     pub async fn take_over_commit(&mut self, output: &Bytes) -> bool {
@@ -213,8 +215,8 @@ impl Txn {
         let config = self.sender.config.clone();
         let is_small = !self.buffer.exceeds(config.one_phase_writes, config.one_phase_bytes / 2);
         let range = self.sender.lookup(&receipt.anchor, self.op_deadline()).await;
-        let mut keys = self.buffer.iter().map(|(key, ..)| key).chain([&self.state.meta.anchor]);
-        if !is_small || !range.is_ok_and(|range| keys.all(|key| range.contains_key(key))) {
+        let keys = || self.buffer.iter().map(|(key, ..)| key).chain([&self.state.meta.anchor]);
+        if !is_small || !range.is_ok_and(|range| keys().all(|key| range.contains_key(key))) {
             return false;
         }
         self.commit.receipt = Some(Box::new(Receipt { output: output.clone(), ..receipt }));
@@ -248,7 +250,8 @@ impl Txn {
             if terms.may_end() || terms.is_sole_holder && reason != Decline::LockWait {
                 // A failed statement has stopped its heartbeats, without which nothing is released.
                 if !terms.may_end() && !self.locks.keys.is_empty() {
-                    self.hold(&self.state.meta.anchor.clone());
+                    let anchor = self.state.meta.anchor.clone();
+                    self.hold(&anchor);
                 }
                 terms.is_ending.store(true, Ordering::Relaxed);
                 // No intent was sent, whatever the statement has tried (LOAN-1).

@@ -15,7 +15,6 @@ use super::buffer::Savepoint;
 use super::cleanup::resolve_all;
 use super::config::Config;
 use super::read_ahead::ReadsAhead;
-use super::row_lock::Protection;
 use super::sender::Sender;
 use super::spans::SpanSet;
 use crate::api::{
@@ -84,10 +83,11 @@ pub(super) struct HeldLocks {
     pub(super) early: Option<Box<EarlyReads>>,
     /// The reads that precede locks. A rollback voids them too.
     pub(super) reads_ahead: Option<Box<ReadsAhead>>,
-    pub(super) protection: Protection,
-    /// See [`super::Txn::set_synchronous_locks`].
+    /// See [`super::StatementOptions::protects_locks`].
+    pub(super) are_protected: bool,
+    /// See [`super::StatementOptions::has_synchronous_locks`].
     pub(super) are_synchronous: bool,
-    /// See [`super::Txn::allow_unlocked_reads`].
+    /// See [`super::StatementOptions::is_optimistic`].
     pub(super) are_optional: bool,
     pub(super) numbers: LockNumbering,
     /// See [`super::Txn::turns`].
@@ -110,7 +110,7 @@ impl HeldLocks {
             asynchronous: AsyncLocks::default(),
             early: None,
             reads_ahead: None,
-            protection: Protection::None,
+            are_protected: false,
             are_synchronous: false,
             are_optional: false,
             numbers: LockNumbering::new(),
@@ -250,7 +250,7 @@ impl HeldLocks {
         loan.exclusive = self.exclusive.iter().cloned().collect();
         (loan.lock_number, loan.has_other_locks) =
             (self.numbers.current, self.asynchronous.has_others);
-        loan.protects_locks = self.protection != Protection::None;
+        loan.protects_locks = self.are_protected;
         (loan.are_locks_synchronous, loan.are_locks_optional) =
             (self.are_synchronous, self.are_optional);
     }
@@ -268,8 +268,7 @@ impl HeldLocks {
         self.list_requests();
         self.asynchronous.import(std::mem::take(&mut loan.grants));
         self.asynchronous.has_others = loan.has_other_locks;
-        self.protection =
-            if loan.protects_locks { Protection::UntilCommit } else { Protection::None };
+        self.are_protected = loan.protects_locks;
         (self.are_synchronous, self.are_optional) =
             (loan.are_locks_synchronous, loan.are_locks_optional);
     }

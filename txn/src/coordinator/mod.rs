@@ -1,10 +1,13 @@
 //! The transaction coordinator, which runs on the gateway.
 //!
-//! A [`Txn`] reads one snapshot plus its own writes. On [`Txn::commit`], either all its writes
+//! A [`Txn`] reads one snapshot plus its own writes. On [`OwnedTxn::commit`], either all its writes
 //! become visible at one timestamp at which its reads are still valid, or none does, or the caller
 //! learns that the outcome is unknown. See `isolation` for the weaker levels.
 //!
-//! Modules, from the caller down:
+//! The `owner` begins and ends statements and the transaction. Statements get only its handle, and
+//! state what each read means by a `policy`.
+//!
+//! The other modules, from the caller down:
 //!
 //! 1. `buffer` holds writes until the commit, which makes savepoints cheap. A transaction that
 //!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
@@ -74,10 +77,12 @@ mod loan_terms;
 mod lock_ahead;
 mod lock_batch;
 mod locks;
+mod owner;
 mod parallel_commit;
 mod passing;
 mod phase;
 mod pipeline;
+mod policy;
 mod provisional;
 mod read;
 mod read_ahead;
@@ -117,11 +122,14 @@ pub use call::CallOutcome;
 pub use certainty::EarlyMove;
 pub use deadline::CommitDeadline;
 pub use error::{BodyError, RetryCause, TxnError};
-pub use flush::{OuterReads, Suspended};
+pub use flush::OuterReads;
 pub use isolation::Isolation;
 pub use loan_terms::LoanTerms;
 pub use lock_batch::LockBatch;
 pub use locks::Released;
+pub use owner::{OwnedTxn, StatementOptions};
+pub use policy::{At, AwaitWritesUntil, LockTimeout, OnDeadlock, OwnWrites, Replicate, Scope};
+pub use policy::{SharedAdmission, Validate, WithPolicy, Writers};
 pub use read::{PageRead, SpanPage};
 pub use read_log::ReadLog;
 pub use row_lock::RowLock;
@@ -129,7 +137,7 @@ pub use running::KeyScope;
 pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
 pub(crate) use session::list_locks;
-pub use snapshot::{SnapshotScope, StatementSnapshot};
+pub use snapshot::StatementSnapshot;
 pub use sorted::TakenKey;
 pub(crate) use state::new_id;
 pub use tentative::TentativeLocks;
@@ -149,8 +157,9 @@ use cleanup::{Outcome, Unresolved};
 use commit::CommitState;
 use heartbeat::{Heartbeater, aborted_error};
 use locks::HeldLocks;
-use phase::{Operation, Phase, StatementMode};
+use phase::{Operation, Phase};
 use pipeline::{InFlightWrites, Inserts};
+use policy::ReadPolicy;
 use provisional::ProvisionalReads;
 use running::RunningGuard;
 use sender::Sender;
@@ -163,7 +172,8 @@ use write_time::RequestTimes;
 /// Maximum number of ignored sequence ranges, which arise from rolling back sent writes.
 const MAX_IGNORED: usize = 10_000;
 
-/// A transaction. Dropping it rolls it back.
+/// The handle through which statements and jobs read, lock and write in a transaction. Only the
+/// [`OwnedTxn`] can commit. Dropping the handle rolls the transaction back.
 pub struct Txn {
     sender: Sender,
     state: TxnState,
@@ -179,7 +189,7 @@ pub struct Txn {
     validated_before: SpanSet,
     /// How often the present statement has been repeated.
     repeats: u32,
-    statement: StatementMode,
+    policy: ReadPolicy,
     operation: Operation,
     /// The keys that a tentative read has locked so far.
     tentative_reads: Vec<tentative::Read>,
@@ -192,7 +202,7 @@ pub struct Txn {
     snapshots: Snapshots,
     provisional: ProvisionalReads,
     read_log: Option<Box<ReadLog>>,
-    /// See [`Txn::share_admissions`].
+    /// See [`SharedAdmission`].
     series: Option<Box<ReadSeries>>,
     /// Spans that the commit deletes with range tombstones. Excludes other writes and later reads.
     erased: Vec<Span>,
@@ -213,7 +223,7 @@ pub struct Txn {
     deadline: Option<Duration>,
     /// See [`TxnOptions::scope`].
     scope: Option<KeyScope>,
-    /// Holds back garbage collection until the transaction ends, or [`Txn::rest`]s.
+    /// Holds back garbage collection until the transaction ends, or [`OwnedTxn::rest`]s.
     gc_guard: Option<RunningGuard>,
     /// Another transaction may read at one of its earlier snapshots.
     has_exported: bool,
@@ -236,8 +246,13 @@ impl Txn {
         observer::report(&sender.env, || TxnEvent::Began(state.meta.id.clone()));
         let gc_guard = sender.running.enter(state.read_ts(), options.scope);
         let mut txn = Txn::new(sender, state, isolation, Phase::Open);
-        (txn.commit.waits, txn.deadline) = (options.commit_wait, options.deadline);
-        (txn.scope, txn.gc_guard) = (options.scope, Some(gc_guard));
+        txn.commit.waits = options.commit_wait;
+        txn.deadline = options.deadline;
+        txn.scope = options.scope;
+        txn.gc_guard = Some(gc_guard);
+        if let Some(timeout) = options.lock_timeout {
+            txn.policy.lock_timeout = timeout;
+        }
         txn
     }
 
@@ -255,12 +270,12 @@ impl Txn {
             buffer,
             grant: BufferGrant::default(),
             locks: HeldLocks::new(),
-            waits: WaitOptions::new(config.lock_timeout),
+            waits: WaitOptions::default(),
             isolation,
             validated_reads: SpanSet::default(),
             validated_before: SpanSet::default(),
             repeats: 0,
-            statement: StatementMode::default(),
+            policy: ReadPolicy::new(LockTimeout(Some(config.lock_timeout))),
             operation: Operation::Ordinary,
             tentative_reads: Vec::new(),
             undecided_locks: None,
@@ -287,22 +302,6 @@ impl Txn {
             generation: 0,
             sender,
         }
-    }
-
-    /// Makes this a read-only historical transaction at `ts`, which must not be in the future. All
-    /// readers at `ts` see the same data. If `ts` is a few seconds old, any replica can serve it
-    /// without waiting. Call before any read, lock or write.
-    pub fn look_back(&mut self, ts: Timestamp) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        let is_new = !self.has_read() && self.buffer.is_empty() && self.heartbeater.is_none();
-        if !is_new || ts > self.sender.env.clock.now() {
-            let text = "historical timestamp is in the future or set after first use";
-            return Err(TxnError::Invalid(text.into()));
-        }
-        self.state.look_back(ts);
-        self.isolation = Isolation::Snapshot;
-        self.gc_guard = Some(self.sender.running.enter(ts, self.scope));
-        Ok(())
     }
 
     /// Lets the nearest replica serve this transaction's plain reads and refreshes within `span`,
@@ -417,7 +416,7 @@ impl Txn {
             return Ok(None);
         }
         self.ready(&key)?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         self.select_snapshot();
         let read = self.read_key(key, None).await;
         self.settle(read)
@@ -440,11 +439,9 @@ impl Txn {
         if !is_allowed || self.buffer.get(key).is_some() {
             return Ok(None);
         }
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         // The commit validates the read in place of a lock, at every level (ISOLATION-1).
-        let relied = self.rely(true);
-        let read = self.fast_read(key, true);
-        self.rely(relied);
+        let read = self.with(Validate::AtCommit).fast_read(key, true);
         self.note_turn();
         Ok(read)
     }
@@ -469,7 +466,7 @@ impl Txn {
     ) -> Result<Option<Bytes>, TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         let read = self.read_key(key, Some(lock)).await;
         self.settle(read)
     }
@@ -497,7 +494,7 @@ impl Txn {
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
         let readable = keys.iter().filter(|key| key.len() <= MAX_KEY_BYTES);
         readable.into_iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         self.select_snapshot();
         let read = self.read_keys(keys, None, look).await;
         self.settle(read).map(|read| read.values)
@@ -521,7 +518,7 @@ impl Txn {
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
         self.ensure_writes()?;
         keys.iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         let read = self.read_keys(keys, Some(lock), None).await;
         self.settle(read).map(|read| read.values)
     }
@@ -605,7 +602,7 @@ impl Txn {
     ) -> Result<Rows, TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         if lock.is_none() {
             self.select_snapshot();
         }
@@ -665,7 +662,8 @@ impl Txn {
         if undone.is_some() {
             self.doubt_claims();
         }
-        self.statement = StatementMode::default();
+        // The hidden versions of writes have gone with their savepoint.
+        self.unpin();
         Ok(())
     }
 
@@ -682,72 +680,11 @@ impl Txn {
         Ok(())
     }
 
-    /// Sets whether the acknowledgement waits until no later transaction can be ordered before the
-    /// commit.
-    pub fn set_commit_wait(&mut self, waits: bool) {
-        self.commit.waits = waits;
-    }
-
-    /// Commits and returns the commit timestamp. The transaction ends in every case.
-    /// [`TxnError::Ambiguous`] is the only error after which its writes may have committed.
-    #[kv::boxed]
-    pub async fn commit(&mut self) -> Result<Timestamp, TxnError> {
-        self.ensure_open()?;
-        self.phase.enter(Phase::Preparing);
-        match self.try_commit().await {
-            Ok(ts) => {
-                observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
-                let awaited = self.commit_wait_target(ts).await;
-                // Without writes, no commit protocol ran, so release the locks here.
-                if !self.has_writes() {
-                    self.abandon();
-                    self.end_as(Phase::Ended);
-                    self.released().await;
-                }
-                self.end_as(Phase::Ended);
-                if let Some(ts) = awaited {
-                    commit_wait::wait_until_passed(&self.sender.env, ts).await;
-                }
-                Ok(ts)
-            }
-            // The commit may have succeeded, so its intents must not be removed. Other transactions
-            // resolve them by the record.
-            Err(TxnError::Ambiguous) => {
-                self.report_failure(&TxnError::Ambiguous);
-                self.end_as(Phase::Ended);
-                Err(TxnError::Ambiguous)
-            }
-            Err(error) => {
-                self.abandon();
-                self.end_as(Phase::Failed(error.clone()));
-                Err(error)
-            }
-        }
-    }
-
-    /// Rolls back, unless an in-flight commit arrives first. Locks and intents are released in the
-    /// background; see [`Txn::released`].
-    pub fn rollback(&mut self) {
-        self.abandon();
-        self.end_as(Phase::Ended);
-    }
-
-    /// Waits up to a second for [`Txn::rollback_to`] or [`Txn::rollback`] to release locks, so that
+    /// Waits up to a second for [`Txn::rollback_to`] or [`OwnedTxn::rollback`] to release locks, so that
     /// a subsequent non-waiting request does not meet them.
     #[kv::boxed]
     pub async fn released(&mut self) {
         self.locks.released(&self.sender.env.clock).await;
-    }
-
-    /// Like [`Txn::released`], however long that takes while the release makes progress. Cancel-safe.
-    #[kv::boxed]
-    pub async fn all_released(&mut self) {
-        self.locks.all_released().await;
-    }
-
-    /// Returns the signal that [`Txn::released`] would wait for, which outlives the transaction.
-    pub fn release_signal(&self) -> Option<Released> {
-        self.locks.releasing.clone()
     }
 
     /// Returns whether the commit has anything to write.
@@ -821,7 +758,7 @@ impl Txn {
         if let Err(error) = &result
             && error.is_retry()
             && operation != Operation::FailedStatement
-            && !self.waits.survives(error)
+            && !self.waits.survives(error, self.policy.on_deadlock)
             && !self.outlives(error)
         {
             self.abandon();

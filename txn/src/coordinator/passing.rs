@@ -7,35 +7,19 @@ use std::time::Duration;
 use kv::clock::Timestamp;
 
 use super::error::TxnError;
+use super::policy::Writers;
 use super::sender::{Answer, request};
 use super::{Isolation, Txn};
 use crate::api::{Heartbeat, RequestKind};
 
 impl Txn {
-    /// Sets whether plain reads wait until the owners of intents have finished, and returns the
-    /// previous setting. Constraint checks need that to report a violation instead of a conflict.
-    pub fn await_writers(&mut self, awaits: bool) -> bool {
-        std::mem::replace(&mut self.statement.awaits_writers, awaits)
-    }
-
-    /// Lets validated reads pass intents at READ COMMITTED, where a scan must not wait for rows that
-    /// it does not lock. If a passed writer commits first, the transaction must be retried.
-    /// Returns the previous setting.
-    pub fn pass_writers(&mut self, passes: bool) -> bool {
-        let passes = passes && self.isolation == Isolation::ReadCommitted;
-        std::mem::replace(&mut self.statement.passes_writers, passes)
-    }
-
-    /// Makes the reads that pass intents wait for those that were written up to `time`.
-    pub fn await_writers_until(&mut self, time: Option<Timestamp>) {
-        self.statement.awaits_until = time.map_or(0, |time| time.raw());
-    }
-
-    /// Returns whether the next plain read may pass intents. A read that the commit validates at
-    /// every isolation level waits, because the writer's commit would invalidate it.
+    /// Returns whether the next plain read may pass intents.
     pub fn may_pass(&self) -> bool {
-        !self.statement.awaits_writers
-            && (!self.statement.validates_reads || self.statement.passes_writers)
+        match self.policy.writers {
+            Writers::Wait => false,
+            Writers::Pass if self.isolation == Isolation::ReadCommitted => true,
+            Writers::Pass | Writers::PassUnlessValidated => !self.policy.validates(),
+        }
     }
 
     /// Stops further pushes, and moves the commit above the last one (PASS-3).

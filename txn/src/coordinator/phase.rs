@@ -1,4 +1,4 @@
-//! The states of a transaction, of its statement and of its running operation.
+//! The states of a transaction and of its running operation.
 //!
 //! ```text
 //!  Open ── commit ─▶ Preparing ── request sent ─▶ InDoubt ─▶ Ended
@@ -38,25 +38,6 @@ impl Phase {
     pub(super) fn is_open(&self) -> bool {
         matches!(self, Phase::Open)
     }
-}
-
-/// How the current statement reads. A rollback or a restart resets it.
-#[derive(Clone, Copy, Default)]
-pub(super) struct StatementMode {
-    /// Even validated reads pass the intents of open transactions.
-    pub(super) passes_writers: bool,
-    /// No read passes the intents that were written up to this raw timestamp.
-    pub(super) awaits_until: u64,
-    /// Plain reads see the transaction's own writes only up to this sequence number.
-    pub(super) pinned: Option<u32>,
-    /// The commit validates new reads at every isolation level.
-    pub(super) validates_reads: bool,
-    /// Plain reads wait for the owners of intents.
-    pub(super) awaits_writers: bool,
-    /// A plain read is the victim of any deadlock that it waits in.
-    pub(super) yields: bool,
-    /// Plain reads use the transaction's timestamp.
-    pub(super) bypasses_snapshots: bool,
 }
 
 /// The running operation. `Txn::settle` resets it, so that no state outlasts a dropped future.

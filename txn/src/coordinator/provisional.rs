@@ -45,7 +45,7 @@ impl Txn {
     ) -> Result<Option<Bytes>, TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         self.provisional.offered = None;
         // A read log would show the value's size. A shared snapshot cannot advance to the version.
         if self.provisional.unconfirmed.len() < MAX_UNCONFIRMED

@@ -30,6 +30,7 @@ use kv::range::descriptor::RangeDescriptor;
 pub use self::concurrent::PageRead;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
+use super::policy::At;
 use super::read_log::ReadLog;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
@@ -188,8 +189,8 @@ impl Txn {
         let values = self.sender.here()?.read_many(self.read_by(), keys);
         let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
         // Such reads enter only the read set, which sorts them if it is refreshed.
-        let is_unrecorded =
-            !self.statement.validates_reads && (self.snapshots.is_used || !self.allows_snapshots());
+        let is_unrecorded = !self.policy.validates()
+            && (self.policy.at == At::Snapshot || !self.allows_snapshots());
         if (self.isolation == Isolation::Serializable || is_unrecorded) && keys.len() > 1 {
             let read = keys.iter().map(|key| (key, b"")).collect();
             self.state.reads.insert_keys(read, &self.sender.config);
@@ -668,8 +669,8 @@ impl Txn {
             let shares_key = lock.is_some_and(|lock| lock.strength == LockStrength::KeyShare);
             let may_pass = self.may_pass() || shares_key;
             let takes_provisional = self.operation == Operation::Blind;
-            let yields = self.statement.yields && lock.is_none();
-            let awaits_until = self.statement.awaits_until;
+            let yields = self.policy.yields() && lock.is_none();
+            let awaits_until = self.policy.awaits_until.0.raw();
             let batch = BatchRequest {
                 may_pass,
                 awaits_until,

@@ -58,13 +58,3 @@ impl RowLock {
         }
     }
 }
-
-/// What the caller requires of new locks, weakest first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Protection {
-    None,
-    /// See [`super::Txn::protect_locks`].
-    UntilCommit,
-    /// See [`super::Txn::replicate_locks`].
-    Replicated,
-}

@@ -143,7 +143,7 @@ impl ScanStream {
     ) -> Result<Option<Output>, TxnError> {
         txn.ensure_open()?;
         txn.ensure_no_span_deletion()?;
-        txn.set_visible_sequence(txn.statement.pinned);
+        txn.set_visible_sequence(txn.policy.own_writes.until);
         // A transaction with intents would have to prove that it still has them (TXN-READ-3).
         if txn.flushed || txn.flight.is_some() {
             return Ok(None);

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 
 use super::error::TxnError;
+use super::policy::{At, Part, Writers};
 use super::spans::SpanSet;
 use super::state::ReadState;
 use super::{Isolation, Operation, Txn, bound};
@@ -36,8 +37,6 @@ pub struct StatementSnapshot(Box<ReadState>);
 pub(super) struct Snapshots {
     /// The snapshot of the innermost running statement.
     current: Option<StatementSnapshot>,
-    /// See [`Txn::use_snapshot`].
-    pub(super) is_used: bool,
     /// The snapshot and the transaction's own read state have changed places (TXN-SNAPSHOT-4).
     pub(super) is_selected: bool,
     /// The reads that are neither validated nor those of a running plan, since the statement began.
@@ -53,22 +52,28 @@ impl Snapshots {
     }
 }
 
-/// Makes a transaction's plain reads use a snapshot, until it is dropped.
-pub struct SnapshotScope<'t> {
-    /// The transaction.
-    pub txn: &'t mut Txn,
-    /// The statement's place for its snapshot, which meanwhile holds that of its caller.
-    own: Option<&'t mut Option<StatementSnapshot>>,
-    was_used: bool,
+impl Part for At {
+    #[inline]
+    fn exchange(&mut self, txn: &mut Txn) {
+        txn.deselect_snapshot();
+        std::mem::swap(self, &mut txn.policy.at);
+    }
+
+    #[inline]
+    fn enter(&mut self, txn: &mut Txn) {
+        if txn.policy.at == At::Latest {
+            *self = At::Latest;
+        }
+        self.exchange(txn);
+    }
 }
 
-impl Drop for SnapshotScope<'_> {
-    fn drop(&mut self) {
-        self.txn.deselect_snapshot();
-        if let Some(own) = &mut self.own {
-            std::mem::swap(*own, &mut self.txn.snapshots.current);
-        }
-        self.txn.snapshots.is_used = self.was_used;
+/// A statement's place for its snapshot. During the scope, it holds the snapshot of the caller.
+impl Part for &mut Option<StatementSnapshot> {
+    #[inline]
+    fn exchange(&mut self, txn: &mut Txn) {
+        txn.deselect_snapshot();
+        std::mem::swap(*self, &mut txn.snapshots.current);
     }
 }
 
@@ -89,8 +94,7 @@ impl Txn {
         self.ensure_open()?;
         let mut snapshot = self.take_snapshot();
         if snapshot.is_some() {
-            let scope = self.enter_snapshot(Some(&mut snapshot));
-            let txn = &mut *scope.txn;
+            let txn = &mut *self.with((At::Snapshot, &mut snapshot));
             let (now, deadline) = (txn.sender.env.clock.now(), txn.op_deadline());
             txn.select_snapshot();
             match txn.refresh_reads(now, deadline).await {
@@ -106,34 +110,11 @@ impl Txn {
         Ok(snapshot)
     }
 
-    /// Makes plain reads use `own`, or without it the snapshot of the calling statement.
-    pub fn enter_snapshot<'t>(
-        &'t mut self,
-        mut own: Option<&'t mut Option<StatementSnapshot>>,
-    ) -> SnapshotScope<'t> {
-        self.deselect_snapshot();
-        if let Some(own) = &mut own {
-            std::mem::swap(*own, &mut self.snapshots.current);
-        }
-        let was_used = self.use_snapshot(true);
-        SnapshotScope { txn: self, own, was_used }
-    }
-
-    /// Sets whether plain reads use the entered snapshot, and returns the previous setting.
-    pub fn use_snapshot(&mut self, is_used: bool) -> bool {
-        self.deselect_snapshot();
-        std::mem::replace(&mut self.snapshots.is_used, is_used)
-    }
-
-    /// Sets whether plain reads use the transaction's timestamp, also in nested statements. Returns
-    /// the previous setting.
-    pub fn bypass_snapshots(&mut self, bypasses: bool) -> bool {
-        std::mem::replace(&mut self.statement.bypasses_snapshots, bypasses)
-    }
-
     /// True if the next plain read uses a statement snapshot.
     pub fn has_snapshot(&self) -> bool {
-        self.snapshots.is_used && self.snapshots.current.is_some() && self.allows_snapshots()
+        self.policy.at == At::Snapshot
+            && self.snapshots.current.is_some()
+            && self.allows_snapshots()
     }
 
     /// Returns the timestamp of the entered snapshot, even while reads do not use it.
@@ -192,9 +173,9 @@ impl Txn {
 
     pub(super) fn allows_snapshots(&self) -> bool {
         self.isolation == Isolation::ReadCommitted
-            && !self.statement.validates_reads
-            && !self.statement.awaits_writers
-            && !self.statement.bypasses_snapshots
+            && !self.policy.validates()
+            && self.policy.writers != Writers::Wait
+            && self.policy.at != At::Latest
     }
 
     /// Prepares for a plain read.

@@ -43,8 +43,8 @@ impl Txn {
         Ok(TentativeLocks { savepoint, reads: Vec::new() })
     }
 
-    /// Like [`Txn::get_many_newest_for_update`] with a lock that does not skip, which joins
-    /// `tentative` if that is given.
+    /// Locks and reads keys. Also sees the writes since [`Txn::pin`], and returns their keys. The lock
+    /// must not skip, and joins `tentative` if that is given.
     #[kv::boxed]
     pub async fn lock_newest(
         &mut self,
@@ -97,9 +97,11 @@ impl Txn {
         }
         self.undecided_locks = None;
         // Unlike after an ordinary rollback, the statement continues.
-        let modes = (self.statement, self.is_marked_as_writer);
+        let own_writes = self.policy.own_writes;
+        let is_marked_as_writer = self.is_marked_as_writer;
         self.rollback_to(locks.savepoint)?;
-        (self.statement, self.is_marked_as_writer) = modes;
+        self.policy.own_writes = own_writes;
+        self.is_marked_as_writer = is_marked_as_writer;
         self.release(locks.savepoint)?;
         self.released().await;
         Ok(())

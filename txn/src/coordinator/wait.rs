@@ -23,11 +23,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Txn;
 use super::error::TxnError;
+use super::policy::OnDeadlock;
 use super::row_lock::RowLock;
 use super::sender::{Sender, request};
 use super::state::new_id;
+use super::{OwnedTxn, Txn};
 use crate::api::{
     BatchRequest, BatchResponse, ErrorKind, RequestKind, Ticket, TxnMeta, Wait, WaitPolicy,
 };
@@ -40,22 +41,20 @@ pub trait LockWaitObserver: Send + Sync {
 }
 
 /// How a transaction waits for locks.
+#[derive(Default)]
 pub(super) struct WaitOptions {
-    timeout: Option<Duration>,
     /// The transaction that owns this session's advisory locks.
     session: Option<TxnMeta>,
     /// The session's main transaction, if it waits for this one (TXN-WAIT-4).
     main: Option<Box<TxnMeta>>,
     observer: Option<Arc<dyn LockWaitObserver>>,
-    /// See [`Txn::survive_deadlocks`].
-    survives_deadlocks: bool,
     /// A deadlock has failed the current statement, and the transaction still has its locks.
     pub(super) is_victim: bool,
     /// The wait that the statement began on another node, and its start.
     pub(super) inherited: Option<Box<(Ticket, Duration)>>,
     /// The wait that [`Txn::get_many_or_suspend`] resumes. `Txn::settle` resets it.
     pub(super) resumed: Option<SuspendedWait>,
-    /// See [`Txn::stop_waiting_when`].
+    /// See [`OwnedTxn::stop_waiting_when`].
     is_cancelled: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
@@ -80,23 +79,10 @@ impl WaitOptions {
     }
 
     /// Returns whether `error` is a deadlock that fails only the statement.
-    pub(super) fn survives(&mut self, error: &TxnError) -> bool {
-        self.is_victim = self.survives_deadlocks && matches!(error, TxnError::Deadlock { .. });
+    pub(super) fn survives(&mut self, error: &TxnError, policy: OnDeadlock) -> bool {
+        self.is_victim =
+            policy != OnDeadlock::FailTransaction && matches!(error, TxnError::Deadlock { .. });
         self.is_victim
-    }
-
-    pub(super) fn new(timeout: Duration) -> Self {
-        WaitOptions {
-            timeout: Some(timeout),
-            session: None,
-            main: None,
-            observer: None,
-            survives_deadlocks: false,
-            is_victim: false,
-            inherited: None,
-            resumed: None,
-            is_cancelled: None,
-        }
     }
 }
 
@@ -231,7 +217,7 @@ impl Txn {
                 observer.is_waiting(&waiter);
             }
         }
-        wait.budget(&self.sender, self.waits.timeout, self.deadline)
+        wait.budget(&self.sender, self.policy.lock_timeout.0, self.deadline)
     }
 
     /// Gives a plain read that has begun to wait a place in the wait-for graph, if it needs one
@@ -258,7 +244,7 @@ impl Txn {
     ) -> Result<Option<Vec<Option<Bytes>>>, TxnError> {
         self.ensure_writes()?;
         keys.iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         self.waits.resumed = Some(std::mem::take(wait));
         let read = self.read_keys(keys, Some(lock), None).await;
         *wait = self.waits.resumed.take().unwrap_or_default();
@@ -279,6 +265,13 @@ impl Txn {
         self.waits.session = owner;
     }
 
+    /// Returns whether the transaction has survived a deadlock since the last call.
+    pub fn take_survived_deadlock(&mut self) -> bool {
+        std::mem::take(&mut self.waits.is_victim)
+    }
+}
+
+impl OwnedTxn {
     /// Records for deadlock detection that `main` cannot continue while this transaction waits
     /// (TXN-WAIT-4).
     pub fn run_beside(&mut self, main: &Txn) {
@@ -293,36 +286,9 @@ impl Txn {
         self.state.meta.priority = 1 << 30;
     }
 
-    /// Sets the lock timeout. `None` waits indefinitely.
-    pub fn set_lock_timeout(&mut self, limit: Option<Duration>) {
-        self.waits.timeout = limit;
-    }
-
     /// Makes lock waits end with `LockTimeout` once `is_cancelled` holds. A commit that ends so has a
     /// known outcome (TXN-WAIT-1), unlike one that is dropped.
     pub fn stop_waiting_when(&mut self, is_cancelled: Box<dyn Fn() -> bool + Send + Sync>) {
         self.waits.is_cancelled = Some(is_cancelled);
-    }
-
-    /// Sets whether a deadlock only ends the wait, as a lock timeout does. The caller must then roll
-    /// back, at least to a savepoint, or do without the lock. Returns the previous setting.
-    pub fn survive_deadlocks(&mut self, survives: bool) -> bool {
-        std::mem::replace(&mut self.waits.survives_deadlocks, survives)
-    }
-
-    /// Sets whether a plain read that waits in a deadlock fails, in place of the usual victim. Meant
-    /// for a caller that survives deadlocks.
-    pub fn yield_in_deadlocks(&mut self, yields: bool) {
-        self.statement.yields = yields;
-    }
-
-    /// Returns whether the transaction has survived a deadlock since the last call.
-    pub fn take_survived_deadlock(&mut self) -> bool {
-        std::mem::take(&mut self.waits.is_victim)
-    }
-
-    /// Sets the client's connection ID, for lock diagnostics.
-    pub fn set_connection(&mut self, connection: i32) {
-        self.state.meta.connection = connection;
     }
 }

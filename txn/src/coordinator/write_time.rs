@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use kv::clock::Timestamp;
 
-use super::Txn;
+use super::{OwnedTxn, Txn};
 
 const MAX_BACKDATING: Duration = Duration::from_millis(200);
 
@@ -42,16 +42,6 @@ impl RequestTimes {
 }
 
 impl Txn {
-    /// Records that the client has sent another statement, or more data for one.
-    pub fn note_request(&mut self) {
-        self.requests.current = self.sender.env.clock.now();
-    }
-
-    /// As [`Txn::note_request`], for a caller that has read the clock since the request arrived.
-    pub fn note_timed_request(&mut self) {
-        self.requests.current = self.sender.env.clock.latest();
-    }
-
     /// Orders the commit after all that this node has seen so far (WRITE-TIME-2).
     pub fn follow_present(&mut self) {
         self.requests.floor = self.sender.env.clock.now();
@@ -67,5 +57,14 @@ impl Txn {
         if self.last_change() > 0 {
             self.state.forward_writes(self.read_ts().max(self.snapshots.newest).next());
         }
+    }
+}
+
+impl OwnedTxn {
+    /// Records that the client has sent another statement, or more data for one. `now` is a reading
+    /// of the node's clock since it arrived.
+    pub fn note_request(&mut self, now: Timestamp) {
+        self.requests.current = now;
+        self.forget_attempt();
     }
 }

@@ -58,7 +58,7 @@ impl Txn {
     /// True if some writes have left the buffer, so that [`Txn::own_writes`] may need a request.
     pub fn has_sent_writes(&self) -> bool {
         // A statement that is pinned before the first write sees none of them.
-        self.flushed && self.statement.pinned != Some(0)
+        self.flushed && self.policy.own_writes.until != Some(0)
     }
 
     /// Returns false if the transaction has certainly written no key of a non-empty span.
@@ -76,7 +76,7 @@ impl Txn {
 
     /// Returns the result of [`Txn::own_writes`] for a key, unless that needs a request.
     pub fn known_own_write(&self, key: &Bytes) -> Option<Option<Bytes>> {
-        match self.buffer.get_sealed(key, self.statement.pinned.unwrap_or(u32::MAX)) {
+        match self.buffer.get_sealed(key, self.policy.own_writes.until.unwrap_or(u32::MAX)) {
             Some(buffered) => Some(buffered.clone()),
             None if self.has_sent_writes() && self.may_have_sent(key, Bound::Included(key)) => None,
             None => Some(None),
@@ -93,7 +93,7 @@ impl Txn {
         let mut found = Vec::new();
         if !asked.is_empty() {
             self.ensure_open()?;
-            self.set_visible_sequence(self.statement.pinned);
+            self.set_visible_sequence(self.policy.own_writes.until);
             self.select_snapshot();
             let read = self.read_keys(&asked, None, Some(RowLock::UPDATE)).await;
             let read = self.settle(read)?;

@@ -32,7 +32,8 @@ async fn increment(node: Node, anchor: Bytes) -> Result<(), TxnError> {
     let mut txn = node.db().begin(TxnOptions::default());
     txn.get_for_update(anchor.clone()).await?;
     let count = txn.get_for_update(counter()).await?.map_or(0, |value| value.len());
-    txn.put(anchor, txn.id().clone())?;
+    let id = txn.id().clone();
+    txn.put(anchor, id)?;
     txn.put(counter(), vec![b'x'; count + 1].into())?;
     txn.commit().await.map(drop)
 }

@@ -27,8 +27,9 @@ async fn lock_both(
     txn.get_for_update(first.clone()).await?;
     node.env().clock.sleep(idle).await;
     txn.get_for_update(second.clone()).await?;
-    txn.put(first, txn.id().clone())?;
-    txn.put(second, txn.id().clone())?;
+    let id = txn.id().clone();
+    txn.put(first, id.clone())?;
+    txn.put(second, id)?;
     txn.commit().await.map(drop)
 }
 

@@ -37,7 +37,8 @@ async fn owner(node: Node, locked: oneshot::Sender<()>) -> Result<(), TxnError> 
     let mut txn = db.begin(TxnOptions::default());
     for side in [LEFT, RIGHT] {
         txn.get_for_update(key(side, "late")).await?;
-        txn.put(key(side, "late"), txn.id().clone())?;
+        let id = txn.id().clone();
+        txn.put(key(side, "late"), id)?;
     }
     // This fails only if the drill has ended.
     let _ = locked.send(());
@@ -50,7 +51,8 @@ async fn next_writer(node: Node, locked: oneshot::Receiver<()>) -> Result<(), Tx
     let _ = locked.await;
     let mut txn = node.db().begin(TxnOptions::default());
     txn.get_for_update(key(RIGHT, "late")).await?;
-    txn.put(key(RIGHT, "late"), txn.id().clone())?;
+    let id = txn.id().clone();
+    txn.put(key(RIGHT, "late"), id)?;
     txn.commit().await.map(drop)
 }
 

@@ -10,7 +10,7 @@ use kv::ids::NodeId;
 use node::node::Node;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-use txn::db::{Isolation, RowLock, TxnError, TxnOptions, WaitPolicy};
+use txn::db::{Isolation, RowLock, StatementOptions, TxnError, TxnOptions, WaitPolicy};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key};
 
@@ -42,7 +42,7 @@ async fn block(
 ) -> Option<Result<(), TxnError>> {
     let options = TxnOptions { isolation: Isolation::ReadCommitted, ..TxnOptions::default() };
     let mut txn = node.db().begin(options);
-    txn.protect_locks(true);
+    txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
     let other = key(LEFT, "held");
     let mut keys = [other.clone(), row()];
     keys.rotate_left(usize::from(round.locks_row_first));
@@ -53,7 +53,8 @@ async fn block(
     locked.send(()).ok()?;
     resume.await.ok()?;
     let written = if round.writes_row { row() } else { other };
-    Some(match txn.put(written, txn.id().clone()) {
+    let id = txn.id().clone();
+    Some(match txn.put(written, id) {
         Ok(()) => txn.commit().await.map(drop),
         Err(error) => Err(error),
     })
@@ -65,7 +66,8 @@ async fn rival(node: Node) -> Result<(), TxnError> {
     // The new lease must precede the lock, or it would abort this transaction too.
     txn.peek(row()).await?;
     txn.get_locked(row(), RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE }).await?;
-    txn.put(row(), txn.id().clone())?;
+    let id = txn.id().clone();
+    txn.put(row(), id)?;
     txn.commit().await.map(drop)
 }
 

@@ -10,7 +10,7 @@ use kv::ids::NodeId;
 use kv::keys::successor;
 use node::node::Node;
 use tokio::time::Instant;
-use txn::db::{ScanStream, Txn, TxnError, TxnOptions};
+use txn::db::{OwnedTxn, ScanStream, Txn, TxnError, TxnOptions};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key};
 
@@ -117,7 +117,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
 }
 
 impl Drill<'_> {
-    fn begin(&self) -> Txn {
+    fn begin(&self) -> OwnedTxn {
         let mut txn = self.gateway.db().begin(TxnOptions::default());
         txn.require_stable_snapshot();
         txn

@@ -10,7 +10,7 @@ use node::node::Node;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use txn::coordinator::TxnError;
-use txn::db::TxnOptions;
+use txn::db::{Replicate, TxnOptions};
 
 use super::fixture::{EXTRA, Fixture, LEFT, RIGHT, key, update};
 use crate::observer::Path;
@@ -164,8 +164,9 @@ async fn hold_locks(fixture: &Fixture) -> oneshot::Sender<()> {
     fixture.start(gateway, move |node| async move {
         let mut txn = node.db().begin(TxnOptions::default());
         txn.get_for_update(key(RIGHT, "locked")).await?;
-        txn.replicate_locks(replicates);
-        txn.get_for_update(key(RIGHT, "replicated")).await?;
+        txn.with(replicates.then_some(Replicate::Always))
+            .get_for_update(key(RIGHT, "replicated"))
+            .await?;
         let _ = ready.send(());
         let _ = released.await;
         Ok::<(), TxnError>(())

@@ -12,7 +12,7 @@ use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
 use kv::range::members::ReplicaTarget;
 use kv::store::stats;
 use tokio::time::{Instant, sleep};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{OwnedTxn, TxnOptions};
 use txn::zone_config::change_setting;
 
 use super::{KEY, in_the_world};
@@ -27,7 +27,7 @@ async fn start(nodes: u64, fan_out: usize, mutant: Option<Mutant>) -> Bench {
     bench
 }
 
-fn begin(cluster: &Cluster, id: u64) -> Txn {
+fn begin(cluster: &Cluster, id: u64) -> OwnedTxn {
     cluster.node(NodeId(id)).unwrap().0.db().begin(TxnOptions::default())
 }
 
@@ -45,7 +45,8 @@ async fn move_data(cluster: &Cluster, nodes: [u64; 3]) {
 async fn sees_commit(cluster: &Cluster, reader: u64, round: u8) -> bool {
     let (mut txn, value) = (begin(cluster, 1), Bytes::from(vec![round]));
     txn.put(KEY.into(), value.clone()).unwrap();
-    txn.commit_after(txn.read_ts().saturating_add(MAX_OFFSET / 2));
+    let later = txn.read_ts().saturating_add(MAX_OFFSET / 2);
+    txn.commit_after(later);
     txn.commit().await.unwrap();
     let mut txn = begin(cluster, reader);
     txn.require_stable_snapshot();

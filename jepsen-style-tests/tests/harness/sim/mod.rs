@@ -38,7 +38,7 @@ use kv_sim::disk::Stall;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 use txn::api::TXN_EXPIRY;
-use txn::db::TxnOptions;
+use txn::db::{StatementOptions, TxnOptions};
 
 use jepsen_style_tests::client::Workload;
 use jepsen_style_tests::generator::{Generator, GeneratorConfig};
@@ -337,7 +337,7 @@ async fn lock_time_of_interrupted_commit(mutant: Option<Mutant>) -> Duration {
     assert!(tokio::time::timeout(Duration::from_millis(50), interrupted.commit()).await.is_err());
     drop(interrupted);
     let mut next = begin();
-    next.set_lock_timeout(Some(4 * TXN_EXPIRY));
+    next.configure(StatementOptions { lock_timeout: Some(4 * TXN_EXPIRY), ..next.options() });
     next.get_for_update(own).await.unwrap();
     let held = start.elapsed();
     drop((blocker, next, node));

@@ -253,7 +253,8 @@ async fn write_then_read(
     let begin = |id| cluster.node(id).unwrap().0.db().begin(TxnOptions::default());
     let mut txn = begin(writer);
     txn.put(KEY.into(), value.into()).unwrap();
-    txn.commit_after(txn.read_ts().saturating_add(MAX_OFFSET / 2));
+    let later = txn.read_ts().saturating_add(MAX_OFFSET / 2);
+    txn.commit_after(later);
     txn.commit().await.unwrap();
     let (mut txn, start) = (begin(reader), Instant::now());
     txn.require_stable_snapshot();

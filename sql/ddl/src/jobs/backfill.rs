@@ -43,7 +43,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{RowLock, Txn, TxnOptions, WaitPolicy};
+use txn::db::{RowLock, Txn, TxnOptions, WaitPolicy, Writers};
 
 use super::transition;
 use crate::catalog::Catalog;
@@ -98,12 +98,11 @@ async fn read_beside_locks(txn: &mut Txn, keys: &[Bytes]) -> SqlResult<Vec<Optio
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     let mut found = txn.get_many_locked(keys, skip).await.or_sql()?;
     // Passing a row's writer would only turn the wait into a failed commit.
-    let awaited = txn.await_writers(true);
+    let txn = &mut *txn.with(Writers::Wait);
     for (key, value) in keys.iter().zip(&mut found).filter(|(_, value)| value.is_none()) {
         *value = txn.get(key.clone()).await.or_sql()?;
         txn.rely_on(key);
     }
-    txn.await_writers(awaited);
     Ok(found)
 }
 

@@ -21,6 +21,7 @@ use sql_statement::context::{quoted, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use txn::Timestamp;
+use txn::db::{Validate, WithPolicy};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
@@ -138,9 +139,7 @@ impl Run<WithQuery> for Refresh {
             Catalog::of(cx)
                 .update(&old, TableDescriptor { kind: RelationKind::Table, ..(*old).clone() })?;
             // The view is a snapshot, which later writes to its sources do not invalidate.
-            let relied = cx.open.txn.rely(false);
-            make_rows(cx, &old).await?;
-            cx.open.txn.rely(relied);
+            make_rows(&mut *cx.with_policy(Validate::ByLevel), &old).await?;
         }
         let old = crate::rights::begin_maintenance(cx, found.id).await?;
         let kind = RelationKind::MaterializedView(ViewDescriptor {

@@ -17,7 +17,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use txn::db::Isolation;
+use txn::db::{Isolation, Validate, WithPolicy};
 
 use super::key::MAX_KEY;
 use super::online::{self, of_check};
@@ -464,9 +464,8 @@ pub(super) async fn validate_constraint(
     // At this level writers continue (`crate::level`). They already obey the constraint, so rows
     // that satisfy it at the snapshot do so at any later time, and the commit need not check them.
     if cx.open.catalog.change_level() == Level::Privileges {
-        let (relied, reads) = (cx.open.txn.rely(false), cx.open.txn.reads_so_far());
-        let validated = validate(cx, old, name).await;
-        cx.open.txn.rely(relied);
+        let reads = cx.open.txn.reads_so_far();
+        let validated = validate(&mut *cx.with_policy(Validate::ByLevel), old, name).await;
         // A violation is no lasting fact, and a savepoint lets the client act on it.
         if validated.is_ok() && cx.open.txn.isolation() == Isolation::Serializable {
             cx.open.txn.end_nested_statement(reads);

@@ -15,6 +15,7 @@ use sql_statement::context::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Validate, WithPolicy};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
@@ -96,9 +97,9 @@ async fn is_stale(cx: &mut DataEditor<'_>, table: &Table, index: u32) -> SqlResu
     let restriction = cx.restrict(table.rights.own.owner).await?;
     let mut as_owner = cx.as_role(Some(restriction.role()));
     // Only a warning rests on these reads, so concurrent writes must not fail the commit.
-    let relied = as_owner.open.txn.rely(false);
-    let changed = Box::pin(changed_values(&mut as_owner, table, &[index])).await;
-    as_owner.open.txn.rely(relied);
+    let changed =
+        Box::pin(changed_values(&mut *as_owner.with_policy(Validate::ByLevel), table, &[index]))
+            .await;
     let is_stale = changed?.is_some();
     cx.end_restriction(restriction)?;
     Ok(is_stale)
@@ -224,10 +225,7 @@ pub(crate) async fn reindex(
     let outdated: Vec<IndexDescriptor> = secondary(table, indexes).filter_map(renewed).collect();
     if compares_first && outdated.is_empty() {
         // The outcome rests on no read, so concurrent writes must not fail the commit.
-        let relied = cx.open.txn.rely(false);
-        let is_intact = Box::pin(are_intact(cx, table, indexes)).await;
-        cx.open.txn.rely(relied);
-        if is_intact? {
+        if Box::pin(are_intact(&mut *cx.with_policy(Validate::ByLevel), table, indexes)).await? {
             return Ok(());
         }
     }

@@ -9,7 +9,7 @@ use sql_values::error::SqlError;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::heap_bytes;
 use sql_values::types::Datum;
-use txn::db::Txn;
+use txn::db::{SharedAdmission, Txn, WithPolicy};
 
 use super::compile::{MAX_SCANS, Note, Query};
 use super::fetch::Fetches;
@@ -175,9 +175,9 @@ impl<'a> Frame<'a> {
         count: &dyn Fn(AccessKey, Access),
     ) -> Step<RowList> {
         let memory = self.inputs.context.map(|it| (it.eval.memory, it.eval.memory.scratch()));
-        self.txn.share_admissions(!self.query.is_point);
-        let rows = self.collect(self.top, demand);
-        self.txn.share_admissions(false);
+        let top = self.top;
+        let admission = (!self.query.is_point).then(SharedAdmission::default);
+        let rows = self.with_policy(admission).collect(top, demand);
         if let Some((memory, scratch)) = memory {
             memory.set_scratch(scratch);
         }
@@ -361,5 +361,11 @@ impl<'a> Frame<'a> {
             Datum::Int8(value) => value.try_into().map(Some).map_err(|_| Stop::Unevaluated),
             _ => Err(Stop::Unevaluated),
         }
+    }
+}
+
+impl AsMut<Txn> for Frame<'_> {
+    fn as_mut(&mut self) -> &mut Txn {
+        self.txn
     }
 }

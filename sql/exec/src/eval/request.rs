@@ -18,6 +18,7 @@ use sql_plan::Expr;
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, snapshot_from};
+use txn::db::{At, OwnWrites};
 
 use super::{Evaluator, Stop, Value};
 use crate::context::{OpenSet, Run};
@@ -172,11 +173,8 @@ impl Run<'_> {
         match request {
             ExecutorRequest::Sequence(request) => {
                 // A sequence that this transaction created keeps its state among its writes.
-                let (pin, was_used) = (self.txn.lift_pin(), self.txn.use_snapshot(false));
-                let value = self.ctx.sequences.ask(self.txn, request).await;
-                self.txn.use_snapshot(was_used);
-                self.txn.resume(pin);
-                value
+                let txn = &mut *self.txn.with((OwnWrites::ALL, At::Transaction));
+                self.ctx.sequences.ask(txn, request).await
             }
             ExecutorRequest::Setting(change) => {
                 self.ctx.routines.set_config(self.txn, *change).await

@@ -17,6 +17,7 @@ use sql_plan::{Expr, Node, node};
 use sql_rows::{large, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
+use txn::db::{Validate, WithPolicy, Writers};
 
 use super::Input;
 use crate::bulk::{SortedWriter, entries};
@@ -98,12 +99,8 @@ pub(super) async fn try_delete(
     let scan = repeatable_scan(table, input, run).filter(|_| table.references.is_empty());
     let Some(scan) = scan else { return Ok(None) };
     run.shared.pending.drop_entries();
-    let relied = run.txn.rely(true);
-    run.txn.pass_writers(true);
-    let count = delete_all(table, narrowed(scan), run).await;
-    run.txn.pass_writers(false);
-    run.txn.rely(relied);
-    let count = count?;
+    let policy = (Validate::AtCommit, Writers::Pass);
+    let count = delete_all(table, narrowed(scan), &mut run.with_policy(policy)).await?;
     let uncounted = count.saturating_sub(deleted);
     run.ctx.changes.count(table.id, uncounted, -(uncounted as i64));
     Ok(Some(count))

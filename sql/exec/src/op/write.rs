@@ -7,6 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
 use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::Datum;
+use txn::db::{Validate, WithPolicy, Writers};
 
 use super::{Input, bulk_change, one_row};
 use crate::batch::{Batch, next_batch};
@@ -94,12 +95,8 @@ async fn write_batches(node: &Node, written: &mut WriteResult, run: &mut Run<'_>
             }
             if let Some(update) = bulk_change::unlocked_update(node, run) {
                 run.ctx.changes.uncount_updates(update.table.id, written.affected);
-                let relied = run.txn.rely(true);
-                run.txn.pass_writers(true);
-                let count = Box::pin(update_again(update, run)).await;
-                run.txn.pass_writers(false);
-                run.txn.rely(relied);
-                written.affected = count?;
+                let run = &mut *run.with_policy((Validate::AtCommit, Writers::Pass));
+                written.affected = Box::pin(update_again(update, run)).await?;
                 break;
             }
             may_erase = false;

@@ -15,6 +15,7 @@ use sql_plan::node::{Delete, Scan};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::api::MAX_DELETED_KEYS;
+use txn::db::{At, WithPolicy};
 use txn::mvcc::Order;
 
 use super::WriteResult;
@@ -41,10 +42,8 @@ pub(crate) async fn try_delete_range(
     }
     let Some((rows, others)) = whole_spans(run, node).await? else { return Ok(false) };
     // The commit does not validate the reads of a statement's snapshot (DELETE-RANGE-2).
-    let was_used = run.txn.use_snapshot(false);
-    let count = count_rows(run, rows.clone()).await;
-    run.txn.use_snapshot(was_used);
-    let Some(count) = count? else { return Ok(false) };
+    let count = count_rows(&mut run.with_policy(At::Transaction), rows.clone()).await?;
+    let Some(count) = count else { return Ok(false) };
     run.shared.pending.drop_entries();
     run.txn.delete_spans(std::iter::once(rows).chain(others)).or_sql()?;
     if let Node::Delete(Delete { table, .. }) = node {

@@ -18,7 +18,7 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Mutant;
-use txn::db::{Isolation, Txn, TxnError};
+use txn::db::{Isolation, OwnWrites, Txn, TxnError, Validate};
 
 use super::unique::{IfTaken, UniqueKey};
 use crate::context::Run;
@@ -103,13 +103,11 @@ pub(super) async fn read(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<(
     }
     let before = run.txn.mutation(Mutant::GlobalKeyUnvalidated).then(|| run.txn.reads_so_far());
     // The rows that the statement has flushed count too.
-    let (visible, relied) = (run.txn.lift_pin(), run.txn.rely(before.is_none()));
-    let absent = absent_keys(keys, run.txn).await;
+    let validate = if before.is_none() { Validate::AtCommit } else { Validate::ByLevel };
+    let absent = absent_keys(keys, &mut run.txn.with((OwnWrites::ALL, validate))).await;
     if let Some(before) = before {
         run.txn.end_nested_statement(before);
     }
-    run.txn.rely(relied);
-    run.txn.resume(visible);
     absent.or_sql()?.iter().try_for_each(|key| run.shared.pending.know(key, None))
 }
 

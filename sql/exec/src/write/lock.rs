@@ -15,7 +15,7 @@ use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Mutant;
-use txn::db::{LockStrength, RowLock, TentativeLocks, TxnError, WaitPolicy};
+use txn::db::{LockStrength, RowLock, TentativeLocks, TxnError, Validate, WaitPolicy};
 use txn::mvcc::Order;
 
 use crate::context::Run;
@@ -393,9 +393,8 @@ impl Run<'_> {
             return Ok(false);
         }
         let span = (first.clone(), row::after(last));
-        let before = self.txn.rely(true);
-        let found = self.txn.scan_rows(span, Order::Ascending, 1, None).await;
-        self.txn.rely(before);
+        let found =
+            self.txn.with(Validate::AtCommit).scan_rows(span, Order::Ascending, 1, None).await;
         Ok(found.or_sql()?.is_empty())
     }
 }

@@ -22,7 +22,8 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Mutant;
 use txn::db::{
-    Isolation, LockCondition, LockStrength, RowLock, TentativeLocks, TxnError, WaitPolicy,
+    At, Isolation, LockCondition, LockStrength, OnDeadlock, RowLock, TentativeLocks, TxnError,
+    WaitPolicy, WithPolicy,
 };
 
 use super::lock::{PREFETCHED_KEYS, WRITE};
@@ -160,9 +161,8 @@ impl Run<'_> {
         let optional = keys.iter().filter(|it| may_read && self.stays_locked(&it.unique, if_taken));
         let optional: Vec<Bytes> = optional.map(|it| it.unique.key.clone()).collect();
         if !optional.is_empty() {
-            let survived = self.txn.survive_deadlocks(true);
-            let claimed = self.lock_all(keys.clone(), if_taken).await;
-            self.txn.survive_deadlocks(survived);
+            let claimed =
+                self.with_policy(OnDeadlock::EndWait).lock_all(keys.clone(), if_taken).await;
             if claimed.is_ok() || !self.txn.take_survived_deadlock() {
                 return claimed;
             }
@@ -371,9 +371,7 @@ impl Run<'_> {
         let needs_row = if_taken == IfTaken::Update && !key.is_primary();
         let mut owner = None;
         if needs_row {
-            let was_used = self.txn.use_snapshot(false);
-            let value = self.txn.peek(key.key.clone()).await;
-            self.txn.use_snapshot(was_used);
+            let value = self.txn.with(At::Transaction).peek(key.key.clone()).await;
             owner = key.row_of(value.or_sql()?.as_ref())?;
         }
         loop {

@@ -7,11 +7,11 @@ use sql_plan::RowLock;
 use sql_plan::{Expr, IndexSpan, JoinKind, KeyBound, Node, OutputColumn, node};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
-use txn::db::Txn;
+use txn::db::{OwnedTxn, Txn};
 
 use super::support::*;
 
-async fn filled(count: i32) -> Txn {
+async fn filled(count: i32) -> OwnedTxn {
     let mut txn = begin();
     let rows: Vec<T> = (0..count).map(|id| (id, Some(count - id), Some("x"))).collect();
     write(&mut txn, insert(&rows)).await.unwrap();

@@ -17,7 +17,7 @@ use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
 use sql_values::types::{Datum, SqlType};
-use txn::db::{Config, Db, Txn, TxnOptions};
+use txn::db::{Config, Db, OwnedTxn, Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
 pub(crate) const EQ: u32 = 65;
@@ -141,7 +141,7 @@ pub(crate) async fn write(txn: &mut Txn, root: Node) -> SqlResult<(Vec<Row>, u64
     second
 }
 
-pub(crate) fn begin() -> Txn {
+pub(crate) fn begin() -> OwnedTxn {
     database().begin(TxnOptions::default())
 }
 

@@ -9,7 +9,7 @@ use sql_planner::plan;
 use sql_testing::TestCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, TextFormat};
-use txn::db::Txn;
+use txn::db::{OwnedTxn, Txn};
 
 use super::support::{Session, authorized};
 
@@ -74,7 +74,7 @@ async fn output(txn: &mut Txn, text: &str) -> Vec<String> {
     output_with(txn, text, &[]).await
 }
 
-async fn filled() -> Txn {
+async fn filled() -> OwnedTxn {
     let mut txn = super::support::begin();
     for text in [
         "INSERT INTO u VALUES (1, 10, 'one'), (2, 10, 'two'), (3, 30, NULL), (4, NULL, 'four')",
@@ -97,7 +97,7 @@ async fn check(txn: &mut Txn, cases: &[(&str, &[&str])]) {
 #[tokio::test(start_paused = true)]
 async fn selects() {
     check(
-        &mut filled().await,
+        &mut *filled().await,
         &[
             ("SELECT 1 + 1, 'a' || 'b', NULL", &["2|ab|."]),
             ("SELECT k, v FROM u WHERE a = 10 ORDER BY k DESC", &["2|two", "1|one"]),
@@ -167,7 +167,7 @@ async fn selects() {
 #[tokio::test(start_paused = true)]
 async fn writes() {
     check(
-        &mut filled().await,
+        &mut *filled().await,
         &[
             ("UPDATE u SET v = v || '!' WHERE k = 1 RETURNING *", &["1|10|one!"]),
             ("UPDATE u SET a = w.x + 1 FROM w WHERE w.x = u.a", &["UPDATE 3"]),

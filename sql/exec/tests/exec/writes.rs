@@ -4,7 +4,7 @@ use sql_plan::{Expr, Node, OnConflict, WriteRules, node};
 use sql_rows::{Row, from_txn};
 use sql_values::error::SqlState;
 use sql_values::types::{Datum, SqlType};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{StatementOptions, Txn, TxnOptions};
 
 use super::support::*;
 
@@ -266,7 +266,10 @@ async fn a_load_of_new_keys_locks_none_of_them_if_it_may_be_run_again() {
         let mut loading = db.begin(TxnOptions::default());
         write(&mut loading, 0..100, may_repeat).await.unwrap();
         let mut other = db.begin(TxnOptions::default());
-        other.set_lock_timeout(Some(std::time::Duration::from_millis(50)));
+        other.configure(StatementOptions {
+            lock_timeout: Some(std::time::Duration::from_millis(50)),
+            ..other.options()
+        });
         let wrote = write(&mut other, 50..51, false).await;
         if !retries {
             assert_eq!(wrote.unwrap_err().state, SqlState::LOCK_NOT_AVAILABLE);

@@ -72,9 +72,7 @@ impl Nominator<'_> {
     async fn snapshot(&self) -> Txn {
         let at = Timestamp::from_raw(self.arguments.at);
         self.env.clock.reach(at).await;
-        let mut txn = snapshot(self.db, at);
-        txn.declare_read_only();
-        txn
+        snapshot(self.db, at)
     }
 
     async fn nominate(&self, part: &Part) -> SqlResult<Nomination> {

@@ -20,7 +20,7 @@ use sql_catalog::descriptor::{
 };
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
+use txn::db::{Isolation, LockTimeout, OwnedTxn, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
 use txn::version::NodeVersion;
 
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
@@ -433,12 +433,12 @@ impl TxnCatalog {
 
     /// Begins a separate transaction for catalog reads. Its waits count as those of `txn` for those
     /// who wait for its row locks, leases, schema locks or advisory locks.
-    pub(super) fn begin_beside(&self, txn: &Txn, options: TxnOptions) -> Txn {
-        let mut beside = self.leases.db().begin(options);
+    pub(super) fn begin_beside(&self, txn: &Txn, options: TxnOptions) -> OwnedTxn {
+        let lock_timeout = options.lock_timeout.or(Some(LockTimeout(self.lock_timeout)));
+        let mut beside = self.leases.db().begin(TxnOptions { lock_timeout, ..options });
         if nearby::regions_of(self.leases.db(), self.leases.env(), self.database).is_some() {
             nearby::declare_catalog(&mut beside, self.database);
         }
-        beside.set_lock_timeout(self.lock_timeout);
         beside.observe_lock_waits(self.holder.clone());
         beside.run_beside(txn);
         beside.belongs_to(self.holder.session().clone());

@@ -27,7 +27,7 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::{OwnWrites, Txn};
 
 use crate::{codec, keys};
 
@@ -202,9 +202,7 @@ struct Replaced {
 impl Mark {
     /// Returns the transaction's own mark, or an empty one.
     async fn own(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Mark> {
-        let pin = txn.lift_pin();
-        let stored = txn.peek(key(table)).await;
-        txn.resume(pin);
+        let stored = txn.with(OwnWrites::ALL).peek(key(table)).await;
         let stored = stored.or_sql()?.map(|bytes| codec::decode::<Mark>(&bytes)).transpose()?;
         let own = stored.filter(|mark| mark.writer == *txn.id());
         // A transaction that records one step records all later ones too (NOTES-2).

@@ -16,7 +16,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
 use sql_values::types::{SqlType, UserType};
-use txn::db::Txn;
+use txn::db::{Txn, Validate};
 
 use super::{TxnCatalog, concurrent_change};
 use crate::level::Level;
@@ -174,10 +174,8 @@ impl TxnCatalog {
         }
         txn.try_catch_up().await.or_sql()?;
         let all = self.peek_descriptors(txn).await?;
-        let relied = txn.rely(true);
         let span = Records::of(self.database).descriptors;
-        txn.track_read((span.start, span.end));
-        txn.rely(relied);
+        txn.with(Validate::AtCommit).track_read((span.start, span.end));
         let others = all.all().filter(|table| !self.changing.contains(&table.id));
         let taken_over = self.searches.changed.values().filter(|(_, is_later)| *is_later);
         let mut committed = others.chain(taken_over.map(|(table, _)| table));

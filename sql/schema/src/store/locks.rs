@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, Header, Object, TableId};
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnError, TxnOptions};
+use txn::db::{OwnedTxn, Txn, TxnError, TxnOptions};
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
 use crate::deadlock::{Detector, Waiter};
@@ -364,7 +364,7 @@ impl TxnCatalog {
     }
 
     /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.
-    fn beside(&self, txn: &Txn) -> Option<Txn> {
+    fn beside(&self, txn: &Txn) -> Option<OwnedTxn> {
         (!self.is_changing()).then(|| self.begin_beside(txn, TxnOptions::default()))
     }
 
@@ -376,14 +376,14 @@ impl TxnCatalog {
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
-        find_name(self.beside(txn).as_mut().unwrap_or(txn), self.database, schema, name).await
+        find_name(self.beside(txn).as_deref_mut().unwrap_or(txn), self.database, schema, name).await
     }
 
     /// Reads the current descriptor without waiting for the schema lock or acquiring a lease.
     #[txn::boxed]
     pub async fn read_current(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Descriptor>> {
         let key = keys::descriptor(self.database, id);
-        let bytes = self.beside(txn).as_mut().unwrap_or(txn).get(key).await.or_sql()?;
+        let bytes = self.beside(txn).as_deref_mut().unwrap_or(txn).get(key).await.or_sql()?;
         self.decode(id, bytes)
     }
 

@@ -25,7 +25,7 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{LockStrength, RowLock, Txn, WaitPolicy};
+use txn::db::{LockStrength, LockTimeout, Replicate, RowLock, Txn, WaitPolicy};
 
 use super::acquire::Found;
 use super::role_scope::{self, Scope};
@@ -179,15 +179,14 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Takes replicated locks, and leaves the transaction set to replicate further ones.
+    /// Takes replicated locks.
     pub(super) async fn lock_scopes(
         &self,
         txn: &mut Txn,
         locks: Vec<(Scope, LockStrength)>,
     ) -> SqlResult<()> {
-        txn.replicate_locks(true);
         // A schema change limits its waits for rows. These locks stand for the objects themselves.
-        txn.set_lock_timeout(self.lock_timeout);
+        let txn = &mut *txn.with((Replicate::Always, LockTimeout(self.lock_timeout)));
         for strength in [LockStrength::Update, LockStrength::NoKeyUpdate, LockStrength::KeyShare] {
             let wanted = locks.iter().filter(|(_, wanted)| *wanted == strength);
             let keys: Vec<_> = wanted.map(|(scope, _)| scope.key()).collect();

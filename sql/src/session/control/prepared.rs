@@ -3,6 +3,7 @@
 use sql_exec::sink::ResultSink;
 use sql_parse::{Close, Deallocate, Discard, Prepare};
 use sql_values::error::SqlResult;
+use txn::db::{Validate, WithPolicy};
 
 use super::{Run, Tag};
 use crate::session::Session;
@@ -48,9 +49,10 @@ async fn discard_temporary(session: &mut Session) -> SqlResult<()> {
         return Ok(());
     }
     session.ensure_open();
-    session.state.validate_reads(true);
-    let dropped = sql_ddl::drop_temporary(&mut session.statement_context()?.editor()).await;
-    session.state.validate_reads(false);
+    let dropped = {
+        let mut cx = session.statement_context()?;
+        sql_ddl::drop_temporary(&mut cx.with_policy(Validate::AtCommit).editor()).await
+    };
     session.settings.note_shadows();
     dropped
 }

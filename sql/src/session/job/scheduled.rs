@@ -16,7 +16,7 @@ use sql_statement::context::transaction::State;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
-use txn::db::TxnOptions;
+use txn::db::{TxnOptions, Validate};
 
 use super::{MAX_FAILURES, record};
 use crate::session::retry::is_transient;
@@ -65,9 +65,7 @@ impl Fence {
         if open.past().is_some() || is_skipped {
             return Ok(());
         }
-        let relied = open.txn.rely(true);
-        let job = jobs::lock(&mut open.txn, self.key).await.or_sql()?;
-        open.txn.rely(relied);
+        let job = jobs::lock(&mut open.txn.with(Validate::AtCommit), self.key).await.or_sql()?;
         let job = job.filter(|job| Fence::of(job) == self).ok_or_else(superseded)?;
         let mut run = ScheduledRun { is_committed: true, ..run_of(&job) };
         for (key, is_awaited) in &mut open.jobs {

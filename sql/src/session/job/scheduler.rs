@@ -125,8 +125,7 @@ async fn claim(
     listed: &Schedule,
 ) -> SqlResult<Claim> {
     let name = |role| name_of_role(Some(roles), BOOTSTRAP_NAME, role).unwrap_or_default();
-    let mut txn = engine.db.begin(TxnOptions::default());
-    txn.set_lock_timeout(Some(LOCK_TIMEOUT));
+    let mut txn = engine.db.begin(TxnOptions::waiting_at_most(Some(LOCK_TIMEOUT)));
     let Some(mut schedule) = schedules::get(&mut txn, listed.database, &listed.name).await? else {
         return Ok(Claim::NotDue);
     };

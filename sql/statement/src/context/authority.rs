@@ -399,8 +399,6 @@ impl StatementContext<'_> {
         let mut roles = open.catalog.roles_of(stored.as_ref());
         let done = change(&mut roles)?;
         Box::pin(open.catalog.change_roles(&mut open.txn, self.schema_locks, roles)).await?;
-        // Locks on roles are replicated. Return to the transaction's own kind of row lock.
-        open.set_alone(open.alone);
         Ok(done)
     }
 

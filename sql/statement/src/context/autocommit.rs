@@ -16,7 +16,7 @@ use sql_rows::OrSql;
 use sql_schema::store::CatalogEpoch;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
-use txn::db::{Isolation, Txn, TxnOptions};
+use txn::db::{At, Isolation, StatementOptions, Txn, TxnOptions};
 
 use super::epoch::Epoch;
 use super::short::{self, Caller};
@@ -134,16 +134,18 @@ impl LoneQuery {
             return Ok(None);
         }
         plan.types.hold();
-        txn.set_connection(session.connection_id);
-        txn.set_lock_timeout(present.lock_timeout);
-        txn.set_restartable(true);
-        txn.prefer_region(engine.regions().is_some());
+        txn.configure(StatementOptions {
+            connection: session.connection_id,
+            lock_timeout: present.lock_timeout,
+            is_restartable: true,
+            prefers_region: engine.regions().is_some(),
+            ..txn.options()
+        });
         session.resources.advisory.bind(&mut txn, true);
         let rows = {
             let needs_snapshot = isolation == Isolation::ReadCommitted && !query.is_point();
             let mut snapshot = if needs_snapshot { txn.take_snapshot() } else { None };
-            let scope = txn.enter_snapshot(Some(&mut snapshot));
-            let txn = &mut *scope.txn;
+            let txn = &mut *txn.with((At::Snapshot, &mut snapshot));
             match query.calls_functions() {
                 true => pin_in_place(|| self.call(session, blank, txn, query, params)).await?,
                 false => short::run_plainly(session, txn, query, (params, None)).await?,
@@ -155,9 +157,7 @@ impl LoneQuery {
         if let Some(presence) = &engine.presence {
             presence.bind(&mut txn)?;
         }
-        if !txn.commit_reads() {
-            txn.commit().await.or_sql()?;
-        }
+        txn.commit().await.or_sql()?;
         Ok(rows)
     }
 

@@ -47,7 +47,7 @@ use sql_schema::store::TableUse;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
-use txn::db::Isolation;
+use txn::db::{At, Isolation, Validate, WithPolicy, Writers};
 
 use self::actions::{by_partition, conditions, listed, most_listed, pick};
 use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
@@ -886,21 +886,12 @@ impl StatementContext<'_> {
         // Others may have committed while the statement waited for its locks.
         let sees_all =
             self.open.is_read_committed() && self.open.txn.try_catch_up().await.or_sql()?;
-        let relied = self.open.txn.rely(!(sees_all && is_held));
+        let validate = if sees_all && is_held { Validate::ByLevel } else { Validate::AtCommit };
         // Under CONSTRAINTS-4, an open writer's intents matter no more than its buffered writes. A
         // wait for them would, without an index, be a wait for every writer of the table.
         let passes = sees_all && is_held && self.open.can_repeat_statement();
-        let awaited = self.open.txn.await_writers(!passes && !must_pass);
-        let passed = must_pass.then(|| self.open.txn.pass_writers(true));
-        let bypassed = self.open.txn.bypass_snapshots(true);
-        let rows = self.look(text, types, values).await;
-        self.open.txn.bypass_snapshots(bypassed);
-        if let Some(passed) = passed {
-            self.open.txn.pass_writers(passed);
-        }
-        self.open.txn.await_writers(awaited);
-        self.open.txn.rely(relied);
-        rows
+        let writers = if passes || must_pass { Writers::Pass } else { Writers::Wait };
+        self.with_policy((At::Latest, validate, writers)).look(text, types, values).await
     }
 
     /// Runs a query whose rows are protected by locks. Its writes are queued for later checks.

@@ -26,6 +26,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
+use txn::db::Txn;
 
 use super::authority::{CurrentRole, Definer, SessionIdentity};
 use super::backfill::{self, TableScan};
@@ -321,5 +322,11 @@ impl<'a, Rights: ?Sized> Editor<'a, Rights> {
     /// Creates a memory pool for one step of the change.
     pub fn memory(&self) -> Pool {
         self.session.engine.memory.statement(self.session.settings.present().work_mem)
+    }
+}
+
+impl<Rights: ?Sized> AsMut<Txn> for Editor<'_, Rights> {
+    fn as_mut(&mut self) -> &mut Txn {
+        &mut self.open.txn
     }
 }

@@ -7,6 +7,7 @@ use sql_catalog::function::Callable;
 use sql_schema::store::concurrent_change;
 use sql_values::error::SqlResult;
 use sql_values::stack::GrowStack;
+use txn::db::{OwnWrites, WithPolicy};
 
 use super::StatementContext;
 use super::set_config::Clauses;
@@ -27,11 +28,11 @@ impl StatementContext<'_> {
         let outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();
         self.calls = within;
-        let pin = self.open.txn.lift_pin();
         let outer_event = self.open.call_state.lock().event.replace(event.clone());
-        let done = GrowStack::new(self.run_event_trigger(function, event)).await;
+        let done =
+            GrowStack::new(self.with_policy(OwnWrites::ALL).run_event_trigger(function, event))
+                .await;
         self.open.call_state.lock().event = outer_event;
-        self.open.txn.resume(pin);
         (self.calls, self.arguments) = (around, arguments);
         let own = std::mem::replace(&mut self.open.constraints, outside);
         self.open.constraints.join(own);

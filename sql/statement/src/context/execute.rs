@@ -19,7 +19,7 @@ use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Tenant, UNLIMITED};
 use sql_values::types::Datum;
-use txn::db::{StatementSnapshot, Txn};
+use txn::db::{At, OwnWrites, StatementSnapshot, Txn};
 
 use super::constraints::moved::order_checks;
 use super::exemption::Exemption;
@@ -482,8 +482,8 @@ async fn run_as(
     (txn, mut snapshot): (&mut Txn, Option<Option<StatementSnapshot>>),
     context: &ExecContext<'_>,
 ) -> SqlResult<RunResult> {
-    let scope = txn.enter_snapshot(snapshot.as_mut());
-    let txn = &mut *scope.txn;
+    let mut scope = txn.with((At::Snapshot, snapshot.as_mut()));
+    let txn = &mut *scope;
     let is_begun = matches!(&mode, RunMode::Fetch(execution, _) if execution.is_begun());
     if !is_begun {
         descriptors::resolve_names(&plan, context)?;
@@ -500,13 +500,8 @@ async fn run_as(
                 .map(RunResult::Count)
         }
         RunMode::Fetch(execution, max) => {
-            let pin = txn.lift_pin();
-            txn.resume(execution.view().map_or(pin, Into::into));
-            let is_paused = execution.view().is_some();
-            let rows = execution.next_chunk(plan, txn, context, max).await;
-            if is_paused {
-                txn.resume(pin);
-            }
+            let view = execution.view().map(OwnWrites::from);
+            let rows = execution.next_chunk(plan, &mut txn.with(view), context, max).await;
             drop(scope);
             execution.snapshot = snapshot.flatten().filter(|_| !execution.is_done());
             let mut rows = rows?;

@@ -11,6 +11,7 @@ use sql_rows::Row;
 use sql_system::settings::Settings;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, TextFormat};
+use txn::db::WithPolicy;
 
 use super::prepared::CallArguments;
 use super::{RunMode, StatementContext};
@@ -112,11 +113,13 @@ async fn analyze(
         measured.time += clock.monotonic().saturating_sub(started);
     };
     let mut execution = Execution::new(plan, &cx.memory());
-    if let Some(pin) = cx.calls.pin {
+    let pin = cx.calls.pin;
+    if pin.is_some() {
         execution.expect_hidden_writes(plan, &mut cx.open.txn)?;
-        cx.open.txn.resume(pin);
     }
-    cx.execute(params, plan, RunMode::Profile(&mut execution, profile, &mut consume)).await?;
+    cx.with_policy(pin)
+        .execute(params, plan, RunMode::Profile(&mut execution, profile, &mut consume))
+        .await?;
     Ok(measured)
 }
 

@@ -3,6 +3,7 @@
 use sql_catalog::descriptor::TableId;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
+use txn::db::{Validate, WithPolicy};
 
 use super::StatementContext;
 use super::exemption::{Exemption, exempt};
@@ -21,17 +22,14 @@ pub(super) async fn fill(
     let plan = cx.bind(&sql_parse::parse_written_query(text)?, types).await?;
     cx.load_names(&plan, false).await?;
     // The query reads at the transaction's isolation level, like any other.
-    let relied = cx.open.txn.rely(false);
+    let cx = &mut *cx.with_policy(Validate::ByLevel);
     let cx = &mut exempt(cx, Exemption::Target(table));
-    let filled = match cx.calls.pin {
+    match cx.calls.pin {
         // The query is that of an EXECUTE whose arguments have written rows.
         Some(_) => {
             let outcome = Box::pin(nested::collect(cx, plan.into(), values, Wanted::Count)).await;
-            cx.open.txn.unpin();
             outcome.map(|outcome| outcome.count)
         }
         None => cx.run(&plan, values, &mut Collected::default()).await,
-    };
-    cx.open.txn.rely(relied);
-    filled
+    }
 }

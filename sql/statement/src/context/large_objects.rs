@@ -12,7 +12,7 @@ use sql_schema::comments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::Tenant;
 use sql_values::types::Datum;
-use txn::db::{Txn, TxnOptions};
+use txn::db::{OwnedTxn, Txn, TxnOptions, WithPolicy};
 
 use super::authority::denied;
 use super::{StatementContext, set_config};
@@ -49,11 +49,8 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
             let length = length.map_or(Ok(MAX_BYTES), u64::try_from);
             let length = length.map_err(|_| invalid("requested length cannot be negative"))?;
             // Like any other read of the calling statement, this does not see that statement's writes.
-            if let Some(pin) = cx.calls.pin {
-                cx.open.txn.resume(pin);
-            }
-            let mut data = get(cx, oid, offset, length).await;
-            cx.open.txn.lift_pin();
+            let pin = cx.calls.pin;
+            let mut data = get(&mut cx.with_policy(pin), oid, offset, length).await;
             // Unlike in PostgreSQL, a statement may read an object that it has just created.
             if data.as_ref().is_err_and(|error| error.state == SqlState::UNDEFINED_OBJECT) {
                 data = get(cx, oid, offset, length).await;
@@ -237,7 +234,7 @@ async fn check_privileges(
 async fn visible(
     cx: &mut StatementContext<'_>,
     from: Descriptor,
-) -> SqlResult<(LargeObject, Option<Box<Txn>>)> {
+) -> SqlResult<(LargeObject, Option<Box<OwnedTxn>>)> {
     let (engine, Descriptor { oid, snapshot, .. }) = (cx.session.engine, from);
     let mut found = LargeObject::find(&mut cx.open.txn, engine.database, oid, false).await?;
     let mut past = None;

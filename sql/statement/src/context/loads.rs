@@ -31,7 +31,7 @@ use sql_schema::store::schema_notes::SchemaNote;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
-use txn::db::{RowLock, Savepoint, Txn, TxnOptions, WaitPolicy};
+use txn::db::{RowLock, Savepoint, Txn, TxnOptions, Validate, WaitPolicy};
 use txn::mvcc::Order;
 use txn::{Mutant, Timestamp};
 
@@ -306,10 +306,9 @@ pub async fn apply_loads(cx: &mut StatementContext<'_>) -> SqlResult<()> {
 
 async fn try_publish(cx: &mut StatementContext<'_>, staging: &Arc<Staging>) -> SqlResult<bool> {
     let OpenTxn { txn, catalog, .. } = &mut *cx.open;
-    let (id, relied) = (staging.table.id, txn.rely(false));
+    let id = staging.table.id;
     // At READ COMMITTED, the reads of the finished statement need not stay valid.
     txn.begin_statement().await.or_sql()?;
-    txn.rely(relied);
     let ignores_rows = txn.mutation(Mutant::LoadReplacesRows);
     let Some(table) = catalog.table_by_id(txn, id).await? else { return Ok(false) };
     // Rows that were committed after the snapshot must show before the table is locked.
@@ -324,9 +323,7 @@ async fn try_publish(cx: &mut StatementContext<'_>, staging: &Arc<Staging>) -> S
     }
     let Some(old) = catalog.table_by_id(txn, id).await? else { return Ok(false) };
     let span = row::index_span(old.place(), old.primary_id());
-    txn.rely(true);
-    let rows = txn.scan(span.start, span.end, 1).await;
-    txn.rely(relied);
+    let rows = txn.with(Validate::AtCommit).scan(span.start, span.end, 1).await;
     if !rows.or_sql()?.is_empty() && !ignores_rows {
         return Ok(false);
     }

@@ -104,6 +104,7 @@ use sequences::SessionSequences;
 use system_tables::SystemRows;
 use transaction::OpenTxn;
 use transaction_id::SessionTransactionId;
+use txn::db::Txn;
 
 /// How to run a plan.
 enum RunMode<'j> {
@@ -313,5 +314,11 @@ impl<'a> StatementContext<'a> {
     pub(crate) fn view(&self) -> StatementCatalog<'_> {
         let identity = self.session.catalog_identity(self.session.settings.present());
         StatementCatalog::new(&self.open.catalog, identity)
+    }
+}
+
+impl AsMut<Txn> for StatementContext<'_> {
+    fn as_mut(&mut self) -> &mut Txn {
+        &mut self.open.txn
     }
 }

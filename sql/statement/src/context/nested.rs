@@ -19,6 +19,7 @@ use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
+use txn::db::{LockTimeout, WithPolicy};
 
 use super::plan_writes::verb;
 use super::prepared::{self, CallArguments};
@@ -293,9 +294,7 @@ pub(crate) async fn run_allowed(
             }
         }
     }
-    if timeout != outer_timeout {
-        cx.open.txn.set_lock_timeout(timeout);
-    }
+    let mut cx = cx.with_policy((timeout != outer_timeout).then_some(LockTimeout(timeout)));
     let mut outcome = collect(&mut cx, plan.clone(), params, wanted).await;
     // A query that met an uncertain row can run again without restarting its callers.
     if needs_snapshot
@@ -306,9 +305,6 @@ pub(crate) async fn run_allowed(
     {
         cx.calls.snapshot = SnapshotSource::Certain;
         outcome = Box::pin(collect(&mut cx, plan, params, wanted)).await;
-    }
-    if timeout != outer_timeout {
-        cx.open.txn.set_lock_timeout(outer_timeout);
     }
     if let Some(reads) = outer_reads {
         cx.open.txn.end_nested_statement(reads);
@@ -343,11 +339,9 @@ pub(super) async fn collect(
         return pin_in_place(|| fetch_all(cx, plan, params, wanted, hides_writes)).await;
     }
     // The statement cannot stop early, so it runs in one step, as a client's does.
-    if let Some(pin) = cx.calls.pin {
-        cx.open.txn.resume(pin);
-    }
+    let pin = cx.calls.pin;
     let (mut rows, mut held) = (Collected::default(), cx.memory().reserve());
-    let count = cx.run(&plan, params, &mut rows).await?;
+    let count = cx.with_policy(pin).run(&plan, params, &mut rows).await?;
     rows.0.iter().try_for_each(|row| held.grow_row(row))?;
     Ok(Outcome::of_plan(plan, rows.0, count, held))
 }
@@ -369,12 +363,11 @@ async fn fetch_all(
         execution.stop_after(count);
         most = count;
     }
+    let pin = cx.calls.pin;
     while !execution.is_done() && rows.len() < most {
-        if let Some(pin) = cx.calls.pin {
-            cx.open.txn.resume(pin);
-        }
         let portion = BATCH_ROWS.min(most - rows.len());
-        let fetched = cx.fetch_rows(&plan, &mut execution, params, portion).await?;
+        let fetched =
+            cx.with_policy(pin).fetch_rows(&plan, &mut execution, params, portion).await?;
         if wanted != Wanted::Count {
             fetched.iter().try_for_each(|row| held.grow_row(row))?;
             rows.extend(fetched);

@@ -17,6 +17,7 @@ use sql_rows::Row;
 use sql_schema::store;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
+use txn::db::StatementOptions;
 
 use super::exemption::{Exemption, exempt};
 use super::loads::Loader;
@@ -47,8 +48,8 @@ pub async fn plan_in_past(
     let mut open = OpenTxn::begin(session.engine, false, cx.open.modes(), cx.open.started);
     open.look_back(time)?;
     let lock_timeout = session.settings.present().lock_timeout;
-    open.txn.set_lock_timeout(lock_timeout);
-    open.txn.set_connection(session.connection_id);
+    let connection = session.connection_id;
+    open.txn.configure(StatementOptions { connection, lock_timeout, ..open.txn.options() });
     open.catalog.begin_statement();
     open.catalog.set_lock_timeout(lock_timeout);
     let statement = store::Statement { changes_schema: false, is_first: true, is_read_only: true };

@@ -14,6 +14,7 @@ use sql_plan::Plan;
 use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
+use txn::db::{At, LockTimeout, WithPolicy};
 
 use super::{StatementContext, loads, set_config, snapshots};
 use crate::cursors::{PausedQuery, Rest};
@@ -40,8 +41,7 @@ pub async fn pause(
 /// Ends the uncertainty of a paused query, whose later fetches cannot be restarted.
 #[txn::boxed]
 pub async fn resolve(cx: &mut StatementContext<'_>, execution: &mut Execution) -> SqlResult<()> {
-    let scope = cx.open.txn.enter_snapshot(Some(&mut execution.snapshot));
-    scope.txn.resolve_snapshot().await.or_sql()
+    cx.open.txn.with((At::Snapshot, &mut execution.snapshot)).resolve_snapshot().await.or_sql()
 }
 
 /// Like [`resolve`], for a cursor that may outlive the running statement.
@@ -114,13 +114,8 @@ async fn fetch(
     let outer_timeout = cx.session.settings.present().lock_timeout;
     let cx = &mut set_config::using(cx, settings.as_deref());
     let timeout = cx.session.settings.present().lock_timeout;
-    if timeout != outer_timeout {
-        cx.open.txn.set_lock_timeout(timeout);
-    }
+    let cx = &mut *cx.with_policy((timeout != outer_timeout).then_some(LockTimeout(timeout)));
     let rows = cx.fetch_rows(&query.plan, &mut query.execution, &query.params, count).await;
-    if timeout != outer_timeout {
-        cx.open.txn.set_lock_timeout(outer_timeout);
-    }
     if let Some(substitution) = substitution {
         substitution.end(callers)?;
     }

@@ -16,7 +16,7 @@ use sql_system::session_objects::{PreparedInfo, SessionObjects};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
-use txn::db::{Savepoint, Suspended};
+use txn::db::{OwnWrites, Savepoint};
 
 use super::{StatementContext, loads, restricted};
 
@@ -65,7 +65,7 @@ pub struct CallArguments {
     pub values: Vec<Datum>,
     /// Set if the arguments called a volatile function. The prepared statement must not see that
     /// function's writes, and the savepoint preserves the row versions that it sees instead.
-    pub(super) before: Option<(Savepoint, Suspended)>,
+    pub(super) before: Option<(Savepoint, OwnWrites)>,
 }
 
 impl CallArguments {
@@ -84,10 +84,9 @@ impl CallArguments {
         cx
     }
 
-    /// Makes the arguments' writes visible again.
+    /// Releases the savepoint that has hidden the arguments' writes.
     pub fn end(&self, cx: &mut StatementContext<'_>) {
         if let Some((savepoint, _)) = self.before {
-            cx.open.txn.unpin();
             // A failure may already have dropped the savepoint.
             drop(cx.open.txn.release(savepoint));
         }
@@ -152,7 +151,7 @@ pub async fn evaluate(
         if let Some(unwritten) = &mut open.unwritten {
             unwritten.give(&mut open.txn)?;
         }
-        before = Some((open.txn.savepoint().or_sql()?, open.txn.suspend()));
+        before = Some((open.txn.savepoint().or_sql()?, open.txn.visible_writes()));
     }
     let BoundArguments(exprs, types) = arguments;
     let values = if exprs.is_empty() { Vec::new() } else { cx.row_of(exprs, types).await? };

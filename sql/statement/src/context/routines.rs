@@ -31,7 +31,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Array, Datum, Names, SqlType};
-use txn::db::{Savepoint, Suspended, Txn};
+use txn::db::{At, OwnWrites, Savepoint, Scope, Txn};
 
 use super::authority::Definer;
 use super::nested::{self, Wanted};
@@ -96,7 +96,7 @@ pub(crate) struct Depth {
     /// The function is STABLE or IMMUTABLE.
     pub(crate) is_read_only: bool,
     /// For such a function, the transaction's writes that the calling statement sees.
-    pub(crate) pin: Option<Suspended>,
+    pub(crate) pin: Option<OwnWrites>,
     /// Where the next statement gets its snapshot at READ COMMITTED.
     pub(crate) snapshot: SnapshotSource,
     /// Whether the client's statement can restart, if a plan or its triggers have made the call.
@@ -182,25 +182,27 @@ enum CallTarget<'c> {
 
 /// A borrowed transaction, returned on drop (ROUTINES-1).
 struct BorrowedTxn<'t> {
-    txn: &'t mut Txn,
+    /// Meanwhile holds the placeholder of `open`.
+    txn: Scope<'t, Txn, (OwnWrites, At)>,
     open: &'t mut OpenTxn,
-    suspended: Suspended,
-    used_snapshot: bool,
+    /// The writes that the calling statement sees.
+    pin: OwnWrites,
 }
 
 impl<'t> BorrowedTxn<'t> {
     fn new(txn: &'t mut Txn, open: &'t mut OpenTxn) -> Self {
-        let (suspended, used_snapshot) = (txn.suspend(), txn.use_snapshot(false));
-        std::mem::swap(txn, &mut open.txn);
-        BorrowedTxn { txn, open, suspended, used_snapshot }
+        // The calling statement must not see the function's writes, which the function itself does.
+        txn.pin();
+        let pin = txn.visible_writes();
+        let mut txn = txn.with((OwnWrites::ALL, At::Transaction));
+        std::mem::swap(&mut *txn, &mut *open.txn);
+        BorrowedTxn { txn, open, pin }
     }
 }
 
 impl Drop for BorrowedTxn<'_> {
     fn drop(&mut self) {
-        std::mem::swap(self.txn, &mut self.open.txn);
-        self.txn.resume(self.suspended);
-        self.txn.use_snapshot(self.used_snapshot);
+        std::mem::swap(&mut *self.txn, &mut *self.open.txn);
     }
 }
 
@@ -248,7 +250,7 @@ impl StatementRoutines<'_> {
         let latest_setting = self.outer.assignments.latest();
         let values = {
             let lent = BorrowedTxn::new(txn, &mut inner);
-            (calls.pin, calls.snapshot) = (Some(lent.suspended), SnapshotSource::Caller);
+            (calls.pin, calls.snapshot) = (Some(lent.pin), SnapshotSource::Caller);
             let mut cx = StatementContext {
                 calls,
                 ..StatementContext::new(*self.session, lent.open, &mut schema_locks)
@@ -370,8 +372,7 @@ impl Routines for StatementRoutines<'_> {
         let changed = inner.as_ref().map(|open| &open.catalog).filter(|fork| {
             fork.has_nested_change() && self.plan.looks_up >= CatalogPreload::Objects
         });
-        let catalog =
-            StatementCatalog::new(changed.unwrap_or(self.outer.catalog), identity);
+        let catalog = StatementCatalog::new(changed.unwrap_or(self.outer.catalog), identity);
         run(EvalContext {
             time_zone: &present.time_zone,
             style: present.style,
@@ -403,7 +404,7 @@ impl Routines for StatementRoutines<'_> {
 pub(crate) fn call_within<'f>(
     cx: &'f mut StatementContext<'_>,
     call: UserFunctionCall,
-    view: (Option<Suspended>, SnapshotSource),
+    view: (Option<OwnWrites>, SnapshotSource),
 ) -> GrowStack<'f, SqlResult<Datum>> {
     GrowStack::with(move || async move {
         let mut cx = cx.as_role(None);

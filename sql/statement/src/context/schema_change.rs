@@ -14,6 +14,7 @@ use sql_rows::OrSql;
 use sql_schema::temporary::TemporarySchema;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
+use txn::db::{LockTimeout, Validate, WithPolicy};
 
 use super::{StatementContext, loads, set_config};
 
@@ -98,12 +99,14 @@ pub(super) async fn run(
 
     let is_ddl =
         matches!(statement.statement, Statement::Ddl(_) | Statement::Control(Control::Discard(_)));
-    let (was_ddl, relied) = (cx.open.catalog.set_nested_change(is_ddl), cx.open.txn.rely(is_ddl));
-    limit_waits(cx);
-    let result = run_beside(cx, &active, statement, parameters).await;
-    limit_waits(&mut cx.with_settings(session.settings));
+    let was_ddl = cx.open.catalog.set_nested_change(is_ddl);
+    let validate = if is_ddl { Validate::AtCommit } else { Validate::ByLevel };
+    let limit = cx.session.settings.present().lock_timeout;
+    cx.open.catalog.set_lock_timeout(limit);
+    let policy = (validate, LockTimeout(limit));
+    let result = run_beside(&mut cx.with_policy(policy), &active, statement, parameters).await;
+    cx.open.catalog.set_lock_timeout(session.settings.present().lock_timeout);
     cx.open.catalog.set_nested_change(was_ddl);
-    cx.open.txn.rely(relied);
     if let Some(reads) = outer_reads {
         cx.open.txn.end_nested_statement(reads);
     }
@@ -120,13 +123,6 @@ pub(super) async fn run(
         loads::after_statement(cx).await?;
     }
     Ok(count)
-}
-
-/// Applies `lock_timeout` to the waits for rows and for schema locks.
-fn limit_waits(cx: &mut StatementContext<'_>) {
-    let limit = cx.session.settings.present().lock_timeout;
-    cx.open.txn.set_lock_timeout(limit);
-    cx.open.catalog.set_lock_timeout(limit);
 }
 
 async fn ensure_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {

@@ -368,7 +368,7 @@ impl<'a> StatementSequences<'a> {
         }
         let mut tries = 0;
         loop {
-            let options = TxnOptions::default();
+            let options = TxnOptions::waiting_at_most(request.lock_timeout);
             let done = self.db.run(options, move |txn| step(txn, request)).await;
             match done {
                 // Only the abandoned block is ambiguous, not the statement's outcome
@@ -751,7 +751,7 @@ impl<'a> StatementSequences<'a> {
                 continue;
             }
             let request = Request { value: last, stamp, ..self.request(id) };
-            let options = TxnOptions::default();
+            let options = TxnOptions::waiting_at_most(request.lock_timeout);
             let _ = Box::pin(self.db.run(options, move |txn| set(txn, request))).await;
         }
     }

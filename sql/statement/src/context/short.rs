@@ -10,7 +10,7 @@ use sql_system::settings::ParsedSettings;
 use sql_system::view::StatementCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
-use txn::db::Txn;
+use txn::db::{At, Txn};
 
 use super::session_view::SessionView;
 use super::snapshots::{self, SnapshotSource};
@@ -65,8 +65,8 @@ pub(super) async fn run(
     let rows = {
         let (session, trigger_depth) = (&cx.session, cx.calls.triggers);
         let (txn, notes, outer) = cx.open.lend();
-        let scope = txn.enter_snapshot(snapshot.as_mut());
-        let (txn, inputs) = (&mut *scope.txn, (params, wanted));
+        let txn = &mut *txn.with((At::Snapshot, snapshot.as_mut()));
+        let inputs = (params, wanted);
         if query.calls_functions() {
             let caller = Caller { outer, notes, bound, trigger_depth, raised };
             pin_in_place(|| run_in_context(session, txn, query, inputs, caller)).await?

@@ -9,7 +9,7 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Timestamp;
-use txn::db::{EarlyMove, StatementSnapshot, Txn};
+use txn::db::{At, EarlyMove, StatementSnapshot, Txn};
 
 use super::pruned::{Selection, scanned_by};
 use super::transaction::OpenTxn;
@@ -32,7 +32,7 @@ pub(crate) enum SnapshotSource {
     Omitted,
 }
 
-/// Returns the argument for [`Txn::enter_snapshot`].
+/// Returns the statement's own snapshot, which may be absent, or `None` if it shares its caller's.
 pub(super) async fn choose(
     open: &mut OpenTxn,
     source: SnapshotSource,
@@ -45,9 +45,7 @@ pub(super) async fn choose(
         SnapshotSource::Latest => txn.take_latest_snapshot().await.or_sql()?,
         SnapshotSource::Certain => {
             let mut snapshot = txn.take_latest_snapshot().await.or_sql()?;
-            let scope = txn.enter_snapshot(Some(&mut snapshot));
-            scope.txn.resolve_snapshot().await.or_sql()?;
-            drop(scope);
+            txn.with((At::Snapshot, &mut snapshot)).resolve_snapshot().await.or_sql()?;
             snapshot
         }
         SnapshotSource::Caller => match txn.snapshot_ts() {
@@ -73,8 +71,7 @@ async fn check_tables(open: &mut OpenTxn, plan: &Plan, ts: Timestamp) -> SqlResu
         if ts > open.txn.read_ts() {
             return Err(sql_schema::store::concurrent_change());
         }
-        let scope = open.txn.enter_snapshot(None);
-        return scope.txn.advance_snapshot().await.or_sql();
+        return open.txn.with(At::Snapshot).advance_snapshot().await.or_sql();
     }
     Ok(())
 }
@@ -85,8 +82,7 @@ pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> Sq
     // After the last read, an advance of the snapshot would only restart the statement.
     let mut none = None;
     let snapshot = if execution.has_ended() { &mut none } else { &mut execution.snapshot };
-    let scope = txn.enter_snapshot(Some(snapshot));
-    scope.txn.resolve_uncertainty().await.or_sql()
+    txn.with((At::Snapshot, snapshot)).resolve_uncertainty().await.or_sql()
 }
 
 /// Returns whether the transaction should try to end its uncertainty before `plan` runs.

@@ -29,7 +29,9 @@ use sql_system::settings::{Assignment, Assignments, Modes, Saved};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
-use txn::db::{Isolation, OuterReads, Savepoint, Txn, TxnError, TxnOptions};
+use txn::db::{
+    Isolation, OuterReads, OwnedTxn, Savepoint, StatementOptions, Txn, TxnError, TxnOptions,
+};
 use txn::{Mutant, Timestamp};
 
 use super::SessionContext;
@@ -83,13 +85,6 @@ impl State {
         matches!(self, State::Open(open) if open.explicit)
     }
 
-    /// Sets whether the commit must validate subsequent reads.
-    pub fn validate_reads(&mut self, validates: bool) {
-        if let State::Open(open) = self {
-            open.txn.rely(validates);
-        }
-    }
-
     /// Ensures that the remaining reads need no retry, which is impossible once rows are sent.
     #[txn::boxed]
     pub async fn resolve_uncertainty(&mut self) -> SqlResult<()> {
@@ -125,7 +120,7 @@ struct Mark {
     statistics: TxnStatistics,
     constraints: Constraints,
     /// Dropped once [`SAVED_READ_SETS`] later savepoints exist.
-    firm_reads: Option<OuterReads>,
+    validated_reads: Option<OuterReads>,
     read_only: bool,
     /// The number of queued notification actions.
     notes: usize,
@@ -143,7 +138,7 @@ struct Mark {
 /// An open transaction.
 pub struct OpenTxn {
     /// The key-value transaction.
-    pub txn: Txn,
+    pub txn: OwnedTxn,
     /// The transaction's descriptors and schema leases.
     pub catalog: TxnCatalog,
     /// Opened by BEGIN.
@@ -254,7 +249,7 @@ impl OpenTxn {
     /// Inlined, because a call would copy its large arguments once more.
     #[inline(always)]
     fn new(
-        txn: Txn,
+        txn: OwnedTxn,
         catalog: TxnCatalog,
         explicit: bool,
         Modes { read_only, isolation, deferrable }: Modes,
@@ -459,7 +454,7 @@ impl OpenTxn {
         self.txn.begin_statement().await.or_sql()?;
         self.catalog.advance_statement();
         // A multi-statement transaction needs locks that survive a leaseholder change.
-        self.txn.protect_locks(true);
+        self.txn.configure(StatementOptions { protects_locks: true, ..self.txn.options() });
         self.call_state.lock().large_objects.begin_statement();
         self.call_state.lock().cursors.is_unrepeatable = false;
         self.mark_statement()
@@ -476,12 +471,12 @@ impl OpenTxn {
     pub fn set_alone(&mut self, alone: bool) {
         self.alone = alone;
         // A single statement can simply retry if its commit finds a lock lost.
-        self.txn.protect_locks(!alone);
+        self.txn.configure(StatementOptions { protects_locks: !alone, ..self.txn.options() });
     }
 
     /// Ends a successful statement.
     pub fn end_statement(&mut self) {
-        self.txn.set_restartable(false);
+        self.txn.end_statement();
         if let Some((mark, ..)) = self.mark.take() {
             // A transaction that has ended has no savepoints.
             drop(self.txn.release(mark));
@@ -612,7 +607,7 @@ impl OpenTxn {
             roles: self.catalog.role_changes(),
             statistics: self.catalog.statistics.clone(),
             constraints: self.constraints.clone(),
-            firm_reads: Some(self.txn.firm_reads()),
+            validated_reads: Some(self.txn.validated_reads()),
             read_only: self.read_only,
             notes: self.notes.len(),
             assignments: self.assignments.so_far(),
@@ -622,7 +617,7 @@ impl OpenTxn {
             settings_size,
         });
         if let Some(mark) = self.savepoints.iter_mut().rev().nth(SAVED_READ_SETS) {
-            mark.firm_reads = None;
+            mark.validated_reads = None;
         }
         Ok(())
     }
@@ -738,12 +733,12 @@ impl OpenTxn {
         self.txn.rollback_to(self.savepoints[at].savepoint).or_sql()?;
         // The checks of undone writes must not fail the transaction. The catalog's reads stay, because
         // their results do. A later savepoint's reads include those of this one.
-        let earlier = self.savepoints[at..].iter_mut().find_map(|mark| mark.firm_reads.take());
+        let earlier = self.savepoints[at..].iter_mut().find_map(|mark| mark.validated_reads.take());
         if let Some(earlier) = &earlier {
-            self.txn.undo_firm_reads(earlier, &[DATA_PREFIX]);
+            self.txn.undo_validated_reads(earlier, &[DATA_PREFIX]);
         }
         self.savepoints.truncate(at + 1);
-        self.savepoints[at].firm_reads = earlier;
+        self.savepoints[at].validated_reads = earlier;
         self.catalog.release_leases(&mut self.txn, self.savepoints[at].locks);
         self.catalog.restore_role_changes(self.savepoints[at].roles.clone());
         self.catalog.forget_read();

@@ -25,7 +25,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
 use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::{Datum, SqlType, Zone};
-use txn::db::{Suspended, WriteView};
+use txn::db::{OwnWrites, WithPolicy, WriteView};
 
 use super::footprint::Footprint;
 use super::plan_writes::may_cascade;
@@ -281,8 +281,7 @@ impl StatementContext<'_> {
         let mut outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();
         self.calls = within;
-        self.calls.pin = outside.triggers.view.as_ref().map(Suspended::from);
-        let pin = self.open.txn.lift_pin();
+        self.calls.pin = outside.triggers.view.as_ref().map(OwnWrites::from);
         self.open.active_tables.push(firing.table.id);
         let running = (firing.table.id, firing.trigger.oid, firing.event, None);
         let follows = move |queue: &PendingTriggers, constraint_has_turn: bool| {
@@ -296,8 +295,7 @@ impl StatementContext<'_> {
             follows(&outside.triggers, outside.has_turn()).then_some(())?;
             outside.triggers.now.pop_front().map(|next| next.fired)
         };
-        let done = self.run_trigger(firing, &mut following).await;
-        self.open.txn.resume(pin);
+        let done = self.with_policy(OwnWrites::ALL).run_trigger(firing, &mut following).await;
         self.open.active_tables.pop();
         self.calls = around;
         self.arguments = arguments;

@@ -58,7 +58,7 @@ impl Interpreter<'_, '_> {
             // The functions see all earlier writes, and none by the functions that they call.
             self.cx.open.show_unwritten(plan)?;
             hidden = Some(self.cx.open.txn.savepoint().or_sql()?);
-            view.0 = Some(self.cx.open.txn.suspend());
+            view.0 = Some(self.cx.open.txn.visible_writes());
         }
         let mut evaluation = Evaluation::default();
         let bound = self.instance.bindings.sites[source.site].bound.as_deref();
@@ -92,7 +92,6 @@ impl Interpreter<'_, '_> {
         .await;
         variables.hide(inputs);
         if let Some(savepoint) = hidden {
-            self.cx.open.txn.unpin();
             // A failure may already have dropped the savepoint.
             drop(self.cx.open.txn.release(savepoint));
         }

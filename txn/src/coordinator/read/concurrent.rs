@@ -289,8 +289,8 @@ impl Txn {
                 (kind, _) => request(kind),
             };
             let scans = places.iter().map(scan).collect();
-            let (may_pass, yields) = (self.may_pass(), self.statement.yields);
-            let awaits_until = self.statement.awaits_until;
+            let (may_pass, yields) = (self.may_pass(), self.policy.yields());
+            let awaits_until = self.policy.awaits_until.0.raw();
             let batch =
                 BatchRequest { may_pass, awaits_until, yields, ..self.state.fixed_batch(scans) };
             let batch = Arc::new(wait.complete(batch, self.wait_budget(&wait)?));

@@ -11,12 +11,6 @@ use crate::coordinator::error::TxnError;
 use crate::mvcc::Order;
 
 impl Txn {
-    /// Begins or ends a series of reads that share their admission (FAST-READ-4). It keeps an engine
-    /// snapshot, so end it before any wait.
-    pub fn share_admissions(&mut self, shares: bool) {
-        self.series = shares.then(Box::default);
-    }
-
     /// Like [`Txn::get`]. Returns `None` if the read needs a request.
     pub fn try_get(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
         if key.len() > MAX_KEY_BYTES {
@@ -82,7 +76,7 @@ impl Txn {
     pub(in crate::coordinator) fn begin_plain_read(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.set_visible_sequence(self.policy.own_writes.until);
         self.select_snapshot();
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use txn::api::Amend;
-use txn::db::{Db, Isolation, Txn, TxnOptions};
+use txn::db::{Db, Isolation, StatementOptions, Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, get};
@@ -40,7 +40,7 @@ async fn an_amendment_passes_locks_and_fails_no_holder() {
         for loses_locks in [false, true] {
             let (cluster, db) = start().await;
             let mut holder = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
-            holder.protect_locks(true);
+            holder.configure(StatementOptions { protects_locks: true, ..holder.options() });
             for key in ["a", "b", "n"] {
                 holder.get_for_update(key.into()).await.unwrap();
             }

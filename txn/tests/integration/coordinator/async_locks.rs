@@ -9,7 +9,8 @@ use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::api::LOCK_LOST;
 use txn::db::{
-    Config, Db, Isolation, LockStrength, RowLock, Txn, TxnError, TxnOptions, WaitPolicy,
+    Config, Db, Isolation, LockStrength, OwnedTxn, Replicate, RowLock, StatementOptions, TxnError,
+    TxnOptions, WaitPolicy,
 };
 use txn::mvcc::Order;
 use txn_testing::LocalCluster;
@@ -42,10 +43,10 @@ pub(super) async fn set(db: &Db, key: &'static str, value: Option<i64>) {
 }
 
 /// Returns a READ COMMITTED block that has locked each key in a statement of its own.
-pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
+pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> OwnedTxn {
     let mut txn =
         db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
-    txn.protect_locks(true);
+    txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
     for (key, lock) in locks {
         txn.begin_statement().await.expect("open");
         txn.get_locked((*key).into(), *lock).await.expect("free");
@@ -53,11 +54,11 @@ pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
     txn
 }
 
-async fn both_rows(db: &Db) -> Txn {
+async fn both_rows(db: &Db) -> OwnedTxn {
     block(db, &[("a", RowLock::UPDATE), ("n", RowLock::UPDATE)]).await
 }
 
-pub(super) async fn commit(mut txn: Txn, written: &[&'static str]) -> Result<(), TxnError> {
+pub(super) async fn commit(mut txn: OwnedTxn, written: &[&'static str]) -> Result<(), TxnError> {
     for key in written {
         txn.put((*key).into(), bytes(2))?;
     }
@@ -221,9 +222,7 @@ async fn an_abort_is_final_with_an_intent_or_a_lock_of_another_kind() {
         if has_intent {
             txn.write_through([("n".into(), Some(bytes(2)))]).await.unwrap();
         } else {
-            txn.replicate_locks(true);
-            txn.get_for_update("n".into()).await.unwrap();
-            txn.protect_locks(true);
+            txn.with(Replicate::Always).get_for_update("n".into()).await.unwrap();
         }
         cluster.change_lease(b"a");
         assert!(commit(txn, &["a"]).await.unwrap_err().is_retry());
@@ -275,7 +274,7 @@ async fn the_removal_of_a_key_waits_for_a_lock_that_was_granted_meanwhile() {
     for (has_locked, is_async) in [(false, false), (true, false), (true, true)] {
         let (cluster, db) = start(None).await;
         let mut remover = block(&db, &[("a", RowLock::UPDATE)]).await;
-        remover.protect_locks(is_async);
+        remover.configure(StatementOptions { protects_locks: is_async, ..remover.options() });
         if has_locked {
             remover.get_for_update("n".into()).await.unwrap();
             remover.put("n".into(), bytes(9)).unwrap();
@@ -284,7 +283,10 @@ async fn the_removal_of_a_key_waits_for_a_lock_that_was_granted_meanwhile() {
             remover.delete("n".into()).unwrap();
         }
         let _referrer = block(&db, &[("n", KEY_SHARE)]).await;
-        remover.set_lock_timeout(Some(Duration::from_millis(50)));
+        remover.configure(StatementOptions {
+            lock_timeout: Some(Duration::from_millis(50)),
+            ..remover.options()
+        });
         assert_eq!(remover.write_through([]).await, Err(TxnError::LockTimeout));
     }
 }
@@ -297,7 +299,10 @@ async fn a_second_update_that_changes_the_key_waits_for_a_referrer() {
         let weak = RowLock { strength: LockStrength::NoKeyUpdate, ..RowLock::UPDATE };
         let mut writer = block(&db, &[("n", weak)]).await;
         writer.put("n".into(), bytes(9)).unwrap();
-        writer.set_lock_timeout(Some(Duration::from_millis(50)));
+        writer.configure(StatementOptions {
+            lock_timeout: Some(Duration::from_millis(50)),
+            ..writer.options()
+        });
         let result = match is_batch {
             true => writer.get_many_for_update(&["n".into()]).await.map(drop),
             false => writer.get_for_update("n".into()).await.map(drop),
@@ -340,7 +345,7 @@ async fn a_lost_lock_fails_the_commit_exactly_if_a_rival_has_held_it() {
                 let (cluster, db) = start(None).await;
                 commit(both_rows(&db).await, &[]).await.unwrap();
                 let mut txn = db.begin(TxnOptions { isolation, ..Default::default() });
-                txn.protect_locks(true);
+                txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
                 txn.get_many_locked(&["a".into(), "n".into()], weak).await.unwrap();
                 cluster.change_lease(failed.as_bytes());
                 commit(block(&db, &[(taken, lock)]).await, &[]).await.unwrap();
@@ -409,7 +414,7 @@ async fn the_setting_replicates_each_lock_at_once() {
     let cluster = LocalCluster::new();
     let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
     let mut txn = block(&db, &[]).await;
-    txn.set_synchronous_locks(true);
+    txn.configure(StatementOptions { has_synchronous_locks: true, ..txn.options() });
     txn.get_for_update("a".into()).await.unwrap();
     assert_eq!(cluster.count(Space::Held), 1);
 }
@@ -459,7 +464,7 @@ async fn the_lock_on_the_anchor_costs_no_request_and_admits_no_rival() {
     for (fails, written) in [(false, &["b"][..]), (true, &["b"]), (true, &["n"]), (true, &[])] {
         let (cluster, db) = start(None).await;
         let mut txn = db.begin(TxnOptions::default());
-        txn.protect_locks(true);
+        txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
         txn.get_for_update("a".into()).await.unwrap();
         if fails {
             cluster.change_lease(b"a");

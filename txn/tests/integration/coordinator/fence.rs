@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::mutant::Mutant;
-use txn::db::{Db, RowLock, Txn, TxnOptions};
+use txn::db::{Db, OwnedTxn, RowLock, TxnOptions};
 
 use super::async_locks::{KEY_SHARE, block, commit, start};
 
 /// Returns a block that has deleted and fenced the row `a`, and has also locked `c`.
-async fn remover(db: &Db) -> Txn {
+async fn remover(db: &Db) -> OwnedTxn {
     let mut txn = block(db, &[("c", RowLock::UPDATE), ("a", RowLock::UPDATE)]).await;
     txn.delete("a".into()).expect("small");
     let rows = Bytes::from("a")..Bytes::from("b");
@@ -23,7 +23,8 @@ async fn a_fence_is_above_a_referrer_with_a_fast_clock() {
     for mutant in [None, Some(Mutant::WriteUnderReads)] {
         let (_cluster, db) = start(mutant).await;
         let mut referrer = db.begin(TxnOptions::default());
-        referrer.commit_after(referrer.read_ts().saturating_add(Duration::from_millis(50)));
+        let later = referrer.read_ts().saturating_add(Duration::from_millis(50));
+        referrer.commit_after(later);
         assert_eq!(referrer.try_catch_up().await, Ok(true));
         referrer.get_locked("a".into(), KEY_SHARE).await.unwrap();
         let read = referrer.read_ts();

@@ -8,7 +8,7 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::api::RequestKind;
-use txn::db::{Config, Db, Txn, TxnError, TxnOptions};
+use txn::db::{Config, Db, OwnedTxn, Replicate, TxnError, TxnOptions};
 use txn_testing::{FaultTrigger, LocalCluster, ProposalFault, SendFault};
 
 use super::end_to_end::{bytes, get};
@@ -26,7 +26,7 @@ fn start() -> (Arc<LocalCluster>, Db) {
 }
 
 /// Returns a transaction that has set `a`, `n` and `z` to 1.
-fn writing(db: &Db) -> Txn {
+fn writing(db: &Db) -> OwnedTxn {
     let mut txn = db.begin(TxnOptions::default());
     for key in ["a", "n", "z"] {
         txn.put(key.into(), bytes(1)).expect("small");
@@ -86,8 +86,7 @@ async fn a_joint_commit_waits_for_a_lock_on_another_range() {
 async fn a_joint_commit_releases_locks_on_ranges_that_it_does_not_write() {
     let (cluster, db) = start();
     let mut txn = db.begin(TxnOptions::default());
-    txn.replicate_locks(true);
-    txn.get_for_update("z".into()).await.expect("free");
+    txn.with(Replicate::Always).get_for_update("z".into()).await.expect("free");
     txn.put("a".into(), bytes(1)).expect("small");
     assert_eq!(cluster.count(Space::Held), 1);
     txn.commit().await.expect("committed");

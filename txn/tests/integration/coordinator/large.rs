@@ -9,7 +9,7 @@ use kv::env::Rng;
 use kv::keys::Space;
 use txn::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, RequestKind};
 use txn::coordinator::Savepoint;
-use txn::db::{Config, Db, Txn, TxnError, TxnOptions};
+use txn::db::{Config, Db, RowLock, Txn, TxnError, TxnOptions};
 use txn_testing::{LocalCluster, TestRng};
 
 fn db(cluster: &Arc<LocalCluster>, flush_keys: usize) -> Db {
@@ -143,7 +143,7 @@ async fn pinned_reads_ignore_later_writes() {
     assert_eq!(txn.get(key(1)).await.unwrap(), seen("before"));
     assert_eq!(all(&mut txn).await.len(), 1);
     let keys = [key(1), key(3), key(4)];
-    let (newest, written) = txn.get_many_newest_for_update(&keys).await.unwrap();
+    let (newest, written) = txn.lock_newest(&keys, RowLock::UPDATE, None).await.unwrap();
     assert_eq!(newest, [seen("within"), seen("within"), None]);
     assert_eq!(written.into_iter().collect::<Vec<_>>(), [key(1), key(3)]);
     let written = txn.written_since_pin(&[key(0), key(1), key(2), key(9)]).await.unwrap();

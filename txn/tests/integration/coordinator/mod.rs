@@ -28,6 +28,7 @@ mod lifetimes;
 mod lookups;
 mod one_round;
 mod passing;
+mod policy;
 mod reads;
 mod runs;
 mod server;

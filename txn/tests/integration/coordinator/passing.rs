@@ -7,7 +7,9 @@ use bytes::Bytes;
 use kv::keys::Space;
 use kv::mutant::Mutant;
 use txn::api::RequestKind;
-use txn::db::{Db, Isolation, Txn, TxnError, TxnOptions};
+use txn::db::{
+    Db, Isolation, OwnedTxn, StatementOptions, Txn, TxnError, TxnOptions, Validate, Writers,
+};
 use txn::feed::{FeedOptions, History};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
@@ -24,16 +26,16 @@ async fn set(db: &Db, key: &'static str, value: i64) {
 }
 
 /// Returns a transaction with an intent of 2 on `key`, over a committed 1.
-async fn writer(db: &Db, key: &'static str, isolation: Isolation) -> Txn {
+async fn writer(db: &Db, key: &'static str, isolation: Isolation) -> OwnedTxn {
     set(db, key, 1).await;
     let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
     txn.write_through([(key.into(), Some(bytes(2)))]).await.unwrap();
     txn
 }
 
-fn reader(db: &Db) -> Txn {
+fn reader(db: &Db) -> OwnedTxn {
     let mut txn = db.begin(TxnOptions::default());
-    txn.set_lock_timeout(Some(Duration::from_secs(2)));
+    txn.configure(StatementOptions { lock_timeout: Some(Duration::from_secs(2)), ..txn.options() });
     txn
 }
 
@@ -144,10 +146,8 @@ async fn locks_and_checks_still_wait() {
     let cluster = LocalCluster::new();
     let _writer = writer(&db(&cluster), "a", Isolation::Serializable).await;
     let [mut locks, mut relies, mut checks] = [(); 3].map(|()| reader(&db(&cluster)));
-    relies.rely(true);
-    checks.await_writers(true);
     assert_eq!(locks.get_for_update("a".into()).await, Err(TxnError::LockTimeout));
-    for txn in [&mut relies, &mut checks] {
+    for txn in [&mut *relies.with(Validate::AtCommit), &mut *checks.with(Writers::Wait)] {
         assert_eq!(read(txn, "a").await, Err(TxnError::LockTimeout));
     }
     let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
@@ -169,10 +169,10 @@ async fn a_commit_follows_its_last_writing_request() {
         let began = txn.read_ts();
         pause(before_write).await;
         let sent = cluster.env.clock.now();
-        txn.note_request();
+        txn.note_request(cluster.env.clock.now());
         txn.put("a".into(), bytes(1)).unwrap();
         pause(after_write).await;
-        txn.note_request();
+        txn.note_request(cluster.env.clock.now());
         let committed = txn.commit().await.unwrap();
         assert!(if moves { committed >= sent } else { committed == began }, "{before_write}");
     }

@@ -6,7 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::keys::Space;
 use kv::mutant::Mutant;
-use txn::db::{Config, Db, Isolation, LockStrength, RowLock, Txn, TxnError, TxnOptions};
+use txn::db::{
+    Config, Db, Isolation, LockStrength, OwnedTxn, RowLock, StatementOptions, Txn, TxnError,
+    TxnOptions,
+};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 /// Just enough for a run.
@@ -16,7 +19,7 @@ fn db(cluster: &Arc<LocalCluster>) -> Db {
     Db::new(cluster.env.clone(), cluster.clone(), Config::default())
 }
 
-fn begin(cluster: &Arc<LocalCluster>) -> Txn {
+fn begin(cluster: &Arc<LocalCluster>) -> OwnedTxn {
     db(cluster).begin(TxnOptions::default())
 }
 
@@ -172,7 +175,7 @@ async fn a_run_does_not_write_a_row_that_changed_after_its_lock_was_lost() {
     set(&cluster, [3].into_iter(), "old").await;
     let options = TxnOptions { isolation: Isolation::ReadCommitted, ..TxnOptions::default() };
     let mut large = db(&cluster).begin(options);
-    large.protect_locks(true);
+    large.configure(StatementOptions { protects_locks: true, ..large.options() });
     large.get_for_update(key(3)).await.unwrap();
     cluster.change_lease(b"k");
     set(&cluster, [3].into_iter(), "other").await;

@@ -11,7 +11,8 @@ use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::db::LockStrength::{KeyShare, NoKeyUpdate, Share, Update};
 use txn::db::{
-    Config, Db, Isolation, LockStrength, RowLock, Txn, TxnError, TxnOptions, WaitPolicy,
+    Config, Db, Isolation, LockStrength, OwnedTxn, RowLock, StatementOptions, Txn, TxnError,
+    TxnOptions, WaitPolicy,
 };
 use txn::mvcc::Order;
 use txn_testing::{CrashableScope, LocalCluster, TestRng, paused_time};
@@ -51,10 +52,13 @@ async fn fill(cluster: Arc<LocalCluster>, config: Config, rows: usize) -> (Arc<L
     (cluster, db)
 }
 
-fn begin(db: &Db, isolation: Isolation) -> Txn {
+fn begin(db: &Db, isolation: Isolation) -> OwnedTxn {
     let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
-    txn.protect_locks(true);
-    txn.set_lock_timeout(Some(Duration::from_millis(200)));
+    txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
+    txn.configure(StatementOptions {
+        lock_timeout: Some(Duration::from_millis(200)),
+        ..txn.options()
+    });
     txn
 }
 

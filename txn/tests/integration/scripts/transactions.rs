@@ -19,8 +19,11 @@ use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use txn::api::{BatchRequest, Change, RequestKind};
-use txn::coordinator::{CommitDeadline, RowLock, Savepoint, Txn, TxnError};
-use txn::db::{Config, Db, Isolation, LockStrength, SessionLocks, TxnOptions, WaitPolicy};
+use txn::coordinator::{CommitDeadline, RowLock, Savepoint, TxnError};
+use txn::db::{
+    Config, Db, Isolation, LockStrength, OwnedTxn, Replicate, SessionLocks, StatementOptions,
+    TxnOptions, WaitPolicy,
+};
 use txn::feed::{Feed, FeedBatch, FeedOptions};
 use txn::garbage::{Collector, GarbageConfig};
 use txn::mvcc::Order;
@@ -42,10 +45,11 @@ pub(super) struct World {
 
 /// A transaction and its savepoints.
 struct Open {
-    txn: Txn,
+    txn: OwnedTxn,
     db: Db,
     gateway: Arc<CrashableScope>,
     savepoints: BTreeMap<String, Savepoint>,
+    replicate: Replicate,
     session: Held,
 }
 
@@ -133,19 +137,26 @@ impl Open {
             Step::Get { keys, lock } if keys.len() == 1 => {
                 let key = keys[0].clone();
                 value(match lock {
-                    Some(lock) => self.txn.get_locked(key, lock).await?,
+                    Some(lock) => self.txn.with(self.replicate).get_locked(key, lock).await?,
                     None => self.txn.get(key).await?,
                 })
             }
             Step::Get { keys, lock } => {
                 let values = match lock {
-                    Some(lock) => self.txn.get_many_locked(&keys, lock).await?,
+                    Some(lock) => {
+                        self.txn.with(self.replicate).get_many_locked(&keys, lock).await?
+                    }
                     None => self.txn.get_many(&keys).await?,
                 };
                 values.into_iter().map(value).collect::<Vec<_>>().join(", ")
             }
             Step::Scan { span, limit, order, lock } => {
-                let rows = self.txn.scan_rows(span, order, limit, lock).await?.to_vec();
+                let rows = self
+                    .txn
+                    .with(self.replicate)
+                    .scan_rows(span, order, limit, lock)
+                    .await?
+                    .to_vec();
                 let rows =
                     rows.iter().map(|row| format!("{}={}", text(&row.key), text(&row.value)));
                 format!("[{}]", rows.collect::<Vec<_>>().join(" "))
@@ -162,7 +173,10 @@ impl Open {
                 "noted".into()
             }
             Step::Timeout(limit) => {
-                self.txn.set_lock_timeout(Some(limit));
+                self.txn.configure(StatementOptions {
+                    lock_timeout: Some(limit),
+                    ..self.txn.options()
+                });
                 "from now on".into()
             }
             Step::Deadline(at) => {
@@ -186,7 +200,7 @@ impl Open {
                 format!("again at {}", since(begin, self.txn.read_ts()))
             }
             Step::Replicate => {
-                self.txn.replicate_locks(true);
+                self.replicate = Replicate::Always;
                 "from now on".into()
             }
             Step::Hold { key, lock } => {
@@ -477,7 +491,8 @@ impl World {
             // Transactions with the same name share a session.
             let before = self.txns.remove(name).and_then(Arc::into_inner).map(Mutex::into_inner);
             let session = before.map(|before| before.session).unwrap_or_default();
-            let open = Open { txn, db, gateway, savepoints: BTreeMap::new(), session };
+            let replicate = Replicate::ByOptions;
+            let open = Open { txn, db, gateway, savepoints: BTreeMap::new(), replicate, session };
             self.txns.insert(name.into(), Arc::new(Mutex::new(open)));
             return Ok(format!("at {at}\n"));
         }

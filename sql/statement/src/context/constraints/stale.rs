@@ -17,7 +17,7 @@ use sql_exec::store::reuse_marker;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, tid};
-use txn::db::RowLock;
+use txn::db::{OwnWrites, RowLock, WithPolicy};
 
 use super::{Columns, Key, Link, encoded, own};
 use crate::context::StatementContext;
@@ -140,17 +140,12 @@ impl StatementContext<'_> {
         let Some(keys) = row_keys(table, &rows).filter(|keys| keys.len() <= most) else {
             return Ok(OwnRows::MayBeNew);
         };
-        let txn = &mut self.open.txn;
-        let pin = txn.lift_pin();
-        let written = txn.own_writes(&keys).await;
-        txn.resume(pin);
+        let written = self.open.txn.with(OwnWrites::ALL).own_writes(&keys).await;
         let own = keys.iter().zip(written.or_sql()?).filter(|(_, value)| value.is_some());
         let own: Vec<Bytes> = own.map(|(key, _)| key.clone()).collect();
         if !own.is_empty() {
-            let pin = txn.hide_writes();
-            let kept = self.were_only_updated(columns, (&text, key), &own).await;
-            self.open.txn.resume(pin);
-            if !kept? {
+            let cx = &mut *self.with_policy(OwnWrites::NONE);
+            if !cx.were_only_updated(columns, (&text, key), &own).await? {
                 return Ok(OwnRows::MayBeNew);
             }
         }

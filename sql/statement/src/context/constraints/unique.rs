@@ -19,6 +19,7 @@ use sql_rows::OrSql;
 use sql_rows::row::index_prefix;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
+use txn::db::{AwaitWritesUntil, OnDeadlock, WithPolicy};
 
 use super::{BATCH_ROWS, Columns, Key, arrays, encoded, object, own};
 use crate::context::{StatementContext, quote};
@@ -52,13 +53,13 @@ impl StatementContext<'_> {
         let prefix = index_prefix(table.place(), index.id);
         let name = |key: &&Key| Ok([prefix.clone(), encoded(key, &types)?].concat().into());
         let names = keys.iter().filter(|_| locks).map(name).collect::<SqlResult<Vec<Bytes>>>()?;
-        let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
+        let validated = self.open.is_read_committed().then(|| self.open.txn.validated_reads());
         let began = self.session.engine.env.clock.monotonic();
         if let Some(key) = self.find_duplicate(&columns, keys, &names).await? {
             self.await_removal(&columns, &types, key, "limit 2 for share").await?;
             // The transaction may continue from a savepoint, without the duplicate.
-            if let Some(firm) = firm {
-                self.open.txn.restore_firm_reads(firm);
+            if let Some(validated) = validated {
+                self.open.txn.undo_validated_reads(&validated, &[]);
             }
             let name = &index.name;
             let text = format!("duplicate key value violates unique constraint \"{name}\"");
@@ -89,7 +90,8 @@ impl StatementContext<'_> {
         let may_yield = !keys.is_empty() && self.open.is_read_committed();
         let mut is_locking = true;
         for _ in (0..MAX_SEARCHES).filter(|_| may_yield) {
-            let (firm, reads) = (self.open.txn.firm_reads(), self.open.txn.reads_so_far());
+            let (validated, reads) =
+                (self.open.txn.validated_reads(), self.open.txn.reads_so_far());
             let locked = if is_locking { names } else { &[] };
             let found = Box::pin(self.search_or_yield(columns, keys, locked)).await?;
             let must_pass = match found {
@@ -100,7 +102,7 @@ impl StatementContext<'_> {
             };
             // The other writer may commit above these reads, which would keep the next search from
             // advancing to see its rows.
-            self.open.txn.restore_firm_reads(firm);
+            self.open.txn.undo_validated_reads(&validated, &[]);
             self.open.txn.end_nested_statement(reads);
             if must_pass {
                 break;
@@ -130,16 +132,11 @@ impl StatementContext<'_> {
         let locks = self.open.txn.begin_locks().or_sql()?;
         let found = match self.lock_names(names).await {
             Ok(()) => {
-                let survived = self.open.txn.survive_deadlocks(true);
-                self.open.txn.yield_in_deadlocks(true);
                 // DUPLICATES-3.
                 let until = self.open.constraints.deferred_at.filter(|_| self.open.is_ending());
-                self.open.txn.await_writers_until(until);
-                let found = self.search(columns, keys, until.is_some()).await;
+                let policy = (OnDeadlock::Yield, until.map(AwaitWritesUntil));
+                let found = self.with_policy(policy).search(columns, keys, until.is_some()).await;
                 let txn = &mut self.open.txn;
-                txn.await_writers_until(None);
-                txn.yield_in_deadlocks(false);
-                txn.survive_deadlocks(survived);
                 if found.is_err() && txn.take_survived_deadlock() {
                     txn.give_up_locks(locks, &[]).await.or_sql()?;
                     return Ok(Search::Yielded);

@@ -29,7 +29,7 @@ use sql_values::interrupt::Interrupt;
 use sql_values::loaded::Holder;
 use sql_values::types::{DatabaseLocale, Datum, SqlType};
 use txn::api::{CallReply, Decline, StatementCall, StatementHost};
-use txn::db::LoanTerms;
+use txn::db::{LoanTerms, StatementOptions};
 
 use super::deferred;
 use super::kept::KeptPlans;
@@ -173,7 +173,8 @@ impl StandIn {
         open.catalog.set_temporary_schema(self.temporary.clone());
         open.constraints.restore_modes((call.defers_all, call.defers.clone()));
         // The first wait that ends declines the call, and the gateway waits for the rest.
-        open.txn.set_lock_timeout(Some(self.admit(call, &terms)));
+        let lock_timeout = Some(self.admit(call, &terms));
+        open.txn.configure(StatementOptions { lock_timeout, ..open.txn.options() });
         self.resources
             .sequences
             .replace_ahead(call.drawn.iter().map(SequenceValue::parts).collect());

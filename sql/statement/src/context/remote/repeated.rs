@@ -15,7 +15,7 @@ use sql_exec::ShortQuery;
 use sql_plan::Plan;
 use sql_system::settings::SettingsEpoch;
 use sql_values::types::Datum;
-use txn::db::{CallOutcome, TxnOptions};
+use txn::db::{CallOutcome, StatementOptions, TxnOptions};
 
 use super::site::Site;
 use super::wire::{self, Call, Output};
@@ -117,8 +117,8 @@ impl KeptCall {
         let encoded = [&self.encoded[..], &rest.encode_to_vec()[..]].concat();
         let isolation = of_txn(session.settings.present().modes.isolation);
         let mut txn = engine.db.begin(TxnOptions { isolation, ..TxnOptions::default() });
-        txn.set_connection(session.connection_id);
-        txn.set_restartable(true);
+        let connection = session.connection_id;
+        txn.configure(StatementOptions { connection, is_restartable: true, ..txn.options() });
         let is_cancelled = || session.interrupt.check().is_err();
         let called = {
             let call = txn.call((site.home, encoded.into()), false, &is_cancelled);
@@ -134,6 +134,10 @@ impl KeptCall {
             return None;
         };
         engine.presence.iter().try_for_each(|presence| presence.bind(&mut txn)).ok()?;
-        txn.commit_reads().then(|| Output::decode(output).ok())?
+        if !txn.has_only_read() || txn.has_writes() {
+            return None;
+        }
+        txn.commit().await.ok()?;
+        Output::decode(output).ok()
     }
 }
