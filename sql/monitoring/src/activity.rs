@@ -147,6 +147,8 @@ pub struct Activity {
     /// Set for a replication connection.
     pub sender: Option<Box<SenderInfo>>,
     locks: Option<Weak<dyn TableLocks>>,
+    /// Those of the job that its statement runs.
+    job_locks: Option<Weak<dyn TableLocks>>,
     /// `None` if the session has no connection and so cannot be signalled.
     pub connection: Option<Arc<dyn Remote>>,
 }
@@ -163,9 +165,18 @@ pub struct ActivityEntry {
 }
 
 impl Activity {
-    /// Lists the table locks of the open transaction, with the tables' IDs.
+    /// Lists the table locks of the open transaction and the wait of its job, with the tables' IDs.
     pub(crate) fn table_locks(&self) -> Vec<(u32, TableLock)> {
-        self.locks.as_ref().and_then(Weak::upgrade).map(|locks| locks.list()).unwrap_or_default()
+        let list = |locks: &Option<Weak<dyn TableLocks>>| {
+            locks.as_ref().and_then(Weak::upgrade).map(|locks| locks.list()).unwrap_or_default()
+        };
+        // A schema change waits for the sessions that are listed as holders. It must not wait for a
+        // whole job, whose steps release their locks.
+        let is_held =
+            |lock| matches!(lock, TableLock::Reads | TableLock::Writes | TableLock::Changes);
+        let mut all = list(&self.locks);
+        all.extend(list(&self.job_locks).into_iter().filter(|(_, lock)| !is_held(*lock)));
+        all
     }
 
     /// Returns the endpoints of a network connection.
@@ -197,6 +208,7 @@ impl Activities {
             query_id: None,
             sender: None,
             locks: None,
+            job_locks: None,
             connection: None,
         }));
         lock(&self.0).insert(number, own.clone());
@@ -207,6 +219,13 @@ impl Activities {
     pub fn find(&self, number: i32) -> Option<Activity> {
         let own = lock(&self.0).get(&number)?.clone();
         Some(lock(&own).clone())
+    }
+
+    /// Lists the waits of a job's current step as those of the session whose statement runs the job.
+    pub fn set_job_locks(&self, number: i32, locks: Weak<dyn TableLocks>) {
+        if let Some(own) = lock(&self.0).get(&number) {
+            lock(own).job_locks = Some(locks);
+        }
     }
 
     /// Counts all local sessions, without visiting them.

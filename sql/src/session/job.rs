@@ -115,15 +115,15 @@ impl PendingJob {
             .collect()
     }
 
-    /// Starts the job and, if it is awaited, returns its outcome.
-    pub(super) async fn committed(mut self) -> SqlResult<()> {
+    /// Starts the job and, if the session with the ID `connection` awaits it, returns its outcome.
+    pub(super) async fn committed(mut self, connection: i32) -> SqlResult<()> {
         let (engine, key) = (self.engine.clone(), self.key);
         if !self.is_awaited {
             self.engine.env.tasks.spawn("job", Box::pin(async move { run(&engine, key).await }));
             return Ok(());
         }
         loop {
-            run(&engine, key).await;
+            run_for(&engine, key, connection).await;
             let outcome = match jobs::read(&engine.db, key).await {
                 Ok(Some(job)) if job.has_ended() => job.error().map_or(Ok(()), Err),
                 Ok(None) => {
@@ -173,6 +173,15 @@ async fn cancel(engine: &SqlEngine, key: JobKey) -> Result<(), TxnError> {
 
 /// Adopts an orphaned job and runs it until it ends or this runner is replaced.
 fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, ()> {
+    run_for(engine, key, 0)
+}
+
+/// Like [`run`]. The job's lock waits are listed as those of the session with the ID `connection`.
+fn run_for(
+    engine: &Arc<SqlEngine>,
+    key: JobKey,
+    connection: i32,
+) -> futures::future::BoxFuture<'_, ()> {
     // Boxed because of recursion: steps commit through a session, which may run jobs.
     Box::pin(async move {
         if key.table.0 == 0 && !sql_backup::job::can_run_here(engine, key).await {
@@ -192,7 +201,10 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
             }
             log_event(engine, &job);
             match Runner::new(engine, job, id).await {
-                Ok(Some(mut runner)) => runner.take_steps().await,
+                Ok(Some(mut runner)) => {
+                    runner.connection = connection;
+                    runner.take_steps().await;
+                }
                 Ok(None) => {}
                 Err(error) => tracing::debug!(%error, ?key, "failed to start job runner"),
             }
@@ -250,6 +262,8 @@ struct Runner {
     session: Session,
     key: JobKey,
     id: u64,
+    /// The ID of the session whose statement runs the job, or zero.
+    connection: i32,
     /// Size of the next batch.
     batch_rows: usize,
     /// The deadlocks since the last successful step.
@@ -290,6 +304,7 @@ impl Runner {
             session,
             key: job.key(),
             id,
+            connection: 0,
             batch_rows: BATCH_ROWS,
             deadlocks: 0,
             keeps: None,
@@ -357,6 +372,10 @@ impl Runner {
         self.session.find_schema_of_user().await?;
         self.session.running.started = engine.now();
         let mut cx = self.session.statement_context()?;
+        cx.open.txn.set_connection(self.connection);
+        if let Some(locks) = cx.open.catalog.table_locks() {
+            engine.activities.set_job_locks(self.connection, locks);
+        }
         if job.awaited_by.is_some() {
             cx.open.txn.belongs_to(job.awaited_by.clone());
             cx.open.catalog.session_waits().set_owner(job.awaited_by.clone());

@@ -205,6 +205,37 @@ async fn a_queue_behind_a_schema_change_is_visible() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_index_build_names_the_writer_that_it_waits_for() {
+    for begins_after_the_job in [false, true] {
+        let cluster = LocalCluster::new();
+        let engine = engine(&cluster);
+        let mut admin = session(&engine);
+        let [mut writer, mut builder] = [1, 2].map(|pid| session(&engine).with_connection_id(pid));
+        super::schema::large(&mut admin).await;
+        ok(&mut builder, "SET ingest_threshold = 40").await;
+        cluster.set_apply_delay(std::time::Duration::from_millis(100));
+        let build = async {
+            pause(1_000).await;
+            ok(&mut builder, "CREATE INDEX CONCURRENTLY ON t (b)").await;
+        };
+        let observe = async {
+            while begins_after_the_job && rows(&mut admin, "SHOW JOBS").await.is_empty() {
+                pause(20).await;
+            }
+            let write = "BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE t SET b = 0 WHERE a = 1";
+            ok(&mut writer, write).await;
+            pause(6_000).await;
+            let wait =
+                "SELECT wait_event, pg_blocking_pids(pid) FROM pg_stat_activity WHERE pid = 2";
+            assert_eq!(rows(&mut admin, wait).await, ["relation,{1}"], "{begins_after_the_job}");
+            ok(&mut writer, "COMMIT").await;
+        };
+        tokio::join!(Box::pin(build), Box::pin(observe));
+        assert!(rows(&mut admin, "SELECT pid FROM pg_locks WHERE NOT granted").await.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_printed_view_keeps_the_built_in_reset_function() {
     let (_engine, mut admin) = setup().await;
     ok(&mut admin, "CREATE FUNCTION pg_stat_statements_reset() RETURNS int LANGUAGE sql RETURN 7")

@@ -356,6 +356,7 @@ impl Build {
         let mut feed = engine.db.subscribe(span, self.snapshot.read_ts(), FeedOptions::default());
         let (mut keys, mut bytes) = (BTreeSet::new(), 0);
         while feed.resolved() < to {
+            let _listed = cx.open.catalog.list_wait(self.table.id, Level::Writes);
             let (waits, txn) = (cx.open.catalog.session_waits(), cx.open.txn.meta());
             let next = Box::pin(engine.env.clock.timeout(LOG_TIMEOUT, feed.catch_up(to)));
             let next = waits.behind_writers(txn.clone(), self.table.id, next);

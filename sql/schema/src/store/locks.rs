@@ -12,12 +12,13 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{OwnedTxn, Txn, TxnError, TxnOptions};
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
-use crate::deadlock::{Detector, Waiter};
+use crate::deadlock::{Detector, Holder, Waiter};
 use crate::keys;
 use crate::lease::Leases;
 use crate::lease_state::Lease;
 use crate::level::{Level, generation};
 use crate::schema_lock::{SchemaLockGuard, WaitOptions, lock_timeout};
+use crate::table_lock::TableLock;
 
 /// How long the first attempt of [`TxnCatalog::lock_when_unused`] makes new users queue. Idle nodes
 /// need about half of it.
@@ -55,6 +56,15 @@ impl AttemptLimits {
     fn for_attempt(&self) -> Duration {
         let is_long = self.unexplained > 0 && self.unexplained.is_multiple_of(LONG_WAIT_PERIOD);
         self.for_users().max(if is_long { LONG_WAIT } else { BRIEF_WAIT })
+    }
+}
+
+/// Lists a wait for a table's users in `pg_locks`, until it is dropped.
+struct ListedWait(Arc<Holder>);
+
+impl Drop for ListedWait {
+    fn drop(&mut self) {
+        *self.0.awaited() = None;
     }
 }
 
@@ -110,6 +120,17 @@ impl UnlockedWait<'_> {
 }
 
 impl TxnCatalog {
+    /// Lists the transaction as waiting for the users of a table that a change at `level` affects,
+    /// until the result is dropped. It is for waits without the schema lock.
+    pub fn list_wait(&self, table: TableId, level: Level) -> impl Drop + Send + use<> {
+        let lock = match level {
+            Level::Structure => TableLock::DrainsAll,
+            _ => TableLock::DrainsWriters,
+        };
+        *self.holder.awaited() = Some((table.0, lock));
+        ListedWait(self.holder.clone())
+    }
+
     /// Acquires a table's schema lock before a change (SCHEMA-STORE-2). Fails if the descriptor
     /// changed since it was loaded.
     #[txn::boxed]
@@ -222,6 +243,7 @@ impl TxnCatalog {
                     Waiter { table: id.0, is_unlocked: true, ..self.wait_options(txn).waiter };
                 let has_failed = busy == Some(*id);
                 let pause = if has_failed { BETWEEN_WAITS } else { Duration::ZERO };
+                let _listed = self.list_wait(*id, level);
                 match wait.run(own, pause).await? {
                     Some(remained) => has_overrun |= has_failed || remained > limits.for_users(),
                     None => limits.unexplained += u32::from(has_failed),
