@@ -307,20 +307,20 @@ pub struct Access<'a> {
     pub oldest_read: Option<Timestamp>,
     /// The lowest timestamp that may be written, if anything is.
     pub min_write_ts: Option<Timestamp>,
-    /// A change feed reads. It would read both halves after a split, and needs no second commit
-    /// phase, so it counts neither for nor against splitting the range under load.
-    pub is_feed: bool,
+    /// The access is no client's traffic, as for a change feed or a repeated lock wait. It counts
+    /// neither in the console's rates, nor for or against splitting the range under load.
+    pub is_passive: bool,
 }
 
 impl<'a> Access<'a> {
     /// Reads a span as of a timestamp.
     pub fn read(span: (&'a [u8], &'a [u8]), ts: Timestamp) -> Self {
-        Access { span, ts, oldest_read: Some(ts), min_write_ts: None, is_feed: false }
+        Access { span, ts, oldest_read: Some(ts), min_write_ts: None, is_passive: false }
     }
 
     /// Writes within a span at or above a timestamp.
     pub fn write(span: (&'a [u8], &'a [u8]), ts: Timestamp) -> Self {
-        Access { span, ts, oldest_read: None, min_write_ts: Some(ts), is_feed: false }
+        Access { span, ts, oldest_read: None, min_write_ts: Some(ts), is_passive: false }
     }
 }
 

@@ -580,7 +580,7 @@ impl StoreHandle {
         {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
-        if !access.is_feed {
+        if !access.is_passive {
             published.load.note(start, end);
             self.shared.key_sample.note(start);
         }

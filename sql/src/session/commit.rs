@@ -282,7 +282,7 @@ impl Session {
         result?;
         self.send_notices(sink)?;
         for job in jobs {
-            Box::pin(job.committed()).await?;
+            Box::pin(job.committed(self.client.connection_id)).await?;
         }
         fault.map_or(Ok(()), |fault| Err(self.inject(fault)))
     }

@@ -17,7 +17,7 @@ pub(super) async fn serve(
     // Any node could run the statement. A refusal only corrects the gateway's routes, so the check
     // does not count as load.
     let (span, ts) = ((&call.span.start[..], &call.span.end[..]), server.env.clock.now());
-    drop(server.ranges.begin(range, &Access { is_feed: true, ..Access::read(span, ts) })?);
+    drop(server.ranges.begin(range, &Access { is_passive: true, ..Access::read(span, ts) })?);
     let reply = match server.host.get().and_then(Weak::upgrade) {
         Some(host) => host.run(call).await,
         None => CallReply::default(),

@@ -465,7 +465,7 @@ impl ServerState {
             ts: now.max(plan.acts.unwrap_or(now)),
             oldest_read: None,
             min_write_ts: Some(now),
-            is_feed: false,
+            is_passive: false,
         };
         // The carrier's snapshot is older than these latches, so take another.
         let eval = self.admit(self.ranges.begin(outer.descriptor.id(), &access).ok()?)?;

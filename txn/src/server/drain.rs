@@ -70,7 +70,8 @@ impl ServerState {
         let spans = [LatchSpan { start: start.clone(), end: end.clone(), write: true }];
         let latch = self.latch_in_time(&self.latches, &spans).await?;
         let (span, ts) = ((&start[..], &end[..]), self.env.clock.now());
-        let access = Access { span, ts, oldest_read: None, min_write_ts: Some(ts), is_feed: false };
+        let access =
+            Access { span, ts, oldest_read: None, min_write_ts: Some(ts), is_passive: false };
         let eval = self.ranges.begin(range, &access)?;
         let (mut batch, mut effects, mut done) = (WriteBatch::default(), Vec::new(), 0);
         while done < locks.len() && batch.bytes() < BATCH_BYTES {

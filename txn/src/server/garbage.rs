@@ -106,7 +106,7 @@ impl ServerState {
         let now = self.env.clock.now();
         let span = (&start[..], &end[..]);
         let access =
-            Access { span, ts: now, oldest_read: None, min_write_ts: Some(now), is_feed: false };
+            Access { span, ts: now, oldest_read: None, min_write_ts: Some(now), is_passive: false };
         self.ranges.begin(range, &access)
     }
 
@@ -118,7 +118,7 @@ impl ServerState {
     ) -> Result<RangeSnapshot, RangeError> {
         let span = (&start[..], &end[..]);
         let ts = self.env.clock.now();
-        let access = Access { span, ts, oldest_read: None, min_write_ts: None, is_feed: false };
+        let access = Access { span, ts, oldest_read: None, min_write_ts: None, is_passive: false };
         Ok(self.ranges.begin(range, &access)?.snapshot)
     }
 

@@ -361,7 +361,7 @@ pub(super) async fn serve(
         let _guard = server.latch_in_time(&server.latches, &latched).await?;
         // Like a feed, a monitor would ask both sides of any split.
         let access = Access::read((&start, &end), server.env.clock.now());
-        let eval = server.ranges.begin(range, &Access { is_feed: true, ..access })?;
+        let eval = server.ranges.begin(range, &Access { is_passive: true, ..access })?;
         server.sizes.sums(spans, &server.env, &eval.snapshot).map_err(failed)?
     };
     let rows: Vec<Count> = sums.iter().flat_map(|sum| sum.rows.clone()).collect();

@@ -177,7 +177,7 @@ fn grant(server: &ServerState, holder: HolderId, wanted: &ReadLease) -> Option<R
     let clock = &server.env.clock;
     let now = clock.now();
     // Renewals are no load that a split or a move could relieve.
-    let access = Access { is_feed: true, ..Access::read((start, end), now) };
+    let access = Access { is_passive: true, ..Access::read((start, end), now) };
     let eval = server.ranges.begin(range, &access).ok()?;
     server.ranges.note_continued(range);
     // A removed replica must not delay writers.

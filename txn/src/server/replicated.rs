@@ -142,7 +142,8 @@ impl ServerState {
                 continue;
             }
             let (span, ts) = ((&start[..], &end[..]), self.env.clock.now());
-            let access = Access { span, ts, oldest_read: None, min_write_ts: None, is_feed: false };
+            let access =
+                Access { span, ts, oldest_read: None, min_write_ts: None, is_passive: false };
             let eval = self.ranges.begin(range, &access)?;
             if !self.env.mutation(Mutant::ForgetReplicatedLocks) {
                 for (loaded, found) in lock::scan(&eval.snapshot, &start, &end).enumerate() {

@@ -139,7 +139,7 @@ impl ServerState {
         let span = (&first.start[..], &last.end[..]);
         // Intents are found regardless of their timestamps.
         let access =
-            Access { span, ts: now, oldest_read: None, min_write_ts: None, is_feed: false };
+            Access { span, ts: now, oldest_read: None, min_write_ts: None, is_passive: false };
         let eval = self.ranges.begin(range, &access)?;
         // The snapshot has all acknowledged writes, so writers need not wait for the scan.
         drop(latch);
