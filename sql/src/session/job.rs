@@ -31,7 +31,7 @@ use sql_statement::sinks::Collected;
 use sql_system::settings::MAINTENANCE_PATH;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{OwnedTxn, Txn, TxnError, TxnOptions};
+use txn::db::{OwnedTxn, StatementOptions, Txn, TxnError, TxnOptions};
 
 use super::retry::is_transient;
 use super::{Login, Session, SqlEngine, replication};
@@ -372,7 +372,8 @@ impl Runner {
         self.session.find_schema_of_user().await?;
         self.session.running.started = engine.now();
         let mut cx = self.session.statement_context()?;
-        cx.open.txn.set_connection(self.connection);
+        let options = StatementOptions { connection: self.connection, ..cx.open.txn.options() };
+        cx.open.txn.configure(options);
         if let Some(locks) = cx.open.catalog.table_locks() {
             engine.activities.set_job_locks(self.connection, locks);
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kv::keys::Space;
 use txn::api::{LockStrength, RequestKind};
 use txn::coordinator::RowLock;
-use txn::db::{Db, Isolation, Txn, TxnOptions};
+use txn::db::{Db, Isolation, OwnedTxn, StatementOptions, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -41,10 +41,10 @@ fn lookups(cluster: &LocalCluster) -> usize {
 }
 
 /// Begins a READ COMMITTED block that references the parent and inserts a row.
-async fn reference(db: &Db, child: &'static str) -> Txn {
+async fn reference(db: &Db, child: &'static str) -> OwnedTxn {
     let mut txn =
         db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
-    txn.protect_locks(true);
+    txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
     assert_eq!(txn.get_for_update(child.into()).await, Ok(None));
     let shared = RowLock { strength: LockStrength::KeyShare, ..RowLock::UPDATE };
     assert!(txn.get_locked(PARENT, shared).await.unwrap().is_some());
