@@ -2,7 +2,7 @@
 
 use crate::source::sources;
 
-const OWNER: &str = "OwnedTxn";
+const OWNER: &str = "Txn";
 const STATEMENT_CRATES: [&str; 3] = ["sql/exec/src/", "sql/ddl/src/", "sql/rows/src/"];
 
 #[test]

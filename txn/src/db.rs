@@ -27,12 +27,12 @@ pub use crate::coordinator::spill::{SpillFile, SpillStorage};
 pub use crate::coordinator::{At, AwaitWritesUntil, LockTimeout, OnDeadlock, OwnWrites, Replicate};
 pub use crate::coordinator::{
     BodyError, CommitDeadline, EarlyMove, Isolation, LockWaitObserver, PageRead, ReadLog, Released,
-    RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SpanPage, StatementSnapshot, Txn,
-    TxnError, WriteView,
+    RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SpanPage, StatementSnapshot,
+    TxnError, TxnHandle, WriteView,
 };
 pub use crate::coordinator::{BufferBudget, KeyScope, OuterReads, SuspendedWait, change_tag};
 pub use crate::coordinator::{CallOutcome, LoanTerms, LockBatch, TakenKey, TentativeLocks};
-pub use crate::coordinator::{OwnedTxn, Scope, SharedAdmission, StatementOptions, Validate};
+pub use crate::coordinator::{Scope, SharedAdmission, StatementOptions, Txn, Validate};
 pub use crate::coordinator::{WithPolicy, Writers};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
@@ -161,20 +161,23 @@ impl Db {
     }
 
     /// Begins a transaction, now. Sends nothing.
-    pub fn begin(&self, options: TxnOptions) -> OwnedTxn {
-        OwnedTxn(Txn::begin(self.sender.clone(), options))
+    pub fn begin(&self, options: TxnOptions) -> Txn {
+        Txn(TxnHandle::begin(self.sender.clone(), options))
     }
 
     /// Begins a read-only transaction at `ts`, which the local clock must have reached. It has
     /// nothing to commit, and so needs no owner.
-    pub fn snapshot(&self, ts: Timestamp) -> Txn {
-        Txn::begin(self.sender.clone(), TxnOptions { as_of: Some(ts), ..TxnOptions::default() })
+    pub fn snapshot(&self, ts: Timestamp) -> TxnHandle {
+        TxnHandle::begin(
+            self.sender.clone(),
+            TxnOptions { as_of: Some(ts), ..TxnOptions::default() },
+        )
     }
 
     /// Returns an ended transaction, which can take the place of one that is lent. It costs no ID,
     /// clock reading or hold on garbage collection.
-    pub fn placeholder(&self) -> OwnedTxn {
-        OwnedTxn(Txn::placeholder(self.sender.clone()))
+    pub fn placeholder(&self) -> Txn {
+        Txn(TxnHandle::placeholder(self.sender.clone()))
     }
 
     /// Subscribes to commits in a non-empty half-open span after `from`, which is a read, commit or
@@ -194,7 +197,7 @@ impl Db {
     }
 
     /// Returns the latest timestamp that is closed on all local replicas, usually a few seconds
-    /// ago, or `None` without replicas. Reads there need no other node ([`OwnedTxn::look_back`]).
+    /// ago, or `None` without replicas. Reads there need no other node ([`Txn::look_back`]).
     pub fn closed_here(&self) -> Option<Timestamp> {
         self.sender.routing().closed_here()
     }
@@ -208,7 +211,7 @@ impl Db {
     pub async fn run<T, E: BodyError>(
         &self,
         options: TxnOptions,
-        body: impl for<'t> FnMut(&'t mut Txn) -> BoxFuture<'t, Result<T, E>>,
+        body: impl for<'t> FnMut(&'t mut TxnHandle) -> BoxFuture<'t, Result<T, E>>,
     ) -> Result<T, E> {
         self.run_dated(options, body).await.map(|(output, _)| output)
     }
@@ -217,7 +220,7 @@ impl Db {
     pub async fn run_dated<T, E: BodyError>(
         &self,
         options: TxnOptions,
-        mut body: impl for<'t> FnMut(&'t mut Txn) -> BoxFuture<'t, Result<T, E>>,
+        mut body: impl for<'t> FnMut(&'t mut TxnHandle) -> BoxFuture<'t, Result<T, E>>,
     ) -> Result<(T, Timestamp), E> {
         let mut options = options;
         let mut restarts = 0;

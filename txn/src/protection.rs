@@ -16,7 +16,7 @@ use kv::clock::Timestamp;
 use kv::range::bootstrap::{DATA_PREFIX, SYSTEM_PREFIX};
 use kv::range::descriptor::RangeDescriptor;
 
-use crate::db::{Db, KeyScope, Txn, TxnError, TxnOptions};
+use crate::db::{Db, KeyScope, TxnError, TxnHandle, TxnOptions};
 
 /// The span of the system range that stores protections.
 const PROTECTIONS: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 1], [SYSTEM_PREFIX, 2]];
@@ -32,7 +32,7 @@ const BOUND_BYTES_MAX: usize = 64;
 /// Keeps every range readable at `ts` until `until`, unless it is already too late for that.
 /// Replaces the owner's earlier protection.
 pub fn protect(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     owner: &[u8],
     ts: Timestamp,
     until: Timestamp,
@@ -43,7 +43,7 @@ pub fn protect(
 /// Like [`protect`], for the ranges that overlap `spans`, which may be in any order. It protects
 /// more if there are very many spans.
 pub fn protect_spans(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     owner: &[u8],
     spans: &[Range<Bytes>],
     ts: Timestamp,
@@ -54,7 +54,7 @@ pub fn protect_spans(
 }
 
 /// Removes what [`protect`] or [`protect_spans`] wrote.
-pub fn release(txn: &mut Txn, owner: &[u8]) -> Result<(), TxnError> {
+pub fn release(txn: &mut TxnHandle, owner: &[u8]) -> Result<(), TxnError> {
     txn.delete(owner_key(owner))
 }
 

@@ -32,7 +32,7 @@ use kv::report::SharedPoll;
 use prost::Message;
 
 use crate::cluster_settings::Values;
-use crate::db::{Db, Txn, TxnError, TxnOptions};
+use crate::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 /// The span of the system range that stores the rules.
 const RULES: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 2], [SYSTEM_PREFIX, 3]];
@@ -111,7 +111,7 @@ impl Db {
     }
 }
 
-impl Txn {
+impl TxnHandle {
     /// The rules whose spans begin in a half-open span of keys, in their order.
     #[kv::boxed]
     pub async fn zone_configs(
@@ -197,12 +197,12 @@ pub fn decode_settings(row: Option<&Bytes>) -> Result<Values, TxnError> {
 
 /// Reads the cluster settings that are set.
 #[kv::boxed]
-pub async fn read_settings(txn: &mut Txn) -> Result<Values, TxnError> {
+pub async fn read_settings(txn: &mut TxnHandle) -> Result<Values, TxnError> {
     decode_settings(txn.get(settings_key()).await?.as_ref())
 }
 
 /// Reads the mark, and brings the node's settings up to it (TXN-ZONE-CONFIG-3).
-async fn read_mark(db: &Db, txn: &mut Txn) -> Result<Mark, TxnError> {
+async fn read_mark(db: &Db, txn: &mut TxnHandle) -> Result<Mark, TxnError> {
     let mark = txn.get(Bytes::from_static(&MARK)).await?;
     let mark: Mark = mark.as_ref().map(decode).transpose()?.unwrap_or_default();
     if mark.changes >= db.settings().revision() {

@@ -15,7 +15,7 @@ use kv::range::bootstrap::{DATA_PREFIX, KEYSPACE_END};
 use node::node::Node;
 use tokio::sync::oneshot;
 use txn::api::{MAX_VALUE_BYTES, Row};
-use txn::coordinator::{Txn, TxnError};
+use txn::coordinator::{TxnError, TxnHandle};
 use txn::db::{Db, RowLock, TxnOptions};
 
 use crate::client::{Access, Answer, ClientOp, Key, ReadMode, Side};
@@ -88,12 +88,12 @@ pub(super) fn split_keys() -> Vec<Bytes> {
 }
 
 /// Returns a byte of the transaction id, for per-transaction random choices.
-fn id_byte(txn: &Txn, at: usize) -> u8 {
+fn id_byte(txn: &TxnHandle, at: usize) -> u8 {
     txn.id().get(at).copied().unwrap_or_default()
 }
 
 /// Encodes a value. One transaction in 128 pads it to a log-uniform size up to the limit.
-fn encode(txn: &Txn, value: i64) -> Bytes {
+fn encode(txn: &TxnHandle, value: i64) -> Bytes {
     let mut text = value.to_string().into_bytes();
     if id_byte(txn, 3).is_multiple_of(128) {
         let bits =
@@ -114,7 +114,7 @@ fn decode(value: Option<Bytes>) -> Option<i64> {
 
 /// Reads a key. A third of the non-locking transactions use a one-row reverse scan, whose read span
 /// extends from that row to the key, even if the key is absent.
-async fn read(txn: &mut Txn, key: Key, mode: ReadMode) -> Result<Option<i64>, TxnError> {
+async fn read(txn: &mut TxnHandle, key: Key, mode: ReadMode) -> Result<Option<i64>, TxnError> {
     let key = key_bytes(key);
     Ok(decode(match mode {
         ReadMode::Plain if txn.id().first().is_some_and(|byte| byte % 3 == 0) => {
@@ -128,12 +128,12 @@ async fn read(txn: &mut Txn, key: Key, mode: ReadMode) -> Result<Option<i64>, Tx
 }
 
 /// Stores a value, deleting the row for zero so that deletes are exercised.
-async fn store(txn: &mut Txn, key: Key, value: i64) -> Result<(), TxnError> {
+async fn store(txn: &mut TxnHandle, key: Key, value: i64) -> Result<(), TxnError> {
     write(txn, key, (value != 0).then_some(value)).await
 }
 
 /// Writes a key, sometimes with a rolled-back write before or after.
-async fn write(txn: &mut Txn, key: Key, value: Option<i64>) -> Result<(), TxnError> {
+async fn write(txn: &mut TxnHandle, key: Key, value: Option<i64>) -> Result<(), TxnError> {
     let (detours, is_first) = (id_byte(txn, 1).is_multiple_of(4), id_byte(txn, 2) & 2 == 0);
     if detours && is_first {
         roll_back_savepoint(txn, key).await?;
@@ -154,7 +154,7 @@ async fn write(txn: &mut Txn, key: Key, value: Option<i64>) -> Result<(), TxnErr
 }
 
 /// Writes a wrong value and rolls back to a savepoint. It must leave no trace, even if flushed.
-async fn roll_back_savepoint(txn: &mut Txn, key: Key) -> Result<(), TxnError> {
+async fn roll_back_savepoint(txn: &mut TxnHandle, key: Key) -> Result<(), TxnError> {
     let mark = txn.savepoint()?;
     txn.put(key_bytes(key), encode(txn, WRONG))?;
     txn.make_room().await?;
@@ -166,13 +166,13 @@ async fn roll_back_savepoint(txn: &mut Txn, key: Key) -> Result<(), TxnError> {
 }
 
 /// The accounts that have a row, from a scan over all workloads' rows.
-async fn scan_accounts(txn: &mut Txn) -> Result<Vec<(u64, i64)>, TxnError> {
+async fn scan_accounts(txn: &mut TxnHandle) -> Result<Vec<(u64, i64)>, TxnError> {
     let (start, end) = (Bytes::from_static(&[DATA_PREFIX]), Bytes::from_static(KEYSPACE_END));
     Ok(accounts_of(txn.scan(start, end, usize::MAX).await?))
 }
 
 /// Like `scan_accounts`, but in reverse and paginated.
-async fn scan_accounts_back(txn: &mut Txn) -> Result<Vec<(u64, i64)>, TxnError> {
+async fn scan_accounts_back(txn: &mut TxnHandle) -> Result<Vec<(u64, i64)>, TxnError> {
     let (start, mut end) = (Bytes::from_static(&[DATA_PREFIX]), Bytes::from_static(KEYSPACE_END));
     let mut accounts = Vec::new();
     loop {
@@ -192,7 +192,7 @@ fn accounts_of(rows: Vec<Row>) -> Vec<(u64, i64)> {
 }
 
 /// The body of an operation's transaction, up to its commit.
-async fn body(txn: &mut Txn, clock: &Clock, op: &ClientOp) -> Result<Answer, Failure> {
+async fn body(txn: &mut TxnHandle, clock: &Clock, op: &ClientOp) -> Result<Answer, Failure> {
     match *op {
         ClientOp::Txn { ref accesses, pause } => {
             let mut lists = Vec::with_capacity(accesses.len());
@@ -321,7 +321,7 @@ async fn body(txn: &mut Txn, clock: &Clock, op: &ClientOp) -> Result<Answer, Fai
 
 /// Appends to or reads a list. As in SQL, a third use a row per element; the rest use one value.
 async fn access_list(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     key: u64,
     element: Option<i64>,
 ) -> Result<Option<Vec<i64>>, TxnError> {
@@ -354,7 +354,7 @@ async fn access_list(
 }
 
 /// Returns, in key order, the values of rows that share all but the last part of `key`.
-async fn values_below(txn: &mut Txn, key: Key) -> Result<Vec<i64>, TxnError> {
+async fn values_below(txn: &mut TxnHandle, key: Key) -> Result<Vec<i64>, TxnError> {
     let mut start = key_bytes(key).to_vec();
     match key {
         Key::Claim(..) => start.push(b'/'),
@@ -368,7 +368,7 @@ async fn values_below(txn: &mut Txn, key: Key) -> Result<Vec<i64>, TxnError> {
     Ok(rows.into_iter().filter_map(|row| decode(Some(row.value))).collect())
 }
 
-async fn read_pair(txn: &mut Txn, pair: u64, mode: ReadMode) -> Result<(i64, i64), Failure> {
+async fn read_pair(txn: &mut TxnHandle, pair: u64, mode: ReadMode) -> Result<(i64, i64), Failure> {
     let a = read(txn, Key::PairA(pair), mode).await?.unwrap_or(0);
     let b = read(txn, Key::PairB(pair), mode).await?.unwrap_or(0);
     Ok((a, b))

@@ -20,7 +20,7 @@ use sql_schema::jobs::progress::Counter;
 use sql_schema::{codec, databases};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlResult, SqlState};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{TxnHandle, TxnOptions};
 use txn::feed::{FeedOptions, History};
 use txn::{Mutant, Timestamp, garbage};
 
@@ -272,7 +272,7 @@ async fn copy(
 }
 
 /// Writes the manifest of the backup whose data files are complete.
-pub(crate) async fn write_manifest(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
+pub(crate) async fn write_manifest(state: &JobState<'_>, txn: &mut TxnHandle) -> SqlResult<()> {
     let (header, repository) = (state.header()?, state.repository(Retries::Long)?);
     let env = &state.engine.env;
     let mut list = state.take_files(txn).await?;
@@ -312,7 +312,7 @@ async fn spans_of_next(engine: &SqlEngine, header: &Header) -> SqlResult<Vec<Ran
 }
 
 /// Expires old backups, and makes the finished one the base of the next incremental one.
-pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
+pub(crate) async fn complete(state: &JobState<'_>, txn: &mut TxnHandle) -> SqlResult<()> {
     let (header, repository) = (state.header()?, state.repository(Retries::Long)?);
     if let Some(keep) = state.plan.keep {
         let (rule, mut problems) = ((keep, None), Vec::new());
@@ -336,7 +336,7 @@ pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<(
 }
 
 /// Deletes a failed backup's data if it can. The marker stays, so expiry removes what is left.
-pub(crate) async fn revert(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
+pub(crate) async fn revert(state: &JobState<'_>, txn: &mut TxnHandle) -> SqlResult<()> {
     if !state.job.progress.is_through
         && let Ok(repository) = state.repository(Retries::Short)
         && let Err(error) = repository.delete_data(&state.header()?.id, &[]).await

@@ -17,7 +17,7 @@ use sql_schema::image::{self, Contents};
 use sql_schema::store::roles_now;
 use sql_statement::context::authority::{denied, name_in_errors};
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::errors::refused;
 use crate::placement::Placement;
@@ -28,7 +28,7 @@ use crate::state::{JobState, RestorePlan};
 pub(crate) async fn check(
     state: &JobState<'_>,
     plan: &RestorePlan,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     placement: &Placement,
 ) -> SqlResult<()> {
     let (Some(started), [database]) = (plan.history_end(), &plan.databases[..]) else {

@@ -19,7 +19,7 @@ use sql_exec::large_object::{Header, LargeObject, PAGE_CHUNKS, last_number, next
 use sql_rows::{OrSql, row};
 use sql_schema::comments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{TxnHandle, TxnOptions};
 use txn::rows::Row;
 
 use crate::rewrite::Rewriter;
@@ -42,7 +42,7 @@ type Object = (u32, Header);
 /// Records the roles that each database's large objects name, and checks that its target has no
 /// large objects. A restore of single tables includes none.
 pub(crate) async fn prepare(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     source: &Source<'_>,
     plan: &mut RestorePlan,
 ) -> SqlResult<()> {
@@ -243,7 +243,7 @@ pub(crate) async fn remove(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
     if plan.has_version_4 { Ok(()) } else { Box::pin(remove_ingested_chunks(state, plan)).await }
 }
 
-async fn delete(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
+async fn delete(txn: &mut TxnHandle, database: DatabaseId, oid: u32) -> SqlResult<()> {
     let mut rest = span(database, LARGE_OBJECT_PAGES, Some(oid));
     while !rest.is_empty() {
         for row in next_page(txn, &mut rest).await? {

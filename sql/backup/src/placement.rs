@@ -28,7 +28,7 @@ use sql_schema::{colocation, databases, regions, schedules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
 use txn::cluster_settings::Values;
-use txn::db::{Db, Txn};
+use txn::db::{Db, TxnHandle};
 use txn::zone_config::{self, RegionConfig, ZoneConfig};
 
 use crate::errors::{refused, warning};
@@ -82,7 +82,7 @@ pub(crate) async fn read_image(source: &Source<'_>, plan: &RestorePlan) -> SqlRe
 impl Placement {
     /// `roles` are the cluster's. IDs that the plan does not list yet stay as they are.
     pub(crate) async fn new(
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         roles: Roles,
         image: &Image,
         plan: &RestorePlan,
@@ -204,7 +204,7 @@ impl Placement {
     pub(crate) async fn check_regions(
         &self,
         db: &Db,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         plan: &RestorePlan,
     ) -> SqlResult<Vec<SqlError>> {
         let mut warnings = Vec::new();
@@ -240,7 +240,7 @@ impl Placement {
     pub(crate) async fn publish_regions(
         &self,
         db: &Db,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         plan: &RestorePlan,
     ) -> SqlResult<()> {
         for placed in &self.databases {
@@ -258,7 +258,7 @@ impl Placement {
     /// Allocates the OIDs that objects from before cluster version 4 lack.
     pub(crate) async fn number_subobjects(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         catalog: &TxnCatalog,
     ) -> SqlResult<()> {
         for placed in &mut self.databases {
@@ -275,7 +275,7 @@ impl Placement {
     }
 
     /// Writes everything except the roles and the regions of databases.
-    pub(crate) async fn publish(&self, txn: &mut Txn, now: i64) -> SqlResult<()> {
+    pub(crate) async fn publish(&self, txn: &mut TxnHandle, now: i64) -> SqlResult<()> {
         for PlacedDatabase { database, is_new, contents, comments, .. } in &self.databases {
             if *is_new {
                 databases::put(txn, database)?;
@@ -310,7 +310,7 @@ impl Placement {
     }
 }
 
-async fn check_copied_regions(txn: &mut Txn, config: &RegionConfig) -> SqlResult<()> {
+async fn check_copied_regions(txn: &mut TxnHandle, config: &RegionConfig) -> SqlResult<()> {
     if regions::system_covers(txn, config).await? {
         return Ok(());
     }
@@ -319,7 +319,7 @@ async fn check_copied_regions(txn: &mut Txn, config: &RegionConfig) -> SqlResult
 }
 
 /// Returns the image's cluster settings, without those that the cluster has set itself.
-async fn new_settings(txn: &mut Txn, image: &Image) -> SqlResult<Values> {
+async fn new_settings(txn: &mut TxnHandle, image: &Image) -> SqlResult<Values> {
     let row = image.0.get(&zone_config::settings_key());
     let mut settings = zone_config::decode_settings(row).or_sql()?;
     if !settings.is_empty() {
@@ -330,7 +330,7 @@ async fn new_settings(txn: &mut Txn, image: &Image) -> SqlResult<Values> {
 }
 
 /// Returns the target database if it exists. Fails if that has changed since the statement.
-async fn find_target(txn: &mut Txn, target: &DatabasePlan) -> SqlResult<Option<Database>> {
+async fn find_target(txn: &mut TxnHandle, target: &DatabasePlan) -> SqlResult<Option<Database>> {
     match databases::find(txn, &target.name).await.or_sql()? {
         Some(found) if found.id.0 != target.target => {
             let text = format!("database \"{}\" already exists", target.name);

@@ -13,7 +13,7 @@ use sql_schema::schedules::{self, Schedule, TTL_PREFIX};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 use txn::Mutant;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::errors::{listed, notice, warning};
 use crate::rewrite::Rewriter;
@@ -43,7 +43,7 @@ pub(crate) struct PlacedSchedules {
 
 impl<'a> ScheduleMerge<'a> {
     pub(crate) fn new(
-        txn: &Txn,
+        txn: &TxnHandle,
         image: &'a Image,
         plan: &'a RestorePlan,
         roles: [Roles; 2],
@@ -56,7 +56,7 @@ impl<'a> ScheduleMerge<'a> {
     /// template could otherwise make statements run as other roles.
     pub(crate) async fn add_statements(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         target: &DatabasePlan,
         rewriter: &mut Rewriter,
     ) -> SqlResult<()> {
@@ -148,7 +148,7 @@ impl<'a> ScheduleMerge<'a> {
 
 impl PlacedSchedules {
     /// Writes the schedules. The transaction must have created those of row-level TTL.
-    pub(crate) async fn publish(&self, txn: &mut Txn, now: i64) -> SqlResult<()> {
+    pub(crate) async fn publish(&self, txn: &mut TxnHandle, now: i64) -> SqlResult<()> {
         for (database, name) in &self.paused_ttl {
             if let Some(schedule) = schedules::get(txn, *database, name).await? {
                 schedules::put(txn, &Schedule { next_run: None, ..schedule })?;

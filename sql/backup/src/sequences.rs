@@ -19,7 +19,7 @@ use sql_schema::image::{self, Image};
 use sql_schema::{salvage, sequence};
 use sql_values::error::SqlResult;
 use txn::Mutant;
-use txn::db::{Txn, TxnOptions};
+use txn::db::{TxnHandle, TxnOptions};
 use txn::feed::FeedOptions;
 
 use crate::manifest::Record;
@@ -132,7 +132,7 @@ pub(crate) async fn advance(
 
 /// Moves an existing sequence, which a restored table will use, up to the backup's position.
 pub(crate) async fn catch_up(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     id: QualifiedTableId,
     position: SequenceState,
 ) -> SqlResult<()> {

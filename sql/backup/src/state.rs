@@ -16,7 +16,7 @@ use sql_schema::jobs::{self, Job};
 use sql_schema::{codec, keys};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{OwnedTxn, Txn, TxnOptions};
+use txn::db::{Txn, TxnHandle, TxnOptions};
 use txn::{Timestamp, garbage};
 
 use crate::encryption::Cipher;
@@ -315,13 +315,13 @@ impl<'e> JobState<'e> {
         Repository::open(self.engine, &self.access.location, retries)
     }
 
-    pub(crate) fn put_plan(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) fn put_plan(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         txn.put(key(PLAN, self.job.id), codec::encode(&self.plan)).or_sql()?;
         txn.put(key(ACCESS, self.job.id), codec::encode(&self.access)).or_sql()
     }
 
     /// Writes the job's record, and renews its protection from garbage collection.
-    pub(crate) fn put_job(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) fn put_job(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         if let Some(ts) = self.plan.oldest_read() {
             let until = self.engine.env.clock.now().saturating_add(PROTECTION);
             let (owner, spans) = (key(PLAN, self.job.id), self.plan.read_spans());
@@ -342,7 +342,7 @@ impl<'e> JobState<'e> {
 
     /// Fails unless `txn` sees this runner's progress and plan. They were read separately, and a step
     /// with an unknown outcome may have moved on to the successor in between.
-    pub(crate) async fn check_current(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn check_current(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         let stored = jobs::read_in(txn, self.job.key()).await.or_sql()?;
         let plan = txn.get(key(PLAN, self.job.id)).await.or_sql()?;
         let plan = plan.map(|bytes| codec::decode::<Plan>(&bytes)).transpose()?;
@@ -352,7 +352,7 @@ impl<'e> JobState<'e> {
     }
 
     /// Starts a full backup: the plan's successor, or else one in place of the current increment.
-    pub(crate) fn start_full(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) fn start_full(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         let full = match self.plan.successor.take() {
             Some(successor) => {
                 self.access.key = std::mem::take(&mut self.access.successor_key);
@@ -368,14 +368,14 @@ impl<'e> JobState<'e> {
     }
 
     /// Begins a checkpoint. Fails if an earlier one with an unknown outcome has committed since.
-    pub(crate) async fn begin_checkpoint(&self) -> SqlResult<OwnedTxn> {
+    pub(crate) async fn begin_checkpoint(&self) -> SqlResult<Txn> {
         let mut txn = self.engine.db.begin(TxnOptions::default());
         self.lock_job(&mut txn).await?;
         Ok(txn)
     }
 
     /// Makes a transaction that has already begun a checkpoint.
-    pub(crate) async fn lock_job(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn lock_job(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         let stored = jobs::lock(txn, self.job.key()).await.or_sql()?;
         let is_current =
             |job: &Job| job.progress == self.job.progress && job.status == self.job.status;
@@ -385,7 +385,7 @@ impl<'e> JobState<'e> {
     /// Records that `rows` more are done, and where to resume. `None` means that nothing is left.
     pub(crate) async fn commit_checkpoint(
         &mut self,
-        mut txn: OwnedTxn,
+        mut txn: Txn,
         rows: u64,
         next: Option<Bytes>,
     ) -> SqlResult<()> {
@@ -399,7 +399,7 @@ impl<'e> JobState<'e> {
     }
 
     /// Records the files that were written since the last checkpoint.
-    pub(crate) fn put_files(&self, txn: &mut Txn, list: &FileList) -> SqlResult<()> {
+    pub(crate) fn put_files(&self, txn: &mut TxnHandle, list: &FileList) -> SqlResult<()> {
         let mut rows = self.job.progress.rows;
         for files in list.files.chunks(CHECKPOINT_FILES) {
             let at = [&key(FILES, self.job.id)[..], &rows.to_be_bytes()].concat();
@@ -425,7 +425,7 @@ impl<'e> JobState<'e> {
     }
 
     /// Deletes the records of files, and returns the files in key order.
-    pub(crate) async fn take_files(&self, txn: &mut Txn) -> SqlResult<FileList> {
+    pub(crate) async fn take_files(&self, txn: &mut TxnHandle) -> SqlResult<FileList> {
         let (span, mut all) = (prefix_span(&key(FILES, self.job.id)), FileList::default());
         for row in txn.scan(span.start, span.end, u32::MAX as usize).await.or_sql()? {
             all.files.extend(codec::decode::<FileList>(&row.value)?.files);
@@ -435,7 +435,7 @@ impl<'e> JobState<'e> {
     }
 
     /// Deletes the plan, the credentials and the protection of a job that ends.
-    pub(crate) fn delete(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) fn delete(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         garbage::release(txn, &key(PLAN, self.job.id)).or_sql()?;
         txn.delete(key(PLAN, self.job.id)).or_sql()?;
         txn.delete(key(ACCESS, self.job.id)).or_sql()
@@ -443,7 +443,7 @@ impl<'e> JobState<'e> {
 }
 
 /// Returns the plans of the active jobs.
-async fn active_plans(txn: &mut Txn) -> SqlResult<Vec<Plan>> {
+async fn active_plans(txn: &mut TxnHandle) -> SqlResult<Vec<Plan>> {
     let span = prefix_span(&keys::backup_state(PLAN, &[]));
     let rows = txn.scan(span.start, span.end, u32::MAX as usize).await.or_sql()?;
     rows.iter().map(|row| codec::decode(&row.value)).collect()

@@ -6,7 +6,7 @@ use sql_schema::comments;
 use sql_schema::store::TxnCatalog;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::change::Table;
 use crate::errors::taken;
@@ -14,7 +14,7 @@ use crate::errors::taken;
 /// A transaction with its view of the catalog. It takes no schema lock and checks no privilege.
 pub(crate) struct Catalog<'a> {
     pub(crate) store: &'a mut TxnCatalog,
-    pub(crate) txn: &'a mut Txn,
+    pub(crate) txn: &'a mut TxnHandle,
 }
 
 impl<'a> Catalog<'a> {

@@ -1,6 +1,6 @@
 //! Stores the values of a new index's expressions and predicate in the existing rows.
 //!
-//! The values are written as amendments ([`Txn::amend`]), outside the schema change's transaction.
+//! The values are written as amendments ([`TxnHandle::amend`]), outside the schema change's transaction.
 //! Readers with an earlier descriptor skip them like a dropped column, and row locks do not matter.
 //!
 //! - INDEX-VALUES-1. A rollback leaves the values behind, and frees their column IDs. A statement
@@ -26,7 +26,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::api::{Amend, MAX_VALUE_BYTES};
-use txn::db::{Txn, TxnError};
+use txn::db::{TxnError, TxnHandle};
 
 use crate::change::{self, Table};
 use crate::{computed, ingestion, rows};
@@ -120,7 +120,7 @@ async fn amend_all(
 }
 
 /// Gives amended rows the stamps of the transaction's own changes again.
-async fn keep_stamps(txn: &mut Txn, amends: &mut [Amend]) -> SqlResult<()> {
+async fn keep_stamps(txn: &mut TxnHandle, amends: &mut [Amend]) -> SqlResult<()> {
     let keys: Vec<Bytes> = amends.iter().map(|amend| amend.key.clone()).collect();
     for (amend, own) in amends.iter_mut().zip(txn.own_writes(&keys).await.or_sql()?) {
         if let Some(stamp) = own.as_deref().map(Stamp::of).transpose()?.flatten() {
@@ -136,7 +136,7 @@ async fn keep_stamps(txn: &mut Txn, amends: &mut [Amend]) -> SqlResult<()> {
 pub(crate) async fn fill(
     cx: &mut DataEditor<'_>,
     (table, columns): (&Table, &[ColumnId]),
-    mut source: Txn,
+    mut source: TxnHandle,
     mut found: Vec<(Bytes, Bytes)>,
 ) -> SqlResult<()> {
     let engine = cx.session.engine;
@@ -164,7 +164,7 @@ pub(crate) async fn fill(
 async fn amendments(
     cx: &mut DataEditor<'_>,
     (table, columns): (&Table, &[ColumnId]),
-    source: &mut Txn,
+    source: &mut TxnHandle,
     found: Vec<(Bytes, Bytes)>,
 ) -> SqlResult<Vec<Amend>> {
     let places: Vec<usize> = columns.iter().filter_map(|id| table.position(*id)).collect();

@@ -7,14 +7,14 @@ use sql_catalog::descriptor::{Descriptor, table_of_row_type};
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{SqlType, UserType};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::object_address::{ObjectAddress, Part};
 use crate::{rows, type_users};
 
 /// Fails with 0A000 if dropping `gone` for the sake of `named` would delete such values.
 pub(crate) async fn check(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     named: &[ObjectAddress],
     gone: &[ObjectAddress],
 ) -> SqlResult<()> {

@@ -9,7 +9,7 @@ use sql_schema::store::descriptors_of;
 use sql_schema::{comments, regions};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Db, Isolation, Txn, TxnOptions};
+use txn::db::{Db, Isolation, TxnHandle, TxnOptions};
 use txn::zone_config::RegionConfig;
 
 use crate::change::{Done, Run};
@@ -102,7 +102,11 @@ pub(crate) async fn set(
 }
 
 /// Reads the descriptors of any database, so that the commit fails if a table's home changes.
-async fn descriptors(db: &Db, txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
+async fn descriptors(
+    db: &Db,
+    txn: &mut TxnHandle,
+    database: DatabaseId,
+) -> SqlResult<Vec<Descriptor>> {
     let read = descriptors_of(txn, database).await;
     // A transaction protects only its own database's catalog from garbage collection.
     if !read.as_ref().is_err_and(|error| error.state == SqlState::SNAPSHOT_TOO_OLD) {

@@ -20,7 +20,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use txn::db::{RowLock, Txn, WithPolicy};
+use txn::db::{RowLock, TxnHandle, WithPolicy};
 
 use crate::change::{self, Table};
 use crate::columns::column_name;
@@ -35,7 +35,7 @@ const ROW_ID: u32 = 15_520;
 /// Entries read at a time.
 const BATCH: usize = 1_000;
 
-async fn clear(txn: &mut Txn, span: Range<Bytes>) -> SqlResult<()> {
+async fn clear(txn: &mut TxnHandle, span: Range<Bytes>) -> SqlResult<()> {
     let mut pages = pages::Pages::new(span);
     while let Some(page) = pages.next(txn).await? {
         page.iter().try_for_each(|(key, _)| txn.delete(Bytes::copy_from_slice(key))).or_sql()?;
@@ -45,7 +45,7 @@ async fn clear(txn: &mut Txn, span: Range<Bytes>) -> SqlResult<()> {
 }
 
 pub(crate) async fn clear_index(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
@@ -56,12 +56,12 @@ pub(crate) async fn clear_index(
 }
 
 /// Returns whether the table is large enough to justify a job.
-pub(crate) async fn has_many_rows(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<bool> {
+pub(crate) async fn has_many_rows(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<bool> {
     has_more_rows_than(txn, table, FEW).await
 }
 
 pub(crate) async fn has_more_rows_than(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: &TableDescriptor,
     count: usize,
 ) -> SqlResult<bool> {
@@ -94,7 +94,7 @@ pub(crate) async fn clear_table(
 
 /// Tells logical decoding which deletions belong to a TRUNCATE, and keeps the rows that the
 /// transaction has written itself.
-async fn record_clearing(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+async fn record_clearing(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<()> {
     let span = row::index_span(table.place(), table.primary_id());
     if !txn.may_have_written(&span) {
         return SchemaNote::Cleared(table.id, table.primary_id()).put(txn, table.database);
@@ -115,7 +115,7 @@ fn whole_rows(table: &TableDescriptor) -> pages::Pages {
 }
 
 /// Writes entries of any total size.
-pub(crate) async fn put_all(txn: &mut Txn, entries: Vec<(Bytes, Bytes)>) -> SqlResult<()> {
+pub(crate) async fn put_all(txn: &mut TxnHandle, entries: Vec<(Bytes, Bytes)>) -> SqlResult<()> {
     for (key, value) in entries {
         txn.put(key, value).or_sql()?;
         txn.make_room().await.or_sql()?;

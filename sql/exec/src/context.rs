@@ -19,7 +19,7 @@ use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::GrowStack;
 use sql_values::types::Datum;
 use txn::Timestamp;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::batch::Batch;
 use crate::batch_policy::BatchPolicy;
@@ -76,7 +76,7 @@ pub trait Sequences: Send + Sync {
     /// Executes a sequence operation.
     fn ask<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         request: SequenceRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>>;
 
@@ -86,17 +86,25 @@ pub trait Sequences: Send + Sync {
     /// Returns a sequence's current state.
     fn state<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         id: TableId,
     ) -> BoxFuture<'f, SqlResult<SequenceState>>;
 }
 
 impl Sequences for Unavailable {
-    fn ask<'f>(&'f self, _: &'f mut Txn, _: SequenceRequest) -> BoxFuture<'f, SqlResult<Datum>> {
+    fn ask<'f>(
+        &'f self,
+        _: &'f mut TxnHandle,
+        _: SequenceRequest,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async { Err(SqlError::internal("sequences are not available in this context")) })
     }
 
-    fn state<'f>(&'f self, _: &'f mut Txn, _: TableId) -> BoxFuture<'f, SqlResult<SequenceState>> {
+    fn state<'f>(
+        &'f self,
+        _: &'f mut TxnHandle,
+        _: TableId,
+    ) -> BoxFuture<'f, SqlResult<SequenceState>> {
         Box::pin(async { Err(SqlError::internal("sequences are not available in this context")) })
     }
 }
@@ -106,13 +114,17 @@ pub trait AdvisoryLocks: Send + Sync {
     /// Acquires a transaction-level or session-level lock, or releases a lock.
     fn ask<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         request: AdvisoryRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>>;
 }
 
 impl AdvisoryLocks for Unavailable {
-    fn ask<'f>(&'f self, _: &'f mut Txn, _: AdvisoryRequest) -> BoxFuture<'f, SqlResult<Datum>> {
+    fn ask<'f>(
+        &'f self,
+        _: &'f mut TxnHandle,
+        _: AdvisoryRequest,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async {
             Err(SqlError::internal("advisory locks are not available in this context"))
         })
@@ -133,7 +145,7 @@ pub trait Routines: Send + Sync {
     /// statements are nested in the calling statement, which does not see their writes.
     fn call<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         call: UserFunctionCall,
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>>;
@@ -141,7 +153,7 @@ pub trait Routines: Send + Sync {
     /// Returns the next value of a set, or all remaining ones if they are computed together.
     fn next_of_set<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         set: &'f mut OpenSet,
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
@@ -154,7 +166,7 @@ pub trait Routines: Send + Sync {
     /// Validates and applies a call of `set_config`, and returns the new value.
     fn set_config<'f>(
         &'f self,
-        _: &'f mut Txn,
+        _: &'f mut TxnHandle,
         change: SettingChange,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         let text = format!("cannot set {} without a session", change.name);
@@ -164,7 +176,7 @@ pub trait Routines: Send + Sync {
     /// Executes a large object function.
     fn large_object<'f>(
         &'f self,
-        _: &'f mut Txn,
+        _: &'f mut TxnHandle,
         _: LargeObjectRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async { Err(SqlError::unsupported("a large object function in this context")) })
@@ -173,7 +185,7 @@ pub trait Routines: Send + Sync {
     /// Adds a logical message to the transaction, and returns a position for it.
     fn emit_message<'f>(
         &'f self,
-        _: &'f mut Txn,
+        _: &'f mut TxnHandle,
         _: LogicalMessage,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async { Err(SqlError::unsupported("a logical message in this context")) })
@@ -185,7 +197,7 @@ pub trait Routines: Send + Sync {
     }
 
     /// Returns the `xmin` and `xmax` of the transaction's snapshot, followed by the IDs in progress.
-    fn current_snapshot<'f>(&'f self, _: &'f mut Txn) -> BoxFuture<'f, SqlResult<Vec<u64>>> {
+    fn current_snapshot<'f>(&'f self, _: &'f mut TxnHandle) -> BoxFuture<'f, SqlResult<Vec<u64>>> {
         Box::pin(async { Err(SqlError::unsupported("a snapshot in this context")) })
     }
 
@@ -212,7 +224,7 @@ pub trait Routines: Send + Sync {
     /// them.
     fn fire<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         firing: TriggerCall<'f>,
         unwritten: &'f mut BufferedWrites,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>>;
@@ -221,7 +233,7 @@ pub trait Routines: Send + Sync {
 impl Routines for Unavailable {
     fn call<'f>(
         &'f self,
-        _: &'f mut Txn,
+        _: &'f mut TxnHandle,
         call: UserFunctionCall,
         _: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
@@ -231,7 +243,7 @@ impl Routines for Unavailable {
 
     fn fire<'f>(
         &'f self,
-        _: &'f mut Txn,
+        _: &'f mut TxnHandle,
         firing: TriggerCall<'f>,
         _: &'f mut BufferedWrites,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>> {
@@ -551,7 +563,7 @@ impl Shared {
 /// The context that operators use during one call into an execution.
 pub(crate) struct Run<'a> {
     /// The statement's transaction.
-    pub(crate) txn: &'a mut Txn,
+    pub(crate) txn: &'a mut TxnHandle,
     /// The statement's inputs.
     pub(crate) ctx: &'a ExecContext<'a>,
     /// State that outlives this call.
@@ -633,8 +645,8 @@ impl Run<'_> {
     }
 }
 
-impl AsMut<Txn> for Run<'_> {
-    fn as_mut(&mut self) -> &mut Txn {
+impl AsMut<TxnHandle> for Run<'_> {
+    fn as_mut(&mut self) -> &mut TxnHandle {
         self.txn
     }
 }

@@ -27,7 +27,9 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Bound, Datum, Network, Range as RangeValue, TextFormat};
-use txn::db::{Isolation, LockStrength, OwnWrites, RowLock, Txn, Validate, WaitPolicy, Writers};
+use txn::db::{
+    Isolation, LockStrength, OwnWrites, RowLock, TxnHandle, Validate, WaitPolicy, Writers,
+};
 
 use crate::pending::Pending;
 use crate::search::ExclusionPlace;
@@ -77,7 +79,7 @@ pub struct ExclusionCheck<'a> {
 
 impl ExclusionCheck<'_> {
     /// True if [`Self::confirm`] must repeat the check of [`Self::written`] (EXCLUSION-4).
-    pub fn is_provisional(commits_next: bool, txn: &Txn) -> bool {
+    pub fn is_provisional(commits_next: bool, txn: &TxnHandle) -> bool {
         !commits_next && txn.isolation() == Isolation::ReadCommitted
     }
 
@@ -88,7 +90,7 @@ impl ExclusionCheck<'_> {
         &self,
         keys: &[&[Datum]],
         commits_next: bool,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
     ) -> SqlResult<Option<Conflict>> {
         let (probes, is_final) = (self.probes(keys)?, !Self::is_provisional(commits_next, txn));
         if probes.is_empty() || probes.len() > MAX_LOCKED_PROBES {
@@ -116,7 +118,11 @@ impl ExclusionCheck<'_> {
 
     /// Checks the key values of stored rows by EXCLUSION-1 alone.
     #[txn::boxed]
-    pub async fn confirm(&self, keys: &[&[Datum]], txn: &mut Txn) -> SqlResult<Option<Conflict>> {
+    pub async fn confirm(
+        &self,
+        keys: &[&[Datum]],
+        txn: &mut TxnHandle,
+    ) -> SqlResult<Option<Conflict>> {
         self.find(&self.probes(keys)?, None, true, txn).await
     }
 
@@ -125,7 +131,7 @@ impl ExclusionCheck<'_> {
         &self,
         key: &[Datum],
         pending: &Pending,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
     ) -> SqlResult<bool> {
         let probes = self.probes(&[key])?;
         self.lock(&probes, txn).await?;
@@ -159,7 +165,7 @@ impl ExclusionCheck<'_> {
 
     /// Locks the groups (EXCLUSION-3). At READ COMMITTED, also waits for the rows of earlier
     /// holders.
-    async fn lock(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
+    async fn lock(&self, probes: &[Probe<'_>], txn: &mut TxnHandle) -> SqlResult<()> {
         let mut names: Vec<Bytes> = probes.iter().map(|it| it.space.start.clone().into()).collect();
         names.dedup();
         match txn.isolation() {
@@ -174,7 +180,7 @@ impl ExclusionCheck<'_> {
     }
 
     /// Waits for the intents in the probes' spans, and for the locks of EXCLUSION-5.
-    async fn wait_for_removals(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
+    async fn wait_for_removals(&self, probes: &[Probe<'_>], txn: &mut TxnHandle) -> SqlResult<()> {
         let share = |policy| RowLock { strength: LockStrength::Share, policy, ..RowLock::UPDATE };
         let entries = self.wait_for_writers(probes, txn).await?;
         let free = txn.look_at_many(&entries, share(WaitPolicy::Skip)).await.or_sql()?;
@@ -189,7 +195,11 @@ impl ExclusionCheck<'_> {
 
     /// Returns the keys of the first entries of each probe. At READ COMMITTED, this read does not tie
     /// the transaction to its timestamp.
-    async fn wait_for_writers(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<Vec<Bytes>> {
+    async fn wait_for_writers(
+        &self,
+        probes: &[Probe<'_>],
+        txn: &mut TxnHandle,
+    ) -> SqlResult<Vec<Bytes>> {
         let catches_up = txn.isolation() == Isolation::ReadCommitted;
         let outer = match catches_up {
             true => Some(txn.begin_nested_statement().await.or_sql()?),
@@ -214,7 +224,7 @@ impl ExclusionCheck<'_> {
         probes: &[Probe<'_>],
         pending: Option<&Pending>,
         is_final: bool,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
     ) -> SqlResult<Option<Conflict>> {
         let outer = match txn.isolation() == Isolation::ReadCommitted && !is_final {
             true => Some(txn.begin_nested_statement().await.or_sql()?),
@@ -239,7 +249,7 @@ impl ExclusionCheck<'_> {
         &self,
         probe: &Probe<'_>,
         pending: Option<&Pending>,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
     ) -> SqlResult<Option<Conflict>> {
         let (mut spans, start) = (probe.spans(), probe.space.start.len());
         let (mut listed, mut held) = (BTreeSet::new(), self.pool.reserve());

@@ -20,7 +20,7 @@ use sql_rows::OrSql;
 use sql_rows::row::{self, VALUE_VERSION};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 /// The size of a chunk. Clients write in multiples of it, so their writes read no chunk.
 pub(crate) const CHUNK_BYTES: u64 = 8 << 10;
@@ -67,7 +67,10 @@ fn versioned(payload: &[u8]) -> Bytes {
 
 /// Reads the next page of a span and removes it from the span. An empty page marks the end.
 #[txn::boxed]
-pub async fn next_page(txn: &mut Txn, rest: &mut Range<Bytes>) -> SqlResult<Vec<txn::rows::Row>> {
+pub async fn next_page(
+    txn: &mut TxnHandle,
+    rest: &mut Range<Bytes>,
+) -> SqlResult<Vec<txn::rows::Row>> {
     if rest.is_empty() {
         return Ok(Vec::new());
     }
@@ -133,7 +136,10 @@ impl Header {
 
     /// Reads the next headers of a [`span`], with their OIDs. An empty result marks the end.
     #[txn::boxed]
-    pub async fn list(txn: &mut Txn, rest: &mut Range<Bytes>) -> SqlResult<Vec<(u32, Header)>> {
+    pub async fn list(
+        txn: &mut TxnHandle,
+        rest: &mut Range<Bytes>,
+    ) -> SqlResult<Vec<(u32, Header)>> {
         let page = next_page(txn, rest).await?;
         page.iter().map(|row| Ok((last_number(&row.key)?.1, Header::decode(&row.value)?))).collect()
     }
@@ -158,7 +164,7 @@ impl LargeObject {
     /// Reads an object's header. A change requires `lock`, which also reserves an unused OID.
     #[txn::boxed]
     pub async fn find(
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         database: DatabaseId,
         oid: u32,
         lock: bool,
@@ -174,7 +180,7 @@ impl LargeObject {
 
     /// Writes the header.
     #[txn::boxed]
-    pub async fn save(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn save(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         self.header.writer = txn.began().raw();
         let key = key(self.database, LARGE_OBJECT_HEADERS, &[self.oid]);
         txn.put(key, self.header.encode()).or_sql()?;
@@ -185,7 +191,7 @@ impl LargeObject {
         key(self.database, LARGE_OBJECT_PAGES, &[self.oid, number as u32])
     }
 
-    async fn chunk(&self, txn: &mut Txn, number: u64) -> SqlResult<Vec<u8>> {
+    async fn chunk(&self, txn: &mut TxnHandle, number: u64) -> SqlResult<Vec<u8>> {
         if number * CHUNK_BYTES >= self.header.size {
             return Ok(Vec::new());
         }
@@ -196,7 +202,7 @@ impl LargeObject {
     /// Reads a range of bytes that lies within the object.
     pub async fn read(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         Range { start, end }: Range<u64>,
         interrupt: &Interrupt,
     ) -> SqlResult<Bytes> {
@@ -224,7 +230,7 @@ impl LargeObject {
     #[txn::boxed]
     pub async fn write(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         mut offset: u64,
         mut data: &[u8],
         interrupt: &Interrupt,
@@ -251,7 +257,7 @@ impl LargeObject {
     #[txn::boxed]
     pub async fn resize(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         size: u64,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
@@ -275,7 +281,7 @@ impl LargeObject {
     }
 
     /// Deletes the header and all chunks.
-    pub async fn delete(mut self, txn: &mut Txn, interrupt: &Interrupt) -> SqlResult<()> {
+    pub async fn delete(mut self, txn: &mut TxnHandle, interrupt: &Interrupt) -> SqlResult<()> {
         self.resize(txn, 0, interrupt).await?;
         txn.delete(key(self.database, LARGE_OBJECT_HEADERS, &[self.oid])).or_sql()
     }

@@ -91,7 +91,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::stack::GrowStack;
 use sql_values::types::Datum;
-use txn::db::{At, StatementSnapshot, Txn, WriteView};
+use txn::db::{At, StatementSnapshot, TxnHandle, WriteView};
 
 use crate::sink::ResultSink;
 pub use authorized::{Approval, Authorized, PrivilegeCheck};
@@ -114,7 +114,7 @@ pub use write::unique_violation;
 /// descriptions and the command tag. Returns the number of rows written, or returned by a query.
 pub async fn run(
     Authorized(plan): Authorized<'_>,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     ctx: &ExecContext<'_>,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<u64> {
@@ -152,7 +152,7 @@ pub async fn run(
 /// Runs an INSERT without RETURNING whose rows may go to `load`. The caller finishes the load.
 pub async fn run_load(
     Authorized(plan): Authorized<'_>,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     ctx: &ExecContext<'_>,
     load: &mut Option<Box<bulk::Load>>,
 ) -> SqlResult<u64> {
@@ -188,7 +188,7 @@ pub fn is_pure_update(plan: &Plan) -> bool {
 /// Runs a statement to completion for EXPLAIN ANALYZE, and passes its rows to `consume`.
 pub async fn run_profiled(
     Authorized(plan): Authorized<'_>,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     ctx: &ExecContext<'_>,
     execution: &mut Execution,
     profile: &mut profile::Profile,
@@ -207,7 +207,7 @@ pub async fn run_profiled(
 
 /// Flushes the sink if it is full. Resolves read uncertainty before the first flush, because the
 /// statement cannot be retried once rows have been sent.
-pub async fn flush_if_full(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
+pub async fn flush_if_full(txn: &mut TxnHandle, sink: &mut dyn ResultSink) -> SqlResult<()> {
     // Such a statement has one row, and must be able to run again if its commit fails.
     if txn.is_optimistic() {
         return Ok(());
@@ -222,7 +222,7 @@ pub async fn flush_if_full(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResul
 /// the number of rows written, or an error with the zero-based index of the failing list.
 pub async fn run_each(
     Authorized(plan): Authorized<'_>,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     ctx: &ExecContext<'_>,
     params: &[Row],
     load: &mut Option<Box<bulk::Load>>,
@@ -272,7 +272,7 @@ async fn restart_for_new_key(
     plan: &Plan,
     key: bytes::Bytes,
     has_skipped: bool,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
 ) -> SqlResult<()> {
     /// Under steady inserts, every attempt could meet another new key.
     const MAX_ATTEMPTS: u32 = 10;
@@ -401,7 +401,7 @@ impl Execution {
 
     /// Lets other statements run between the fetches of a query. It sees none of their writes,
     /// provided that each fetch runs under the pin of [`Execution::view`].
-    pub fn pause(&mut self, txn: &mut Txn) {
+    pub fn pause(&mut self, txn: &mut TxnHandle) {
         if self.view.is_some() {
             return;
         }
@@ -418,7 +418,7 @@ impl Execution {
 
     /// Prepares for a run under a pin that hides earlier writes of the transaction. Unique checks
     /// still see them, and changing such a row again fails with 27000.
-    pub fn expect_hidden_writes(&mut self, plan: &Plan, txn: &mut Txn) -> SqlResult<()> {
+    pub fn expect_hidden_writes(&mut self, plan: &Plan, txn: &mut TxnHandle) -> SqlResult<()> {
         if has_modification(plan) {
             self.shared.pending.expect_hidden_writes(txn)?;
         }
@@ -461,7 +461,7 @@ impl Execution {
     pub async fn next_rows(
         &mut self,
         Authorized(plan): Authorized<'_>,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         ctx: &ExecContext<'_>,
         max: usize,
     ) -> SqlResult<Vec<Row>> {
@@ -499,7 +499,7 @@ impl Execution {
     pub async fn next_chunk(
         &mut self,
         Authorized(plan): Authorized<'_>,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         ctx: &ExecContext<'_>,
         max: usize,
     ) -> SqlResult<Vec<Row>> {
@@ -520,7 +520,7 @@ impl Execution {
     async fn next(
         &mut self,
         plan: &Plan,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         ctx: &ExecContext<'_>,
     ) -> SqlResult<Vec<Row>> {
         while !matches!(self.state, State::Ended) {
@@ -537,7 +537,7 @@ impl Execution {
     async fn flush(
         &mut self,
         plan: &Plan,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         ctx: &ExecContext<'_>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<()> {
@@ -556,7 +556,7 @@ impl Execution {
     fn advance<'f>(
         &'f mut self,
         plan: &'f Plan,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         ctx: &'f ExecContext<'_>,
     ) -> GrowStack<'f, SqlResult<Output>> {
         GrowStack::with(move || async move {
@@ -593,7 +593,7 @@ impl Execution {
     async fn make_rows(
         &mut self,
         plan: &Plan,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         ctx: &ExecContext<'_>,
     ) -> SqlResult<Output> {
         ctx.eval.interrupt.check()?;

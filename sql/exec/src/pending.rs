@@ -10,7 +10,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
-use txn::db::{Savepoint, Txn, TxnError};
+use txn::db::{Savepoint, TxnError, TxnHandle};
 use txn::rows::RowsBuilder;
 
 use crate::bulk::SortedWriter;
@@ -86,7 +86,7 @@ impl BufferedWrites {
     }
 
     /// Flushes the writes to the transaction, under a savepoint in case the statement fails.
-    pub fn give(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub fn give(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if self.given.is_some() {
             return Ok(());
         }
@@ -129,7 +129,7 @@ impl Pending {
 
     /// Treats the writes that the transaction's pin hides like those of a function that the
     /// statement has called.
-    pub(crate) fn expect_hidden_writes(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) fn expect_hidden_writes(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         self.keep_own();
         (self.through, self.touched) = (Some(txn.savepoint().or_sql()?), true);
         Ok(())
@@ -168,7 +168,11 @@ impl Pending {
     }
 
     /// Takes back the writes that were lent, or records that the transaction has them now.
-    pub(crate) async fn reclaim(&mut self, lent: BufferedWrites, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn reclaim(
+        &mut self,
+        lent: BufferedWrites,
+        txn: &mut TxnHandle,
+    ) -> SqlResult<()> {
         self.through = lent.through;
         let Some(keys) = lent.given else {
             self.entries = lent.entries;
@@ -229,7 +233,7 @@ impl Pending {
         &mut self,
         key: Bytes,
         chunk: Bytes,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
     ) -> SqlResult<()> {
         // The chunk must not keep the whole encoded row alive.
         let chunk = Bytes::copy_from_slice(&chunk);
@@ -350,7 +354,7 @@ impl Pending {
 
     /// Hides the writes that the transaction receives from now on from the statement's reads, and
     /// lets a failure undo them.
-    pub(crate) fn hide_flushes(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) fn hide_flushes(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if self.through.is_none() {
             self.through = Some(txn.savepoint().or_sql()?);
             txn.pin();
@@ -360,7 +364,11 @@ impl Pending {
 
     /// Flushes the writes to their ranges if the buffer is too large. They remain invisible to the
     /// statement's reads.
-    pub(crate) async fn write_through(&mut self, pool: &Pool, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn write_through(
+        &mut self,
+        pool: &Pool,
+        txn: &mut TxnHandle,
+    ) -> SqlResult<()> {
         let (keys, bytes) = txn.room();
         // Also respect the statement's memory limit, however small.
         let is_large = self.held.bytes() > pool.buffer_limit() / KEPT_PART;
@@ -384,7 +392,7 @@ impl Pending {
     /// Keeps the deferred writes within the statement's memory.
     pub(crate) async fn limit_deferred(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         match &mut self.deferred {
@@ -396,7 +404,7 @@ impl Pending {
     /// Sends the deferred writes, and defers no more.
     pub(crate) async fn send_deferred(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         match self.deferred.take() {
@@ -407,7 +415,7 @@ impl Pending {
 
     /// Applies the finished statement's writes to the transaction atomically. The transaction sends
     /// them if its own buffer fills.
-    pub(crate) async fn apply(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn apply(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if let Some((_, error)) = self.contested.pop_first() {
             self.abandon(txn);
             return Err(error);
@@ -443,7 +451,7 @@ impl Pending {
     }
 
     /// Discards a failed statement's writes and rolls back those already flushed.
-    pub(crate) fn abandon(&mut self, txn: &mut Txn) {
+    pub(crate) fn abandon(&mut self, txn: &mut TxnHandle) {
         self.take_entries();
         self.forget();
         self.contested.clear();
@@ -455,7 +463,7 @@ impl Pending {
     }
 }
 
-fn put_all(entries: BTreeMap<Bytes, Option<Bytes>>, txn: &mut Txn) -> SqlResult<()> {
+fn put_all(entries: BTreeMap<Bytes, Option<Bytes>>, txn: &mut TxnHandle) -> SqlResult<()> {
     for (key, value) in entries {
         match value {
             Some(value) => txn.put(key, value),

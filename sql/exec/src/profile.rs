@@ -7,7 +7,7 @@ use sql_plan::Node;
 use sql_values::memory::Pool;
 use sql_values::stack::grow_stack;
 use txn::Env;
-use txn::db::{ReadLog, Txn};
+use txn::db::{ReadLog, TxnHandle};
 
 /// The work of one plan node, summed over its executions.
 #[derive(Clone, Debug, Default)]
@@ -86,7 +86,7 @@ impl Profile {
         self.env.as_ref().map_or(Duration::ZERO, |env| env.clock.monotonic())
     }
 
-    pub(crate) fn begin(&self, txn: &mut Txn, pool: &Pool) -> Box<Measurement> {
+    pub(crate) fn begin(&self, txn: &mut TxnHandle, pool: &Pool) -> Box<Measurement> {
         Box::new(Measurement {
             started: self.now(),
             outer_reads: txn.replace_read_log(Some(Box::default())),
@@ -100,7 +100,7 @@ impl Profile {
         measurement: Measurement,
         node: &Node,
         (loops, rows): (usize, usize),
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         pool: &Pool,
     ) {
         let time = self.now().saturating_sub(measurement.started);

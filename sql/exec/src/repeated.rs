@@ -6,7 +6,7 @@ use sql_catalog::function::{Body, Volatility};
 use sql_plan::{Expr, Node, Plan};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::authorized::Authorized;
 use crate::context::{ExecContext, Run, Shared};
@@ -60,7 +60,7 @@ fn may_observe(part: &Expr) -> bool {
 #[txn::boxed]
 pub async fn run_repeated(
     plan: Authorized<'_>,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     ctx: &ExecContext<'_>,
     width: usize,
 ) -> SqlResult<u64> {

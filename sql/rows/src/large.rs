@@ -6,7 +6,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{At, OwnWrites, RowLock, Txn, Validate};
+use txn::db::{At, OwnWrites, RowLock, TxnHandle, Validate};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -100,7 +100,7 @@ impl Loader {
 
     /// Loads rows that `txn` has read.
     #[txn::boxed]
-    pub async fn load(&self, txn: &mut Txn, rows: &mut [Bytes]) -> SqlResult<()> {
+    pub async fn load(&self, txn: &mut TxnHandle, rows: &mut [Bytes]) -> SqlResult<()> {
         let (mut keys, mut chunks) = (Vec::new(), Chunks::new());
         for stored in rows.iter() {
             keys.extend(self.keys(stored)?);
@@ -114,7 +114,7 @@ impl Loader {
 
     /// Like [`Loader::load`], for a page.
     #[txn::boxed]
-    pub async fn load_page(&self, txn: &mut Txn, page: Rows) -> SqlResult<Rows> {
+    pub async fn load_page(&self, txn: &mut TxnHandle, page: Rows) -> SqlResult<Rows> {
         let (keys, mut rows): (Vec<Bytes>, Vec<Bytes>) =
             page.to_vec().into_iter().map(|row| (row.key, row.value)).unzip();
         self.load(txn, &mut rows).await?;
@@ -154,7 +154,7 @@ pub fn substitute(
 /// Loads and decodes all columns of rows that `txn` has read.
 #[txn::boxed]
 pub async fn decode_rows(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: &TableDescriptor,
     mut rows: Vec<Bytes>,
 ) -> SqlResult<Vec<Row>> {
@@ -166,7 +166,11 @@ pub async fn decode_rows(
 ///
 /// The read set does not need them, because they change only with their row.
 #[txn::boxed]
-pub async fn fetch(txn: &mut Txn, mut keys: Vec<Bytes>, found: &mut Chunks) -> SqlResult<bool> {
+pub async fn fetch(
+    txn: &mut TxnHandle,
+    mut keys: Vec<Bytes>,
+    found: &mut Chunks,
+) -> SqlResult<bool> {
     peek(txn, &mut keys, found).await?;
     if keys.is_empty() {
         return Ok(true);
@@ -179,7 +183,7 @@ pub async fn fetch(txn: &mut Txn, mut keys: Vec<Bytes>, found: &mut Chunks) -> S
 }
 
 /// Reads chunks, and leaves the keys of the missing ones.
-async fn peek(txn: &mut Txn, keys: &mut Vec<Bytes>, found: &mut Chunks) -> SqlResult<()> {
+async fn peek(txn: &mut TxnHandle, keys: &mut Vec<Bytes>, found: &mut Chunks) -> SqlResult<()> {
     for keys in keys.chunks(READ_CHUNKS) {
         let values = txn.look_at_many(keys, RowLock::UPDATE).await.or_sql()?;
         found.extend(keys.iter().zip(values).filter_map(|(key, it)| Some((key.clone(), it?))));
@@ -196,7 +200,7 @@ pub fn row_of_copy(table: &TableDescriptor, stored: &[u8]) -> SqlResult<Option<B
 
 /// Returns whether a table has a large value. The commit validates a negative answer.
 #[txn::boxed]
-pub async fn are_in(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<bool> {
+pub async fn are_in(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<bool> {
     let span = row::index_span(table.place(), table.primary_id().side());
     // Only an empty span is relied on, so writers of large values do not fail the caller.
     let rows = txn

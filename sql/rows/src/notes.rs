@@ -29,7 +29,7 @@ use sql_catalog::function::LogicalMessage;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::api::ABOUT_DELETIONS;
-use txn::db::{Txn, change_tag};
+use txn::db::{TxnHandle, change_tag};
 
 use crate::errors::OrSql;
 use crate::row;
@@ -55,7 +55,7 @@ fn corrupted() -> SqlError {
 
 /// Returns whether the transaction records its changes of a table (NOTES-2).
 #[inline]
-pub fn is_recorded(txn: &Txn, table: &TableDescriptor) -> bool {
+pub fn is_recorded(txn: &TxnHandle, table: &TableDescriptor) -> bool {
     match txn.last_change() {
         0 => table.layout.is_recorded && table.is_publishable(),
         _ => table.is_recordable(),
@@ -72,12 +72,12 @@ impl Place {
     pub const FIRST: Place = Place(1);
 
     /// Returns a place after all earlier ones of the transaction.
-    pub fn next(txn: &mut Txn) -> Place {
+    pub fn next(txn: &mut TxnHandle) -> Place {
         Place(txn.next_change() << 1)
     }
 
     /// Like [`Place::next`], for several changes.
-    pub fn next_unordered(txn: &mut Txn) -> Place {
+    pub fn next_unordered(txn: &mut TxnHandle) -> Place {
         Place(Place::next(txn).0 | 1)
     }
 
@@ -114,7 +114,7 @@ pub struct Stamp {
 
 impl Stamp {
     /// Returns the stamp of the transaction's next change, which is an insert.
-    pub fn of_insert(txn: &mut Txn) -> Stamp {
+    pub fn of_insert(txn: &mut TxnHandle) -> Stamp {
         Stamp { place: Place::next(txn), origin: Origin::Nothing }
     }
 
@@ -179,7 +179,7 @@ impl RowNote {
 }
 
 /// Returns the transaction's [`Writer`].
-pub fn writer(txn: &Txn) -> Writer {
+pub fn writer(txn: &TxnHandle) -> Writer {
     let mut writer = [0; 16];
     writer[..8].copy_from_slice(&txn.began().raw().to_be_bytes());
     writer[8..].iter_mut().zip(txn.id().iter()).for_each(|(own, byte)| *own = *byte);
@@ -187,7 +187,7 @@ pub fn writer(txn: &Txn) -> Writer {
 }
 
 /// Returns the key of a note under `prefix`, at the transaction's next place.
-pub fn next_key(txn: &mut Txn, prefix: &[u8]) -> Bytes {
+pub fn next_key(txn: &mut TxnHandle, prefix: &[u8]) -> Bytes {
     let place = Place::next(txn).0.to_be_bytes();
     [prefix, &writer(txn)[..], &[NUMBERED][..], &place[..]].concat().into()
 }
@@ -227,7 +227,7 @@ pub struct MessageNote {
 impl MessageNote {
     /// Writes a message as the transaction's next change.
     pub fn put(
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         database: DatabaseId,
         LogicalMessage { prefix, content }: LogicalMessage,
         is_transactional: bool,
@@ -261,7 +261,7 @@ pub struct CommitNote {
 impl CommitNote {
     /// Writes the note of a transaction that commits next.
     pub fn put(
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         database: DatabaseId,
         id: Option<u64>,
         objects: Vec<u32>,

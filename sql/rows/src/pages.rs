@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{Db, Txn};
+use txn::db::{Db, TxnHandle};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -19,7 +19,7 @@ const MAX_ROWS: usize = 4_096;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// Begins a read-only transaction at `ts`, which the local clock must have reached.
-pub fn snapshot(db: &Db, ts: Timestamp) -> Txn {
+pub fn snapshot(db: &Db, ts: Timestamp) -> TxnHandle {
     db.snapshot(ts)
 }
 
@@ -49,7 +49,7 @@ impl Pages {
 
     /// Returns the next page, or `None` at the end. An error leaves the position unchanged.
     #[txn::boxed]
-    pub async fn next(&mut self, txn: &mut Txn) -> SqlResult<Option<Rows>> {
+    pub async fn next(&mut self, txn: &mut TxnHandle) -> SqlResult<Option<Rows>> {
         let span = (self.unread.start.clone(), self.unread.end.clone());
         let mut rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;
         if let Some(loader) = &self.loader
@@ -65,7 +65,11 @@ impl Pages {
 
     /// Returns as many stored rows as `loader` should load together, without loading them.
     #[txn::boxed]
-    pub async fn next_group(&mut self, txn: &mut Txn, loader: &Loader) -> SqlResult<Option<Rows>> {
+    pub async fn next_group(
+        &mut self,
+        txn: &mut TxnHandle,
+        loader: &Loader,
+    ) -> SqlResult<Option<Rows>> {
         let Some(mut rest) = self.next(txn).await? else { return Ok(None) };
         let count = loader.group(rest.iter().map(|(_, stored)| stored))?;
         let group = rest.take(count);

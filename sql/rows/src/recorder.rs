@@ -7,7 +7,7 @@ use prost::Message;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::errors::OrSql;
 use crate::notes::{self, Origin, Place, RowNote, Stamp};
@@ -24,23 +24,23 @@ pub struct Recorder {
     values: BTreeMap<QualifiedTableId, Vec<Vec<u8>>>,
     /// The place of all further changes, once their order may violate a constraint.
     unordered: Option<Place>,
-    /// Results of [`Txn::own_writes`] that needed a request.
+    /// Results of [`TxnHandle::own_writes`] that needed a request.
     fetched: BTreeMap<Bytes, Option<Bytes>>,
 }
 
 impl Recorder {
     /// Leaves the order of the statement's further changes to the decoder.
-    pub fn give_up_order(&mut self, txn: &mut Txn) {
+    pub fn give_up_order(&mut self, txn: &mut TxnHandle) {
         self.unordered.get_or_insert_with(|| Place::next_unordered(txn));
     }
 
-    fn next_place(&self, txn: &mut Txn) -> Place {
+    fn next_place(&self, txn: &mut TxnHandle) -> Place {
         self.unordered.unwrap_or_else(|| Place::next(txn))
     }
 
     /// Looks up together which of these rows the transaction has written.
     #[txn::boxed]
-    pub async fn prefetch(&mut self, txn: &mut Txn, mut keys: Vec<Bytes>) -> SqlResult<()> {
+    pub async fn prefetch(&mut self, txn: &mut TxnHandle, mut keys: Vec<Bytes>) -> SqlResult<()> {
         keys.retain(|key| txn.known_own_write(key).is_none());
         let values = txn.own_writes(&keys).await.or_sql()?;
         self.fetched = keys.into_iter().zip(values).collect();
@@ -48,7 +48,7 @@ impl Recorder {
     }
 
     /// Records an insert, and returns the row to store.
-    pub fn insert(&self, txn: &mut Txn, stored: Bytes) -> SqlResult<Bytes> {
+    pub fn insert(&self, txn: &mut TxnHandle, stored: Bytes) -> SqlResult<Bytes> {
         Stamp { place: self.next_place(txn), origin: Origin::Nothing }.append_to(stored)
     }
 
@@ -56,7 +56,7 @@ impl Recorder {
     #[txn::boxed]
     pub async fn update(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &TableDescriptor,
         keys: (Bytes, Bytes),
         stored: Bytes,
@@ -76,7 +76,7 @@ impl Recorder {
     #[txn::boxed]
     pub async fn delete(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &TableDescriptor,
         key: Bytes,
     ) -> SqlResult<()> {
@@ -88,7 +88,7 @@ impl Recorder {
     /// Records that TRUNCATE removes these rows, and writes the notes.
     #[txn::boxed]
     pub async fn truncate(
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &TableDescriptor,
         keys: Vec<Bytes>,
     ) -> SqlResult<()> {
@@ -102,7 +102,7 @@ impl Recorder {
     }
 
     /// Returns the writes that store the notes so far.
-    pub fn take(&mut self, txn: &mut Txn) -> Vec<(Bytes, Bytes)> {
+    pub fn take(&mut self, txn: &mut TxnHandle) -> Vec<(Bytes, Bytes)> {
         self.fetched.clear();
         let mut writes = Vec::new();
         for (table, values) in std::mem::take(&mut self.values) {
@@ -129,7 +129,7 @@ impl Recorder {
     /// the transaction has written those too, and `successor` lacks them: no version will have them.
     async fn own_version(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &TableDescriptor,
         key: &Bytes,
         successor: &[u8],

@@ -26,7 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};
 use txn::rows::Row;
 use txn::{Env, Timestamp};
 
@@ -106,16 +106,19 @@ pub(crate) struct Term {
 }
 
 impl Term {
-    pub(crate) fn put(&self, txn: &mut Txn, record: &impl Record) -> Result<(), TxnError> {
+    pub(crate) fn put(&self, txn: &mut TxnHandle, record: &impl Record) -> Result<(), TxnError> {
         txn.put(self.key.clone(), codec::encode(record))
     }
 
-    pub(crate) fn put_heartbeat(&self, txn: &mut Txn) -> Result<(), TxnError> {
+    pub(crate) fn put_heartbeat(&self, txn: &mut TxnHandle) -> Result<(), TxnError> {
         self.put(txn, &Heartbeat { owner: self.owner, until: self.until.raw() })
     }
 
     /// Reads the heartbeat, unless another owner has replaced it.
-    pub(crate) async fn own_heartbeat(&self, txn: &mut Txn) -> Result<Option<Heartbeat>, TxnError> {
+    pub(crate) async fn own_heartbeat(
+        &self,
+        txn: &mut TxnHandle,
+    ) -> Result<Option<Heartbeat>, TxnError> {
         let found = codec::get::<Heartbeat>(txn, self.key.clone()).await?;
         Ok(found.filter(|found| found.owner == self.owner))
     }
@@ -151,7 +154,10 @@ impl Claim {
     pub(crate) async fn write<T>(
         &self,
         options: TxnOptions,
-        mut body: impl for<'t> FnMut(&'t mut Txn, Term) -> BoxFuture<'t, Result<Option<T>, TxnError>>,
+        mut body: impl for<'t> FnMut(
+            &'t mut TxnHandle,
+            Term,
+        ) -> BoxFuture<'t, Result<Option<T>, TxnError>>,
     ) -> Result<(Option<T>, Timestamp), TxnError> {
         let until = self.node.env.clock.now().saturating_add(self.kind.lifetime);
         let term = self.term(until);
@@ -222,7 +228,7 @@ impl Claim {
     pub(crate) fn release(
         &self,
         options: TxnOptions,
-        mut body: impl for<'t> FnMut(&'t mut Txn, Term) -> BoxFuture<'t, Result<(), TxnError>>
+        mut body: impl for<'t> FnMut(&'t mut TxnHandle, Term) -> BoxFuture<'t, Result<(), TxnError>>
         + Send
         + 'static,
     ) {
@@ -288,7 +294,7 @@ impl Claims {
 
 /// Returns the expired claims among the first `limit` of a span, for the caller to clean up.
 pub(crate) async fn expired<R: Record>(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     (start, end): (Bytes, Bytes),
     limit: usize,
 ) -> Result<Vec<(Bytes, R)>, TxnError> {
@@ -298,7 +304,10 @@ pub(crate) async fn expired<R: Record>(
 }
 
 /// Deletes the expired claims among `rows`, which own nothing else, and returns the others.
-pub(crate) fn sweep<R: Record>(txn: &mut Txn, rows: Vec<Row>) -> Result<Vec<(Bytes, R)>, TxnError> {
+pub(crate) fn sweep<R: Record>(
+    txn: &mut TxnHandle,
+    rows: Vec<Row>,
+) -> Result<Vec<(Bytes, R)>, TxnError> {
     let (mut claims, read_ts) = (decode::<R>(rows)?, txn.read_ts());
     for (key, _) in claims.extract_if(.., |(_, record)| record.has_expired(read_ts)) {
         txn.delete(key)?;

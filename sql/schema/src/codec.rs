@@ -37,7 +37,7 @@ use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{DatabaseLocale, Datum, Held, UserType};
-use txn::db::{Txn, TxnError};
+use txn::db::{TxnError, TxnHandle};
 use txn::version::NodeVersion;
 
 use family::{Relatives, decode_family, encode_family};
@@ -483,7 +483,7 @@ pub(crate) fn decode_in_txn<M: Message + Default>(bytes: &[u8]) -> Result<M, Txn
 
 /// Reads and decodes a record.
 pub(crate) async fn get<M: Message + Default>(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     key: Bytes,
 ) -> Result<Option<M>, TxnError> {
     txn.get(key).await?.map(|bytes| decode_in_txn(&bytes)).transpose()

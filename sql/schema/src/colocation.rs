@@ -12,7 +12,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::ttl::parameter;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, NextId, invalid};
 use crate::keys;
@@ -53,7 +53,7 @@ pub(crate) async fn take(
 /// A group that the database already has stays where it is.
 #[txn::boxed]
 pub async fn adopt(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     tables: Vec<&TableDescriptor>,
 ) -> SqlResult<()> {

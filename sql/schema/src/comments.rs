@@ -4,7 +4,7 @@ use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::{ALL_ROWS, codec, keys};
 
@@ -33,7 +33,7 @@ pub struct Comment {
 
 /// Sets or removes a comment.
 pub fn put(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     place: Place,
     comment: Option<Comment>,
@@ -47,14 +47,18 @@ pub fn put(
 
 /// Deletes a comment if it exists. A blind delete would leave an intent for catalog queries to meet.
 #[txn::boxed]
-pub async fn remove_existing(txn: &mut Txn, database: DatabaseId, place: Place) -> SqlResult<()> {
+pub async fn remove_existing(
+    txn: &mut TxnHandle,
+    database: DatabaseId,
+    place: Place,
+) -> SqlResult<()> {
     let found = txn.get(keys::comment(database, place.0, place.1)).await.or_sql()?;
     found.map_or(Ok(()), |_| put(txn, database, place, None))
 }
 
 /// Deletes the comments on an object and its columns.
 #[txn::boxed]
-pub async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
+pub async fn forget(txn: &mut TxnHandle, database: DatabaseId, oid: u32) -> SqlResult<()> {
     let (start, end) = keys::comments_on(database, oid);
     for row in txn.scan(start, end, ALL_ROWS).await.or_sql()? {
         if keys::commented_in(&row.key) != Some((oid, LARGE_OBJECT_COMMENT)) {
@@ -66,7 +70,11 @@ pub async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<
 
 /// Deletes the comments on objects that have no columns, with one read.
 #[txn::boxed]
-pub async fn forget_parts(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> SqlResult<()> {
+pub async fn forget_parts(
+    txn: &mut TxnHandle,
+    database: DatabaseId,
+    oids: &[u32],
+) -> SqlResult<()> {
     let mut keys = Vec::new();
     for oid in oids {
         keys.extend([0, KEY_COMMENT].map(|column| keys::comment(database, *oid, column)));
@@ -77,14 +85,23 @@ pub async fn forget_parts(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> 
 }
 
 /// Gives the object `to` the comment of `from`, if there is one.
-pub(crate) async fn copy(txn: &mut Txn, database: DatabaseId, from: u32, to: u32) -> SqlResult<()> {
+pub(crate) async fn copy(
+    txn: &mut TxnHandle,
+    database: DatabaseId,
+    from: u32,
+    to: u32,
+) -> SqlResult<()> {
     let found = txn.get(keys::comment(database, from, 0)).await.or_sql()?;
     found.map_or(Ok(()), |comment| txn.put(keys::comment(database, to, 0), comment).or_sql())
 }
 
 /// Moves the comment of the first OID of each pair to the second, in order.
 #[txn::boxed]
-pub async fn shift(txn: &mut Txn, database: DatabaseId, moves: &[(u32, u32)]) -> SqlResult<()> {
+pub async fn shift(
+    txn: &mut TxnHandle,
+    database: DatabaseId,
+    moves: &[(u32, u32)],
+) -> SqlResult<()> {
     let keys: Vec<_> = moves.iter().map(|(from, _)| keys::comment(database, *from, 0)).collect();
     let stored = txn.get_many(&keys).await.or_sql()?;
     for ((key, comment), (_, to)) in keys.into_iter().zip(stored).zip(moves) {

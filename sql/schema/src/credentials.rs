@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use prost::Message;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::{codec, keys};
 
@@ -62,13 +62,13 @@ pub enum Change {
     RevokeCertificate(String),
 }
 
-async fn scan<M: Message + Default>(txn: &mut Txn, kind: u8) -> Result<Vec<M>, TxnError> {
+async fn scan<M: Message + Default>(txn: &mut TxnHandle, kind: u8) -> Result<Vec<M>, TxnError> {
     let (start, end) = (keys::credential(kind, ""), keys::credential(kind + 1, ""));
     let rows = txn.scan(start, end, 2 * MAX_RECORDS).await?;
     rows.iter().map(|row| codec::decode_in_txn(&row.value)).collect()
 }
 
-async fn counter(txn: &mut Txn) -> Result<u64, TxnError> {
+async fn counter(txn: &mut TxnHandle) -> Result<u64, TxnError> {
     Ok(codec::get(txn, keys::credential(COUNTER, "")).await?.unwrap_or(0))
 }
 
@@ -113,7 +113,7 @@ pub fn apply(db: &Db, change: Change, now: u64) -> BoxFuture<'_, SqlResult<()>> 
     Box::pin(async move { write.await.or_sql()? })
 }
 
-async fn count_revocation(txn: &mut Txn) -> Result<(), TxnError> {
+async fn count_revocation(txn: &mut TxnHandle) -> Result<(), TxnError> {
     let changes = counter(txn).await? + 1;
     txn.put(keys::credential(COUNTER, ""), codec::encode(&changes))
 }
@@ -123,7 +123,10 @@ fn too_many(what: &str) -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
 }
 
-async fn revoke_certificate(txn: &mut Txn, serial: String) -> Result<SqlResult<()>, TxnError> {
+async fn revoke_certificate(
+    txn: &mut TxnHandle,
+    serial: String,
+) -> Result<SqlResult<()>, TxnError> {
     let all = scan::<String>(txn, CERTIFICATE).await?;
     if all.len() >= MAX_RECORDS && !all.contains(&serial) {
         return Ok(Err(too_many("revoked certificates")));
@@ -133,7 +136,11 @@ async fn revoke_certificate(txn: &mut Txn, serial: String) -> Result<SqlResult<(
 }
 
 /// Combines a token's record with the stored one, and deletes the records of expired tokens.
-async fn merge(txn: &mut Txn, mut new: TokenRecord, now: u64) -> Result<SqlResult<()>, TxnError> {
+async fn merge(
+    txn: &mut TxnHandle,
+    mut new: TokenRecord,
+    now: u64,
+) -> Result<SqlResult<()>, TxnError> {
     let (mut old, mut others) = (None, 0);
     for token in scan::<TokenRecord>(txn, TOKEN).await? {
         if token.id == new.id {

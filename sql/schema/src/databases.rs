@@ -9,7 +9,7 @@ use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME, MAINTE
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::DatabaseLocale;
-use txn::db::{Txn, TxnError};
+use txn::db::{TxnError, TxnHandle};
 
 use crate::{codec, keys};
 
@@ -62,7 +62,7 @@ pub fn unknown(name: &str) -> SqlError {
 
 /// Looks up a database by name.
 #[txn::boxed]
-pub async fn find(txn: &mut Txn, name: &str) -> Result<Option<Database>, TxnError> {
+pub async fn find(txn: &mut TxnHandle, name: &str) -> Result<Option<Database>, TxnError> {
     if let Some(fixed) = fixed().find(|fixed| fixed.name == name) {
         return Ok(Some(fixed));
     }
@@ -74,13 +74,13 @@ pub async fn find(txn: &mut Txn, name: &str) -> Result<Option<Database>, TxnErro
 
 /// Returns all databases in ID order.
 #[txn::boxed]
-pub async fn all(txn: &mut Txn) -> SqlResult<Vec<Database>> {
+pub async fn all(txn: &mut TxnHandle) -> SqlResult<Vec<Database>> {
     let (start, end) = keys::databases();
     decode_all(txn.scan(start, end, 2 * MAX_DATABASES).await.or_sql()?)
 }
 
 /// All databases, for a query. The commit does not depend on them.
-pub(crate) async fn browse(txn: &mut Txn) -> SqlResult<Vec<Database>> {
+pub(crate) async fn browse(txn: &mut TxnHandle) -> SqlResult<Vec<Database>> {
     decode_all(txn.peek_span(keys::databases(), 2 * MAX_DATABASES).await.or_sql()?.to_vec())
 }
 
@@ -102,12 +102,12 @@ pub(crate) fn encode(database: &Database) -> Bytes {
 }
 
 /// Writes a database under its name.
-pub fn put(txn: &mut Txn, database: &Database) -> SqlResult<()> {
+pub fn put(txn: &mut TxnHandle, database: &Database) -> SqlResult<()> {
     txn.put(keys::database(&database.name), encode(database)).or_sql()
 }
 
 /// Removes a database name.
-pub fn forget(txn: &mut Txn, name: &str) -> SqlResult<()> {
+pub fn forget(txn: &mut TxnHandle, name: &str) -> SqlResult<()> {
     match name == MAINTENANCE.1 {
         true => txn.put(keys::database(name), codec::encode(&Record::default())).or_sql(),
         false => txn.delete(keys::database(name)).or_sql(),

@@ -19,7 +19,7 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::subobject::{Subobject, possible_owners};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, NextId, invalid};
 use crate::keys;
@@ -77,7 +77,7 @@ impl Ids {
 
 /// Returns whether a database must skip one of `ids` (IDS-3). The first two million need no read.
 pub(crate) async fn are_derived_oids(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     ids: Range<u32>,
 ) -> SqlResult<bool> {

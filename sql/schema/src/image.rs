@@ -18,7 +18,7 @@ use sql_catalog::system::{PUBLIC, is_temporary_schema};
 use sql_rows::OrSql;
 use sql_rows::row::{prefix_span, table_of_key};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 use txn::rows::Row;
 
 use crate::comments::{self, Comment, Place, SHARED};
@@ -303,7 +303,7 @@ impl Image {
 impl Contents {
     /// Reads a database's descriptors and schemas.
     #[txn::boxed]
-    pub async fn read(txn: &mut Txn, database: DatabaseId) -> SqlResult<Contents> {
+    pub async fn read(txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<Contents> {
         let mut image = Image::default();
         for (start, end) in [keys::descriptors(database), keys::schemas(database)] {
             let rows = txn.scan(start, end, ALL_ROWS).await.or_sql()?;
@@ -330,7 +330,7 @@ impl Contents {
     #[txn::boxed]
     pub async fn number_subobjects(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         catalog: &TxnCatalog,
         database: DatabaseId,
     ) -> SqlResult<()> {
@@ -362,7 +362,7 @@ impl Contents {
 
     /// Adds the objects to a database. Their IDs must be new, and their names free.
     #[txn::boxed]
-    pub async fn write(&self, txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
+    pub async fn write(&self, txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<()> {
         let schemas = self.schemas.iter().map(|(name, oid)| (name.as_str(), *oid));
         for (name, oid) in schemas.chain(self.lacks_public.then_some((PUBLIC, DROPPED))) {
             let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };

@@ -29,7 +29,7 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_rows::OrSql;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::cut_bytes;
-use txn::db::{Db, Txn, TxnError, TxnMeta, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnMeta, TxnOptions};
 
 use crate::claim::{Claim, Heartbeat, Kind, Record};
 use crate::codec::{self, decode_in_txn};
@@ -459,7 +459,7 @@ pub fn is_backup_statement(statement: &str) -> bool {
 }
 
 /// Stores a job as active or finished (JOBS-1). Deletes its heartbeat if it has no runner.
-pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
+pub fn put(txn: &mut TxnHandle, job: &Job) -> Result<(), TxnError> {
     let active = keys::job(TableId(job.table), job.id);
     if job.has_ended() || job.runner.is_none() {
         txn.delete(keys::runner(job.id))?;
@@ -473,7 +473,7 @@ pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
 
 /// Reads and locks an active job.
 #[txn::boxed]
-pub async fn lock(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
+pub async fn lock(txn: &mut TxnHandle, key: JobKey) -> Result<Option<Job>, TxnError> {
     let found = txn.get_for_update(keys::job(key.table, key.id)).await?;
     found.map(|bytes| decode_in_txn(&bytes)).transpose()
 }
@@ -486,14 +486,14 @@ pub async fn read(db: &Db, key: JobKey) -> Result<Option<Job>, TxnError> {
 
 /// Reads an active or finished job in `txn`.
 #[txn::boxed]
-pub async fn read_in(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
+pub async fn read_in(txn: &mut TxnHandle, key: JobKey) -> Result<Option<Job>, TxnError> {
     let both = [keys::job(key.table, key.id), keys::ended_job(key.id)];
     let found = txn.get_many(&both).await?;
     found.into_iter().flatten().next().map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 
 async fn scan(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     (start, end): (Bytes, Bytes),
     limit: usize,
 ) -> Result<Vec<Job>, TxnError> {
@@ -502,7 +502,7 @@ async fn scan(
 
 /// Returns a table's active jobs.
 #[txn::boxed]
-pub async fn of_table(txn: &mut Txn, table: TableId) -> SqlResult<Vec<Job>> {
+pub async fn of_table(txn: &mut TxnHandle, table: TableId) -> SqlResult<Vec<Job>> {
     scan(txn, keys::jobs(Some(table)), MAX_ACTIVE).await.or_sql()
 }
 
@@ -545,7 +545,7 @@ pub async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
 }
 
 /// Returns whether this build can run the job and it has no live runner (JOBS-4).
-async fn is_orphan(txn: &mut Txn, job: &Job) -> Result<bool, TxnError> {
+async fn is_orphan(txn: &mut TxnHandle, job: &Job) -> Result<bool, TxnError> {
     let is_due = [Status::Running, Status::Reverting].iter().any(|due| job.status == *due as i32);
     if !is_due || job.task.is_none() {
         return Ok(false);

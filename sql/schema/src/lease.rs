@@ -59,7 +59,7 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::Registry;
 use tokio::sync::Notify;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 use txn::leaseholder_call::LeaseholderCall;
 use txn::trips::Meter;
 use txn::{Env, Timestamp};
@@ -140,7 +140,7 @@ pub(crate) struct Release {
 impl Release {
     /// Removes the leases from the node's row, unless they have been renewed (SCHEMA-LEASE-6,
     /// SCHEMA-LEASE-10).
-    pub(crate) async fn write(self, txn: &mut Txn) -> Result<(), TxnError> {
+    pub(crate) async fn write(self, txn: &mut TxnHandle) -> Result<(), TxnError> {
         let own = keys::lease(self.table, self.holder);
         let Some(row) = codec::get::<LeaseRecord>(txn, own.clone()).await? else { return Ok(()) };
         let left = row.with_ends(|level, end| match Some(end) <= self.ends[level.rank()] {

@@ -16,7 +16,7 @@ use sql_catalog::descriptor::definition::{FIRST_USER_OID, references};
 use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use txn::Timestamp;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, invalid};
 use crate::keys;
@@ -71,7 +71,7 @@ pub(crate) struct Written {
 
 /// Reads the schema locks and the descriptors, and writes the leases that they allow.
 pub(crate) async fn write(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     terms: Terms,
     ids: &[TableId],
     if_locked: IfLocked,
@@ -169,7 +169,7 @@ fn related(object: &Descriptor, is_requested: bool) -> Vec<TableId> {
     found
 }
 
-async fn write_order(txn: &mut Txn, order: Arc<Order>) -> Result<Granted, TxnError> {
+async fn write_order(txn: &mut TxnHandle, order: Arc<Order>) -> Result<Granted, TxnError> {
     let mut seen: BTreeSet<u32> = order.ids.iter().chain(&order.held).copied().collect();
     let mut requested: Vec<TableId> = order.ids.iter().copied().map(TableId).collect();
     if !order.names.is_empty() {

@@ -13,7 +13,7 @@ use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system::table_of_row_type;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::{MAX_TABLES, codec, keys};
 
@@ -64,7 +64,7 @@ fn row_type_links(user: &Descriptor) -> Vec<Bytes> {
 
 /// Updates the links when `new` replaces `old`.
 pub(crate) fn write(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     old: Option<&Descriptor>,
     new: Option<&Descriptor>,
 ) -> SqlResult<()> {
@@ -91,7 +91,7 @@ pub fn has_row_type(user: &Descriptor) -> bool {
 
 /// Writes the links to row types that a type lacks, for the migration.
 #[txn::boxed]
-pub async fn add_row_type_links(txn: &mut Txn, ty: QualifiedTableId) -> SqlResult<()> {
+pub async fn add_row_type_links(txn: &mut TxnHandle, ty: QualifiedTableId) -> SqlResult<()> {
     let stored = txn.get(keys::descriptor(ty.database, ty.id)).await.or_sql()?;
     let Some(stored) = stored else { return Ok(()) };
     let ty = codec::decode_table(&stored)?;
@@ -104,7 +104,7 @@ pub async fn add_row_type_links(txn: &mut Txn, ty: QualifiedTableId) -> SqlResul
     Ok(())
 }
 
-async fn scan(txn: &mut Txn, (start, end): (Bytes, Bytes)) -> SqlResult<Vec<Bytes>> {
+async fn scan(txn: &mut TxnHandle, (start, end): (Bytes, Bytes)) -> SqlResult<Vec<Bytes>> {
     let rows = txn.scan(start, end, MAX_TABLES + 1).await.or_sql()?;
     if rows.len() > MAX_TABLES {
         let text = format!("object has more than {MAX_TABLES} dependents");
@@ -115,7 +115,10 @@ async fn scan(txn: &mut Txn, (start, end): (Bytes, Bytes)) -> SqlResult<Vec<Byte
 
 /// Returns the sequences that a table's columns own, in column order.
 #[txn::boxed]
-pub async fn owned(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Vec<(ColumnId, TableId)>> {
+pub async fn owned(
+    txn: &mut TxnHandle,
+    table: QualifiedTableId,
+) -> SqlResult<Vec<(ColumnId, TableId)>> {
     let links = scan(txn, keys::all_owned(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::owned_in(link)).collect())
 }
@@ -123,7 +126,7 @@ pub async fn owned(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Vec<(Col
 /// The columns whose defaults name a sequence.
 #[txn::boxed]
 pub async fn users(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     sequence: QualifiedTableId,
 ) -> SqlResult<Vec<(TableId, ColumnId)>> {
     let links = scan(txn, keys::all_used(sequence.database, sequence.id)).await?;
@@ -133,7 +136,7 @@ pub async fn users(
 /// Returns a relation's dependents: views that read it, functions and tables that use its row type,
 /// tables whose definitions name it, and its statistics objects.
 #[txn::boxed]
-pub async fn views(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Vec<TableId>> {
+pub async fn views(txn: &mut TxnHandle, table: QualifiedTableId) -> SqlResult<Vec<TableId>> {
     let links = scan(txn, keys::all_viewed(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::viewed_in(link)).collect())
 }

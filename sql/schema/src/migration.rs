@@ -31,7 +31,7 @@ use sql_catalog::system::is_temporary_schema;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, UserType};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 use txn::version::{Gate, NodeVersion};
 
 use crate::codec::earlier::Words;
@@ -100,7 +100,7 @@ pub struct Plan {
 
 /// Reads a database's descriptors. The commit does not depend on them.
 #[txn::boxed]
-pub async fn read(txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
+pub async fn read(txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
     let rows = txn.peek_span(keys::descriptors(database), ALL_ROWS).await.or_sql()?;
     rows.iter().map(|(_, value)| codec::read_table(value, txn.version())).collect()
 }

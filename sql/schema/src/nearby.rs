@@ -1,7 +1,7 @@
 //! Reads the catalog from the nearest replica, in a cluster with several regions.
 //!
 //! Transactions declare the rarely written parts of the catalog for read leases
-//! ([`Txn::use_read_leases`]). That selects a route and changes no result, so the node's lagging
+//! ([`TxnHandle::use_read_leases`]). That selects a route and changes no result, so the node's lagging
 //! copy of the zone configurations may decide it. Claims, statistics and sequence states are left
 //! out, because each write would revoke the leases.
 
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::row;
 use txn::Env;
-use txn::db::{Db, OwnedTxn, Txn, TxnOptions};
+use txn::db::{Db, Txn, TxnHandle, TxnOptions};
 use txn::zone_config::RegionConfig;
 
 use crate::{comments, keys, regions};
@@ -30,7 +30,7 @@ pub fn regions_of(db: &Db, env: &Env, database: DatabaseId) -> Option<Arc<Region
 }
 
 /// Begins a transaction that reads roles or databases.
-pub fn begin_for_login(db: &Db) -> OwnedTxn {
+pub fn begin_for_login(db: &Db) -> Txn {
     let mut txn = db.begin(TxnOptions::default());
     if db.system_regions().is_some() {
         login_spans().into_iter().for_each(|span| txn.use_read_leases(span));
@@ -62,7 +62,7 @@ fn catalog_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
 }
 
 /// Makes `txn` read the catalog of a database with regions nearby.
-pub fn declare_catalog(txn: &mut Txn, database: DatabaseId) {
+pub fn declare_catalog(txn: &mut TxnHandle, database: DatabaseId) {
     catalog_spans(database).into_iter().for_each(|span| txn.use_read_leases(span));
 }
 

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::row::{after, prefix_span};
 use txn::Timestamp;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 use txn::zone_config::MAX_ZONE_CONFIGS;
 
 use crate::claim::{self, Kind, Record};
@@ -52,7 +52,7 @@ impl Record for PendingDrop {
 }
 
 /// Records `prefix` for deletion, in the transaction that drops its object, or renews the row.
-pub(crate) fn record(leases: &Leases, txn: &mut Txn, prefix: &[u8]) -> Result<(), TxnError> {
+pub(crate) fn record(leases: &Leases, txn: &mut TxnHandle, prefix: &[u8]) -> Result<(), TxnError> {
     let since = leases.env().clock.now().raw();
     txn.put(keys::pending_drops(prefix), codec::encode(&PendingDrop { since }))
 }
@@ -98,7 +98,7 @@ async fn delete_leases(db: &Db, row: &Bytes, database: DatabaseId) -> Result<(),
 
 /// Deletes the lease rows of the first descriptors in a span. Returns the key at which to resume.
 async fn delete_first_leases(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     row: Bytes,
     span: Range<Bytes>,
 ) -> Result<Option<Bytes>, TxnError> {
@@ -120,7 +120,7 @@ async fn delete_first_leases(
 }
 
 /// Does the whole deletion if the span is small. Returns false if work remains.
-async fn delete_few(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Result<bool, TxnError> {
+async fn delete_few(txn: &mut TxnHandle, row: Bytes, span: Range<Bytes>) -> Result<bool, TxnError> {
     // The drop was rolled back, or the deletion has already finished.
     if txn.get(row.clone()).await?.is_none() {
         return Ok(true);
@@ -136,7 +136,11 @@ async fn delete_few(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Result<boo
 }
 
 /// Ends a deletion by span (PENDING-DROPS-2), unless the span has its own GC age (PENDING-DROPS-3).
-async fn finish_or_postpone(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Result<(), TxnError> {
+async fn finish_or_postpone(
+    txn: &mut TxnHandle,
+    row: Bytes,
+    span: Range<Bytes>,
+) -> Result<(), TxnError> {
     let zones = txn.zone_configs(span.clone()).await?;
     if let Some(seconds) = zones.iter().filter_map(|(_, zone)| zone.garbage_seconds).max() {
         let since = txn.read_ts().saturating_add(Duration::from_secs(seconds) + GC_MARGIN).raw();

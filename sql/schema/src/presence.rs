@@ -32,7 +32,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::Notify;
 use txn::Timestamp;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::claim::{self, Claim, Kind, Record};
 use crate::codec;
@@ -124,7 +124,7 @@ impl Presence {
     }
 
     /// Bounds a commit by the row's expiration (PRESENCE-2).
-    pub fn bind(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub fn bind(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         if let Some(error) = self.lost() {
             return Err(error);
         }
@@ -364,7 +364,7 @@ impl Presences {
     }
 }
 
-async fn is_evicted(txn: &mut Txn, key: Bytes) -> Result<bool, TxnError> {
+async fn is_evicted(txn: &mut TxnHandle, key: Bytes) -> Result<bool, TxnError> {
     Ok(codec::get::<Row>(txn, key).await?.is_some_and(|row| row.evicted))
 }
 
@@ -372,7 +372,7 @@ async fn is_evicted(txn: &mut Txn, key: Bytes) -> Result<bool, TxnError> {
 /// `evicts`, evicts the rest.
 #[txn::boxed]
 pub async fn is_unused(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     evicts: bool,
 ) -> Result<bool, TxnError> {

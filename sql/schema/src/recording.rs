@@ -25,7 +25,7 @@ use sql_rows::pages::{Pages, snapshot};
 use sql_rows::{OrSql, notes, row};
 use sql_values::error::{SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::lease::Leases;
 use crate::level::Level;
@@ -73,7 +73,7 @@ pub struct Turn {
     is_wanted: bool,
 }
 
-async fn stored(txn: &mut Txn, database: DatabaseId) -> Result<Option<Recording>, TxnError> {
+async fn stored(txn: &mut TxnHandle, database: DatabaseId) -> Result<Option<Recording>, TxnError> {
     codec::get(txn, keys::recording(database)).await
 }
 
@@ -194,7 +194,7 @@ pub async fn take_turns(db: &Db) -> Result<Vec<Turn>, TxnError> {
     db.run(TxnOptions::default(), |txn| Box::pin(due_turns(txn))).await
 }
 
-async fn due_turns(txn: &mut Txn) -> Result<Vec<Turn>, TxnError> {
+async fn due_turns(txn: &mut TxnHandle) -> Result<Vec<Turn>, TxnError> {
     let with_slots = slots::databases(txn).await?;
     let mut rows: BTreeMap<_, _> =
         with_slots.iter().map(|database| (*database, Recording::default())).collect();

@@ -15,7 +15,7 @@ use sql_parse::RegionClauses;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
-use txn::db::{Db, Txn};
+use txn::db::{Db, TxnHandle};
 use txn::zone_config::{Locality, MAX_REGIONS, RegionConfig, ZoneConfig, system_span};
 
 use crate::comments::{self, Comment, PG_DATABASE, SHARED};
@@ -29,7 +29,7 @@ pub fn cached(db: &Db, database: DatabaseId) -> Option<Arc<RegionConfig>> {
 
 /// Reads a database's regions.
 #[txn::boxed]
-pub async fn read(txn: &mut Txn, database: DatabaseId) -> SqlResult<Option<RegionConfig>> {
+pub async fn read(txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<Option<RegionConfig>> {
     let rule = txn.zone_config(&row::database_prefix(database)).await.or_sql()?;
     Ok(rule.and_then(|rule| rule.regions))
 }
@@ -37,7 +37,7 @@ pub async fn read(txn: &mut Txn, database: DatabaseId) -> SqlResult<Option<Regio
 /// Returns those of `databases` that have regions.
 #[txn::boxed]
 pub async fn read_all(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     databases: Vec<Database>,
 ) -> SqlResult<Vec<(Database, RegionConfig)>> {
     let rules = txn.zone_configs(Bytes::new()..Bytes::from_static(&[0xff])).await.or_sql()?;
@@ -131,7 +131,7 @@ pub fn check_goal(
 }
 
 async fn edit(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     span: Range<Bytes>,
     change: impl FnOnce(&mut ZoneConfig),
 ) -> SqlResult<()> {
@@ -144,7 +144,7 @@ async fn edit(
 /// Replaces the parameters of a zone configuration, and keeps its regions and home.
 #[txn::boxed]
 pub async fn write_explicit(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     span: Range<Bytes>,
     explicit: ZoneConfig,
 ) -> SqlResult<()> {
@@ -157,7 +157,7 @@ pub async fn write_explicit(
 /// Sets or removes a database's regions.
 #[txn::boxed]
 pub async fn write(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     config: Option<RegionConfig>,
 ) -> SqlResult<()> {
@@ -174,7 +174,7 @@ pub async fn write(
 
 /// Gives a table's keys the home region that its descriptor names.
 #[txn::boxed]
-pub async fn write_home(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+pub async fn write_home(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<()> {
     // A partitioned table has no rows, and needs no range of its own.
     let home = table.locality().region().filter(|_| !table.is_partitioned()).map(str::to_owned);
     edit(txn, row::table_span(table.place()), |rule| rule.home = home).await
@@ -182,7 +182,7 @@ pub async fn write_home(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()>
 
 /// Returns true if the system ranges already have these regions and survive as much.
 #[txn::boxed]
-pub async fn system_covers(txn: &mut Txn, config: &RegionConfig) -> SqlResult<bool> {
+pub async fn system_covers(txn: &mut TxnHandle, config: &RegionConfig) -> SqlResult<bool> {
     let rule = txn.zone_config(&system_span().start).await.or_sql()?;
     Ok(rule.and_then(|rule| rule.regions).is_some_and(|system| {
         system.goal() >= config.goal() && config.regions.iter().all(|it| system.contains(it))
@@ -192,7 +192,7 @@ pub async fn system_covers(txn: &mut Txn, config: &RegionConfig) -> SqlResult<bo
 /// Derives the placement of the meta range and the system ranges from the regions of all databases.
 /// Only a superuser's statement may call this.
 #[txn::boxed]
-pub async fn update_system(txn: &mut Txn, nodes: &[Locality]) -> SqlResult<()> {
+pub async fn update_system(txn: &mut TxnHandle, nodes: &[Locality]) -> SqlResult<()> {
     let all = databases::all(txn).await?;
     let all: Vec<RegionConfig> = read_all(txn, all).await?.into_iter().map(|it| it.1).collect();
     let old = txn.zone_config(&system_span().start).await.or_sql()?.and_then(|rule| rule.regions);

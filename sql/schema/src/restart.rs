@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use txn::Clock;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::keys;
 
@@ -26,7 +26,7 @@ pub async fn end_earlier_claims(db: &Db, clock: &Clock) -> Result<(), TxnError> 
     db.run(options, |txn| Box::pin(end_claims(txn, clock.clone()))).await
 }
 
-async fn end_claims(txn: &mut Txn, clock: Clock) -> Result<(), TxnError> {
+async fn end_claims(txn: &mut TxnHandle, clock: Clock) -> Result<(), TxnError> {
     let mut held = Vec::new();
     for (start, end) in keys::node_claims().into_iter().chain([keys::heartbeats()]) {
         held.extend(txn.scan(start, end, MAX_CLAIMS).await?);

@@ -39,7 +39,7 @@ use std::time::Duration;
 use sql_catalog::descriptor::TableId;
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use crate::claim::{self, Claim, Kind};
@@ -264,7 +264,7 @@ async fn read_lock(
 }
 
 async fn with_wanted(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     mut found: Option<HeldLock>,
     holds: &[TableId],
 ) -> Result<Option<HeldLock>, TxnError> {
@@ -487,7 +487,7 @@ impl SchemaLockGuard {
     /// Reads the schema lock in the change's transaction, ordering its later reads after every
     /// lease. Call [`release_in`] just before the commit: an earlier intent could block all readers
     /// of schema locks for the rest of the change.
-    pub async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn enter(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         let bytes = txn.peek(keys::schema_lock(self.table)).await;
         let schema_lock: SchemaLock = codec::decode(&bytes.or_sql()?.ok_or_else(lost)?)?;
         if schema_lock.owner != self.claim.owner {
@@ -533,13 +533,13 @@ impl SchemaLockGuard {
 }
 
 /// Returns whether the table has a valid fence at the read timestamp (SCHEMA-LOCK-7).
-pub async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
+pub async fn is_fenced(txn: &mut TxnHandle, table: TableId) -> Result<bool, TxnError> {
     let Some(fence) = codec::get::<Fence>(txn, keys::fence(table)).await? else { return Ok(false) };
     Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
 }
 
 /// Releases the schema lock atomically with the change, which must commit next.
-pub fn release_in(txn: &mut Txn, table: TableId) -> SqlResult<()> {
+pub fn release_in(txn: &mut TxnHandle, table: TableId) -> SqlResult<()> {
     txn.delete(keys::schema_lock(table)).or_sql()
 }
 
@@ -592,7 +592,7 @@ fn row(owner: u64, level: Level, renewable: bool) -> SchemaLock {
 
 /// Returns the node of each lease that blocks a change at `level`, or zero where it is unknown.
 /// Deletes expired leases.
-async fn blockers(txn: &mut Txn, table: TableId, level: Level) -> Result<Vec<u64>, TxnError> {
+async fn blockers(txn: &mut TxnHandle, table: TableId, level: Level) -> Result<Vec<u64>, TxnError> {
     let (start, end) = keys::leases(table);
     let rows = txn.scan(start, end, MAX_LEASES).await?;
     let is_complete = rows.len() < MAX_LEASES;

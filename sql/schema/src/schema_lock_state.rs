@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use txn::Timestamp;
-use txn::db::{Txn, TxnError};
+use txn::db::{TxnError, TxnHandle};
 use txn::rows::Row;
 
 use crate::claim::{Heartbeat, Record};
@@ -73,7 +73,10 @@ impl HeldLock {
 }
 
 /// The table's schema lock, if it is held at the transaction's time (SCHEMA-LOCK-1).
-pub(crate) async fn held_lock(txn: &mut Txn, table: TableId) -> Result<Option<HeldLock>, TxnError> {
+pub(crate) async fn held_lock(
+    txn: &mut TxnHandle,
+    table: TableId,
+) -> Result<Option<HeldLock>, TxnError> {
     let Some(schema_lock) = txn.get(keys::schema_lock(table)).await? else { return Ok(None) };
     let schema_lock: SchemaLock = codec::decode(&schema_lock).map_err(invalid)?;
     let heartbeats: Vec<Bytes> = match schema_lock.has_members {
@@ -84,7 +87,7 @@ pub(crate) async fn held_lock(txn: &mut Txn, table: TableId) -> Result<Option<He
 }
 
 /// Returns the heartbeats of a table's schema lock, if that can have several (SHARING-1).
-pub(crate) async fn members(txn: &mut Txn, table: TableId) -> Result<Vec<Row>, TxnError> {
+pub(crate) async fn members(txn: &mut TxnHandle, table: TableId) -> Result<Vec<Row>, TxnError> {
     let span = sql_rows::row::prefix_span(&keys::heartbeat(table));
     txn.scan(span.start, span.end, MAX_SCHEMA_LOCKS).await
 }
@@ -114,7 +117,9 @@ fn read<'h>(
 }
 
 /// Tables whose schema locks are held at the transaction's time.
-pub(crate) async fn held_schema_locks(txn: &mut Txn) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
+pub(crate) async fn held_schema_locks(
+    txn: &mut TxnHandle,
+) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
     let (start, end) = keys::schema_locks();
     let schema_locks = txn.scan(start, end, MAX_SCHEMA_LOCKS).await?;
     let (start, end) = keys::heartbeats();

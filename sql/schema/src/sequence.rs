@@ -22,7 +22,7 @@ use sql_catalog::descriptor::{Descriptor, Header, IndexId, TableId};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::api::{Draw, Drawn};
-use txn::db::{RowLock, Txn, TxnError, WaitPolicy};
+use txn::db::{RowLock, TxnError, TxnHandle, WaitPolicy};
 
 use crate::{ALL_ROWS, codec, keys};
 
@@ -76,7 +76,7 @@ impl Stored {
 /// Reads a sequence, locks its state and withdraws its stock. Returns `None` for an unknown ID.
 #[txn::boxed]
 pub async fn lock(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     id: QualifiedTableId,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
     let mut stored = lock_stored(txn, id).await?;
@@ -89,7 +89,7 @@ pub async fn lock(
 }
 
 async fn lock_stored(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     id: QualifiedTableId,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
     let keys = [keys::state(id.database, id.id), keys::descriptor(id.database, id.id)];
@@ -109,7 +109,7 @@ async fn lock_stored(
 /// Reads a sequence.
 #[txn::boxed]
 pub async fn read(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     id: QualifiedTableId,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
     let keys = [keys::state(id.database, id.id), keys::descriptor(id.database, id.id)];
@@ -119,7 +119,7 @@ pub async fn read(
 
 /// Takes a sequence's two records in the system range, and reads its state if that is elsewhere.
 async fn complete(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     found: Vec<Option<Bytes>>,
     locks: bool,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
@@ -139,7 +139,7 @@ async fn complete(
 /// Reads the states of a database's sequences: all in the system range, and those at `places`.
 #[txn::boxed]
 pub async fn read_all(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     mut places: Vec<Place>,
 ) -> SqlResult<Vec<(TableId, SequenceState)>> {
@@ -162,7 +162,7 @@ pub async fn read_all(
 /// Locks a sequence's state alone. Returns it if it is marked with `version` (SEQUENCE-1).
 #[txn::boxed]
 pub async fn lock_marked(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     place: Place,
     version: u64,
 ) -> Result<Option<(SequenceState, Mark)>, TxnError> {
@@ -173,7 +173,7 @@ pub async fn lock_marked(
 /// Locks those states that no other transaction holds, and returns the ones with a mark.
 #[txn::boxed]
 pub async fn lock_free_marked(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     keys: &[Bytes],
 ) -> Result<Vec<Option<(SequenceState, Mark)>>, TxnError> {
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
@@ -183,7 +183,7 @@ pub async fn lock_free_marked(
 /// Reads a sequence's state alone. Returns it if it has a mark.
 #[txn::boxed]
 pub async fn read_marked(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     place: Place,
 ) -> Result<Option<(SequenceState, Mark)>, TxnError> {
     txn.get(place.key()).await.map(marked)
@@ -220,7 +220,7 @@ pub fn may_have_stock(definition: &SequenceDescriptor) -> bool {
 /// Draws up to `count` values, outside the transaction. `version` is that of the definition.
 #[txn::boxed]
 pub async fn draw(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     id: QualifiedTableId,
     definition: &SequenceDescriptor,
     version: u64,
@@ -244,7 +244,7 @@ pub async fn draw(
 /// a gap.
 #[txn::boxed]
 pub async fn withdraw(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     id: QualifiedTableId,
     definition: &SequenceDescriptor,
     state: SequenceState,
@@ -264,7 +264,7 @@ pub async fn withdraw(
 /// Returns the exact positions of the sequences that can have a stock.
 #[txn::boxed]
 pub async fn positions(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     sequences: &[&Descriptor],
 ) -> SqlResult<Vec<(TableId, SequenceState)>> {
     let mut wanted = Vec::new();
@@ -283,7 +283,7 @@ pub async fn positions(
 
 /// Writes a sequence's state after values were taken or returned (SEQUENCE-1).
 pub fn put_marked(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     place: Place,
     state: SequenceState,
     mark: Option<Mark>,
@@ -292,7 +292,7 @@ pub fn put_marked(
 }
 
 /// Writes a sequence's state without a mark (SEQUENCE-2).
-pub fn put(txn: &mut Txn, place: Place, state: SequenceState) -> Result<(), TxnError> {
+pub fn put(txn: &mut TxnHandle, place: Place, state: SequenceState) -> Result<(), TxnError> {
     put_marked(txn, place, state, None)
 }
 

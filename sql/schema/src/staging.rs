@@ -19,7 +19,7 @@ use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor};
 use sql_rows::{OrSql, pages, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Db, OwnWrites, Txn, TxnError, TxnOptions};
+use txn::db::{Db, OwnWrites, TxnError, TxnHandle, TxnOptions};
 
 use crate::claim::{self, Claim, Heartbeat, Kind};
 use crate::codec;
@@ -96,7 +96,7 @@ impl Staging {
 
     /// Fails with 40001 if the spans have been discarded at the transaction's timestamp.
     #[txn::boxed]
-    pub async fn check_claimed(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn check_claimed(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         let spans = txn.get(keys::staging(StagingRow::Spans, self.claim.owner)).await.or_sql()?;
         spans.map(drop).ok_or_else(lost)
     }
@@ -105,7 +105,7 @@ impl Staging {
     /// `table`.
     pub(crate) async fn hand_over(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &mut TableDescriptor,
     ) -> SqlResult<()> {
         self.check_claimed(txn).await?;
@@ -118,7 +118,7 @@ impl Staging {
 
     /// Records whether the staged rows are a part of the transaction that is not yet in the table.
     /// The flag is one of the transaction's writes, so every kind of rollback restores it.
-    pub fn set_pending(&self, txn: &mut Txn, is_pending: bool) -> SqlResult<()> {
+    pub fn set_pending(&self, txn: &mut TxnHandle, is_pending: bool) -> SqlResult<()> {
         let key = keys::staging(StagingRow::Pending, self.claim.owner);
         txn.withhold_until_commit(&key);
         if is_pending { txn.put(key, Bytes::from_static(&[1])) } else { txn.delete(key) }.or_sql()
@@ -126,7 +126,7 @@ impl Staging {
 
     /// See [`Staging::set_pending`].
     #[txn::boxed]
-    pub async fn is_pending(&self, txn: &mut Txn) -> SqlResult<bool> {
+    pub async fn is_pending(&self, txn: &mut TxnHandle) -> SqlResult<bool> {
         let key = keys::staging(StagingRow::Pending, self.claim.owner);
         let flag = txn.with(OwnWrites::ALL).get(key).await;
         Ok(flag.or_sql()?.is_some())

@@ -58,7 +58,7 @@ use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
 use sql_values::types::DatabaseLocale;
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use crate::comments;
@@ -420,7 +420,12 @@ impl TxnCatalog {
 
     /// The table that an index of this name belongs to.
     #[txn::boxed]
-    pub async fn table_of_index(&mut self, txn: &mut Txn, schema: &str, name: &str) -> FoundTable {
+    pub async fn table_of_index(
+        &mut self,
+        txn: &mut TxnHandle,
+        schema: &str,
+        name: &str,
+    ) -> FoundTable {
         match self.object(txn, schema, name).await? {
             Some(Object { kind: ObjectKind::Index, table, .. }) => {
                 self.table_by_id(txn, table).await
@@ -464,7 +469,11 @@ impl TxnCatalog {
 
     /// Returns all objects of a schema that have descriptors.
     #[txn::boxed]
-    pub async fn relations(&mut self, txn: &mut Txn, schema: &str) -> SqlResult<Vec<Descriptor>> {
+    pub async fn relations(
+        &mut self,
+        txn: &mut TxnHandle,
+        schema: &str,
+    ) -> SqlResult<Vec<Descriptor>> {
         let mut found = Vec::new();
         for id in relations(txn, self.database, schema).await? {
             // Read rather than leased: the caller is about to change them.
@@ -488,7 +497,7 @@ impl TxnCatalog {
 
     /// Drops a database and schedules its keys for deletion. It has no sessions (`presence`), so no
     /// schema lock is needed.
-    pub fn drop_database(&mut self, txn: &mut Txn, database: &Database) -> SqlResult<()> {
+    pub fn drop_database(&mut self, txn: &mut TxnHandle, database: &Database) -> SqlResult<()> {
         databases::forget(txn, &database.name)?;
         comments::put(txn, comments::SHARED, (database.id.0, 0), None)?;
         self.schedule_deletion(txn, keys::catalog_of(database.id).to_vec())?;
@@ -562,11 +571,11 @@ impl TxnCatalog {
     }
 
     /// Writes a new table, owned by the creating role.
-    pub fn create(&mut self, txn: &mut Txn, new: impl Into<Descriptor>) -> SqlResult<()> {
+    pub fn create(&mut self, txn: &mut TxnHandle, new: impl Into<Descriptor>) -> SqlResult<()> {
         self.create_descriptor(txn, new.into())
     }
 
-    fn create_descriptor(&mut self, txn: &mut Txn, mut table: Descriptor) -> SqlResult<()> {
+    fn create_descriptor(&mut self, txn: &mut TxnHandle, mut table: Descriptor) -> SqlResult<()> {
         if !table.is_routine_group() {
             table.rights.own = self.rights_of_new(&table.schema, table.securable());
             if !table.is_relation() && !table.is_type() {
@@ -584,7 +593,7 @@ impl TxnCatalog {
     /// Writes a table's next version and updates its name records.
     pub fn update(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         old: impl Into<Descriptor>,
         new: impl Into<Descriptor>,
     ) -> SqlResult<()> {
@@ -593,7 +602,7 @@ impl TxnCatalog {
 
     fn update_descriptor(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         old: &Descriptor,
         mut table: Descriptor,
     ) -> SqlResult<()> {
@@ -615,7 +624,7 @@ impl TxnCatalog {
 
     fn write(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         old: Option<&Descriptor>,
         mut table: Descriptor,
     ) -> SqlResult<()> {
@@ -659,7 +668,7 @@ impl TxnCatalog {
     /// Schedules a dropped index's entries for deletion after the commit.
     pub fn drop_index(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &TableDescriptor,
         index: IndexId,
     ) -> SqlResult<()> {
@@ -667,18 +676,18 @@ impl TxnCatalog {
         prefixes.try_for_each(|prefix| self.schedule_deletion(txn, prefix))
     }
 
-    fn schedule_deletion(&mut self, txn: &mut Txn, prefix: Vec<u8>) -> SqlResult<()> {
+    fn schedule_deletion(&mut self, txn: &mut TxnHandle, prefix: Vec<u8>) -> SqlResult<()> {
         pending_drops::record(&self.leases, txn, &prefix).or_sql()?;
         self.pending_drops.push(prefix.into());
         Ok(())
     }
 
     /// Removes a table from the catalog and schedules its rows for deletion after the commit.
-    pub fn drop_table(&mut self, txn: &mut Txn, old: impl Into<Descriptor>) -> SqlResult<()> {
+    pub fn drop_table(&mut self, txn: &mut TxnHandle, old: impl Into<Descriptor>) -> SqlResult<()> {
         self.drop_descriptor(txn, &old.into())
     }
 
-    fn drop_descriptor(&mut self, txn: &mut Txn, table: &Descriptor) -> SqlResult<()> {
+    fn drop_descriptor(&mut self, txn: &mut TxnHandle, table: &Descriptor) -> SqlResult<()> {
         let needed = if is_object(table) { Level::Writes } else { Level::Structure };
         if self.entered.get(&table.id).is_some_and(|entered| entered.level > needed) {
             return Err(SqlError::internal("a table is dropped without waiting for its readers"));
@@ -811,7 +820,7 @@ impl TxnCatalog {
 
     /// Bounds the commit by the end of each lease, including later renewals.
     #[txn::boxed]
-    pub async fn bind_commit(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn bind_commit(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if let Some(presence) = &self.presence {
             presence.bind(txn)?;
         }
@@ -925,7 +934,7 @@ pub(crate) fn names_of(table: &Descriptor) -> BTreeMap<QualifiedName, Object> {
 }
 
 async fn find_name(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     schema: &str,
     name: &str,
@@ -948,7 +957,10 @@ pub async fn roles_now(db: &Db) -> SqlResult<Option<Roles>> {
 
 /// The descriptors of a database, as they are stored.
 #[txn::boxed]
-pub async fn descriptors_of(txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
+pub async fn descriptors_of(
+    txn: &mut TxnHandle,
+    database: DatabaseId,
+) -> SqlResult<Vec<Descriptor>> {
     let (start, end) = keys::descriptors(database);
     let rows = txn.scan(start, end, ALL_ROWS).await.or_sql()?;
     rows.iter().map(|row| codec::read_table(&row.value, txn.version())).collect()
@@ -956,7 +968,7 @@ pub async fn descriptors_of(txn: &mut Txn, database: DatabaseId) -> SqlResult<Ve
 
 /// Lists a schema's relations from its name records.
 pub(crate) async fn relations(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     schema: &str,
 ) -> SqlResult<Vec<TableId>> {

@@ -22,7 +22,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Holding, Share};
 use txn::Timestamp;
-use txn::db::{Txn, TxnError, TxnOptions};
+use txn::db::{TxnError, TxnHandle, TxnOptions};
 
 use crate::claim::{self, Claim, Heartbeat, Kind, Record};
 use crate::codec::{self, invalid};
@@ -99,7 +99,7 @@ impl TemporarySchema {
     /// Makes `txn` depend on the schema's existence before it creates an object there
     /// (TEMPORARY-2).
     #[txn::boxed]
-    pub async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn enter(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         if txn.read_ts() < self.born {
             txn.rely_on(&keys::fence(TableId(self.oid)));
         } else if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
@@ -112,7 +112,7 @@ impl TemporarySchema {
 
     /// Charges a relation that `txn` is about to create, or fails with 54000 (TEMPORARY-3).
     #[txn::boxed]
-    pub async fn count_new(&self, txn: &mut Txn, share: &Share) -> SqlResult<()> {
+    pub async fn count_new(&self, txn: &mut TxnHandle, share: &Share) -> SqlResult<()> {
         let hold = |counted: Option<u64>| {
             let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
             let (holding, due) = held.get_or_insert_with(|| (share.holding(), COUNT_INTERVAL));
@@ -200,7 +200,7 @@ async fn remove_some(
 /// named a dropped table (FAMILY-1). Queries lease a parent first, so this locks it first too.
 async fn leave_permanent_parents(
     catalog: &mut TxnCatalog,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     schema_locks: &mut SchemaLocks,
     child: TableId,
 ) -> SqlResult<()> {
@@ -223,7 +223,7 @@ async fn leave_permanent_parents(
 
 /// Reads a table's descriptor without a lease, and without depending on it.
 async fn peek_table(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     id: TableId,
 ) -> SqlResult<Option<Arc<TableDescriptor>>> {

@@ -30,7 +30,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions, Validate};
+use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions, Validate};
 use txn::{NodeId, Timestamp};
 
 use self::snapshots::{Issuer, Ledger};
@@ -228,7 +228,7 @@ impl TransactionId {
     /// Adds the outcome to the writes of a transaction that commits next (TRANSACTION-ID-1). Fails
     /// with 40001 if an inquiry or a snapshot has reported the transaction as ended.
     #[txn::boxed]
-    pub async fn join_commit(&self, db: &Db, txn: &mut Txn, now: Timestamp) -> SqlResult<()> {
+    pub async fn join_commit(&self, db: &Db, txn: &mut TxnHandle, now: Timestamp) -> SqlResult<()> {
         let (database, id) = (self.database, self.id);
         if !self.may_write {
             return Ok(());
@@ -260,7 +260,10 @@ impl TransactionId {
 }
 
 /// Reads keys, and makes the commit depend on them at every isolation level.
-async fn are_present<const N: usize>(txn: &mut Txn, keys: [Bytes; N]) -> SqlResult<[bool; N]> {
+async fn are_present<const N: usize>(
+    txn: &mut TxnHandle,
+    keys: [Bytes; N],
+) -> SqlResult<[bool; N]> {
     let found = txn.with(Validate::AtCommit).get_many(&keys).await.or_sql()?;
     Ok(std::array::from_fn(|at| found.get(at).is_some_and(Option::is_some)))
 }
@@ -495,7 +498,7 @@ async fn decide(
 
 /// Deletes the first expired slots, and returns the key prefixes of their outcomes and issuers, which the same
 /// transaction must record for deletion (TRANSACTION-ID-4).
-pub(crate) async fn expire(txn: &mut Txn) -> Result<BTreeSet<Bytes>, TxnError> {
+pub(crate) async fn expire(txn: &mut TxnHandle) -> Result<BTreeSet<Bytes>, TxnError> {
     let first_kept = period_of(txn.read_ts().saturating_sub(RETENTION + DELETION_DELAY).raw());
     let (start, end) = (keys::transaction_slot(0, 0), keys::transaction_slot(first_kept, 0));
     let mut prefixes = BTreeSet::new();

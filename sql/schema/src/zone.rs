@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnError};
+use txn::db::{TxnError, TxnHandle};
 use txn::zone_config::{
     Constraint, ConstraintGroup, ConstraintGroups, MAX_ZONE_CONFIGS, ZoneConfig,
 };
@@ -98,7 +98,11 @@ pub const PARAMETERS: [Parameter; 7] = [
 ];
 
 /// Stores a span's configuration, or removes it if it sets nothing.
-pub(crate) async fn store(txn: &mut Txn, span: Range<Bytes>, rule: ZoneConfig) -> SqlResult<()> {
+pub(crate) async fn store(
+    txn: &mut TxnHandle,
+    span: Range<Bytes>,
+    rule: ZoneConfig,
+) -> SqlResult<()> {
     let rule = (rule != ZoneConfig::default()).then_some(rule);
     txn.set_zone_config(span, rule).await.map_err(|error| match error {
         TxnError::TooLarge => {

@@ -31,7 +31,7 @@ use sql_statement::sinks::Collected;
 use sql_system::settings::MAINTENANCE_PATH;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{OwnedTxn, StatementOptions, Txn, TxnError, TxnOptions};
+use txn::db::{StatementOptions, Txn, TxnError, TxnHandle, TxnOptions};
 
 use super::retry::is_transient;
 use super::{Login, Session, SqlEngine, replication};
@@ -220,7 +220,7 @@ fn log_event(engine: &SqlEngine, job: &Job) {
 }
 
 /// Stores the job if its runner still owns it (JOBS-2).
-async fn record(txn: &mut Txn, job: &Job, now: i64) -> SqlResult<()> {
+async fn record(txn: &mut TxnHandle, job: &Job, now: i64) -> SqlResult<()> {
     if jobs::lock(txn, job.key()).await.or_sql()?.is_none_or(|found| found.runner != job.runner) {
         return Err(SqlError::new(
             SqlState::SERIALIZATION_FAILURE,
@@ -269,7 +269,7 @@ struct Runner {
     /// The deadlocks since the last successful step.
     deadlocks: u32,
     /// A transaction that protects the validation timestamp from GC between steps.
-    keeps: Option<OwnedTxn>,
+    keeps: Option<Txn>,
     rebuild: Rebuild,
 }
 

@@ -12,13 +12,13 @@ use sql_schema::sequence::{self, Place, Stocked, Stored, not_a_sequence};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Mutant;
 use txn::api::Restock;
-use txn::db::{Txn, TxnError};
+use txn::db::{TxnError, TxnHandle};
 
 /// The outcome of a [`Step`]. An SQL error leaves the transaction usable.
 type Outcome<'t, T> = BoxFuture<'t, Result<SqlResult<T>, TxnError>>;
 
 /// A transactional operation on a sequence.
-pub(crate) type Step<T> = for<'t> fn(&'t mut Txn, Request) -> Outcome<'t, T>;
+pub(crate) type Step<T> = for<'t> fn(&'t mut TxnHandle, Request) -> Outcome<'t, T>;
 
 /// The arguments of a [`Step`].
 #[derive(Clone, Copy)]
@@ -119,7 +119,7 @@ pub(crate) struct ReservedBlock {
 
 /// Draws up to `count` values from the stock, outside the transaction.
 pub(crate) async fn draw(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     request: Request,
     count: u64,
 ) -> Result<Option<Stocked>, TxnError> {
@@ -130,7 +130,7 @@ pub(crate) async fn draw(
 /// Reserves the values after a state for its stock, and returns the new stamp. With `inherits`, the
 /// stored stock ends at that state.
 fn fill_stock(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     request: Request,
     state: SequenceState,
     mark: Mark,
@@ -148,7 +148,10 @@ fn fill_stock(
 
 /// Fills stocks up to [`Request::ahead`] values: the first, if its state still has the request's
 /// stamp, and the others that share its range. Returns their requests with the new stamps.
-pub(crate) async fn top_up(txn: &mut Txn, all: Vec<Request>) -> Result<Vec<Request>, TxnError> {
+pub(crate) async fn top_up(
+    txn: &mut TxnHandle,
+    all: Vec<Request>,
+) -> Result<Vec<Request>, TxnError> {
     let (mut keys, mut requests, mut range) = (Vec::new(), Vec::new(), None::<Range<Bytes>>);
     for request in all {
         let Some(known) = request.known else { continue };
@@ -183,7 +186,7 @@ pub(crate) async fn top_up(txn: &mut Txn, all: Vec<Request>) -> Result<Vec<Reque
     Ok(filled)
 }
 
-pub(crate) fn return_stock(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {
+pub(crate) fn return_stock(txn: &mut TxnHandle, request: Request) -> Outcome<'_, ()> {
     Box::pin(async move {
         if let Some(known) = request.known
             && let place = request.place(known)
@@ -195,7 +198,7 @@ pub(crate) fn return_stock(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {
     })
 }
 
-pub(crate) fn read_mark(txn: &mut Txn, request: Request) -> Outcome<'_, Option<Mark>> {
+pub(crate) fn read_mark(txn: &mut TxnHandle, request: Request) -> Outcome<'_, Option<Mark>> {
     Box::pin(async move {
         let Some(known) = request.known else { return Ok(Ok(None)) };
         Ok(Ok(sequence::read_marked(txn, request.place(known)).await?.map(|(_, mark)| mark)))
@@ -226,7 +229,10 @@ fn lost(name: &str) -> SqlError {
 
 /// Takes values without reading the catalog. Returns `None` if the state lacks the mark of the known
 /// definition, or is exhausted: that error cites the current name.
-async fn take_marked(txn: &mut Txn, request: Request) -> Result<Option<ReservedBlock>, TxnError> {
+async fn take_marked(
+    txn: &mut TxnHandle,
+    request: Request,
+) -> Result<Option<ReservedBlock>, TxnError> {
     let Some(known) = request.known else { return Ok(None) };
     let place = request.place(known);
     let found = sequence::lock_marked(txn, place, known.version).await?;
@@ -260,7 +266,7 @@ async fn take_marked(txn: &mut Txn, request: Request) -> Result<Option<ReservedB
     Ok(Some(reserved))
 }
 
-pub(crate) fn take(txn: &mut Txn, request: Request) -> Outcome<'_, ReservedBlock> {
+pub(crate) fn take(txn: &mut TxnHandle, request: Request) -> Outcome<'_, ReservedBlock> {
     Box::pin(async move {
         if let Some(reserved) = take_marked(txn, request).await? {
             return Ok(Ok(reserved));
@@ -288,7 +294,7 @@ pub(crate) fn take(txn: &mut Txn, request: Request) -> Outcome<'_, ReservedBlock
 /// Reserves a node's next block, unless the sequence is exhausted or has lost `mark`. After a
 /// `setval` or a restart, the first values must go to a caller.
 pub(crate) async fn take_ahead(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     request: Request,
     mark: Mark,
 ) -> Result<Option<ReservedBlock>, TxnError> {
@@ -305,9 +311,9 @@ pub(crate) async fn take_ahead(
 
 /// Runs `setval`, or with a stamp returns unused values. Returns whether the state had a mark, under
 /// which nodes may hold blocks.
-pub(crate) fn set(txn: &mut Txn, request: Request) -> Outcome<'_, bool> {
+pub(crate) fn set(txn: &mut TxnHandle, request: Request) -> Outcome<'_, bool> {
     Box::pin(async move {
-        let is_overtaken = |state: SequenceState, txn: &Txn| {
+        let is_overtaken = |state: SequenceState, txn: &TxnHandle| {
             request.stamp.is_some_and(|stamp| stamp != state.stamp)
                 && !txn.mutation(Mutant::SequenceSetBack)
         };

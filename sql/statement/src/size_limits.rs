@@ -25,7 +25,7 @@ use sql_values::error::SqlResult;
 use sql_values::shares::{Limit, Tenant};
 use tokio::sync::oneshot;
 use txn::Env;
-use txn::db::{Db, Txn, TxnOptions};
+use txn::db::{Db, TxnHandle, TxnOptions};
 
 /// A measurement reads this far in the past, where it disturbs no writer.
 const SNAPSHOT_AGE: Duration = Duration::from_secs(4);
@@ -287,7 +287,7 @@ impl SizeLimits {
 }
 
 /// Counts a database's descriptors, or those of a role in one database or in all.
-async fn count_objects(txn: &mut Txn, quota: &Quota) -> SqlResult<u64> {
+async fn count_objects(txn: &mut TxnHandle, quota: &Quota) -> SqlResult<u64> {
     let is_counted = |object: &&Descriptor| match quota.tenant {
         Tenant::Database(_) => object.roles().is_none(),
         // The functions of one name share a descriptor, and each has an owner of its own.

@@ -10,7 +10,7 @@ use sql_rows::{OrSql, row};
 use sql_schema::keys;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Db, Isolation, LockStrength, OwnedTxn, RowLock, SessionLocks, Txn};
+use txn::db::{Db, Isolation, LockStrength, RowLock, SessionLocks, Txn, TxnHandle};
 
 /// Formats a timestamp in the shape of PostgreSQL's identifiers.
 fn identifier(raw: u64) -> String {
@@ -23,7 +23,10 @@ fn timestamp_of(text: &str) -> Option<u64> {
 }
 
 /// Fixes the snapshot. Returns the lock that the transaction must take, and the identifier.
-pub(crate) async fn export(txn: &mut Txn, savepoints: usize) -> SqlResult<(AdvisoryKey, String)> {
+pub(crate) async fn export(
+    txn: &mut TxnHandle,
+    savepoints: usize,
+) -> SqlResult<(AdvisoryKey, String)> {
     if savepoints > 0 {
         let text = "cannot export a snapshot from a subtransaction";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
@@ -50,12 +53,7 @@ pub async fn export_at(
 
 /// Makes a transaction that has run no query read an exported snapshot.
 #[txn::boxed]
-pub async fn import(
-    db: &Db,
-    database: DatabaseId,
-    txn: &mut OwnedTxn,
-    text: &str,
-) -> SqlResult<()> {
+pub async fn import(db: &Db, database: DatabaseId, txn: &mut Txn, text: &str) -> SqlResult<()> {
     if txn.isolation() == Isolation::ReadCommitted {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,

@@ -12,7 +12,7 @@ use sql::session::Session;
 use sql::types::{Datum, SqlType};
 use tokio::time::Instant;
 use txn::Env;
-use txn::db::{Config, Db, OwnedTxn, TxnOptions};
+use txn::db::{Config, Db, Txn, TxnOptions};
 use txn_testing::{CrashableScope, LocalCluster};
 
 use super::{
@@ -252,11 +252,7 @@ async fn a_change_is_not_retried_after_a_long_lock_timeout() {
 
 /// Stops jobs at a row of [`large`], bypassing SQL sessions. An index build passes a locked row, so
 /// this also locks the entries that the row would have in the tests' indexes.
-pub(super) async fn lock_row(
-    cluster: &Arc<LocalCluster>,
-    session: &mut Session,
-    a: i32,
-) -> OwnedTxn {
+pub(super) async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session, a: i32) -> Txn {
     let oid = ok(session, "select 't'::regclass::oid").await[0].parse().expect("an oid");
     let key = |index: IndexId, bucket: &[u8], columns: &[(SqlType, Datum)]| {
         let mut key =

@@ -7,7 +7,7 @@ use sql::row::{index_span, table_span};
 use sql::session::{Session, TxnStatus, resume_jobs};
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{FIRST_INDEX, TableId};
-use txn::db::{OwnedTxn, TxnOptions};
+use txn::db::{Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::ingestion::{change_with_writes, ingested};
@@ -45,7 +45,7 @@ async fn place(session: &mut Session) -> QualifiedTableId {
 }
 
 /// Blocks a job at its third batch.
-async fn hold_up(cluster: &Arc<LocalCluster>, session: &mut Session) -> OwnedTxn {
+async fn hold_up(cluster: &Arc<LocalCluster>, session: &mut Session) -> Txn {
     let span = index_span(place(session).await, FIRST_INDEX);
     let rows = db(cluster).begin(TxnOptions::default()).scan(span.start, span.end, 1_050).await;
     let mut txn = db(cluster).begin(TxnOptions::default());

@@ -160,7 +160,7 @@ pub struct Loan {
     /// The flags of `coordinator::certainty`, one in each bit.
     #[prost(uint32, tag = "22")]
     pub(crate) certainty: u32,
-    /// See [`crate::db::Txn::last_change`].
+    /// See [`crate::db::TxnHandle::last_change`].
     #[prost(uint64, tag = "83")]
     pub(crate) last_change: u64,
     #[prost(uint32, tag = "23")]

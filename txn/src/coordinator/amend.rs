@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv::clock::Timestamp;
 
-use super::Txn;
+use super::TxnHandle;
 use super::error::TxnError;
 use super::sender::{Piece, request};
 use crate::api::{Amend, BatchRequest, ErrorKind, MAX_VALUE_BYTES, RequestKind};
@@ -21,7 +21,7 @@ impl Piece for Amend {
     }
 }
 
-impl Txn {
+impl TxnHandle {
     /// Replaces values that the transaction has read with equivalent ones, without waiting for locks
     /// and without failing other transactions. The keys must ascend. The transaction sees the new
     /// values once it has advanced to the returned timestamp, and commits above it.

@@ -54,7 +54,7 @@ use super::heartbeat::{Heartbeater, aborted_error, beat_once};
 use super::heartbeat_state::HeartbeatState;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{FanOutDeadline, Piece, Sender, request};
-use super::{Isolation, Txn};
+use super::{Isolation, TxnHandle};
 use crate::api::{
     BatchRequest, FailedLease, HeldLock, LOCK_LOST, LentGrant, LockMode, LockStrength, Put,
     Refresh, RequestKind, ShowLocks, Span, TXN_EXPIRY, TxnMeta, WaitPolicy,
@@ -402,7 +402,7 @@ fn is_abort(error: &TxnError) -> bool {
     matches!(error, TxnError::Retry { cause, .. } if **cause == RetryCause::Aborted)
 }
 
-impl Txn {
+impl TxnHandle {
     /// Records the locks that a read has just taken at the read timestamp.
     pub(super) fn note_grants(
         &mut self,
@@ -533,7 +533,7 @@ impl Txn {
         Ok(())
     }
 
-    /// True if [`Txn::recover_locks`] must precede the next statement (ASYNC-LOCKS-6).
+    /// True if [`TxnHandle::recover_locks`] must precede the next statement (ASYNC-LOCKS-6).
     pub(super) fn may_have_lost_locks(&self) -> bool {
         self.is_aborted() || self.locks.asynchronous.state().is_some_and(|state| state.is_doubted)
     }

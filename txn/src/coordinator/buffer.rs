@@ -75,7 +75,7 @@ pub(crate) struct WriteBuffer {
     sequence: u32,
     /// Number of the last write that may have been sent.
     sent: u32,
-    /// See [`super::Txn::last_change`].
+    /// See [`super::TxnHandle::last_change`].
     pub(super) last_change: u64,
     /// Keys and values of the entries and of the undo log.
     bytes: usize,

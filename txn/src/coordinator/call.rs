@@ -19,7 +19,7 @@ use kv::clock::Timestamp;
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
 
-use super::OwnedTxn;
+use super::Txn;
 use super::error::TxnError;
 use super::locks::release;
 use super::sender::Sender;
@@ -38,7 +38,7 @@ const LOCK_NUMBERS: u32 = 1 << 20;
 
 /// What became of a statement call.
 pub enum CallOutcome {
-    /// The statement has run, and takes effect with [`OwnedTxn::accept`].
+    /// The statement has run, and takes effect with [`Txn::accept`].
     Ran(Box<Loan>),
     /// The statement has run and committed. The gateway's transaction has nothing left to do.
     Committed(Timestamp),
@@ -108,9 +108,9 @@ async fn unless<T>(
     stoppable.await
 }
 
-impl OwnedTxn {
+impl Txn {
     /// Sends a statement to the leaseholder of `home`, and returns the host's output too.
-    /// [`OwnedTxn::obstacle_to_call`] must have found nothing.
+    /// [`Txn::obstacle_to_call`] must have found nothing.
     ///
     /// With `may_commit`, the statement is the whole transaction and expects to write in `home`. Its
     /// outcome is then unknown if this future is dropped, so the caller should use `is_cancelled`.

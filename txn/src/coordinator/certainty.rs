@@ -15,7 +15,7 @@
 //!
 //! With several regions, that round trip leads to the farthest one. A transaction may therefore poll
 //! only the gateway's region, and move above the clocks and writes of its nodes. A block does so
-//! only if its first read stays in that region ([`Txn::note_first_read`]).
+//! only if its first read stays in that region ([`TxnHandle::note_first_read`]).
 //!
 //! - CERTAINTY-3. Such a poll never shrinks the interval. It only supplies observed timestamps
 //!   (STATE-3), which rule out what those nodes write later. A version is still uncertain on any
@@ -29,7 +29,7 @@ use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
 use super::error::TxnError;
-use super::{Isolation, OwnedTxn, Txn};
+use super::{Isolation, Txn, TxnHandle};
 use crate::api::Loan;
 
 /// A restartable statement moves once it has scanned this many rows, while a refresh or a restart
@@ -56,9 +56,9 @@ pub enum EarlyMove {
 /// Decides when a transaction ends its uncertainty.
 #[derive(Default)]
 pub(super) struct Certainty {
-    /// See [`OwnedTxn::require_stable_snapshot`].
+    /// See [`Txn::require_stable_snapshot`].
     is_required: bool,
-    /// See [`OwnedTxn::declare_read_only`].
+    /// See [`Txn::declare_read_only`].
     is_read_only: bool,
     /// See [`super::StatementOptions`].
     pub(super) is_restartable: bool,
@@ -66,7 +66,7 @@ pub(super) struct Certainty {
     /// Earlier reads have changed, so a further early move would fail too.
     has_failed_to_move: bool,
     pub(super) prefers_region: bool,
-    /// See [`Txn::note_first_read`].
+    /// See [`TxnHandle::note_first_read`].
     has_read_in_region: bool,
     /// Whether all of the statement's plans read within the region, once one has begun.
     pub(super) reads_locally: Option<bool>,
@@ -104,7 +104,7 @@ impl Certainty {
     }
 }
 
-impl Txn {
+impl TxnHandle {
     /// Returns that option of the statement, or [`EarlyMove::Never`] if a move would gain nothing.
     pub fn early_move(&self) -> EarlyMove {
         let Certainty { early_move, has_failed_to_move, prefers_region, .. } = self.certainty;
@@ -140,7 +140,7 @@ impl Txn {
         self.state.is_uncertain() && self.has_only_read()
     }
 
-    /// True if the caller should call [`Txn::note_first_read`] before a plan that only reads.
+    /// True if the caller should call [`TxnHandle::note_first_read`] before a plan that only reads.
     pub fn awaits_first_read(&self) -> bool {
         let Certainty { prefers_region, has_read_in_region, is_read_only, early_move, .. } =
             self.certainty;
@@ -193,7 +193,7 @@ impl Txn {
         self.settle(moved)
     }
 
-    /// True if [`Txn::reduce_uncertainty`] must precede the next read.
+    /// True if [`TxnHandle::reduce_uncertainty`] must precede the next read.
     pub(super) fn must_end_uncertainty(&self) -> bool {
         let Certainty { is_restartable, scanned_rows, .. } = self.certainty;
         let is_long = is_restartable && scanned_rows >= LONG_SCAN_ROWS && self.has_only_read();
@@ -277,14 +277,14 @@ impl Txn {
     }
 }
 
-impl OwnedTxn {
+impl Txn {
     /// Fixes the read timestamp at the first read, so that plain reads never ask for a retry. Has
     /// no effect after the first read, lock or write, or at READ COMMITTED.
     pub fn require_stable_snapshot(&mut self) {
         self.certainty.is_required |= !self.has_read();
     }
 
-    /// As [`OwnedTxn::require_stable_snapshot`], and [`Txn::try_catch_up`] leaves the snapshot alone
+    /// As [`Txn::require_stable_snapshot`], and [`TxnHandle::try_catch_up`] leaves the snapshot alone
     /// once it has served peeks. A transaction that may write must remain able to catch up.
     pub fn declare_read_only(&mut self) {
         self.certainty.is_read_only = true;

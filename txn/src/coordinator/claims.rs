@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::row_lock::RowLock;
 use super::sender::request;
 use super::wait::LockWait;
-use super::{Isolation, OwnedTxn, Txn};
+use super::{Isolation, Txn, TxnHandle};
 use crate::api::{
     BatchRequest, Claim, Get, LockCondition, LockMode, LockStrength, RequestKind, WaitPolicy,
 };
@@ -22,7 +22,7 @@ use crate::api::{
 /// A transaction with more locks does not look through them after each statement.
 const MAX_LOCKS: usize = 256;
 
-impl Txn {
+impl TxnHandle {
     /// Records that a read has locked an existing row.
     pub(super) fn note_claim(&mut self, key: &[u8], lock: RowLock) {
         let claims = !lock.is_query && lock.strength.conflicts(LockStrength::Share);
@@ -53,8 +53,8 @@ impl Txn {
     }
 }
 
-impl OwnedTxn {
-    /// True if [`OwnedTxn::withdraw_claims`] has work to do.
+impl Txn {
+    /// True if [`Txn::withdraw_claims`] has work to do.
     pub fn has_idle_claims(&self) -> bool {
         self.idle_claims().next().is_some()
     }

@@ -1,6 +1,6 @@
 //! The commit protocols.
 //!
-//! `Txn::choose_protocol` picks one of the four in `Protocol`. Span deletions have no intents and
+//! `TxnHandle::choose_protocol` picks one of the four in `Protocol`. Span deletions have no intents and
 //! require a one-phase commit.
 //!
 //! - COMMIT-1. `phase` is `InDoubt` from before a commit is sent until its outcome is known. Even
@@ -81,7 +81,7 @@ use super::passing::pushed_above;
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
 use super::spans::named_or_covered;
 use super::wait::{LockWait, millis};
-use super::{Phase, Txn};
+use super::{Phase, TxnHandle};
 use crate::api::{
     BatchError, BatchRequest, Commit, DeleteSpan, EndTxn, ErrorKind, Put, QueryTxn, Receipt,
     RequestKind, Resolve, Restock, Span, TxnMeta, TxnStatus,
@@ -106,7 +106,7 @@ pub(super) struct CommitState {
     pub(super) staged: Option<Duration>,
     /// Set for a commit on behalf of another node (`loan`).
     pub(super) receipt: Option<Box<Receipt>>,
-    /// See [`Txn::restock_at_commit`].
+    /// See [`TxnHandle::restock_at_commit`].
     pub(super) restock: Vec<Restock>,
     /// The leaseholder has handed back a commit with checks, which the gateway now runs itself.
     pub(super) has_sent_checks: bool,
@@ -116,7 +116,7 @@ pub(super) struct CommitState {
     pub(super) may_defer: bool,
     /// The outcome is unknown, but can no longer change (EVIDENCE-1).
     pub(super) is_final: bool,
-    /// See [`Txn::put_witness`].
+    /// See [`TxnHandle::put_witness`].
     witness: Option<Bytes>,
 }
 
@@ -182,7 +182,7 @@ enum Query {
     SettleUnlessOpen,
 }
 
-impl Txn {
+impl TxnHandle {
     pub(super) async fn try_commit(&mut self) -> Result<Timestamp, TxnError> {
         self.keep_validated_reads();
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
@@ -625,7 +625,7 @@ impl Txn {
         self.resume_intents(puts, LockWait::default()).await
     }
 
-    /// Like [`Txn::put_intents`], for writes that may have waited before.
+    /// Like [`TxnHandle::put_intents`], for writes that may have waited before.
     pub(super) async fn resume_intents(
         &mut self,
         puts: Vec<Put>,

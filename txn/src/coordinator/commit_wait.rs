@@ -1,4 +1,4 @@
-//! Commit wait: optional strict serializability ([`Txn::set_commit_wait`]).
+//! Commit wait: optional strict serializability ([`TxnHandle::set_commit_wait`]).
 //!
 //! Clocks differ by up to the maximum offset. A transaction that begins on another gateway after a
 //! commit was acknowledged may thus get an earlier timestamp if the two share no keys, and a third
@@ -21,9 +21,9 @@ use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::mutant::Mutant;
 
-use super::{Isolation, Txn};
+use super::{Isolation, TxnHandle};
 
-impl Txn {
+impl TxnHandle {
     /// Returns the timestamp, if any, that all clocks must pass before a commit at `ts` is
     /// acknowledged. Call before the transaction ends.
     pub(super) async fn commit_wait_target(&mut self, ts: Timestamp) -> Option<Timestamp> {

@@ -33,14 +33,14 @@ pub struct Config {
     pub max_buffer_keys: usize,
     /// Bytes of keys and values that a transaction may buffer.
     pub max_buffer_bytes: usize,
-    /// Buffered keys beyond which [`crate::db::Txn::make_room`] sends them.
+    /// Buffered keys beyond which [`crate::db::TxnHandle::make_room`] sends them.
     pub flush_keys: usize,
     /// Replaces `flush_keys` for a transaction whose locks are replicated.
     pub flush_locks: usize,
-    /// Buffered bytes beyond which [`crate::db::Txn::make_room`] sends them.
+    /// Buffered bytes beyond which [`crate::db::TxnHandle::make_room`] sends them.
     pub flush_bytes: usize,
     /// Minimum number of keys for which a range tombstone is used
-    /// ([`crate::db::Txn::delete_spans`]).
+    /// ([`crate::db::TxnHandle::delete_spans`]).
     pub erase_from: usize,
     /// Locked keys that a transaction lists. It stores further locks, and tracks only their spans.
     pub max_locks: usize,
@@ -111,7 +111,7 @@ pub struct TxnOptions {
     pub lock_timeout: Option<LockTimeout>,
     /// The isolation level.
     pub isolation: Isolation,
-    /// Reads as of this time and writes nothing: [`crate::db::OwnedTxn::look_back`].
+    /// Reads as of this time and writes nothing: [`crate::db::Txn::look_back`].
     pub as_of: Option<Timestamp>,
     /// See [`crate::db::StatementOptions::has_commit_wait`].
     pub commit_wait: bool,

@@ -9,10 +9,10 @@
 use bytes::Bytes;
 
 use super::error::TxnError;
-use super::{Txn, bound};
+use super::{TxnHandle, bound};
 use crate::api::Span;
 
-impl Txn {
+impl TxnHandle {
     /// Deletes half-open spans at commit. This must be the transaction's only write and its last
     /// operation. The commit fails with [`TxnError::Retry`] if it cannot use one phase.
     pub fn delete_spans(
@@ -38,7 +38,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Returns the minimum number of keys that justifies [`Txn::delete_spans`]. Every range
+    /// Returns the minimum number of keys that justifies [`TxnHandle::delete_spans`]. Every range
     /// tombstone adds work for later readers.
     pub fn erases_from(&self) -> usize {
         self.sender.config.erase_from

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 
-use super::Txn;
+use super::TxnHandle;
 use crate::api::{ReadBy, Scan, Scanned, Span};
 use crate::mvcc::Order;
 
 /// A scan for more rows than this skips the fast path, which saves little beside them.
 const FAST_ROWS: u32 = 512;
 
-impl Txn {
+impl TxnHandle {
     /// Identifies this transaction to the leaseholder on this node.
     pub(super) fn read_by(&mut self) -> ReadBy<'_> {
         let observed = self.state.observed(self.sender.env.node_id);

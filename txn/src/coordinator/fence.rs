@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Txn;
+use super::TxnHandle;
 use super::async_locks::Grant;
 use super::row_lock::Replication;
 use super::sender::request;
@@ -25,8 +25,8 @@ use crate::api::{LockStrength, Refresh, RequestKind};
 /// Each call searches the written rows, so a transaction with more of them writes intents.
 const MAX_ROWS: usize = 256;
 
-impl Txn {
-    /// False if [`Txn::fence_removals`] is sure to ask for intents.
+impl TxnHandle {
+    /// False if [`TxnHandle::fence_removals`] is sure to ask for intents.
     pub fn may_fence(&self) -> bool {
         !self.flushed
             && !self.locks.are_synchronous

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use kv::keys::successor;
 
-use super::Txn;
+use super::TxnHandle;
 use super::error::TxnError;
 use crate::api::MAX_KEY_BYTES;
 use crate::rows::{Rows, RowsBuilder};
@@ -15,8 +15,8 @@ use crate::rows::{Rows, RowsBuilder};
 /// The most keys that are read without yielding.
 const SLICE: usize = 512;
 
-impl Txn {
-    /// Like [`Txn::get_many`] for the keys of `keys`. Returns the rows that exist, in that order.
+impl TxnHandle {
+    /// Like [`TxnHandle::get_many`] for the keys of `keys`. Returns the rows that exist, in that order.
     #[kv::boxed]
     pub async fn fetch_rows(&mut self, mut keys: Rows) -> Result<Rows, TxnError> {
         self.begin_plain_read()?;

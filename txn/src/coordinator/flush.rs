@@ -18,12 +18,12 @@ use super::error::TxnError;
 use super::policy::OwnWrites;
 use super::row_lock::Replication;
 use super::spans::SpanSet;
-use super::{OwnedTxn, Txn};
+use super::{Txn, TxnHandle};
 
 /// The read set of the statements that enclose a nested statement.
 pub struct OuterReads(SpanSet);
 
-impl Txn {
+impl TxnHandle {
     /// Flushes the buffer if it exceeds the flush threshold or the budget. Call between the writes of
     /// a potentially large transaction. An error may come from an earlier flush.
     pub async fn make_room(&mut self) -> Result<(), TxnError> {
@@ -64,7 +64,7 @@ impl Txn {
         self.buffer.withhold(key);
     }
 
-    /// Returns the flush threshold of [`Txn::make_room`] in keys and bytes.
+    /// Returns the flush threshold of [`TxnHandle::make_room`] in keys and bytes.
     pub fn room(&self) -> (usize, usize) {
         let config = &self.sender.config;
         let keys = match self.lock_replication() {
@@ -75,14 +75,14 @@ impl Txn {
         (keys, config.flush_bytes)
     }
 
-    /// Hides subsequent writes from plain reads until [`Txn::unpin`] or a savepoint rollback.
-    /// [`Txn::lock_newest`] still sees them. Used by statements that must not see
+    /// Hides subsequent writes from plain reads until [`TxnHandle::unpin`] or a savepoint rollback.
+    /// [`TxnHandle::lock_newest`] still sees them. Used by statements that must not see
     /// their own writes and cannot hold them all back.
     pub fn pin(&mut self) {
         self.policy.own_writes.until.get_or_insert(self.buffer.sequence());
     }
 
-    /// Reverses [`Txn::pin`].
+    /// Reverses [`TxnHandle::pin`].
     pub fn unpin(&mut self) {
         self.policy.own_writes.until = None;
     }
@@ -125,7 +125,7 @@ impl Txn {
         Ok(self.reads_so_far())
     }
 
-    /// Returns the read set, so that [`Txn::end_nested_statement`] can leave later reads out of it.
+    /// Returns the read set, so that [`TxnHandle::end_nested_statement`] can leave later reads out of it.
     /// At SERIALIZABLE, only reads whose outcome no other transaction can change may be left out.
     pub fn reads_so_far(&self) -> OuterReads {
         OuterReads(self.state.reads.clone())
@@ -172,7 +172,7 @@ impl Txn {
         self.settle(sent)
     }
 
-    /// Those of the keys that were written since [`Txn::pin`].
+    /// Those of the keys that were written since [`TxnHandle::pin`].
     #[kv::boxed]
     pub async fn written_since_pin(&mut self, keys: &[Bytes]) -> Result<BTreeSet<Bytes>, TxnError> {
         keys.iter().try_for_each(|key| self.ready(key))?;
@@ -222,13 +222,13 @@ impl Txn {
     }
 }
 
-impl OwnedTxn {
+impl Txn {
     /// Charges the writes that the gateway keeps to `budget` (FLUSH-3).
     pub fn set_buffer_budget(&mut self, budget: Arc<dyn BufferBudget>) {
         self.grant = BufferGrant::of(budget);
     }
 
-    /// Like [`Txn::make_room`], but flushes regardless of size.
+    /// Like [`TxnHandle::make_room`], but flushes regardless of size.
     pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.send_all_buffered().await

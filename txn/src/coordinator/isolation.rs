@@ -50,7 +50,7 @@ use super::buffer::Savepoint;
 use super::error::TxnError;
 use super::policy::{At, Replicate};
 use super::row_lock::{Replication, RowLock};
-use super::{Operation, OwnedTxn, Txn};
+use super::{Operation, Txn, TxnHandle};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
 /// Number of validated keys beyond which READ COMMITTED replicates its locks.
@@ -69,7 +69,7 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-impl Txn {
+impl TxnHandle {
     /// Returns the isolation level.
     pub fn isolation(&self) -> Isolation {
         self.isolation
@@ -88,7 +88,7 @@ impl Txn {
         self.locks.are_optional
     }
 
-    /// Treats a key from [`Txn::get_unlocked`] as kept, with a lock that is already lost
+    /// Treats a key from [`TxnHandle::get_unlocked`] as kept, with a lock that is already lost
     /// (ISOLATION-5).
     pub fn keep_unlocked(&mut self, key: Bytes) {
         self.locks.kept.insert(key);
@@ -103,7 +103,7 @@ impl Txn {
         }
     }
 
-    /// Ends a [`OwnedTxn::rest`], by moving to the present. Every operation does so first.
+    /// Ends a [`Txn::rest`], by moving to the present. Every operation does so first.
     pub(super) fn wake(&mut self) {
         if self.gc_guard.is_none() && self.phase.is_open() {
             let now = self.sender.env.clock.now();
@@ -266,7 +266,7 @@ impl Txn {
     }
 }
 
-impl OwnedTxn {
+impl Txn {
     /// Sets the isolation level. Call before any read or lock. Ignored by historical transactions.
     pub fn set_isolation(&mut self, isolation: Isolation) {
         if !self.state.is_historical() {

@@ -24,7 +24,7 @@ use super::error::TxnError;
 use super::loan_terms::LoanTerms;
 use super::row_lock::Replication;
 use super::spans::SpanSet;
-use super::{OwnedTxn, Txn};
+use super::{Txn, TxnHandle};
 use crate::api::{CallReply, Decline, Loan, Put, Receipt, Span, StatementCall};
 
 /// Every call carries the whole state. Beyond these sizes, that costs more than the call saves.
@@ -46,7 +46,7 @@ fn set_of(spans: Vec<Span>) -> SpanSet {
     set
 }
 
-impl Txn {
+impl TxnHandle {
     /// True if a loan can describe the transaction. Any node can read its confirmed intents, but only
     /// the gateway knows where they are, so a borrower must have added none (LOAN-1).
     fn is_self_contained(&self) -> bool {
@@ -129,7 +129,7 @@ impl Txn {
     }
 }
 
-impl OwnedTxn {
+impl Txn {
     /// Returns why the next statement cannot run on another node, if it cannot.
     pub fn obstacle_to_call(&mut self) -> Option<&'static str> {
         self.0.state.reads.sort_keys(&self.0.sender.config);

@@ -15,10 +15,10 @@ use super::locks::EarlyReads;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Piece, request};
 use super::wait::LockWait;
-use super::{Isolation, Operation, Txn};
+use super::{Isolation, Operation, TxnHandle};
 use crate::api::{BatchRequest, ErrorKind, Get, LockStrength, MAX_KEY_BYTES, RequestKind};
 
-/// Bounds on the rows that [`Txn::keep_locked_row`] keeps.
+/// Bounds on the rows that [`TxnHandle::keep_locked_row`] keeps.
 const MAX_KEPT_ROWS: usize = 16;
 const MAX_KEPT_BYTES: usize = 4 << 10;
 
@@ -31,8 +31,8 @@ impl Piece for Get {
     }
 }
 
-impl Txn {
-    /// Returns whether [`Txn::lock_ahead`] can save a round trip.
+impl TxnHandle {
+    /// Returns whether [`TxnHandle::lock_ahead`] can save a round trip.
     pub fn may_lock_ahead(&self) -> bool {
         !self.is_on_single_node()
             && !self.flushed

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 
-use super::Txn;
+use super::TxnHandle;
 use super::error::TxnError;
 use super::locks::release_after;
 use super::row_lock::Replication;
@@ -28,7 +28,7 @@ pub struct LockBatch {
     number: Option<u32>,
 }
 
-impl Txn {
+impl TxnHandle {
     /// Call before the locking read.
     pub fn begin_lock_batch(&mut self) -> LockBatch {
         // The commit validates the row of an unreplicated lock, and would fail for its next writer.

@@ -90,7 +90,7 @@ pub(super) struct HeldLocks {
     /// See [`super::StatementOptions::is_optimistic`].
     pub(super) are_optional: bool,
     pub(super) numbers: LockNumbering,
-    /// See [`super::Txn::turns`].
+    /// See [`super::TxnHandle::turns`].
     pub(super) turns: u64,
     /// Locks are being released.
     pub(super) releasing: Option<Released>,

@@ -1,6 +1,6 @@
 //! The transaction coordinator, which runs on the gateway.
 //!
-//! A [`Txn`] reads one snapshot plus its own writes. On [`OwnedTxn::commit`], either all its writes
+//! A [`TxnHandle`] reads one snapshot plus its own writes. On [`Txn::commit`], either all its writes
 //! become visible at one timestamp at which its reads are still valid, or none does, or the caller
 //! learns that the outcome is unknown. See `isolation` for the weaker levels.
 //!
@@ -39,13 +39,13 @@
 //!   because a transaction that may hold locks always reports its end to the anchor.
 //! - TXN-3. Every read is recorded before the next request is sent, except a `tentative` one.
 //! - TXN-4. After [`TxnError::Retry`] the transaction has failed and its locks are being released.
-//! - TXN-5. Heartbeats begin before the first lock or intent can exist, and end with the `Txn`.
+//! - TXN-5. Heartbeats begin before the first lock or intent can exist, and end with the `TxnHandle`.
 //! - TXN-6. The writes do not change once a commit has begun.
 //! - TXN-7. Every write is buffered, in flight, a confirmed intent, or rolled back with its
 //!   sequence number ignored everywhere (`TxnMeta::ignored`, the record, resolutions). Every key
 //!   with an intent is in the buffer or in `sent_spans`.
 //!
-//! Hazards: a dropped `Txn` rolls back in the background, unless an in-flight commit arrives first.
+//! Hazards: a dropped `TxnHandle` rolls back in the background, unless an in-flight commit arrives first.
 //! Dropping one of its futures may leave locks, which the rollback releases.
 //!
 //! Not implemented: flushing the buffer for reads that are evaluated elsewhere.
@@ -127,7 +127,7 @@ pub use isolation::Isolation;
 pub use loan_terms::LoanTerms;
 pub use lock_batch::LockBatch;
 pub use locks::Released;
-pub use owner::{OwnedTxn, StatementOptions};
+pub use owner::{StatementOptions, Txn};
 pub use policy::{At, AwaitWritesUntil, LockTimeout, OnDeadlock, OwnWrites, Replicate, Scope};
 pub use policy::{SharedAdmission, Validate, WithPolicy, Writers};
 pub use read::{PageRead, SpanPage};
@@ -173,12 +173,12 @@ use write_time::RequestTimes;
 const MAX_IGNORED: usize = 10_000;
 
 /// The handle through which statements and jobs read, lock and write in a transaction. Only the
-/// [`OwnedTxn`] can commit. Dropping the handle rolls the transaction back.
-pub struct Txn {
+/// [`Txn`] can commit. Dropping the handle rolls the transaction back.
+pub struct TxnHandle {
     sender: Sender,
     state: TxnState,
     buffer: WriteBuffer,
-    /// Covers `buffer` and `flight`, as of the last [`Txn::make_room`].
+    /// Covers `buffer` and `flight`, as of the last [`TxnHandle::make_room`].
     grant: BufferGrant,
     locks: HeldLocks,
     waits: WaitOptions,
@@ -218,20 +218,20 @@ pub struct Txn {
     heartbeater: Option<Heartbeater>,
     phase: Phase,
     commit: CommitState,
-    /// See [`Txn::is_marked_as_writer`].
+    /// See [`TxnHandle::is_marked_as_writer`].
     is_marked_as_writer: bool,
     deadline: Option<Duration>,
     /// See [`TxnOptions::scope`].
     scope: Option<KeyScope>,
-    /// Holds back garbage collection until the transaction ends, or [`OwnedTxn::rest`]s.
+    /// Holds back garbage collection until the transaction ends, or [`Txn::rest`]s.
     gc_guard: Option<RunningGuard>,
     /// Another transaction may read at one of its earlier snapshots.
     has_exported: bool,
-    /// See [`Txn::generation`].
+    /// See [`TxnHandle::generation`].
     generation: u32,
 }
 
-impl Txn {
+impl TxnHandle {
     pub(crate) fn begin(sender: Sender, options: TxnOptions) -> Self {
         let mut state = TxnState::begin(&sender.env, options.priority);
         state.meta.stores_locks = true;
@@ -245,7 +245,7 @@ impl Txn {
         }
         observer::report(&sender.env, || TxnEvent::Began(state.meta.id.clone()));
         let gc_guard = sender.running.enter(state.read_ts(), options.scope);
-        let mut txn = Txn::new(sender, state, isolation, Phase::Open);
+        let mut txn = TxnHandle::new(sender, state, isolation, Phase::Open);
         txn.commit.waits = options.commit_wait;
         txn.deadline = options.deadline;
         txn.scope = options.scope;
@@ -259,13 +259,13 @@ impl Txn {
     /// See [`crate::db::Db::placeholder`].
     pub(crate) fn placeholder(sender: Sender) -> Self {
         let state = TxnState::at(&sender.env, Bytes::new(), Timestamp::ZERO, 0);
-        Txn::new(sender, state, Isolation::default(), Phase::Ended)
+        TxnHandle::new(sender, state, Isolation::default(), Phase::Ended)
     }
 
     fn new(sender: Sender, state: TxnState, isolation: Isolation, phase: Phase) -> Self {
         let config = &sender.config;
         let buffer = WriteBuffer::new(config.max_buffer_keys, config.max_buffer_bytes);
-        Txn {
+        TxnHandle {
             state,
             buffer,
             grant: BufferGrant::default(),
@@ -338,7 +338,7 @@ impl Txn {
         self.is_marked_as_writer = true;
     }
 
-    /// True after [`Txn::mark_as_writer`], or after a rollback of writes to a savepoint.
+    /// True after [`TxnHandle::mark_as_writer`], or after a rollback of writes to a savepoint.
     pub fn is_marked_as_writer(&self) -> bool {
         self.is_marked_as_writer
     }
@@ -370,7 +370,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Like [`Txn::catch_up`], and advances at least to the write timestamp. If that is impossible,
+    /// Like [`TxnHandle::catch_up`], and advances at least to the write timestamp. If that is impossible,
     /// returns false and leaves the transaction usable. A READ COMMITTED statement, which may
     /// already have sent rows, keeps its uncertainty interval (ISOLATION-4).
     #[kv::boxed]
@@ -422,7 +422,7 @@ impl Txn {
         self.settle(read)
     }
 
-    /// Like [`Txn::get`], and locks the key exclusively until the transaction ends. Waits for
+    /// Like [`TxnHandle::get`], and locks the key exclusively until the transaction ends. Waits for
     /// conflicting locks.
     #[kv::boxed]
     pub async fn get_for_update(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
@@ -452,12 +452,12 @@ impl Txn {
         self.locks.turns
     }
 
-    /// Counts a lock of another kind in [`Txn::turns`].
+    /// Counts a lock of another kind in [`TxnHandle::turns`].
     pub fn note_turn(&mut self) {
         self.locks.turns += 1;
     }
 
-    /// Like [`Txn::get_for_update`] with the given lock. A skipped key yields `None`.
+    /// Like [`TxnHandle::get_for_update`] with the given lock. A skipped key yields `None`.
     #[kv::boxed]
     pub async fn get_locked(
         &mut self,
@@ -477,7 +477,7 @@ impl Txn {
         self.many(keys, None).await
     }
 
-    /// Like [`Txn::get_many`], without adding to the read set. See [`Txn::look_at_rows`].
+    /// Like [`TxnHandle::get_many`], without adding to the read set. See [`TxnHandle::look_at_rows`].
     #[kv::boxed]
     pub async fn look_at_many(
         &mut self,
@@ -500,7 +500,7 @@ impl Txn {
         self.settle(read).map(|read| read.values)
     }
 
-    /// Like [`Txn::get_many`], and locks every key FOR UPDATE. An error may leave some locked.
+    /// Like [`TxnHandle::get_many`], and locks every key FOR UPDATE. An error may leave some locked.
     #[kv::boxed]
     pub async fn get_many_for_update(
         &mut self,
@@ -509,7 +509,7 @@ impl Txn {
         self.get_many_locked(keys, RowLock::UPDATE).await
     }
 
-    /// Like [`Txn::get_many_for_update`] with the given lock. A skipped key yields `None`.
+    /// Like [`TxnHandle::get_many_for_update`] with the given lock. A skipped key yields `None`.
     #[kv::boxed]
     pub async fn get_many_locked(
         &mut self,
@@ -610,7 +610,7 @@ impl Txn {
         self.settle(read)
     }
 
-    /// Sets a key. Nothing is sent before the commit, or before [`Txn::make_room`].
+    /// Sets a key. Nothing is sent before the commit, or before [`TxnHandle::make_room`].
     pub fn put(&mut self, key: Bytes, value: Bytes) -> Result<(), TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
@@ -621,7 +621,7 @@ impl Txn {
         self.buffer.put(key, Some(value))
     }
 
-    /// Deletes a key, be it there or not. As [`Txn::put`].
+    /// Deletes a key, be it there or not. As [`TxnHandle::put`].
     pub fn delete(&mut self, key: Bytes) -> Result<(), TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
@@ -644,7 +644,7 @@ impl Txn {
     }
 
     /// Undoes the writes since the savepoint and drops later savepoints. Locks taken since are
-    /// released in the background; see [`Txn::released`].
+    /// released in the background; see [`TxnHandle::released`].
     pub fn rollback_to(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
         self.ensure_open()?;
         if self.state.meta.ignored.len() >= MAX_IGNORED {
@@ -680,7 +680,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Waits up to a second for [`Txn::rollback_to`] or [`OwnedTxn::rollback`] to release locks, so that
+    /// Waits up to a second for [`TxnHandle::rollback_to`] or [`Txn::rollback`] to release locks, so that
     /// a subsequent non-waiting request does not meet them.
     #[kv::boxed]
     pub async fn released(&mut self) {
@@ -838,7 +838,7 @@ fn bound(key: Bytes) -> Bytes {
     if key.len() <= MAX_KEY_BYTES + 1 { key } else { successor(&key[..MAX_KEY_BYTES]) }
 }
 
-impl Drop for Txn {
+impl Drop for TxnHandle {
     fn drop(&mut self) {
         // A placeholder has no ID, and has never begun.
         if !self.id().is_empty() {

@@ -1,7 +1,7 @@
 //! The owner of a transaction: a session, or a job for one of its steps.
 //!
 //! - TXN-OWNER-1. Only the owner begins a statement, chooses its options, and ends the transaction.
-//!   A statement gets the [`Txn`] handle, which reads, locks and writes.
+//!   A statement gets the [`TxnHandle`] handle, which reads, locks and writes.
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -13,11 +13,11 @@ use super::error::TxnError;
 use super::locks::Released;
 use super::phase::Phase;
 use super::policy::{LockTimeout, OnDeadlock};
-use super::{Isolation, Txn, commit_wait};
+use super::{Isolation, TxnHandle, commit_wait};
 use crate::observer::{self, TxnEvent};
 
 /// A transaction, as its owner holds it. Dropping it rolls it back.
-pub struct OwnedTxn(pub(crate) Txn);
+pub struct Txn(pub(crate) TxnHandle);
 
 /// What a session requires of its running statement, and what it promises in return.
 #[derive(Clone, Copy, Debug)]
@@ -34,38 +34,38 @@ pub struct StatementOptions {
     /// Protected locks are replicated before they are granted. Otherwise a node failure can lose
     /// one, which fails the transaction if another has changed or locked the row since.
     pub has_synchronous_locks: bool,
-    /// [`Txn::get_unlocked`] succeeds below SERIALIZABLE too, until the next statement. The session
+    /// [`TxnHandle::get_unlocked`] succeeds below SERIALIZABLE too, until the next statement. The session
     /// must run the transaction again if its commit fails, because the client expects no such error.
     pub is_optimistic: bool,
     /// The session can restart the statement until its first rows are sent. The statement must call
-    /// [`Txn::resolve_uncertainty`] before it sends them.
+    /// [`TxnHandle::resolve_uncertainty`] before it sends them.
     pub is_restartable: bool,
     /// Read-only work may poll only the gateway's region (CERTAINTY-3). Its reads are as current as
     /// otherwise, but those of a stable snapshot can then ask for a retry.
     pub prefers_region: bool,
-    /// When plans, including those of functions, should call [`Txn::try_early_move`].
+    /// When plans, including those of functions, should call [`TxnHandle::try_early_move`].
     pub early_move: EarlyMove,
     /// A commit is acknowledged only when no later transaction can be ordered before it.
     pub has_commit_wait: bool,
 }
 
-impl Deref for OwnedTxn {
-    type Target = Txn;
+impl Deref for Txn {
+    type Target = TxnHandle;
 
     #[inline]
-    fn deref(&self) -> &Txn {
+    fn deref(&self) -> &TxnHandle {
         &self.0
     }
 }
 
-impl DerefMut for OwnedTxn {
+impl DerefMut for Txn {
     #[inline]
-    fn deref_mut(&mut self) -> &mut Txn {
+    fn deref_mut(&mut self) -> &mut TxnHandle {
         &mut self.0
     }
 }
 
-impl OwnedTxn {
+impl Txn {
     /// Returns the options in effect.
     #[inline]
     pub fn options(&self) -> StatementOptions {
@@ -83,7 +83,7 @@ impl OwnedTxn {
         }
     }
 
-    /// Replaces the options, for the running statement and later ones. Ends a [`OwnedTxn::rest`].
+    /// Replaces the options, for the running statement and later ones. Ends a [`Txn::rest`].
     #[inline]
     pub fn configure(&mut self, options: StatementOptions) {
         self.wake();
@@ -178,19 +178,19 @@ impl OwnedTxn {
     }
 
     /// Rolls back, unless an in-flight commit arrives first. Locks and intents are released in the
-    /// background; see [`Txn::released`].
+    /// background; see [`TxnHandle::released`].
     pub fn rollback(&mut self) {
         self.abandon();
         self.end_as(Phase::Ended);
     }
 
-    /// Like [`Txn::released`], however long that takes while the release makes progress. Cancel-safe.
+    /// Like [`TxnHandle::released`], however long that takes while the release makes progress. Cancel-safe.
     #[kv::boxed]
     pub async fn all_released(&mut self) {
         self.0.locks.all_released().await;
     }
 
-    /// Returns the signal that [`Txn::released`] would wait for, which outlives the transaction.
+    /// Returns the signal that [`TxnHandle::released`] would wait for, which outlives the transaction.
     pub fn release_signal(&self) -> Option<Released> {
         self.locks.releasing.clone()
     }

@@ -32,7 +32,7 @@ use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 
-use super::Txn;
+use super::TxnHandle;
 use super::config::Config;
 use super::error::TxnError;
 use super::heartbeat::{aborted_error, status};
@@ -43,10 +43,10 @@ use crate::api::{
     BatchRequest, EndTxn, ErrorKind, InFlight, Put, RequestKind, Stage, TXN_EXPIRY, TxnStatus,
 };
 
-impl Txn {
+impl TxnHandle {
     /// Sends the buffered writes and the staging record in parallel. Returns the commit timestamp,
     /// or `None` if all intents exist but the record must still be committed. The anchor must be
-    /// held. Call [`Txn::unstage`] after an error.
+    /// held. Call [`TxnHandle::unstage`] after an error.
     pub(super) async fn stage(&mut self, keys: &[Bytes]) -> Result<Option<Timestamp>, TxnError> {
         let deadline = self.op_deadline();
         let ts = self.state.write_ts();

@@ -9,10 +9,10 @@ use kv::clock::Timestamp;
 use super::error::TxnError;
 use super::policy::Writers;
 use super::sender::{Answer, request};
-use super::{Isolation, Txn};
+use super::{Isolation, TxnHandle};
 use crate::api::{Heartbeat, RequestKind};
 
-impl Txn {
+impl TxnHandle {
     /// Returns whether the next plain read may pass intents.
     pub fn may_pass(&self) -> bool {
         match self.policy.writers {

@@ -40,7 +40,7 @@ impl Phase {
     }
 }
 
-/// The running operation. `Txn::settle` resets it, so that no state outlasts a dropped future.
+/// The running operation. `TxnHandle::settle` resets it, so that no state outlasts a dropped future.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Operation {
     #[default]

@@ -33,7 +33,7 @@ use kv::mutant::Mutant;
 use kv::regions::trips::Background;
 use tokio::sync::oneshot;
 
-use super::Txn;
+use super::TxnHandle;
 use super::budget::WRITE_BYTES;
 use super::error::TxnError;
 use super::runs::{self, Report};
@@ -90,7 +90,7 @@ async fn attempt(
     Some(report)
 }
 
-impl Txn {
+impl TxnHandle {
     /// Sends the buffer in the background, after waiting for the previous in-flight writes.
     pub(super) async fn pipeline_buffer(&mut self) -> Result<(), TxnError> {
         self.await_pipelined_writes().await?;

@@ -1,6 +1,6 @@
 //! What a read means, beyond its keys and its lock.
 //!
-//! A caller states a meaning by making its reads through [`Txn::with`]:
+//! A caller states a meaning by making its reads through [`TxnHandle::with`]:
 //!
 //! ```text
 //! txn.with((Validate::AtCommit, Writers::Wait)).get(key).await
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use kv::clock::Timestamp;
 
-use super::Txn;
+use super::TxnHandle;
 use super::buffer::WriteView;
 use crate::api::ReadSeries;
 
@@ -61,7 +61,7 @@ pub enum Writers {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AwaitWritesUntil(pub Timestamp);
 
-/// The transaction's own writes that plain reads see. Reads of [`Txn::lock_newest`] see all.
+/// The transaction's own writes that plain reads see. Reads of [`TxnHandle::lock_newest`] see all.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnWrites {
     /// The sequence number of the last visible write, unless all are visible.
@@ -158,11 +158,11 @@ impl ReadPolicy {
 /// The crate does not export this trait, so only a [`Scope`] can change a policy (POLICY-1).
 pub trait Part {
     /// Changes places with the transaction's present value.
-    fn exchange(&mut self, txn: &mut Txn);
+    fn exchange(&mut self, txn: &mut TxnHandle);
 
     /// Like [`Part::exchange`] at the start of a scope, where the outer value may prevail.
     #[inline]
-    fn enter(&mut self, txn: &mut Txn) {
+    fn enter(&mut self, txn: &mut TxnHandle) {
         self.exchange(txn);
     }
 }
@@ -171,7 +171,7 @@ macro_rules! plain_parts {
     ($($part:ty => $field:ident),*) => {$(
         impl Part for $part {
             #[inline]
-            fn exchange(&mut self, txn: &mut Txn) {
+            fn exchange(&mut self, txn: &mut TxnHandle) {
                 swap(self, &mut txn.policy.$field);
             }
         }
@@ -190,19 +190,19 @@ plain_parts! {
 
 impl Part for SharedAdmission {
     #[inline]
-    fn exchange(&mut self, txn: &mut Txn) {
+    fn exchange(&mut self, txn: &mut TxnHandle) {
         swap(&mut self.0, &mut txn.series);
     }
 }
 
 impl<P: Part> Part for Option<P> {
     #[inline]
-    fn exchange(&mut self, txn: &mut Txn) {
+    fn exchange(&mut self, txn: &mut TxnHandle) {
         self.iter_mut().for_each(|part| part.exchange(txn));
     }
 
     #[inline]
-    fn enter(&mut self, txn: &mut Txn) {
+    fn enter(&mut self, txn: &mut TxnHandle) {
         self.iter_mut().for_each(|part| part.enter(txn));
     }
 }
@@ -211,12 +211,12 @@ macro_rules! tuple_part {
     ($($part:ident $at:tt),*) => {
         impl<$($part: Part),*> Part for ($($part),*) {
             #[inline]
-            fn exchange(&mut self, txn: &mut Txn) {
+            fn exchange(&mut self, txn: &mut TxnHandle) {
                 $(self.$at.exchange(txn);)*
             }
 
             #[inline]
-            fn enter(&mut self, txn: &mut Txn) {
+            fn enter(&mut self, txn: &mut TxnHandle) {
                 $(self.$at.enter(txn);)*
             }
         }
@@ -228,13 +228,13 @@ tuple_part!(A 0, B 1, C 2);
 
 /// A transaction, or a context that holds one, whose reads have another policy.
 #[must_use = "the policy holds only for reads through this value"]
-pub struct Scope<'h, H: AsMut<Txn> + ?Sized, P: Part> {
+pub struct Scope<'h, H: AsMut<TxnHandle> + ?Sized, P: Part> {
     holder: &'h mut H,
     /// The values that the scope has replaced.
     outer: P,
 }
 
-impl<H: AsMut<Txn> + ?Sized, P: Part> Deref for Scope<'_, H, P> {
+impl<H: AsMut<TxnHandle> + ?Sized, P: Part> Deref for Scope<'_, H, P> {
     type Target = H;
 
     fn deref(&self) -> &H {
@@ -242,20 +242,20 @@ impl<H: AsMut<Txn> + ?Sized, P: Part> Deref for Scope<'_, H, P> {
     }
 }
 
-impl<H: AsMut<Txn> + ?Sized, P: Part> DerefMut for Scope<'_, H, P> {
+impl<H: AsMut<TxnHandle> + ?Sized, P: Part> DerefMut for Scope<'_, H, P> {
     fn deref_mut(&mut self) -> &mut H {
         self.holder
     }
 }
 
-impl<H: AsMut<Txn> + ?Sized, P: Part> Drop for Scope<'_, H, P> {
+impl<H: AsMut<TxnHandle> + ?Sized, P: Part> Drop for Scope<'_, H, P> {
     fn drop(&mut self) {
         self.outer.exchange(H::as_mut(self.holder));
     }
 }
 
-/// [`Txn::with`] for a context that holds a transaction.
-pub trait WithPolicy: AsMut<Txn> {
+/// [`TxnHandle::with`] for a context that holds a transaction.
+pub trait WithPolicy: AsMut<TxnHandle> {
     /// Returns this context with other parts of the policy.
     fn with_policy<P: Part>(&mut self, mut policy: P) -> Scope<'_, Self, P> {
         policy.enter(Self::as_mut(self));
@@ -263,18 +263,18 @@ pub trait WithPolicy: AsMut<Txn> {
     }
 }
 
-impl<H: AsMut<Txn> + ?Sized> WithPolicy for H {}
+impl<H: AsMut<TxnHandle> + ?Sized> WithPolicy for H {}
 
-impl AsMut<Txn> for Txn {
+impl AsMut<TxnHandle> for TxnHandle {
     #[inline]
-    fn as_mut(&mut self) -> &mut Txn {
+    fn as_mut(&mut self) -> &mut TxnHandle {
         self
     }
 }
 
-impl Txn {
+impl TxnHandle {
     /// Returns this handle with other parts of the policy (POLICY-2).
-    pub fn with<P: Part>(&mut self, policy: P) -> Scope<'_, Txn, P> {
+    pub fn with<P: Part>(&mut self, policy: P) -> Scope<'_, TxnHandle, P> {
         self.with_policy(policy)
     }
 }

@@ -16,7 +16,7 @@ use kv::mutant::Mutant;
 use super::error::TxnError;
 use super::row_lock::RowLock;
 use super::sender::request;
-use super::{Operation, Txn};
+use super::{Operation, TxnHandle};
 use crate::api::{CheckVersion, MAX_ONE_PHASE_WRITES, Provisional, RequestKind};
 
 /// The most unconfirmed versions. Further updates wait for durable ones.
@@ -30,8 +30,8 @@ pub(super) struct ProvisionalReads {
     pub(super) unconfirmed: Vec<CheckVersion>,
 }
 
-impl Txn {
-    /// Like [`Txn::get_locked`], but may return a value whose commit is not durable yet.
+impl TxnHandle {
+    /// Like [`TxnHandle::get_locked`], but may return a value whose commit is not durable yet.
     ///
     /// `is_blind` is called only then, with that value and the durable one. It must return true
     /// only if the caller would do nothing with either but compute the key's next value, without
@@ -116,7 +116,7 @@ impl Txn {
         let batch = self.state.fixed_batch(vec![request(RequestKind::CheckVersion(check))]);
         let sent = self.sender.send_to_key(&key, Arc::new(batch), true, self.op_deadline());
         let answer = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
-        // Unlike `Txn::refusal`, this does not let the statement be repeated (TXN-PROVISIONAL-4).
+        // Unlike `TxnHandle::refusal`, this does not let the statement be repeated (TXN-PROVISIONAL-4).
         if let Some(error) = &answer.response.error {
             return Err(TxnError::from_server(error));
         }

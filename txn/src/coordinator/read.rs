@@ -10,7 +10,7 @@
 //! A peek sees what a plain read sees, including the transaction's own writes, but is not added to
 //! the read set. A later change of those keys therefore fails no refresh, and the read timestamp
 //! may advance during or after the peek. A caller that needs one consistent state compares
-//! [`Txn::read_ts`] before and after.
+//! [`TxnHandle::read_ts`] before and after.
 
 mod concurrent;
 mod local;
@@ -35,7 +35,7 @@ use super::read_log::ReadLog;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
-use super::{Isolation, Operation, Txn};
+use super::{Isolation, Operation, TxnHandle};
 use crate::api::{
     BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockOn, LockStrength, MAX_KEY_BYTES,
     ReadFor, RequestKind, Response, Scan, Span, WaitPolicy,
@@ -43,7 +43,7 @@ use crate::api::{
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
 
-/// Bounds [`Txn::take_own_deletion`] at a few batches of writes.
+/// Bounds [`TxnHandle::take_own_deletion`] at a few batches of writes.
 const MAX_FOUND_DELETIONS: usize = 4_096;
 
 /// Rows that one request asks for at most.
@@ -81,7 +81,7 @@ enum ReadTarget<'k> {
     Before(&'k Bytes, &'k Bytes),
 }
 
-impl Txn {
+impl TxnHandle {
     pub(super) async fn read_key(
         &mut self,
         key: Bytes,
@@ -180,7 +180,7 @@ impl Txn {
         Some(read)
     }
 
-    /// Like [`Txn::fast_read`] for as many of the ascending keys as possible, from the first on. A
+    /// Like [`TxnHandle::fast_read`] for as many of the ascending keys as possible, from the first on. A
     /// transaction with intents needs a request, because only a response identifies its own writes.
     fn fast_read_many(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
         if self.flushed || self.state.is_historical() || self.must_end_uncertainty() {
@@ -205,7 +205,7 @@ impl Txn {
         Some(values)
     }
 
-    /// Tries the local fast path for a locking read, after [`Txn::may_lock`]. Returns `None` if a
+    /// Tries the local fast path for a locking read, after [`TxnHandle::may_lock`]. Returns `None` if a
     /// request is needed, as it always is once the transaction has intents (TXN-READ-3).
     fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
         let replication = self.lock_replication();
@@ -230,7 +230,7 @@ impl Txn {
 
     /// Reads keys given in any order, possibly repeated. Sends locking batches sequentially in
     /// key order, so that transactions locking the same keys do not deadlock. With `look`
-    /// ([`Txn::look_at_rows`]), the keys are not added to the read set.
+    /// ([`TxnHandle::look_at_rows`]), the keys are not added to the read set.
     pub(super) async fn read_keys(
         &mut self,
         keys: &[Bytes],

@@ -9,7 +9,7 @@ use super::sender::Sender;
 use crate::api::Response;
 use crate::processor::ScanPiece;
 
-/// What a transaction has read from ranges. See [`crate::db::Txn::replace_read_log`].
+/// What a transaction has read from ranges. See [`crate::db::TxnHandle::replace_read_log`].
 #[derive(Clone, Debug, Default)]
 pub struct ReadLog {
     /// The IDs of the ranges that answered.

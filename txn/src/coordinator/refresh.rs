@@ -8,7 +8,7 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 
-use super::Txn;
+use super::TxnHandle;
 use super::error::TxnError;
 use super::sender::{FanOutDeadline, Piece, request};
 use crate::api::{BatchRequest, Refresh, RequestKind, Span, TxnMeta};
@@ -24,7 +24,7 @@ pub(super) struct Reads {
     pub(super) kept: Vec<Span>,
 }
 
-impl Txn {
+impl TxnHandle {
     /// Advances the read timestamp to `to` after checking that the read set is unchanged.
     /// Leaseholders record the reads at `to`, which prevents later writes below it.
     pub(super) async fn refresh_reads(
@@ -57,7 +57,7 @@ impl Txn {
         self.refresh_part(reads, from, to, deadline).await
     }
 
-    /// Returns the requests of [`Txn::refresh_reads`] if a commit on `range` can carry them all
+    /// Returns the requests of [`TxnHandle::refresh_reads`] if a commit on `range` can carry them all
     /// (`server::checked_commit`), and otherwise none. This node has its lease if it `is_here`.
     pub(super) fn checks_within(&mut self, range: &RangeDescriptor, is_here: bool) -> Vec<Refresh> {
         let mut checks = Vec::new();
@@ -104,7 +104,7 @@ impl Txn {
         Reads { spans, kept }
     }
 
-    /// As [`Txn::refresh`], for some of the reads.
+    /// As [`TxnHandle::refresh`], for some of the reads.
     pub(super) async fn refresh_part(
         &mut self,
         reads: Reads,

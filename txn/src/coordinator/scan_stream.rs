@@ -24,7 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use super::error::TxnError;
 use super::leased_spans::LeasedSpans;
 use super::sender::{Sender, request};
-use super::{Txn, bound};
+use super::{TxnHandle, bound};
 use crate::api::{BatchRequest, ProcessScan, RequestKind, Span, TxnMeta};
 use crate::processor::{Output, Processed, ScanPiece};
 use crate::task::spawn_owned;
@@ -138,7 +138,7 @@ impl ScanStream {
     #[kv::boxed]
     pub async fn next(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         limit: Option<u64>,
     ) -> Result<Option<Output>, TxnError> {
         txn.ensure_open()?;
@@ -155,7 +155,7 @@ impl ScanStream {
 
     async fn advance(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         limit: Option<u64>,
     ) -> Result<Option<Output>, TxnError> {
         while let Some(start) = self.resume_key().cloned() {
@@ -201,7 +201,7 @@ impl ScanStream {
     }
 }
 
-impl Txn {
+impl TxnHandle {
     /// Returns the range that holds `key`, as its leaseholder reports it.
     #[kv::boxed]
     pub async fn range_status(&mut self, key: Bytes) -> Result<kv::rpc::RangeStatus, TxnError> {
@@ -220,7 +220,7 @@ impl Txn {
 }
 
 impl Reading {
-    fn new(txn: &Txn, mut scan: ProcessScan) -> Self {
+    fn new(txn: &TxnHandle, mut scan: ProcessScan) -> Self {
         if let Some(key) = txn.first_own_write(&scan.span.start, &scan.span.end) {
             scan.span.end = key.clone();
         }

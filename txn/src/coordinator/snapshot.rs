@@ -11,10 +11,10 @@
 //! - TXN-SNAPSHOT-2. A snapshot advances only by a refresh of its own reads. These include the
 //!   transaction's reads that are not validated, such as unleased descriptors, by which it decodes
 //!   rows.
-//! - TXN-SNAPSHOT-3. While [`Txn::is_snapshot_behind`], a locking read may return a version that
+//! - TXN-SNAPSHOT-3. While [`TxnHandle::is_snapshot_behind`], a locking read may return a version that
 //!   the snapshot does not see. The caller must test that row again, or call
-//!   [`Txn::advance_snapshot`].
-//! - TXN-SNAPSHOT-4. A snapshot is swapped into `TxnState` only for one read. `Txn::settle`, which
+//!   [`TxnHandle::advance_snapshot`].
+//! - TXN-SNAPSHOT-4. A snapshot is swapped into `TxnState` only for one read. `TxnHandle::settle`, which
 //!   every operation calls first and last, swaps it out, even after a read was dropped.
 
 use bytes::Bytes;
@@ -24,7 +24,7 @@ use super::error::TxnError;
 use super::policy::{At, Part, Writers};
 use super::spans::SpanSet;
 use super::state::ReadState;
-use super::{Isolation, Operation, Txn, bound};
+use super::{Isolation, Operation, TxnHandle, bound};
 
 /// With more spans in the read set, a refresh for each of a function's statements costs too much.
 const CHEAP_REFRESH_SPANS: usize = 32;
@@ -54,13 +54,13 @@ impl Snapshots {
 
 impl Part for At {
     #[inline]
-    fn exchange(&mut self, txn: &mut Txn) {
+    fn exchange(&mut self, txn: &mut TxnHandle) {
         txn.deselect_snapshot();
         std::mem::swap(self, &mut txn.policy.at);
     }
 
     #[inline]
-    fn enter(&mut self, txn: &mut Txn) {
+    fn enter(&mut self, txn: &mut TxnHandle) {
         if txn.policy.at == At::Latest {
             *self = At::Latest;
         }
@@ -71,13 +71,13 @@ impl Part for At {
 /// A statement's place for its snapshot. During the scope, it holds the snapshot of the caller.
 impl Part for &mut Option<StatementSnapshot> {
     #[inline]
-    fn exchange(&mut self, txn: &mut Txn) {
+    fn exchange(&mut self, txn: &mut TxnHandle) {
         txn.deselect_snapshot();
         std::mem::swap(*self, &mut txn.snapshots.current);
     }
 }
 
-impl Txn {
+impl TxnHandle {
     /// Returns a snapshot at the transaction's read timestamp. Returns `None` if the transaction
     /// has one snapshot for all its statements, or validates their reads (TXN-SNAPSHOT-1).
     pub fn take_snapshot(&mut self) -> Option<StatementSnapshot> {
@@ -87,7 +87,7 @@ impl Txn {
         })
     }
 
-    /// Like [`Txn::take_snapshot`], but includes all commits acknowledged so far. It refreshes no
+    /// Like [`TxnHandle::take_snapshot`], but includes all commits acknowledged so far. It refreshes no
     /// validated read, so its cost does not grow with the locks of the enclosing statements.
     #[kv::boxed]
     pub async fn take_latest_snapshot(&mut self) -> Result<Option<StatementSnapshot>, TxnError> {

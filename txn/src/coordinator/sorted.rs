@@ -2,7 +2,7 @@
 //! ([`super::pipeline`]), under one sequence number.
 //!
 //! - SORTED-1. The buffer is sent first, so it never hides a later write.
-//! - SORTED-2. An insert that its run has not written is *unconfirmed*. [`Txn::confirm_inserts`]
+//! - SORTED-2. An insert that its run has not written is *unconfirmed*. [`TxnHandle::confirm_inserts`]
 //!   locks and reads its key, and then either writes it or reports it as a duplicate. A transaction
 //!   cannot commit with an unconfirmed insert.
 //! - SORTED-3. The writes that the gateway still has afterwards, in flight or buffered, count against
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv::keys::successor;
 
-use super::Txn;
+use super::TxnHandle;
 use super::error::TxnError;
 use super::pipeline::Inserts;
 use super::row_lock::RowLock;
@@ -24,7 +24,7 @@ const CONFIRMED_KEYS: usize = 1_000;
 
 /// An insert whose key has a value.
 pub struct TakenKey {
-    /// Its position among the entries of [`Txn::insert_sorted`].
+    /// Its position among the entries of [`TxnHandle::insert_sorted`].
     pub position: usize,
     /// The key.
     pub key: Bytes,
@@ -32,13 +32,13 @@ pub struct TakenKey {
     pub value: Bytes,
 }
 
-impl Txn {
+impl TxnHandle {
     /// Returns whether this many writes are enough for sorted runs, and the cluster accepts those.
     pub fn sends_runs(&self, writes: usize) -> bool {
         self.sender.sends_runs(writes)
     }
 
-    /// Returns the keys and bytes that one call of [`Txn::write_sorted`] should have, if the
+    /// Returns the keys and bytes that one call of [`TxnHandle::write_sorted`] should have, if the
     /// transaction has not locked those keys.
     pub fn sorted_room(&self) -> (usize, usize) {
         let config = &self.sender.config;
@@ -67,8 +67,8 @@ impl Txn {
                 || self.sent_spans.iter().any(|span| span.start <= *last && *first < span.end))
     }
 
-    /// Like [`Txn::write_sorted`], but writes only the keys that have no value.
-    /// [`Txn::confirm_inserts`] must follow before the next such call, and before any of the keys is
+    /// Like [`TxnHandle::write_sorted`], but writes only the keys that have no value.
+    /// [`TxnHandle::confirm_inserts`] must follow before the next such call, and before any of the keys is
     /// read or written.
     #[kv::boxed]
     pub async fn insert_sorted(&mut self, entries: Vec<(Bytes, Bytes)>) -> Result<(), TxnError> {
@@ -85,7 +85,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Completes the last [`Txn::insert_sorted`], and returns its duplicates in key order
+    /// Completes the last [`TxnHandle::insert_sorted`], and returns its duplicates in key order
     /// (SORTED-2).
     #[kv::boxed]
     pub async fn confirm_inserts(&mut self) -> Result<Vec<TakenKey>, TxnError> {

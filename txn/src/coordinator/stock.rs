@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Txn;
+use super::TxnHandle;
 use super::error::TxnError;
 use super::sender::request;
 use crate::api::{BatchRequest, Draw, Drawn, RequestKind, Restock};
@@ -15,7 +15,7 @@ fn batch_of(draws: impl Iterator<Item = Draw>) -> BatchRequest {
     BatchRequest { requests, ..BatchRequest::default() }
 }
 
-impl Txn {
+impl TxnHandle {
     /// Draws from a key's stock, outside the transaction: no rollback returns the units, and a lost
     /// response wastes them. Returns `None` if the key has an intent, another label or no value.
     #[kv::boxed]

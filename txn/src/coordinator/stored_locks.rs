@@ -11,11 +11,11 @@
 use bytes::Bytes;
 use kv::keys::successor;
 
-use super::Txn;
+use super::TxnHandle;
 use super::error::TxnError;
 use super::row_lock::{Replication, RowLock};
 
-impl Txn {
+impl TxnHandle {
     /// Returns how the locks of the last request were replicated.
     pub(super) fn lock_replication(&self) -> Replication {
         if self.locks.are_stored { Replication::Sync } else { self.replication() }
@@ -55,7 +55,7 @@ impl Txn {
         result.map(Some)
     }
 
-    /// Like [`Txn::cover_span`] for ascending keys, with one span per batch.
+    /// Like [`TxnHandle::cover_span`] for ascending keys, with one span per batch.
     pub(super) fn cover_keys(&mut self, keys: &[Bytes]) {
         for keys in keys.chunks(self.sender.config.batch_requests.max(1)) {
             self.cover_span(&keys[0], &successor(&keys[keys.len() - 1]));

@@ -20,9 +20,9 @@ use super::error::TxnError;
 use super::refresh::Reads;
 use super::row_lock::{Replication, RowLock};
 use super::spans::SpanSet;
-use super::{Operation, Txn};
+use super::{Operation, TxnHandle};
 
-/// Locks that await [`Txn::keep_locks`] or [`Txn::give_up_locks`].
+/// Locks that await [`TxnHandle::keep_locks`] or [`TxnHandle::give_up_locks`].
 pub struct TentativeLocks {
     savepoint: Savepoint,
     reads: Vec<Read>,
@@ -35,7 +35,7 @@ pub(super) struct Read {
     ts: Timestamp,
 }
 
-impl Txn {
+impl TxnHandle {
     /// Begins a set of tentative locks.
     pub fn begin_locks(&mut self) -> Result<TentativeLocks, TxnError> {
         let savepoint = self.savepoint()?;
@@ -43,7 +43,7 @@ impl Txn {
         Ok(TentativeLocks { savepoint, reads: Vec::new() })
     }
 
-    /// Locks and reads keys. Also sees the writes since [`Txn::pin`], and returns their keys. The lock
+    /// Locks and reads keys. Also sees the writes since [`TxnHandle::pin`], and returns their keys. The lock
     /// must not skip, and joins `tentative` if that is given.
     #[kv::boxed]
     pub async fn lock_newest(

@@ -28,7 +28,7 @@ use super::policy::OnDeadlock;
 use super::row_lock::RowLock;
 use super::sender::{Sender, request};
 use super::state::new_id;
-use super::{OwnedTxn, Txn};
+use super::{Txn, TxnHandle};
 use crate::api::{
     BatchRequest, BatchResponse, ErrorKind, RequestKind, Ticket, TxnMeta, Wait, WaitPolicy,
 };
@@ -52,9 +52,9 @@ pub(super) struct WaitOptions {
     pub(super) is_victim: bool,
     /// The wait that the statement began on another node, and its start.
     pub(super) inherited: Option<Box<(Ticket, Duration)>>,
-    /// The wait that [`Txn::get_many_or_suspend`] resumes. `Txn::settle` resets it.
+    /// The wait that [`TxnHandle::get_many_or_suspend`] resumes. `TxnHandle::settle` resets it.
     pub(super) resumed: Option<SuspendedWait>,
-    /// See [`OwnedTxn::stop_waiting_when`].
+    /// See [`Txn::stop_waiting_when`].
     is_cancelled: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
@@ -200,7 +200,7 @@ pub(crate) fn report_wait(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
     tasks.spawn("tell-session", Box::pin(report));
 }
 
-impl Txn {
+impl TxnHandle {
     /// Returns how long the next batch may wait at the server, or `LockTimeout`.
     pub(super) fn wait_budget(&self, wait: &LockWait) -> Result<Duration, TxnError> {
         if !wait.last.is_empty() {
@@ -233,7 +233,7 @@ impl Txn {
         }
     }
 
-    /// Like [`Txn::get_many_locked`], but returns `None` once it has waited a round for another key
+    /// Like [`TxnHandle::get_many_locked`], but returns `None` once it has waited a round for another key
     /// than that of `wait`, which then names the new one. Some keys may stay locked.
     #[kv::boxed]
     pub async fn get_many_or_suspend(
@@ -271,10 +271,10 @@ impl Txn {
     }
 }
 
-impl OwnedTxn {
+impl Txn {
     /// Records for deadlock detection that `main` cannot continue while this transaction waits
     /// (TXN-WAIT-4).
-    pub fn run_beside(&mut self, main: &Txn) {
+    pub fn run_beside(&mut self, main: &TxnHandle) {
         // Without an anchor it has no locks.
         let main = Some(main.meta()).filter(|meta| !meta.anchor.is_empty());
         self.waits.main = main.cloned().map(Box::new);

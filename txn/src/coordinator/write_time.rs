@@ -5,7 +5,7 @@
 //!
 //! - WRITE-TIME-1. A commit is at most [`MAX_BACKDATING`] before the client's last request that
 //!   wrote. It fails if the reads that it validates have changed by then.
-//! - WRITE-TIME-2. A commit follows the last call of [`Txn::follow_present`].
+//! - WRITE-TIME-2. A commit follows the last call of [`TxnHandle::follow_present`].
 //! - WRITE-TIME-3. A transaction that numbers its changes commits above all that it has read. The
 //!   transactions of a change stream that share a timestamp are thus independent, in any order.
 //!
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use kv::clock::Timestamp;
 
-use super::{OwnedTxn, Txn};
+use super::{Txn, TxnHandle};
 
 const MAX_BACKDATING: Duration = Duration::from_millis(200);
 
@@ -25,7 +25,7 @@ const MAX_BACKDATING: Duration = Duration::from_millis(200);
 pub(super) struct RequestTimes {
     current: Timestamp,
     last_writing: Timestamp,
-    /// See [`Txn::follow_present`].
+    /// See [`TxnHandle::follow_present`].
     floor: Timestamp,
 }
 
@@ -35,13 +35,13 @@ impl RequestTimes {
         self.last_writing = self.current;
     }
 
-    /// True after [`Txn::follow_present`].
+    /// True after [`TxnHandle::follow_present`].
     pub(super) fn has_floor(&self) -> bool {
         self.floor > Timestamp::ZERO
     }
 }
 
-impl Txn {
+impl TxnHandle {
     /// Orders the commit after all that this node has seen so far (WRITE-TIME-2).
     pub fn follow_present(&mut self) {
         self.requests.floor = self.sender.env.clock.now();
@@ -60,7 +60,7 @@ impl Txn {
     }
 }
 
-impl OwnedTxn {
+impl Txn {
     /// Records that the client has sent another statement, or more data for one. `now` is a reading
     /// of the node's clock since it arrived.
     pub fn note_request(&mut self, now: Timestamp) {

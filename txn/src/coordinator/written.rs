@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use kv::version::Gate;
 
-use super::Txn;
+use super::TxnHandle;
 use super::error::TxnError;
 use super::row_lock::RowLock;
 
@@ -16,14 +16,14 @@ const COUNT_BITS: u32 = 32;
 const NODE_BITS: u32 = 9;
 const TURNS: u64 = (1 << 20) - 1;
 
-/// Returns the *tag* of a result of [`Txn::next_change`], which tells apart the transactions that
+/// Returns the *tag* of a result of [`TxnHandle::next_change`], which tells apart the transactions that
 /// commit at one timestamp. A node repeats one only after a million others. Zero is no tag.
 pub fn change_tag(number: u64) -> u32 {
     (number >> COUNT_BITS) as u32
 }
 
-impl Txn {
-    /// Returns the last result of [`Txn::next_change`], or zero.
+impl TxnHandle {
+    /// Returns the last result of [`TxnHandle::next_change`], or zero.
     #[inline]
     pub fn last_change(&self) -> u64 {
         self.buffer.last_change
@@ -50,12 +50,12 @@ impl Txn {
         }
     }
 
-    /// Counts the effective calls of [`Txn::begin_generation`]. A loan does not carry it.
+    /// Counts the effective calls of [`TxnHandle::begin_generation`]. A loan does not carry it.
     pub fn generation(&self) -> u32 {
         self.generation
     }
 
-    /// True if some writes have left the buffer, so that [`Txn::own_writes`] may need a request.
+    /// True if some writes have left the buffer, so that [`TxnHandle::own_writes`] may need a request.
     pub fn has_sent_writes(&self) -> bool {
         // A statement that is pinned before the first write sees none of them.
         self.flushed && self.policy.own_writes.until != Some(0)
@@ -74,7 +74,7 @@ impl Txn {
                 || self.sent_spans.end_before(last).is_some_and(|end| end > first))
     }
 
-    /// Returns the result of [`Txn::own_writes`] for a key, unless that needs a request.
+    /// Returns the result of [`TxnHandle::own_writes`] for a key, unless that needs a request.
     pub fn known_own_write(&self, key: &Bytes) -> Option<Option<Bytes>> {
         match self.buffer.get_sealed(key, self.policy.own_writes.until.unwrap_or(u32::MAX)) {
             Some(buffered) => Some(buffered.clone()),
@@ -84,7 +84,7 @@ impl Txn {
     }
 
     /// Returns the value of each key if the transaction itself has written that, before any
-    /// [`Txn::pin`]. Adds nothing to the read set.
+    /// [`TxnHandle::pin`]. Adds nothing to the read set.
     #[kv::boxed]
     pub async fn own_writes(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, TxnError> {
         let known: Vec<_> = keys.iter().map(|key| self.known_own_write(key)).collect();

@@ -8,7 +8,7 @@ use kv::keys::successor;
 
 use crate::coordinator::config::TxnOptions;
 use crate::coordinator::sender::{Backoff, Sender};
-use crate::coordinator::{OwnedTxn, Txn, TxnError};
+use crate::coordinator::{Txn, TxnError, TxnHandle};
 
 /// Attempts at a range tombstone before keys are deleted individually.
 const ATTEMPTS: u32 = 8;
@@ -52,7 +52,7 @@ async fn delete(
     Range { start, mut end }: Range<Bytes>,
     as_a_whole: bool,
 ) -> Result<(Bytes, Timestamp), TxnError> {
-    let mut txn = OwnedTxn(Txn::begin(sender.clone(), TxnOptions::default()));
+    let mut txn = Txn(TxnHandle::begin(sender.clone(), TxnOptions::default()));
     if as_a_whole {
         txn.delete_spans([(start, end.clone())])?;
     } else {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use sql::catalog::decode_table;
 use sql::catalog::descriptor::{IndexId, TableDescriptor};
 use sql::row;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 /// The descriptors of the first database.
 const DESCRIPTORS: [&[u8]; 2] = [b"\x02d", b"\x02e"];
@@ -13,7 +13,7 @@ const DESCRIPTORS: [&[u8]; 2] = [b"\x02d", b"\x02e"];
 const ALL: usize = 100_000;
 
 async fn entries(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: &TableDescriptor,
     index: IndexId,
 ) -> Result<Vec<(Bytes, Bytes)>, TxnError> {

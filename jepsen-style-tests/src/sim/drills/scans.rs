@@ -10,7 +10,7 @@ use kv::ids::NodeId;
 use kv::keys::successor;
 use node::node::Node;
 use tokio::time::Instant;
-use txn::db::{OwnedTxn, ScanStream, Txn, TxnError, TxnOptions};
+use txn::db::{ScanStream, Txn, TxnError, TxnHandle, TxnOptions};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key};
 
@@ -49,14 +49,14 @@ impl Count {
     }
 
     /// Reads the first piece.
-    async fn begin(txn: &mut Txn) -> Result<Count> {
+    async fn begin(txn: &mut TxnHandle) -> Result<Count> {
         let mut count = Count::starting_at(left(0), 0);
         count.step(txn).await?;
         Ok(count)
     }
 
     /// Reads a piece or, where the stream stops, one row. Returns false at the end.
-    async fn step(&mut self, txn: &mut Txn) -> Result<bool> {
+    async fn step(&mut self, txn: &mut TxnHandle) -> Result<bool> {
         let Some(start) = self.stream.resume_key().cloned() else { return Ok(false) };
         txn.replace_read_log(Some(Box::default()));
         if self.stream.next(txn, None).await?.is_some() {
@@ -68,19 +68,19 @@ impl Count {
         Ok(true)
     }
 
-    async fn total(mut self, txn: &mut Txn) -> Result<u64> {
+    async fn total(mut self, txn: &mut TxnHandle) -> Result<u64> {
         while self.step(txn).await? {}
         Ok(self.rows)
     }
 
-    async fn finish(self, txn: &mut Txn, expected: u64) -> Result<()> {
+    async fn finish(self, txn: &mut TxnHandle, expected: u64) -> Result<()> {
         let rows = self.total(txn).await?;
         ensure!(rows == expected, "a scan counted {rows} of {expected} rows");
         Ok(())
     }
 }
 
-async fn expect_rows(txn: &mut Txn, expected: u64) -> Result<()> {
+async fn expect_rows(txn: &mut TxnHandle, expected: u64) -> Result<()> {
     Count::begin(txn).await?.finish(txn, expected).await
 }
 
@@ -117,13 +117,13 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
 }
 
 impl Drill<'_> {
-    fn begin(&self) -> OwnedTxn {
+    fn begin(&self) -> Txn {
         let mut txn = self.gateway.db().begin(TxnOptions::default());
         txn.require_stable_snapshot();
         txn
     }
 
-    async fn write(&self, change: impl Fn(&mut Txn) -> Result<(), TxnError>) -> Result<()> {
+    async fn write(&self, change: impl Fn(&mut TxnHandle) -> Result<(), TxnError>) -> Result<()> {
         let db = self.gateway.db();
         db.run(TxnOptions::default(), |txn| Box::pin(std::future::ready(change(txn)))).await?;
         // Let the intents be resolved.

@@ -12,7 +12,7 @@ use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
 use kv::range::members::ReplicaTarget;
 use kv::store::stats;
 use tokio::time::{Instant, sleep};
-use txn::db::{OwnedTxn, TxnOptions};
+use txn::db::{Txn, TxnOptions};
 use txn::zone_config::change_setting;
 
 use super::{KEY, in_the_world};
@@ -27,7 +27,7 @@ async fn start(nodes: u64, fan_out: usize, mutant: Option<Mutant>) -> Bench {
     bench
 }
 
-fn begin(cluster: &Cluster, id: u64) -> OwnedTxn {
+fn begin(cluster: &Cluster, id: u64) -> Txn {
     cluster.node(NodeId(id)).unwrap().0.db().begin(TxnOptions::default())
 }
 

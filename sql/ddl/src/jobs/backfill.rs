@@ -43,7 +43,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{RowLock, Txn, TxnOptions, WaitPolicy, Writers};
+use txn::db::{RowLock, TxnHandle, TxnOptions, WaitPolicy, Writers};
 
 use super::transition;
 use crate::catalog::Catalog;
@@ -68,7 +68,7 @@ fn gone(job: &Job) -> SqlError {
 
 /// Reads up to `count` further rows and returns them with the new checkpoint.
 async fn next_rows(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: &TableDescriptor,
     job: &Job,
     count: usize,
@@ -94,7 +94,7 @@ pub(super) async fn table_of_job(catalog: &mut Catalog<'_>, job: &Job) -> SqlRes
 
 /// Locks and reads rows for an index, without waiting for those that others have locked
 /// (BACKFILL-2).
-async fn read_beside_locks(txn: &mut Txn, keys: &[Bytes]) -> SqlResult<Vec<Option<Bytes>>> {
+async fn read_beside_locks(txn: &mut TxnHandle, keys: &[Bytes]) -> SqlResult<Vec<Option<Bytes>>> {
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     let mut found = txn.get_many_locked(keys, skip).await.or_sql()?;
     // Passing a row's writer would only turn the wait into a failed commit.
@@ -164,7 +164,7 @@ pub async fn write_batch(
 
 /// Stores a row again, and writes or deletes the large values by which it differs from `old`.
 async fn replace_row(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     (table, primary): (&TableDescriptor, &IndexDescriptor),
     old: &[u8],
     mut entry: store::Entry,

@@ -42,7 +42,7 @@ use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::api::MAX_VALUE_BYTES;
-use txn::db::{Txn, TxnOptions};
+use txn::db::{TxnHandle, TxnOptions};
 use txn::feed::FeedOptions;
 use txn::{Mutant, Timestamp};
 
@@ -205,7 +205,7 @@ struct Build {
     log: Bytes,
     token: Bytes,
     /// The snapshot that the staged indexes reflect. It also holds back garbage collection.
-    snapshot: Txn,
+    snapshot: TxnHandle,
     /// The timestamp of the last write to the staged indexes.
     written: Timestamp,
     /// `None` once the scan is complete.
@@ -536,7 +536,7 @@ async fn has_stable_keys(
 
 /// Adds or removes the entries of rows in a staged index.
 async fn write_entries(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: &TableDescriptor,
     index: &IndexDescriptor,
     rows: &[Row],

@@ -39,7 +39,7 @@ use sql_schema::jobs::{Alteration, Task};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::dry_run::{DryRun, Origin};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::transition_plan::{Strategy, TransitionPlan, plan};
 use crate::catalog::Catalog;
@@ -165,7 +165,7 @@ async fn begin_transition(
 }
 
 /// Copies each index's zone configuration to its replacement.
-async fn keep_zones(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+async fn keep_zones(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<()> {
     let span = |id| row::index_span(table.place(), id);
     for index in &table.building {
         if let Some(before) = table.indexes.iter().find(|before| before.oid == index.oid)

@@ -10,7 +10,7 @@ use sql_schema::links;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Field, Handle, UserType};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::types;
 use crate::broken_definitions::Broken;
@@ -248,7 +248,7 @@ async fn exclude_users(
 }
 
 /// Fails with 0A000 if a stored expression constructs values of a type.
-async fn check_no_definition_uses(txn: &mut Txn, ty: &Descriptor) -> SqlResult<()> {
+async fn check_no_definition_uses(txn: &mut TxnHandle, ty: &Descriptor) -> SqlResult<()> {
     if links::views(txn, ty.place()).await?.is_empty() {
         return Ok(());
     }

@@ -19,7 +19,7 @@ use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DatabaseLocale, Datum, SqlType, TextFormat};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::access::login::set_database_limit;
 use crate::catalog::Catalog;
@@ -321,7 +321,7 @@ async fn wait_until_unused(
 
 /// Trims the first database's zone to its own span. A zone set when it was the only database
 /// extends to the end of the keyspace.
-async fn confine_first_zone(txn: &mut Txn) -> SqlResult<()> {
+async fn confine_first_zone(txn: &mut TxnHandle) -> SqlResult<()> {
     let span = row::prefix_span(&row::database_prefix(DatabaseId::FIRST));
     let rules = txn.zone_configs(span.start.clone()..row::after(&span.start)).await;
     let too_wide = |(known, _): &(std::ops::Range<bytes::Bytes>, _)| {

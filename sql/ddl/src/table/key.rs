@@ -10,7 +10,7 @@ use sql_planner::bind::{self, Environment};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 use txn::version::Gate;
 
 use crate::change::Table;
@@ -143,7 +143,7 @@ pub(crate) fn wants_copies(index: &IndexDescriptor) -> bool {
 
 /// Lets a hash index whose entries are yet to be written take values of any length, by giving it the
 /// entries of an inverted index. Other types keep ordered entries, which need no recheck.
-pub(crate) fn choose_terms(txn: &Txn, table: &TableDescriptor, index: &mut IndexDescriptor) {
+pub(crate) fn choose_terms(txn: &TxnHandle, table: &TableDescriptor, index: &mut IndexDescriptor) {
     let is_unbounded = |(id, _): &(ColumnId, bool)| {
         table.position(*id).is_some_and(|at| table.columns[at].ty.underlying().typlen() < 0)
     };

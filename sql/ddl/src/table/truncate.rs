@@ -6,7 +6,7 @@ use sql_rows::{OrSql, row};
 use sql_schema::staging::Staging;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlResult, SqlState};
-use txn::db::{RowLock, Txn, WaitPolicy};
+use txn::db::{RowLock, TxnHandle, WaitPolicy};
 use txn::mvcc::Order;
 
 /// A table of this size is large, however few rows it has.
@@ -57,7 +57,11 @@ fn has_job(table: &TableDescriptor) -> bool {
 }
 
 /// Looks for `rows` rows, without waiting for locks or adding to the read set.
-async fn is_large(txn: &mut Txn, table: &TableDescriptor, mut rows: usize) -> SqlResult<bool> {
+async fn is_large(
+    txn: &mut TxnHandle,
+    table: &TableDescriptor,
+    mut rows: usize,
+) -> SqlResult<bool> {
     let (mut span, mut bytes) = (row::index_span(table.place(), table.primary_id()), 0);
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     loop {

@@ -6,7 +6,7 @@ use sql_rows::pages::Pages;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::sorted_writer::mark_reused_keys;
 use super::writer::row_of_entry;
@@ -18,8 +18,8 @@ use crate::store;
 pub async fn copy_staged(
     (table, index): (&TableDescriptor, &IndexDescriptor),
     (staged, target): (IndexId, IndexId),
-    source: &mut Txn,
-    txn: &mut Txn,
+    source: &mut TxnHandle,
+    txn: &mut TxnHandle,
     interrupt: &Interrupt,
 ) -> SqlResult<Option<Row>> {
     let is_checked = staged == index.id && index.unique && !store::is_random(table, index);

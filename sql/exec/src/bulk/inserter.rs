@@ -11,7 +11,7 @@ use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::sorted_writer::SortedWriter;
 use super::writer::{Duplicate, row_of_entry};
@@ -76,7 +76,7 @@ impl Inserter {
     /// Sends or spills buffered entries. Returns false once a duplicate is known.
     pub(crate) async fn make_room(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<bool> {
         self.writer.make_room(txn, interrupt).await?;
@@ -87,7 +87,7 @@ impl Inserter {
     #[txn::boxed]
     pub async fn finish(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<Option<Duplicate>> {
         let first = self.first_duplicate(txn, interrupt).await?;
@@ -104,7 +104,7 @@ impl Inserter {
     #[txn::boxed]
     pub async fn first_duplicate(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<Option<Duplicate>> {
         let table = &*self.table;

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::memory::row_bytes;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::inserter::Inserter;
 use super::writer::BulkWriter;
@@ -14,7 +14,7 @@ use super::writer::BulkWriter;
 /// Chooses how a load writes its rows.
 pub trait Stager: Send + Sync {
     /// Returns the phase that follows a large first batch.
-    fn stage<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Phase>>;
+    fn stage<'f>(&'f self, txn: &'f mut TxnHandle) -> BoxFuture<'f, SqlResult<Phase>>;
 }
 
 /// How a load writes its rows.
@@ -54,7 +54,7 @@ impl Load {
     }
 
     /// Chooses between ingestion and intents, if `batch` is the first.
-    pub(crate) async fn decide(&mut self, batch: &[Row], txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn decide(&mut self, batch: &[Row], txn: &mut TxnHandle) -> SqlResult<()> {
         let Some(threshold) = self.first_batch() else { return Ok(()) };
         self.phase = Phase::Intents;
         let bytes: usize = batch.iter().map(|row| row_bytes(row)).sum();

@@ -10,7 +10,7 @@ use sql_rows::from_txn;
 use sql_rows::pages::{Pages, snapshot};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
-use txn::db::{Db, Txn, TxnError};
+use txn::db::{Db, TxnError, TxnHandle};
 use txn::ingest::Checksum;
 use txn::{Env, Timestamp};
 
@@ -84,7 +84,7 @@ pub(super) async fn totals(
 /// Returns the count and the checksum of the next pages, and the rest of the part.
 async fn read(
     env: Env,
-    mut txn: Txn,
+    mut txn: TxnHandle,
     mut pages: Pages,
 ) -> SqlResult<(u64, Checksum, Option<Pages>)> {
     let (mut count, mut checksum) = (0, Checksum::default());

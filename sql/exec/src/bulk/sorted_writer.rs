@@ -17,7 +17,7 @@ use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
-use txn::db::{Txn, TxnError};
+use txn::db::{TxnError, TxnHandle};
 
 use super::sorter::{EntrySorter, Record};
 use crate::store;
@@ -67,7 +67,7 @@ struct Part {
 /// Enforces MOVES-6 for new rows. The marker of a key that had no row is harmless.
 pub(super) async fn mark_reused_keys(
     rows: &[(Bytes, Option<Bytes>)],
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
 ) -> SqlResult<()> {
     let (Some((first, _)), Some((last, _))) = (rows.first(), rows.last()) else { return Ok(()) };
     if !txn.may_have_deleted(first, last) {
@@ -146,7 +146,7 @@ impl SortedWriter {
     /// after each batch of rows.
     pub(crate) async fn make_room(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         let (keys, bytes) = txn.sorted_room();
@@ -164,7 +164,7 @@ impl SortedWriter {
     /// Like [`SortedWriter::make_room`], but sends nothing while the entries fit in memory.
     pub(crate) async fn limit_memory(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         loop {
@@ -194,7 +194,7 @@ impl SortedWriter {
     pub(crate) async fn send(
         &mut self,
         position: usize,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         let (keys, bytes) = txn.sorted_room();
@@ -238,7 +238,7 @@ impl SortedWriter {
         &mut self,
         position: usize,
         Part { writes, numbers, .. }: Part,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         self.confirm(txn).await?;
@@ -258,7 +258,7 @@ impl SortedWriter {
     }
 
     /// Waits for the last inserts, and notes their duplicates.
-    pub(crate) async fn confirm(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn confirm(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         let Some((position, numbers)) = self.unconfirmed.take() else { return Ok(()) };
         for taken in txn.confirm_inserts().await.or_sql()? {
             let number = numbers[taken.position];
@@ -276,7 +276,11 @@ impl SortedWriter {
 
     /// Hands the remaining writes of unchecked indexes to the transaction. If they are the only
     /// ones and fit, they go to its buffer, so that it may still commit in one phase.
-    pub(crate) async fn finish(mut self, txn: &mut Txn, interrupt: &Interrupt) -> SqlResult<()> {
+    pub(crate) async fn finish(
+        mut self,
+        txn: &mut TxnHandle,
+        interrupt: &Interrupt,
+    ) -> SqlResult<()> {
         let count: usize = self.indexes.iter().map(|index| index.count).sum();
         let bytes: usize = self.indexes.iter().map(|index| index.sorter.bytes()).sum();
         let is_spilled = self.indexes.iter().any(|index| index.sorter.runs() > 0);

@@ -11,7 +11,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::Datum;
-use txn::db::{Db, Txn};
+use txn::db::{Db, TxnHandle};
 use txn::ingest::{Checksum, RunSource};
 use txn::{Env, Timestamp};
 
@@ -52,7 +52,7 @@ pub async fn row_of_entry(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     (key, value): (&Bytes, &Bytes),
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
 ) -> SqlResult<Row> {
     if table.holds_rows(index) {
         return row::decode_row(table, &row::without_large(value)?);
@@ -240,7 +240,11 @@ impl BulkWriter {
     /// Ingests the remaining entries and checks the acknowledged totals (BULK-2). `source` reads
     /// the row of a duplicate if the rows themselves are not staged.
     #[txn::boxed]
-    pub async fn finish(&mut self, source: &mut Txn, interrupt: &Interrupt) -> SqlResult<Written> {
+    pub async fn finish(
+        &mut self,
+        source: &mut TxnHandle,
+        interrupt: &Interrupt,
+    ) -> SqlResult<Written> {
         for (_, writer) in &mut self.indexes {
             writer.pass(interrupt).await?;
         }

@@ -33,7 +33,7 @@ use sql_plan::{LockStrength, RowLock, WaitPolicy, node};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Isolation, KeyChange, LockBatch, Txn, TxnError};
+use txn::db::{Isolation, KeyChange, LockBatch, TxnError, TxnHandle};
 
 use crate::context::Run;
 use crate::store::{self, MARKERS, marker, reuse_marker};
@@ -95,7 +95,7 @@ struct Lost {
 
 /// Returns the keys that have lost their rows after `since`. The answer is complete only for
 /// locked keys with values.
-async fn find_lost(keys: Vec<Bytes>, since: Timestamp, txn: &mut Txn) -> SqlResult<Lost> {
+async fn find_lost(keys: Vec<Bytes>, since: Timestamp, txn: &mut TxnHandle) -> SqlResult<Lost> {
     let changes = txn.find_changes(keys, since).await.or_sql()?;
     // A deletion in the key's versions needs no marker, which an open transaction may be writing.
     let markers = changes.iter().flat_map(|(key, change)| {
@@ -161,7 +161,7 @@ pub(super) async fn free_unused(
 }
 
 /// True if an error is a conflict that has left the transaction open.
-fn allows_restart(error: &SqlError, txn: &Txn) -> bool {
+fn allows_restart(error: &SqlError, txn: &TxnHandle) -> bool {
     error.state == SqlState::SERIALIZATION_FAILURE && txn.can_repeat_statement()
 }
 

@@ -8,7 +8,7 @@ use hashbrown::HashTable;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_rows::{OrSql, of_table};
 use sql_values::error::SqlResult;
-use txn::db::{PageRead, SpanPage, Txn};
+use txn::db::{PageRead, SpanPage, TxnHandle};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The most reads of one round. A later pass asks for the others again.
@@ -85,7 +85,7 @@ impl Fetches {
     }
 
     /// Makes the wanted reads together. Returns false if the program must give up instead.
-    pub(super) async fn round(&mut self, txn: &mut Txn) -> SqlResult<bool> {
+    pub(super) async fn round(&mut self, txn: &mut TxnHandle) -> SqlResult<bool> {
         self.rounds += 1;
         if self.rounds > MAX_ROUNDS || self.bytes > MAX_BYTES {
             return Ok(false);

@@ -9,7 +9,7 @@ use sql_values::error::SqlError;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::heap_bytes;
 use sql_values::types::Datum;
-use txn::db::{SharedAdmission, Txn, WithPolicy};
+use txn::db::{SharedAdmission, TxnHandle, WithPolicy};
 
 use super::compile::{MAX_SCANS, Note, Query};
 use super::fetch::Fetches;
@@ -112,7 +112,7 @@ pub(super) struct Frame<'a> {
     pub(super) query: &'a Query,
     top: &'a Node,
     pub(super) ctes: &'a [Arc<Node>],
-    pub(super) txn: &'a mut Txn,
+    pub(super) txn: &'a mut TxnHandle,
     pub(super) inputs: Inputs<'a>,
     pub(super) fetches: &'a mut Fetches,
     /// The rows that [`Expr::Outer`] refers to, innermost last.
@@ -141,7 +141,7 @@ impl<'a> Frame<'a> {
     pub(super) fn new(
         query: &'a Query,
         top: &'a Node,
-        txn: &'a mut Txn,
+        txn: &'a mut TxnHandle,
         inputs: Inputs<'a>,
         fetches: &'a mut Fetches,
     ) -> Self {
@@ -364,8 +364,8 @@ impl<'a> Frame<'a> {
     }
 }
 
-impl AsMut<Txn> for Frame<'_> {
-    fn as_mut(&mut self) -> &mut Txn {
+impl AsMut<TxnHandle> for Frame<'_> {
+    fn as_mut(&mut self) -> &mut TxnHandle {
         self.txn
     }
 }

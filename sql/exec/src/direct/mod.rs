@@ -39,7 +39,7 @@ use sql_plan::{Effects, Node, Plan};
 use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use self::compile::Query;
 pub(crate) use self::compile::has_one_row;
@@ -130,7 +130,7 @@ impl Program {
     pub(crate) fn catalog_rows(
         &self,
         plan: &Plan,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         ctx: &ExecContext<'_>,
     ) -> SqlResult<Option<Vec<Row>>> {
         let Some(query) = self.catalog_query.as_ref().filter(|it| it.should_try()) else {
@@ -190,7 +190,7 @@ impl<'p> ShortQuery<'p> {
     /// rows. Returns `None` if it gives up (DIRECT-2).
     pub async fn run(
         self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         inputs: Inputs<'_>,
         wanted: Option<usize>,
         count: &(dyn Fn(AccessKey, Access) + Sync),

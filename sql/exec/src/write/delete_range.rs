@@ -2,7 +2,7 @@
 //!
 //! The DELETE starts row by row. At a threshold, it counts the rows in the span and replaces its
 //! writes with a deletion of the span, and of the secondary indexes if the whole table is deleted
-//! ([`txn::db::Txn::delete_spans`]).
+//! ([`txn::db::TxnHandle::delete_spans`]).
 //!
 //! - DELETE-RANGE-1. This applies only to a retryable single-statement transaction. Nothing else
 //!   can follow in the transaction, and if the commit fails, the statement is retried row by row.

@@ -18,7 +18,7 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Mutant;
-use txn::db::{Isolation, OwnWrites, Txn, TxnError, Validate};
+use txn::db::{Isolation, OwnWrites, TxnError, TxnHandle, Validate};
 
 use super::unique::{IfTaken, UniqueKey};
 use crate::context::Run;
@@ -111,7 +111,7 @@ pub(super) async fn read(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<(
     absent.or_sql()?.iter().try_for_each(|key| run.shared.pending.know(key, None))
 }
 
-async fn absent_keys(keys: Vec<Bytes>, txn: &mut Txn) -> Result<Vec<Bytes>, TxnError> {
+async fn absent_keys(keys: Vec<Bytes>, txn: &mut TxnHandle) -> Result<Vec<Bytes>, TxnError> {
     let spans: Vec<_> = keys.iter().map(|key| key.clone()..row::after(key)).collect();
     let found = txn.try_scan_concurrently(&spans, false).await?;
     let (mut absent, mut unread) = (Vec::new(), Vec::new());

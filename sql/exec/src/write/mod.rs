@@ -4,7 +4,7 @@
 //!   when the statement ends. A statement therefore never reads its own writes (the Halloween
 //!   problem, data-modifying WITH queries), and a failed statement writes nothing. A large
 //!   statement flushes its buffer early. Its reads then stay pinned to the earlier state
-//!   ([`txn::db::Txn::pin`]), and a savepoint undoes the writes on failure.
+//!   ([`txn::db::TxnHandle::pin`]), and a savepoint undoes the writes on failure.
 //! - WRITE-2. Only uniqueness checks consult [`crate::pending::Pending`]. They see the statement's
 //!   own writes, including flushed ones, and otherwise use a locking read, which blocks other
 //!   writers of the key. A retryable statement skips the locks for an empty span of new keys and

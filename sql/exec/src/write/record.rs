@@ -7,7 +7,7 @@ use sql_rows::recorder::Recorder;
 use sql_rows::{Row, notes};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::context::Run;
 use crate::store;
@@ -25,7 +25,7 @@ fn changes_exclusion(table: &TableDescriptor, old: &[Datum], new: &[Datum]) -> b
 }
 
 impl Run<'_> {
-    fn recorder(&mut self) -> (&mut Recorder, &mut Txn) {
+    fn recorder(&mut self) -> (&mut Recorder, &mut TxnHandle) {
         (&mut **self.shared.recorder.get_or_insert_default(), &mut *self.txn)
     }
 

@@ -6,18 +6,18 @@
 use sql_catalog::descriptor::layout::XMIN;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_values::types::Datum;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 /// Hashes the transaction's ID (FNV-1a) to 31 bits, avoiding PostgreSQL's reserved IDs. Each generation
 /// of its writes gets the next value, so that `ctid` changes too.
-pub(crate) fn of(txn: &Txn) -> Datum {
+pub(crate) fn of(txn: &TxnHandle) -> Datum {
     let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
     let hash = txn.id().iter().fold(0x811c_9dc5, step);
     Datum::Oid((hash.wrapping_add(txn.generation() << 1) >> 1).max(3))
 }
 
 /// Sets the column in a new row, if the descriptor lists it.
-pub(super) fn assign(txn: &Txn, table: &TableDescriptor, row: &mut [Datum]) {
+pub(super) fn assign(txn: &TxnHandle, table: &TableDescriptor, row: &mut [Datum]) {
     if let Some(place) = table.position(XMIN).and_then(|at| row.get_mut(at)) {
         *place = of(txn);
     }
@@ -25,7 +25,7 @@ pub(super) fn assign(txn: &Txn, table: &TableDescriptor, row: &mut [Datum]) {
 
 /// Returns the `xmin` that an updated row's entry in an index needs besides the row's columns.
 pub(super) fn of_update(
-    txn: &Txn,
+    txn: &TxnHandle,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> Option<Datum> {

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{IndexId, TableDescriptor};
 use sql_plan::{IndexSpan, KeyBound, Node, WriteRules, node};
 use sql_rows::{Row, from_txn};
 use sql_values::error::SqlState;
-use txn::db::{Config, Db, Txn, TxnOptions};
+use txn::db::{Config, Db, TxnHandle, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::support::*;
@@ -29,7 +29,7 @@ async fn filled() -> (Arc<LocalCluster>, Db) {
     (cluster, db)
 }
 
-async fn run(txn: &mut Txn, node: Node, may_repeat: bool) -> (Vec<Row>, u64) {
+async fn run(txn: &mut TxnHandle, node: Node, may_repeat: bool) -> (Vec<Row>, u64) {
     let session = Session { may_repeat, ..Session::default() };
     session.run(txn, &plan(node)).await.unwrap()
 }

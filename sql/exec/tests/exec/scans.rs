@@ -7,11 +7,11 @@ use sql_plan::RowLock;
 use sql_plan::{Expr, IndexSpan, JoinKind, KeyBound, Node, OutputColumn, node};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
-use txn::db::{OwnedTxn, Txn};
+use txn::db::{Txn, TxnHandle};
 
 use super::support::*;
 
-async fn filled(count: i32) -> OwnedTxn {
+async fn filled(count: i32) -> Txn {
     let mut txn = begin();
     let rows: Vec<T> = (0..count).map(|id| (id, Some(count - id), Some("x"))).collect();
     write(&mut txn, insert(&rows)).await.unwrap();
@@ -28,7 +28,7 @@ fn with(
     node
 }
 
-async fn ids(txn: &mut Txn, node: Node) -> Vec<i32> {
+async fn ids(txn: &mut TxnHandle, node: Node) -> Vec<i32> {
     let rows = rows(txn, node).await.unwrap();
     let id = |row: &Vec<Datum>| match row[0] {
         Datum::Int4(id) => id,

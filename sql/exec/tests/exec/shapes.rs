@@ -7,7 +7,7 @@ use kv::env::Rng as _;
 use sql_plan::Plan;
 use sql_planner::bind::bind;
 use sql_values::types::Datum;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 use txn_testing::TestRng;
 
 use super::support::Session;
@@ -195,7 +195,7 @@ impl QueryGenerator {
     }
 }
 
-async fn rows(txn: &mut Txn, plan: &Plan, text: &str, in_order: bool) -> Vec<Vec<Datum>> {
+async fn rows(txn: &mut TxnHandle, plan: &Plan, text: &str, in_order: bool) -> Vec<Vec<Datum>> {
     let session = Session { by_operators: true, ..Session::default() };
     let (mut rows, _) = session.run(txn, plan).await.unwrap_or_else(|e| panic!("{text}: {e:?}"));
     if !in_order {

@@ -17,7 +17,7 @@ use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
 use sql_values::types::{Datum, SqlType};
-use txn::db::{Config, Db, OwnedTxn, Txn, TxnOptions};
+use txn::db::{Config, Db, Txn, TxnHandle, TxnOptions};
 use txn_testing::LocalCluster;
 
 pub(crate) const EQ: u32 = 65;
@@ -113,7 +113,7 @@ impl Session {
     }
 
     /// Runs a plan and returns its rows and affected row count.
-    pub(crate) async fn run(&self, txn: &mut Txn, plan: &Plan) -> SqlResult<(Vec<Row>, u64)> {
+    pub(crate) async fn run(&self, txn: &mut TxnHandle, plan: &Plan) -> SqlResult<(Vec<Row>, u64)> {
         let context = self.context();
         let plan = &mut plan.clone();
         plan.in_batches = self.by_operators;
@@ -125,12 +125,12 @@ impl Session {
 }
 
 /// The rows of a node.
-pub(crate) async fn rows(txn: &mut Txn, root: Node) -> SqlResult<Vec<Row>> {
+pub(crate) async fn rows(txn: &mut TxnHandle, root: Node) -> SqlResult<Vec<Row>> {
     Ok(Session::default().run(txn, &plan(root)).await?.0)
 }
 
 /// Runs a write with batch and with direct operators, which must agree. Returns its rows and count.
-pub(crate) async fn write(txn: &mut Txn, root: Node) -> SqlResult<(Vec<Row>, u64)> {
+pub(crate) async fn write(txn: &mut TxnHandle, root: Node) -> SqlResult<(Vec<Row>, u64)> {
     let plan = plan(root);
     let savepoint = txn.savepoint().unwrap();
     let operators = Session { by_operators: true, ..Session::default() };
@@ -141,7 +141,7 @@ pub(crate) async fn write(txn: &mut Txn, root: Node) -> SqlResult<(Vec<Row>, u64
     second
 }
 
-pub(crate) fn begin() -> OwnedTxn {
+pub(crate) fn begin() -> Txn {
     database().begin(TxnOptions::default())
 }
 
@@ -298,7 +298,7 @@ pub(crate) fn point(id: i32) -> Node {
 }
 
 /// Returns the table's rows, checking that all indexes agree.
-pub(crate) async fn contents(txn: &mut Txn) -> Vec<Row> {
+pub(crate) async fn contents(txn: &mut TxnHandle) -> Vec<Row> {
     let found = rows(txn, all()).await.unwrap();
     for index in [2, 3] {
         let mut by_index = rows(txn, scan(IndexId(index), vec![])).await.unwrap();

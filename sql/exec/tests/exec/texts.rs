@@ -9,7 +9,7 @@ use sql_planner::plan;
 use sql_testing::TestCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, TextFormat};
-use txn::db::{OwnedTxn, Txn};
+use txn::db::{Txn, TxnHandle};
 
 use super::support::{Session, authorized};
 
@@ -37,9 +37,9 @@ pub(super) fn planned_by(
 }
 
 /// The rows as lines of text, NULL as a dot; an error as its code and message.
-async fn output_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String> {
+async fn output_with(txn: &mut TxnHandle, text: &str, params: &[Datum]) -> Vec<String> {
     let catalog = TestCatalog::new();
-    let run = async |txn: &mut Txn, by_operators: bool| -> SqlResult<Vec<String>> {
+    let run = async |txn: &mut TxnHandle, by_operators: bool| -> SqlResult<Vec<String>> {
         let mut plan = planned(text)?;
         plan.in_batches = by_operators;
         let session = Session { params: params.to_vec(), ..Session::default() };
@@ -70,11 +70,11 @@ async fn output_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String>
     second.unwrap_or_else(|error| vec![format!("{} {}", error.state.as_str(), error.message)])
 }
 
-async fn output(txn: &mut Txn, text: &str) -> Vec<String> {
+async fn output(txn: &mut TxnHandle, text: &str) -> Vec<String> {
     output_with(txn, text, &[]).await
 }
 
-async fn filled() -> OwnedTxn {
+async fn filled() -> Txn {
     let mut txn = super::support::begin();
     for text in [
         "INSERT INTO u VALUES (1, 10, 'one'), (2, 10, 'two'), (3, 30, NULL), (4, NULL, 'four')",
@@ -88,7 +88,7 @@ async fn filled() -> OwnedTxn {
 }
 
 /// Runs each statement and checks its output lines.
-async fn check(txn: &mut Txn, cases: &[(&str, &[&str])]) {
+async fn check(txn: &mut TxnHandle, cases: &[(&str, &[&str])]) {
     for (text, expected) in cases {
         assert_eq!(output(txn, text).await, *expected, "{text}");
     }

@@ -4,7 +4,7 @@ use sql_plan::{Expr, Node, OnConflict, WriteRules, node};
 use sql_rows::{Row, from_txn};
 use sql_values::error::SqlState;
 use sql_values::types::{Datum, SqlType};
-use txn::db::{StatementOptions, Txn, TxnOptions};
+use txn::db::{StatementOptions, TxnHandle, TxnOptions};
 
 use super::support::*;
 
@@ -258,7 +258,7 @@ fn load(ids: std::ops::Range<i32>) -> Node {
 #[tokio::test(start_paused = true)]
 async fn a_load_of_new_keys_locks_none_of_them_if_it_may_be_run_again() {
     let db = database();
-    let write = async |txn: &mut Txn, ids, may_repeat| {
+    let write = async |txn: &mut TxnHandle, ids, may_repeat| {
         let session = Session { may_repeat, ..Session::default() };
         session.run(txn, &plan(load(ids))).await
     };
@@ -294,7 +294,7 @@ async fn a_load_of_new_keys_locks_none_of_them_if_it_may_be_run_again() {
     }
 }
 
-async fn write_delete(txn: &mut Txn, id: i32) {
+async fn write_delete(txn: &mut TxnHandle, id: i32) {
     assert_eq!(write(txn, delete(point(id))).await.unwrap().1, 1);
 }
 

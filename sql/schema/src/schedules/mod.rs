@@ -17,7 +17,7 @@ use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::codec::{self, NextId};
 use crate::jobs::{self, Job, JobKey, ScheduledRun, Task};
@@ -69,14 +69,14 @@ pub struct Schedule {
 
 /// Reads a schedule.
 #[txn::boxed]
-pub async fn get(txn: &mut Txn, database: u32, name: &str) -> SqlResult<Option<Schedule>> {
+pub async fn get(txn: &mut TxnHandle, database: u32, name: &str) -> SqlResult<Option<Schedule>> {
     let found = txn.get(keys::schedule(database, name)).await.or_sql()?;
     found.map(|bytes| codec::decode(&bytes)).transpose()
 }
 
 /// Reads the schedules of all databases.
 #[txn::boxed]
-pub async fn all(txn: &mut Txn) -> SqlResult<Vec<Schedule>> {
+pub async fn all(txn: &mut TxnHandle) -> SqlResult<Vec<Schedule>> {
     let (start, end) = keys::schedules();
     let rows = txn.scan(start, end, crate::ALL_ROWS).await.or_sql()?;
     rows.iter().map(|row| codec::decode(&row.value)).collect()
@@ -89,12 +89,12 @@ pub fn surveyed(survey: &crate::survey::Survey) -> Option<Vec<Schedule>> {
 
 /// Waits until no other open transaction has created a schedule for `role`.
 #[txn::boxed]
-pub async fn lock_quota(txn: &mut Txn, role: u32) -> SqlResult<()> {
+pub async fn lock_quota(txn: &mut TxnHandle, role: u32) -> SqlResult<()> {
     txn.get_for_update(keys::schedule_quota(role)).await.map(drop).or_sql()
 }
 
 /// Stores a schedule.
-pub fn put(txn: &mut Txn, schedule: &Schedule) -> SqlResult<()> {
+pub fn put(txn: &mut TxnHandle, schedule: &Schedule) -> SqlResult<()> {
     let key = keys::schedule(schedule.database, &schedule.name);
     // An intent would block every node's scheduler while the transaction is open.
     txn.withhold_until_commit(&key);
@@ -102,7 +102,7 @@ pub fn put(txn: &mut Txn, schedule: &Schedule) -> SqlResult<()> {
 }
 
 /// Deletes a schedule.
-pub fn delete(txn: &mut Txn, database: u32, name: &str) -> SqlResult<()> {
+pub fn delete(txn: &mut TxnHandle, database: u32, name: &str) -> SqlResult<()> {
     let key = keys::schedule(database, name);
     txn.withhold_until_commit(&key);
     txn.delete(key).or_sql()
@@ -114,7 +114,7 @@ fn ttl_name(table: &TableDescriptor) -> String {
 
 /// Creates or updates the TTL schedule of a table, if its rows expire.
 #[txn::boxed]
-pub async fn sync_ttl(txn: &mut Txn, table: &TableDescriptor, now: i64) -> SqlResult<()> {
+pub async fn sync_ttl(txn: &mut TxnHandle, table: &TableDescriptor, now: i64) -> SqlResult<()> {
     let Some(ttl) = Ttl::of(table) else { return Ok(()) };
     let (database, name) = (table.database.0, ttl_name(table));
     let (cron, next_run) = (ttl.cron.to_owned(), Some(next_time(ttl.cron, now)?));
@@ -128,13 +128,13 @@ pub async fn sync_ttl(txn: &mut Txn, table: &TableDescriptor, now: i64) -> SqlRe
 }
 
 /// Deletes the TTL schedule of a table, if it has one.
-pub fn delete_ttl(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+pub fn delete_ttl(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<()> {
     Ttl::of(table).map_or(Ok(()), |_| delete(txn, table.database.0, &ttl_name(table)))
 }
 
 /// Gives a TTL schedule the current owner and name of its table. Returns false if that is gone.
 #[txn::boxed]
-pub async fn resolve(txn: &mut Txn, schedule: &mut Schedule) -> SqlResult<bool> {
+pub async fn resolve(txn: &mut TxnHandle, schedule: &mut Schedule) -> SqlResult<bool> {
     let Some(id) = schedule.ttl_table else { return Ok(true) };
     let key = keys::descriptor(DatabaseId(schedule.database), TableId(id));
     let Some(bytes) = txn.get(key).await.or_sql()? else { return Ok(false) };
@@ -147,7 +147,7 @@ pub async fn resolve(txn: &mut Txn, schedule: &mut Schedule) -> SqlResult<bool> 
 
 /// Reads a schedule's latest run.
 #[txn::boxed]
-pub async fn last_run(txn: &mut Txn, schedule: &Schedule) -> SqlResult<Option<Job>> {
+pub async fn last_run(txn: &mut TxnHandle, schedule: &Schedule) -> SqlResult<Option<Job>> {
     let Some(&id) = schedule.runs.last() else { return Ok(None) };
     jobs::read_in(txn, JobKey { table: TableId(0), id }).await.or_sql()
 }
@@ -155,7 +155,7 @@ pub async fn last_run(txn: &mut Txn, schedule: &Schedule) -> SqlResult<Option<Jo
 /// Creates the job of a schedule that is due (SCHEDULES-1, SCHEDULES-2). `txn` must have read
 /// `schedule`.
 pub async fn start_run(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     mut schedule: Schedule,
     now: i64,
     role_name: impl FnOnce(u32) -> String,
@@ -195,7 +195,7 @@ pub async fn start_run(
     Ok(Some(job))
 }
 
-async fn allocate_run_id(txn: &mut Txn) -> SqlResult<u32> {
+async fn allocate_run_id(txn: &mut TxnHandle) -> SqlResult<u32> {
     let id = match txn.get_for_update(keys::next_run_id()).await.or_sql()? {
         Some(bytes) => codec::decode::<NextId>(&bytes)?.id,
         None => FIRST_RUN_ID,

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Txn, TxnError, TxnOptions};
+use txn::db::{TxnError, TxnHandle, TxnOptions};
 
 use super::{SchemaLockGuard, Wait, WaitOptions, lost};
 use crate::claim::{self, Claim, Heartbeat, Kind, Record};
@@ -91,7 +91,7 @@ impl Ticket {
     }
 
     /// Returns whether a table has a ticket in force.
-    pub(super) async fn exists(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
+    pub(super) async fn exists(txn: &mut TxnHandle, table: TableId) -> Result<bool, TxnError> {
         let (prefix, rows) = (Self::prefix(table), members(txn, table).await?);
         for row in rows.iter().filter(|row| row.key.starts_with(&prefix)) {
             let ticket: Heartbeat = codec::decode(&row.value).map_err(codec::invalid)?;
@@ -114,7 +114,7 @@ impl Drop for Ticket {
 /// Returns whether an owner has a live member besides the one with the `own` key. Deletes the
 /// heartbeats of dead ones.
 pub(super) async fn has_others(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: TableId,
     owner: u64,
     own: &Bytes,
@@ -126,7 +126,7 @@ pub(super) async fn has_others(
 
 /// Returns false if the owner has lost the schema lock.
 async fn set_joinable(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: TableId,
     owner: u64,
     is_joinable: bool,

@@ -23,7 +23,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};
 
 pub use owner::{Limits, NewSlot, OwnedSlot, check_name};
 use record::Progress;
@@ -43,7 +43,7 @@ pub async fn list(db: &Db) -> SqlResult<Vec<Slot>> {
 }
 
 /// Returns the databases that have a slot which can be read.
-pub(crate) async fn databases(txn: &mut Txn) -> Result<BTreeSet<DatabaseId>, TxnError> {
+pub(crate) async fn databases(txn: &mut TxnHandle) -> Result<BTreeSet<DatabaseId>, TxnError> {
     let slots = rows::all(txn).await?.into_iter();
     let readable = slots.filter(|slot| !slot.has_ended() && slot.loss.is_none());
     Ok(readable.map(|slot| slot.database).collect())
@@ -51,7 +51,7 @@ pub(crate) async fn databases(txn: &mut Txn) -> Result<BTreeSet<DatabaseId>, Txn
 
 /// Removes the slots of a database that is being dropped, and so has no sessions.
 #[txn::boxed]
-pub async fn drop_all_in(txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
+pub async fn drop_all_in(txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<()> {
     let names = rows::names(txn).await.or_sql()?;
     let mut own = names.iter().filter(|(_, of)| *of == database);
     own.try_for_each(|(name, _)| rows::delete(txn, name)).or_sql()
@@ -82,7 +82,11 @@ pub async fn sweep(db: &Db, retention: Option<Duration>) -> Result<Vec<Slot>, Tx
     Ok(slots)
 }
 
-async fn tidy(txn: &mut Txn, name: String, retention: Option<Duration>) -> Result<(), TxnError> {
+async fn tidy(
+    txn: &mut TxnHandle,
+    name: String,
+    retention: Option<Duration>,
+) -> Result<(), TxnError> {
     let Some((slot, progress)) = rows::get(txn, &name).await? else { return Ok(()) };
     if slot.has_ended() {
         return rows::delete(txn, &name);

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
 
 use super::record::{Loss, Position, Progress, Slot};
 use super::rows;
@@ -334,7 +334,7 @@ impl Drop for OwnedSlot {
 
 /// Writes a new slot, or returns a refusal and writes nothing.
 async fn insert(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     term: &Term,
     slot: &Slot,
     max_slots: usize,
@@ -359,7 +359,7 @@ async fn insert(
 
 /// Becomes a slot's owner, or returns a refusal and writes nothing.
 async fn take(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     term: &Term,
     name: &str,
     database: DatabaseId,
@@ -383,7 +383,7 @@ async fn take(
 /// Reads the progress of a slot that `term` still owns, and makes the commit precede the claim's
 /// expiry (SLOTS-1).
 async fn own_progress(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     term: &Term,
     name: &str,
 ) -> Result<Option<Progress>, TxnError> {
@@ -396,7 +396,7 @@ async fn own_progress(
 }
 
 /// Moves `progress` to a position, unless the slot is lost. Returns whether it has changed.
-fn apply(txn: &mut Txn, progress: &mut Progress, to: Option<(Position, Duration)>) -> bool {
+fn apply(txn: &mut TxnHandle, progress: &mut Progress, to: Option<(Position, Duration)>) -> bool {
     let Some((position, retention)) = to else { return false };
     let is_later =
         (position.confirmed_lsn, position.start_lsn) > (progress.confirmed_lsn, progress.start_lsn);
@@ -414,7 +414,7 @@ fn apply(txn: &mut Txn, progress: &mut Progress, to: Option<(Position, Duration)
 
 /// Releases or removes a slot. Returns false if `term` no longer owns it.
 async fn end(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     term: Term,
     slot: Slot,
     unstored: Option<(Position, Duration)>,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::row;
-use txn::db::{Txn, TxnError};
+use txn::db::{TxnError, TxnHandle};
 use txn::{Timestamp, garbage};
 
 use super::record::{Definition, Progress, Slot};
@@ -17,12 +17,18 @@ use crate::keys::{self, SlotRow};
 /// More rows than the highest `max_replication_slots` allows.
 const MAX_ROWS: usize = 100_000;
 
-pub(super) async fn progress(txn: &mut Txn, name: &str) -> Result<Option<Progress>, TxnError> {
+pub(super) async fn progress(
+    txn: &mut TxnHandle,
+    name: &str,
+) -> Result<Option<Progress>, TxnError> {
     codec::get(txn, keys::slot(SlotRow::Progress, name)).await
 }
 
 /// Reads a slot, even one that has ended.
-pub(super) async fn get(txn: &mut Txn, name: &str) -> Result<Option<(Slot, Progress)>, TxnError> {
+pub(super) async fn get(
+    txn: &mut TxnHandle,
+    name: &str,
+) -> Result<Option<(Slot, Progress)>, TxnError> {
     let definition = codec::get::<Definition>(txn, keys::slot(SlotRow::Definition, name)).await?;
     let Some((definition, progress)) = definition.zip(progress(txn, name).await?) else {
         return Ok(None);
@@ -33,7 +39,7 @@ pub(super) async fn get(txn: &mut Txn, name: &str) -> Result<Option<(Slot, Progr
 }
 
 /// Reads all slots in the order of their names, even those that have ended.
-pub(super) async fn all(txn: &mut Txn) -> Result<Vec<Slot>, TxnError> {
+pub(super) async fn all(txn: &mut TxnHandle) -> Result<Vec<Slot>, TxnError> {
     let (start, end) = keys::all_slots();
     let mut definitions: Vec<(String, Definition)> = Vec::new();
     let mut progresses: BTreeMap<String, Progress> = BTreeMap::new();
@@ -56,7 +62,7 @@ pub(super) async fn all(txn: &mut Txn) -> Result<Vec<Slot>, TxnError> {
 }
 
 /// Returns the name and database of each slot.
-pub(super) async fn names(txn: &mut Txn) -> Result<Vec<(String, DatabaseId)>, TxnError> {
+pub(super) async fn names(txn: &mut TxnHandle) -> Result<Vec<(String, DatabaseId)>, TxnError> {
     let (start, end) = keys::slot_definitions();
     let mut names = Vec::new();
     for row in txn.scan(start, end, MAX_ROWS).await? {
@@ -80,13 +86,13 @@ fn needed_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
     vec![row::prefix_span(&keys::roles()), row::prefix_span(&keys::catalog_of(database)), data]
 }
 
-pub(super) fn put_definition(txn: &mut Txn, slot: &Slot) -> Result<(), TxnError> {
+pub(super) fn put_definition(txn: &mut TxnHandle, slot: &Slot) -> Result<(), TxnError> {
     txn.put(keys::slot(SlotRow::Definition, &slot.name), codec::encode(&Definition::of(slot)))
 }
 
 /// Writes a slot's progress together with the protection that it describes (SLOTS-2).
 pub(super) fn put_progress(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     name: &str,
     database: DatabaseId,
     progress: &Progress,
@@ -100,7 +106,7 @@ pub(super) fn put_progress(
     garbage::protect_spans(txn, &owner, &needed_spans(database), ts, until)
 }
 
-pub(super) fn delete(txn: &mut Txn, name: &str) -> Result<(), TxnError> {
+pub(super) fn delete(txn: &mut TxnHandle, name: &str) -> Result<(), TxnError> {
     for row in [SlotRow::Definition, SlotRow::Progress, SlotRow::Heartbeat] {
         txn.delete(keys::slot(row, name))?;
     }

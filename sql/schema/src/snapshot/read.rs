@@ -10,7 +10,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
 use sql_rows::row::{FIRST_USER_TABLE, after};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 use txn::version::NodeVersion;
 
 use super::{CommentKey, Snapshot};
@@ -107,7 +107,7 @@ impl Snapshot {
     /// only if the read timestamp has not moved meanwhile.
     pub(crate) async fn scan_descriptors(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         records: &Records,
         admit: Admit<'_>,
     ) -> SqlResult<()> {
@@ -125,7 +125,7 @@ impl Snapshot {
     /// Like [`Snapshot::scan_descriptors`], for the comments.
     pub(crate) async fn scan_comments(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         records: &Records,
         admit: Admit<'_>,
     ) -> SqlResult<()> {
@@ -143,7 +143,7 @@ impl Snapshot {
 
     async fn scan(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         records: &Records,
         span: &Range<Bytes>,
         admit: Admit<'_>,

@@ -13,7 +13,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::row;
 use sql_values::error::SqlResult;
-use txn::db::{Db, Txn};
+use txn::db::{Db, TxnHandle};
 use txn::{Env, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -69,7 +69,7 @@ struct Nominator<'a> {
 }
 
 impl Nominator<'_> {
-    async fn snapshot(&self) -> Txn {
+    async fn snapshot(&self) -> TxnHandle {
         let at = Timestamp::from_raw(self.arguments.at);
         self.env.clock.reach(at).await;
         snapshot(self.db, at)

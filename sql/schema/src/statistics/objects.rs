@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::{codec, keys, links};
 
@@ -33,7 +33,7 @@ pub(super) fn expression_id(nth: usize) -> ColumnId {
 /// Reads the objects of a table and of its ancestors, which have no rows of their own to analyze.
 /// Omits those that a target of zero has turned off.
 pub(super) async fn read(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: &TableDescriptor,
 ) -> SqlResult<Vec<StatisticsObject>> {
     let (mut objects, mut described) = (Vec::new(), vec![table.id]);

@@ -15,7 +15,7 @@ use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Memory, Pool, Reservation, heap_bytes, row_bytes};
 use sql_values::types::{Datum, SqlType};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::details;
@@ -89,7 +89,7 @@ impl<'a> Sampler<'a> {
     /// Analyzes a table for an ANALYZE statement.
     pub(super) async fn analyze(
         self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &'a TableDescriptor,
     ) -> SqlResult<Record> {
         let mut sample = self.begin(table);
@@ -139,7 +139,7 @@ pub(super) struct Sample<'a> {
 
 impl Sample<'_> {
     /// Reads the table's statistics objects. Skips those with a part that is not analyzed.
-    pub(super) async fn read_objects(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn read_objects(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         let (table, sampler) = (self.table, self.sampler);
         for object in objects::read(txn, table).await? {
             let position = |name: &String| {
@@ -205,7 +205,7 @@ impl Sample<'_> {
     }
 
     /// Reads a page without adding it to the read set. Returns false at the end of the table.
-    pub(super) async fn read_page(&mut self, txn: &mut Txn) -> SqlResult<bool> {
+    pub(super) async fn read_page(&mut self, txn: &mut TxnHandle) -> SqlResult<bool> {
         let Some(Range { start, end }) = self.unread.take() else { return Ok(false) };
         let page = txn.peek_span((start, end.clone()), self.page_rows).await.or_sql()?;
         for (key, value) in page.iter() {
@@ -240,7 +240,11 @@ impl Sample<'_> {
     }
 
     /// Reads one of the spans into which the caller has divided the table.
-    pub(super) async fn read_span(&mut self, txn: &mut Txn, span: Range<Bytes>) -> SqlResult<()> {
+    pub(super) async fn read_span(
+        &mut self,
+        txn: &mut TxnHandle,
+        span: Range<Bytes>,
+    ) -> SqlResult<()> {
         self.unread = Some(span);
         while self.read_page(txn).await? {}
         Ok(())
@@ -255,7 +259,7 @@ impl Sample<'_> {
     /// Samples counted rows of about `width` bytes. Like spans, keys must be read in ascending order.
     pub(super) async fn read_keys(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         width: u64,
         keys: &[Bytes],
     ) -> SqlResult<()> {
@@ -274,7 +278,7 @@ impl Sample<'_> {
     }
 
     /// Reads the remaining rows, and computes the result of an ANALYZE statement.
-    pub(super) async fn finish_manual(mut self, txn: &mut Txn) -> SqlResult<Record> {
+    pub(super) async fn finish_manual(mut self, txn: &mut TxnHandle) -> SqlResult<Record> {
         while self.read_page(txn).await? {}
         let mut record = self.finish().await?;
         record.summary.manual_ms = Some(txn.read_ts().wall_ms());

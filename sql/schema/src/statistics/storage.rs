@@ -7,7 +7,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Db, LockStrength, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
+use txn::db::{Db, LockStrength, RowLock, TxnError, TxnHandle, TxnOptions, WaitPolicy};
 
 use super::record::{Record, Summary};
 use super::sample::has_rows;
@@ -21,7 +21,10 @@ fn decode_summary(stored: Option<Bytes>) -> Summary {
 /// Reads summaries without adding them to the read set. Skips those that another transaction is
 /// writing, which may be a long load after a TRUNCATE.
 #[txn::boxed]
-pub async fn summaries(txn: &mut Txn, tables: &[QualifiedTableId]) -> SqlResult<Vec<Summary>> {
+pub async fn summaries(
+    txn: &mut TxnHandle,
+    tables: &[QualifiedTableId],
+) -> SqlResult<Vec<Summary>> {
     let keys: Vec<Bytes> = tables.iter().copied().map(keys::table_statistics).collect();
     let skip_locked =
         RowLock { strength: LockStrength::KeyShare, policy: WaitPolicy::Skip, ..RowLock::UPDATE };
@@ -30,13 +33,13 @@ pub async fn summaries(txn: &mut Txn, tables: &[QualifiedTableId]) -> SqlResult<
 }
 
 /// Reads one summary without adding it to the read set.
-pub(super) async fn summary(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Summary> {
+pub(super) async fn summary(txn: &mut TxnHandle, table: QualifiedTableId) -> SqlResult<Summary> {
     Ok(decode_summary(txn.peek(keys::table_statistics(table)).await.or_sql()?))
 }
 
 /// Adds the distributions to a stored summary, or returns `cached` if that is newer.
 pub(super) async fn complete(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: QualifiedTableId,
     summary: Summary,
     cached: Record,
@@ -50,7 +53,7 @@ pub(super) async fn complete(
 
 /// Reads the descriptor that matches the transaction's snapshot, if the table has rows there.
 pub(super) async fn descriptor(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: QualifiedTableId,
 ) -> SqlResult<Option<Arc<TableDescriptor>>> {
     let stored = txn.get(keys::descriptor(table.database, table.id)).await.or_sql()?;
@@ -60,7 +63,7 @@ pub(super) async fn descriptor(
 
 /// Writes the parts of `record` that differ from `stored`.
 pub(super) fn write(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: QualifiedTableId,
     stored: &Summary,
     record: &Record,

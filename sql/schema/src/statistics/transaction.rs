@@ -10,7 +10,7 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 use txn::Timestamp;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::cache::Committed;
 use super::record::{MIN_ROWS, Record, Summary};
@@ -127,7 +127,7 @@ impl TxnStatistics {
     /// Analyzes a table as the transaction sees it. The result commits with the transaction.
     pub async fn analyze(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &TableDescriptor,
         sampler: Sampler<'_>,
     ) -> SqlResult<()> {
@@ -143,13 +143,17 @@ impl TxnStatistics {
 
     /// Resets the statistics of a table whose rows the transaction has deleted.
     #[txn::boxed]
-    pub async fn truncate(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+    pub async fn truncate(
+        &mut self,
+        txn: &mut TxnHandle,
+        table: &TableDescriptor,
+    ) -> SqlResult<()> {
         self.replace(txn, table.place(), Record::default()).await
     }
 
     async fn replace(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: QualifiedTableId,
         record: Record,
     ) -> SqlResult<()> {
@@ -176,7 +180,7 @@ impl TxnStatistics {
     }
 
     /// Deletes the statistics of a table that the transaction drops.
-    pub(crate) fn drop_table(&mut self, txn: &mut Txn, table: &Descriptor) -> SqlResult<()> {
+    pub(crate) fn drop_table(&mut self, txn: &mut TxnHandle, table: &Descriptor) -> SqlResult<()> {
         let own = Uncommitted { is_dropped: true, ..Uncommitted::default() };
         self.tables.insert(table.id, Uncommitted { writes: self.writes(table.id), ..own });
         if table.relation().is_some_and(|table| has_rows(table)) {
@@ -210,7 +214,7 @@ impl TxnStatistics {
     #[txn::boxed]
     pub async fn read(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         tables: &[QualifiedTableId],
         with_columns: &BTreeSet<TableId>,
         held: &mut Reservation,

@@ -20,7 +20,7 @@ use sql_catalog::descriptor::{
 };
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Isolation, LockTimeout, OwnedTxn, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
+use txn::db::{Isolation, LockTimeout, RowLock, Txn, TxnError, TxnHandle, TxnOptions, WaitPolicy};
 use txn::version::NodeVersion;
 
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
@@ -54,25 +54,25 @@ pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeV
 impl TxnCatalog {
     /// Returns the relation of this name, leased or read.
     #[txn::boxed]
-    pub async fn table(&mut self, txn: &mut Txn, schema: &str, name: &str) -> FoundTable {
+    pub async fn table(&mut self, txn: &mut TxnHandle, schema: &str, name: &str) -> FoundTable {
         Ok(self.descriptor(txn, schema, name).await?.and_then(Descriptor::into_relation))
     }
 
     /// Returns the relation with this ID, leased or read.
     #[txn::boxed]
-    pub async fn table_by_id(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+    pub async fn table_by_id(&mut self, txn: &mut TxnHandle, id: TableId) -> FoundTable {
         Ok(self.descriptor_by_id(txn, id).await?.and_then(Descriptor::into_relation))
     }
 
     /// As [`TxnCatalog::table_by_id`], for a statement that writes.
     #[txn::boxed]
-    pub async fn table_for_writes(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+    pub async fn table_for_writes(&mut self, txn: &mut TxnHandle, id: TableId) -> FoundTable {
         Ok(self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation))
     }
 
     /// Returns the descriptor of this name, leased or read.
     #[txn::boxed]
-    pub async fn descriptor(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
+    pub async fn descriptor(&mut self, txn: &mut TxnHandle, schema: &str, name: &str) -> Found {
         if let Some(marker) = self.enter_marker(schema, name) {
             return Ok(Some(marker));
         }
@@ -114,7 +114,7 @@ impl TxnCatalog {
     /// advance its snapshot skips it, unless that approach has failed in earlier attempts.
     async fn resolve(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema: &str,
         name: &str,
         attempt: usize,
@@ -152,7 +152,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn object(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
@@ -160,7 +160,12 @@ impl TxnCatalog {
         find_name(txn, self.database, schema, name).await
     }
 
-    async fn catch_up_with_name(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<()> {
+    async fn catch_up_with_name(
+        &self,
+        txn: &mut TxnHandle,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<()> {
         if self.has_old_snapshot(txn) {
             let seen = self.peek_name(txn, schema, name).await?;
             let is_own = seen.is_some_and(|object| self.changing.contains(&object.table));
@@ -174,7 +179,7 @@ impl TxnCatalog {
     /// Returns whether a new object's name is taken. READ COMMITTED locks a free name, so that a
     /// second creator waits instead of failing at commit.
     #[txn::boxed]
-    pub async fn is_taken(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<bool> {
+    pub async fn is_taken(&self, txn: &mut TxnHandle, schema: &str, name: &str) -> SqlResult<bool> {
         self.lock_free_name(txn, schema, name).await?;
         Ok(self.object(txn, schema, name).await?.is_some())
     }
@@ -184,7 +189,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn look_up_new_table(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema: &str,
         name: &str,
     ) -> SqlResult<(bool, bool)> {
@@ -197,7 +202,7 @@ impl TxnCatalog {
         Ok((found[0].is_some(), found[1].is_some() || txn.last_change() > 0))
     }
 
-    async fn lock_free_name(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<()> {
+    async fn lock_free_name(&self, txn: &mut TxnHandle, schema: &str, name: &str) -> SqlResult<()> {
         if txn.isolation() == Isolation::ReadCommitted
             && self.peek_name(txn, schema, name).await?.is_none()
         {
@@ -208,7 +213,7 @@ impl TxnCatalog {
 
     pub(super) async fn peek_name(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
@@ -222,7 +227,7 @@ impl TxnCatalog {
     /// intents, or it could wait for the transaction itself.
     async fn committed_name(
         &self,
-        txn: &Txn,
+        txn: &TxnHandle,
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
@@ -244,7 +249,7 @@ impl TxnCatalog {
 
     /// Returns the descriptor with this ID, leased or read.
     #[txn::boxed]
-    pub async fn descriptor_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
+    pub async fn descriptor_by_id(&mut self, txn: &mut TxnHandle, id: TableId) -> Found {
         if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
         }
@@ -269,7 +274,7 @@ impl TxnCatalog {
 
     /// As [`TxnCatalog::descriptor_by_id`], for a statement that writes.
     #[txn::boxed]
-    pub async fn descriptor_for_writes(&mut self, txn: &mut Txn, id: TableId) -> Found {
+    pub async fn descriptor_for_writes(&mut self, txn: &mut TxnHandle, id: TableId) -> Found {
         self.descriptor_by_id(txn, id).await?;
         self.prepare_writes(txn, id).await?;
         Ok(self.known_by_id(id).cloned())
@@ -278,7 +283,7 @@ impl TxnCatalog {
     /// The table that defines a constraint which a write must obey. The written table may be newer
     /// than the snapshot, so the commit depends on the result even if it lacks the constraint.
     #[txn::boxed]
-    pub async fn table_of_constraint(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+    pub async fn table_of_constraint(&mut self, txn: &mut TxnHandle, id: TableId) -> FoundTable {
         let table = self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation);
         if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
             txn.rely_on(&keys::descriptor(self.database, id));
@@ -301,25 +306,25 @@ impl TxnCatalog {
     }
 
     /// Whether the snapshot may be older than the current statement.
-    pub(super) fn has_old_snapshot(&self, txn: &Txn) -> bool {
+    pub(super) fn has_old_snapshot(&self, txn: &TxnHandle) -> bool {
         !self.statement.is_first && !self.is_past && txn.isolation() != Isolation::ReadCommitted
     }
 
     /// Whether the transaction may see an older definition of a table than the committed one.
-    pub fn may_be_outdated(&self, txn: &Txn, id: TableId) -> bool {
+    pub fn may_be_outdated(&self, txn: &TxnHandle, id: TableId) -> bool {
         let is_leased = || self.used.get(&id).is_some_and(|used| used.lease.is_some());
         self.is_past || self.has_old_snapshot(txn) && !self.is_exclusive(id) && !is_leased()
     }
 
     /// Whether the snapshot can move to the present unnoticed, and the committed catalog is the one
     /// that the transaction sees.
-    pub(super) fn may_begin_later(&self, txn: &Txn) -> bool {
+    pub(super) fn may_begin_later(&self, txn: &TxnHandle) -> bool {
         let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
         is_free && self.changing.is_empty() && self.locked.is_empty() && !self.is_past
     }
 
     /// Acquires a table if the node has a lease on it that covers the snapshot.
-    fn adopt_cached(&mut self, txn: &mut Txn, id: TableId) -> bool {
+    fn adopt_cached(&mut self, txn: &mut TxnHandle, id: TableId) -> bool {
         if self.is_exclusive(id) {
             return false;
         }
@@ -340,7 +345,7 @@ impl TxnCatalog {
     }
 
     /// Acquires a table on which the node has no lease that covers the snapshot.
-    async fn fetch(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    async fn fetch(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         if !self.is_exclusive(id) && self.fetch_with_lease(txn, id).await? {
             return Ok(());
         }
@@ -356,7 +361,7 @@ impl TxnCatalog {
     }
 
     /// Waits for a change that is under way and tries to lease the table (ACQUIRE-2).
-    async fn fetch_with_lease(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<bool> {
+    async fn fetch_with_lease(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<bool> {
         let key = keys::descriptor(self.database, id);
         let is_free = self.may_begin_later(txn);
         // Skip the lease: no change can invalidate a read-only snapshot, and a dump would have to
@@ -412,7 +417,7 @@ impl TxnCatalog {
     }
 
     /// Enters a table under its `Structure` lease, with its version at the snapshot if it existed.
-    fn adopt(&mut self, txn: &mut Txn, lease: Lease, snapshot_version: Option<u64>) {
+    fn adopt(&mut self, txn: &mut TxnHandle, lease: Lease, snapshot_version: Option<u64>) {
         self.note_held(txn, &lease);
         let absent_at = snapshot_version.is_none().then(|| txn.read_ts());
         let used = Used::of(lease.table.clone());
@@ -426,14 +431,14 @@ impl TxnCatalog {
         });
     }
 
-    pub(super) fn note_held(&self, txn: &mut Txn, lease: &Lease) {
+    pub(super) fn note_held(&self, txn: &mut TxnHandle, lease: &Lease) {
         self.holder.holdings().leases.insert(lease.table.id.0, lease.level.into());
         txn.observe_lock_waits(self.holder.clone());
     }
 
     /// Begins a separate transaction for catalog reads. Its waits count as those of `txn` for those
     /// who wait for its row locks, leases, schema locks or advisory locks.
-    pub(super) fn begin_beside(&self, txn: &Txn, options: TxnOptions) -> OwnedTxn {
+    pub(super) fn begin_beside(&self, txn: &TxnHandle, options: TxnOptions) -> Txn {
         let lock_timeout = options.lock_timeout.or(Some(LockTimeout(self.lock_timeout)));
         let mut beside = self.leases.db().begin(TxnOptions { lock_timeout, ..options });
         if nearby::regions_of(self.leases.db(), self.leases.env(), self.database).is_some() {
@@ -461,7 +466,7 @@ impl TxnCatalog {
         Some(locks)
     }
 
-    pub(super) fn wait_options(&self, txn: &Txn) -> WaitOptions {
+    pub(super) fn wait_options(&self, txn: &TxnHandle) -> WaitOptions {
         let used = self.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed);
         let holds = used.map(|(id, _)| id).chain(&self.changing).copied().collect();
         let waiter = Waiter {
@@ -484,7 +489,7 @@ impl TxnCatalog {
     /// can abort the transaction, so READ COMMITTED tries harder (SCHEMA-LEASE-8).
     pub(super) async fn wait_for_lease(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         id: TableId,
         level: Level,
     ) -> SqlResult<(Option<Lease>, bool)> {
@@ -521,7 +526,7 @@ impl TxnCatalog {
 
     /// Keeps the indexes, foreign keys and triggers of a leased table unchanged until the commit
     /// (ACQUIRE-1).
-    async fn prepare_writes(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    async fn prepare_writes(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
             return Ok(());
         }
@@ -587,7 +592,7 @@ impl TxnCatalog {
     /// to alter the structure, and would otherwise wait for it in turn.
     pub(super) async fn queue_for(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         id: TableId,
         level: Level,
     ) -> SqlResult<Option<Lease>> {
@@ -605,7 +610,11 @@ impl TxnCatalog {
     }
 
     /// Brings the privileges of a table up to date, once per statement (ACQUIRE-3).
-    pub(super) async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    pub(super) async fn refresh_privileges(
+        &mut self,
+        txn: &mut TxnHandle,
+        id: TableId,
+    ) -> SqlResult<()> {
         let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
         let is_leased = used.lease.is_some();
         let (mut current, mut stays_childless) = (None, false);
@@ -660,7 +669,7 @@ impl TxnCatalog {
 
     /// Brings the leased descriptors up to date, and returns whether any has a new version.
     #[txn::boxed]
-    pub async fn refresh_leased(&mut self, txn: &mut Txn) -> SqlResult<bool> {
+    pub async fn refresh_leased(&mut self, txn: &mut TxnHandle) -> SqlResult<bool> {
         let leased = self.used.iter().filter(|(id, used)| **id != ROLES && used.lease.is_some());
         let versions: Vec<_> = leased.map(|(id, used)| (*id, used.table.version)).collect();
         let mut has_changed = self.acquire_outdated_glances(txn).await?;
@@ -673,14 +682,14 @@ impl TxnCatalog {
 
     /// The latest committed version of a descriptor that this transaction has not changed.
     #[txn::boxed]
-    pub async fn committed_descriptor(&self, txn: &Txn, id: TableId) -> Found {
+    pub async fn committed_descriptor(&self, txn: &TxnHandle, id: TableId) -> Found {
         match self.leases.by_id(self.place(id), Level::Privileges) {
             Some(lease) => Ok(Some(lease.table)),
             None => Box::pin(self.read_committed_descriptor(txn, id)).await,
         }
     }
 
-    pub(super) async fn read_committed_descriptor(&self, txn: &Txn, id: TableId) -> Found {
+    pub(super) async fn read_committed_descriptor(&self, txn: &TxnHandle, id: TableId) -> Found {
         let mut beside = self.begin_beside(txn, TxnOptions::default());
         let stored = beside.peek(keys::descriptor(self.database, id)).await.or_sql()?;
         let table = self.decode(id, stored)?;
@@ -709,7 +718,7 @@ impl TxnCatalog {
 
     /// Fails with 40001 if a domain has changed since the statement acquired a table that it reads.
     /// That table's row type would admit values that a write to `written` does not check again.
-    async fn check_domains(&self, txn: &Txn, written: TableId) -> SqlResult<()> {
+    async fn check_domains(&self, txn: &TxnHandle, written: TableId) -> SqlResult<()> {
         let read: Vec<_> =
             self.read_with_other_domains(written).map(|it| it.table.clone()).collect();
         for table in read {
@@ -727,7 +736,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn rely_on(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         tables: &[(TableId, u64)],
         written: &BTreeSet<TableId>,
     ) -> SqlResult<()> {

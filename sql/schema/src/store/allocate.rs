@@ -6,7 +6,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::subobject::{self, Subobject};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::{TxnCatalog, Used};
 use crate::{codec, comments, ids, keys};
@@ -33,7 +33,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn allocate_in(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         database: DatabaseId,
         count: u32,
     ) -> SqlResult<u32> {
@@ -57,7 +57,7 @@ impl TxnCatalog {
     /// Allocates the OIDs of new defaults, rules and NOT NULL constraints. Each schema change ends
     /// with this step, and the commit takes it for the steps of jobs.
     #[txn::boxed]
-    pub async fn number_new_subobjects(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn number_new_subobjects(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         while let Some(id) = self.unnumbered.pop_first() {
             // The transaction may have dropped the descriptor, or rolled back its change.
             let Some(owner) = self.descriptor_by_id(txn, id).await? else { continue };
@@ -71,7 +71,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn number_subobjects(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         mut owner: Descriptor,
         chosen: &[Subobject],
     ) -> SqlResult<()> {

@@ -23,7 +23,7 @@ use sql_catalog::system::is_temporary_schema;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
-use txn::db::{Isolation, RowLock, Txn};
+use txn::db::{Isolation, RowLock, TxnHandle};
 
 use super::{TxnCatalog, Used};
 use crate::comments::{Comment, Place};
@@ -44,7 +44,7 @@ const BIND_PATIENCE: Duration = Duration::from_millis(20);
 const REGIONAL_BIND_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Asks for all commits that the running statement must see.
-fn all_before(txn: &Txn) -> Need {
+fn all_before(txn: &TxnHandle) -> Need {
     Need::AcknowledgedBefore(txn.read_ts().max(txn.began()))
 }
 
@@ -64,7 +64,7 @@ impl TxnCatalog {
 
     /// Returns the node's snapshot with its source, if the transaction may refresh it. A refresh
     /// would meet the transaction's own intents, and says nothing about the past.
-    fn refreshable(&self, txn: &Txn) -> Option<(&Arc<NodeSnapshot>, Source)> {
+    fn refreshable(&self, txn: &TxnHandle) -> Option<(&Arc<NodeSnapshot>, Source)> {
         let (memory, _) = self.budget.as_ref()?;
         let has_intents = txn.has_sent_writes()
             && Records::of(self.database).spans().iter().any(|span| txn.may_have_written(span));
@@ -95,7 +95,7 @@ impl TxnCatalog {
 
     /// Tries to bring [`TxnCatalog::node_view`] up to the start of the running statement.
     #[txn::boxed]
-    pub async fn refresh_node_view(&self, txn: &Txn) {
+    pub async fn refresh_node_view(&self, txn: &TxnHandle) {
         let Some((node, source)) = self.refreshable(txn) else { return };
         let patience = if source.scans_nearby() {
             REGIONAL_BIND_PATIENCE
@@ -110,7 +110,7 @@ impl TxnCatalog {
 
     /// Browses as much as a statement may ask for.
     #[txn::boxed]
-    pub async fn load(&mut self, txn: &mut Txn, what: CatalogPreload) -> SqlResult<()> {
+    pub async fn load(&mut self, txn: &mut TxnHandle, what: CatalogPreload) -> SqlResult<()> {
         if what == CatalogPreload::Databases && self.databases.is_none() {
             self.databases = Some(databases::browse(txn).await?);
         }
@@ -122,7 +122,7 @@ impl TxnCatalog {
     }
 
     /// Browses the list of schemas.
-    pub async fn load_schemas(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn load_schemas(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if self.schemas.is_some() {
             return Ok(());
         }
@@ -142,7 +142,7 @@ impl TxnCatalog {
 
     /// Makes all descriptors, schemas and comments known. The commit does not depend on them.
     #[txn::boxed]
-    pub async fn browse(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn browse(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if !self.is_whole {
             Box::pin(self.load_whole(txn)).await?;
         }
@@ -156,7 +156,7 @@ impl TxnCatalog {
 
     /// Moves to the present and browses, for a schema change that looks for a role's objects.
     #[txn::boxed]
-    pub async fn browse_present(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn browse_present(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         txn.catch_up().await.or_sql()?;
         self.is_whole = false;
         self.browse(txn).await
@@ -208,7 +208,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn has_constraint(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema: &str,
         name: &str,
     ) -> SqlResult<bool> {
@@ -229,7 +229,7 @@ impl TxnCatalog {
     }
 
     /// Reads the descriptors of one schema, outside the read set.
-    async fn peek_schema(&self, txn: &mut Txn, schema: &str) -> SqlResult<Vec<Descriptor>> {
+    async fn peek_schema(&self, txn: &mut TxnHandle, schema: &str) -> SqlResult<Vec<Descriptor>> {
         let names = keys::names_in(self.database, schema);
         let mut wanted = Vec::new();
         for (_, value) in txn.peek_span(names, ALL_ROWS).await.or_sql()?.iter() {
@@ -242,7 +242,7 @@ impl TxnCatalog {
         stored.iter().flatten().map(|bytes| codec::read_table(bytes, txn.version())).collect()
     }
 
-    async fn load_whole(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    async fn load_whole(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         self.reserved = None;
         let mut charge = Charge::new(self.budget.clone());
         // The timestamp advances only within the uncertainty interval, so this loop ends.
@@ -289,7 +289,7 @@ impl TxnCatalog {
     /// Returns the descriptors and comments that the transaction sees (BROWSE-1).
     async fn read_snapshot(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         need: Need,
         admit: Admit<'_>,
     ) -> SqlResult<Snapshot> {
@@ -331,7 +331,7 @@ impl TxnCatalog {
     /// Makes the snapshot from the node's version. Returns `None` if only a scan can make it.
     async fn derive(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         records: &Records,
         version: &Version,
     ) -> SqlResult<Option<Snapshot>> {
@@ -350,7 +350,7 @@ impl TxnCatalog {
     }
 
     /// Scans all descriptors at one timestamp: the read timestamp on return.
-    pub(super) async fn peek_descriptors(&self, txn: &mut Txn) -> SqlResult<Snapshot> {
+    pub(super) async fn peek_descriptors(&self, txn: &mut TxnHandle) -> SqlResult<Snapshot> {
         let (records, mut snapshot) = (Records::of(self.database), self.node_view());
         // The timestamp advances only within the uncertainty interval, so this loop ends.
         loop {

@@ -29,7 +29,7 @@ use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Mutant;
-use txn::db::{Txn, TxnOptions};
+use txn::db::{TxnHandle, TxnOptions};
 
 use super::acquire::decoded;
 use super::{TxnCatalog, Used, concurrent_change};
@@ -56,7 +56,11 @@ fn adds_no_child(known: &TableDescriptor, other: &Descriptor) -> bool {
 }
 
 /// Writes the marker if a change has raised the generation (CHILDREN-2).
-pub(super) fn mark_growth(txn: &mut Txn, old: &Descriptor, new: &Descriptor) -> SqlResult<()> {
+pub(super) fn mark_growth(
+    txn: &mut TxnHandle,
+    old: &Descriptor,
+    new: &Descriptor,
+) -> SqlResult<()> {
     match generation(new) > generation(old) {
         true => txn.delete(keys::children(old.id)).or_sql(),
         false => Ok(()),
@@ -84,7 +88,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn check_children(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         tables: &[(TableId, u64)],
         pruned_parents: &[TableId],
     ) -> SqlResult<()> {
@@ -137,7 +141,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn keeps_default_bound(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         parent: TableId,
         known: usize,
     ) -> SqlResult<bool> {

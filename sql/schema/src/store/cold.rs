@@ -9,7 +9,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Leaseholders, Txn};
+use txn::db::{Leaseholders, TxnHandle};
 
 use super::TxnCatalog;
 use crate::{keys, nearby};
@@ -17,7 +17,7 @@ use crate::{keys, nearby};
 impl TxnCatalog {
     /// Returns whether the statement would wait for its leases, and they may involve another node. A
     /// schema change would only have to revoke those of related objects again.
-    pub fn leases_together(&self, txn: &Txn) -> bool {
+    pub fn leases_together(&self, txn: &TxnHandle) -> bool {
         self.is_plain()
             && (!self.statement.is_read_only || self.may_begin_later(txn))
             && !(txn.is_borrowed() && self.leases.env().regions.are_several())
@@ -31,7 +31,7 @@ impl TxnCatalog {
     }
 
     /// Returns whether the node has a lease under none of the schemas in which a name is wanted.
-    fn has_unleased_name(&self, txn: &Txn, wanted: &[(String, String)]) -> bool {
+    fn has_unleased_name(&self, txn: &TxnHandle, wanted: &[(String, String)]) -> bool {
         let leased: BTreeSet<&String> = wanted
             .iter()
             .filter(|it| self.leases.id_of(self.database, &it.0, &it.1, txn.read_ts()).is_some())
@@ -52,7 +52,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn lease_for_statement(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         ids: Vec<TableId>,
         names: &[(String, String)],
     ) -> SqlResult<()> {
@@ -85,7 +85,7 @@ impl TxnCatalog {
     }
 
     /// Returns whether the node has leased a table only after the transaction began.
-    pub fn is_newly_leased(&self, txn: &Txn, id: TableId) -> bool {
+    pub fn is_newly_leased(&self, txn: &TxnHandle, id: TableId) -> bool {
         let lease = self.used.get(&id).and_then(|used| used.lease.as_ref());
         lease.is_some_and(|lease| txn.began() < lease.start)
     }

@@ -27,7 +27,7 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{OwnWrites, Txn};
+use txn::db::{OwnWrites, TxnHandle};
 
 use crate::{codec, keys};
 
@@ -201,7 +201,7 @@ struct Replaced {
 
 impl Mark {
     /// Returns the transaction's own mark, or an empty one.
-    async fn own(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Mark> {
+    async fn own(txn: &mut TxnHandle, table: QualifiedTableId) -> SqlResult<Mark> {
         let stored = txn.with(OwnWrites::ALL).peek(key(table)).await;
         let stored = stored.or_sql()?.map(|bytes| codec::decode::<Mark>(&bytes)).transpose()?;
         let own = stored.filter(|mark| mark.writer == *txn.id());
@@ -230,7 +230,11 @@ impl Mark {
 }
 
 /// Adds a step to the transaction's mark. `table` is the descriptor before the step.
-pub(super) async fn record(txn: &mut Txn, table: &TableDescriptor, step: Step) -> SqlResult<()> {
+pub(super) async fn record(
+    txn: &mut TxnHandle,
+    table: &TableDescriptor,
+    step: Step,
+) -> SqlResult<()> {
     let mut mark = Mark::own(txn, table.place()).await?;
     match step {
         Step::Truncate(truncation) => mark.truncate(truncation),
@@ -245,7 +249,7 @@ pub(super) async fn record(txn: &mut Txn, table: &TableDescriptor, step: Step) -
 
 /// Turns a rewrite in place into a truncation and inserts, because the transaction has also written
 /// rows of the table (COMMIT-MARK-3).
-pub(super) async fn send_again(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<()> {
+pub(super) async fn send_again(txn: &mut TxnHandle, table: QualifiedTableId) -> SqlResult<()> {
     let mut mark = Mark::own(txn, table).await?;
     let mut readings = mark.replaced.iter().map(Replaced::reading).chain([mark.reading()]);
     if !readings.any(|reading| reading == Reading::Nothing) {
@@ -257,7 +261,7 @@ pub(super) async fn send_again(txn: &mut Txn, table: QualifiedTableId) -> SqlRes
 
 /// Returns what [`unpublish`] has stored in this transaction.
 pub(super) async fn unpublished(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: QualifiedTableId,
 ) -> SqlResult<Vec<Descriptor>> {
     Mark::own(txn, table).await?.descriptors()
@@ -265,7 +269,7 @@ pub(super) async fn unpublished(
 
 /// Stores the result of [`before_unpublishing`], after `writes` statements have written the table.
 pub(super) async fn unpublish(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: QualifiedTableId,
     descriptors: &[Descriptor],
     writes: u64,
@@ -277,7 +281,7 @@ pub(super) async fn unpublish(
 
 /// Fails with 0A000 if the table was written again after [`unpublish`] (COMMIT-MARK-4).
 pub(super) async fn check_writes(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     table: QualifiedTableId,
     writes: u64,
 ) -> SqlResult<()> {

@@ -19,7 +19,7 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::system::is_temporary_schema;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::glance::relatives_of;
 use super::{QualifiedName, TxnCatalog};
@@ -290,7 +290,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn confirm(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         binding: &mut Binding,
         interrupt: &Interrupt,
     ) -> SqlResult<Confirmation> {

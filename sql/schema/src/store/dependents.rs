@@ -16,7 +16,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
 use sql_values::types::{SqlType, UserType};
-use txn::db::{Txn, Validate};
+use txn::db::{TxnHandle, Validate};
 
 use super::{TxnCatalog, concurrent_change};
 use crate::level::Level;
@@ -138,7 +138,7 @@ impl Searches {
 impl TxnCatalog {
     /// Loads all descriptors to search for a changed object's dependents.
     #[txn::boxed]
-    pub async fn search_dependents(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn search_dependents(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if self.searches.seen.is_none() && self.is_whole {
             // An earlier query may have browsed an older snapshot.
             self.is_whole = false;
@@ -168,7 +168,7 @@ impl TxnCatalog {
     }
 
     /// Before the commit: fails with 40001 if a search would now have another result.
-    pub(super) async fn validate_searches(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn validate_searches(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if self.searches.seen.is_none() {
             return Ok(());
         }

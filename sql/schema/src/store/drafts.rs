@@ -8,7 +8,7 @@ use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, Object, ObjectDefinition, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{LockStrength, Txn, TxnOptions};
+use txn::db::{LockStrength, TxnHandle, TxnOptions};
 
 use super::role_scope::Scope;
 use super::{TxnCatalog, Used, find_name};
@@ -16,7 +16,7 @@ use super::{TxnCatalog, Used, find_name};
 impl TxnCatalog {
     /// Makes the transaction see a marker, and the commit create it unless it exists by then.
     #[txn::boxed]
-    pub async fn draft_marker(&mut self, txn: &mut Txn, marker: Marker) -> SqlResult<()> {
+    pub async fn draft_marker(&mut self, txn: &mut TxnHandle, marker: Marker) -> SqlResult<()> {
         let name = marker.name();
         if self.enter_marker(NO_SCHEMA, name).is_none()
             && self.peek_name(txn, NO_SCHEMA, name).await?.is_none()
@@ -38,7 +38,7 @@ impl TxnCatalog {
     }
 
     /// Before the commit: writes the drafted markers that are still missing.
-    pub(super) async fn write_markers(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn write_markers(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         for draft in self.role_changes.draft_markers.clone() {
             if self.lock_draft(txn, &draft).await?.is_none() {
                 self.store_draft(txn, draft)?;
@@ -50,7 +50,7 @@ impl TxnCatalog {
     /// A draft belongs to the bootstrap role, so it keeps no role from being dropped.
     pub(super) async fn new_draft(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         name: &str,
         definition: ObjectDefinition,
     ) -> SqlResult<Descriptor> {
@@ -65,7 +65,7 @@ impl TxnCatalog {
     /// Reads a name outside the transaction, which has not written it.
     pub(super) async fn committed_unscoped(
         &self,
-        txn: &Txn,
+        txn: &TxnHandle,
         name: &str,
     ) -> SqlResult<Option<Object>> {
         let mut beside = self.begin_beside(txn, TxnOptions::default());
@@ -75,7 +75,7 @@ impl TxnCatalog {
     /// Keeps other commits from storing their drafts. Returns the object if one of them already has.
     pub(super) async fn lock_draft(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         draft: &Descriptor,
     ) -> SqlResult<Option<Object>> {
         // With its other writes stored, the holder waits for no client.
@@ -85,7 +85,7 @@ impl TxnCatalog {
     }
 
     /// Writes a draft after [`Self::lock_draft`].
-    pub(super) fn store_draft(&mut self, txn: &mut Txn, draft: Descriptor) -> SqlResult<()> {
+    pub(super) fn store_draft(&mut self, txn: &mut TxnHandle, draft: Descriptor) -> SqlResult<()> {
         self.created.insert(draft.id);
         self.write(txn, None, draft)
     }

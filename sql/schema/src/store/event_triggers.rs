@@ -6,7 +6,7 @@ use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::{ALL_ROWS, TxnCatalog};
 use crate::{codec, keys};
@@ -32,7 +32,7 @@ pub struct Journal {
 impl TxnCatalog {
     /// Returns the database's event triggers, in the order of their names.
     #[txn::boxed]
-    pub async fn event_triggers(&mut self, txn: &mut Txn) -> SqlResult<Vec<Descriptor>> {
+    pub async fn event_triggers(&mut self, txn: &mut TxnHandle) -> SqlResult<Vec<Descriptor>> {
         let mut found = Vec::new();
         if !self.has_marker(txn, Marker::EventTriggers).await? {
             return Ok(found);
@@ -50,7 +50,7 @@ impl TxnCatalog {
 
     /// Looks for a marker without making the commit depend on it. Only a commit writes one, so the
     /// node's memory of its absence holds whatever the transaction has changed (ABSENT-OVERLOADS-2).
-    async fn has_marker(&mut self, txn: &Txn, marker: Marker) -> SqlResult<bool> {
+    async fn has_marker(&mut self, txn: &TxnHandle, marker: Marker) -> SqlResult<bool> {
         let name = marker.name();
         if self.enter_marker(NO_SCHEMA, name).is_some() {
             return Ok(true);

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::acquire::{Found, decoded};
 use super::{TxnCatalog, Used};
@@ -56,7 +56,7 @@ impl TxnCatalog {
 
     /// Returns a descriptor without acquiring it, if that is possible (GLANCE-1).
     #[txn::boxed]
-    pub async fn glance(&mut self, txn: &mut Txn, id: TableId) -> Found {
+    pub async fn glance(&mut self, txn: &mut TxnHandle, id: TableId) -> Found {
         if !self.may_glance_at(id) {
             return self.descriptor_by_id(txn, id).await;
         }
@@ -88,7 +88,10 @@ impl TxnCatalog {
 
     /// Acquires the descriptors whose glances a later commit has outdated, and returns whether there
     /// were any. Their definitions may not bind beside leased descriptors, which are current.
-    pub(super) async fn acquire_outdated_glances(&mut self, txn: &mut Txn) -> SqlResult<bool> {
+    pub(super) async fn acquire_outdated_glances(
+        &mut self,
+        txn: &mut TxnHandle,
+    ) -> SqlResult<bool> {
         let glanced = self.used.values().filter(|used| used.is_glanced);
         let versions: Vec<_> = glanced.map(|used| (used.table.id, used.table.version)).collect();
         let mut has_changed = false;

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, Header, Object, TableId};
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{OwnedTxn, Txn, TxnError, TxnOptions};
+use txn::db::{Txn, TxnError, TxnHandle, TxnOptions};
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
 use crate::deadlock::{Detector, Holder, Waiter};
@@ -136,7 +136,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn begin_change(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         id: TableId,
     ) -> SqlResult<Descriptor> {
@@ -147,7 +147,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn begin_change_at(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         id: TableId,
         level: Level,
@@ -214,7 +214,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn lock_when_unused(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         ids: &[TableId],
         level: Level,
@@ -271,7 +271,7 @@ impl TxnCatalog {
     /// the table that stayed in use.
     async fn try_locks(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         ids: &[TableId],
         level: Level,
@@ -324,7 +324,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn admit_users(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         before: &Header,
         level: Level,
@@ -386,7 +386,7 @@ impl TxnCatalog {
     }
 
     /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.
-    fn beside(&self, txn: &Txn) -> Option<OwnedTxn> {
+    fn beside(&self, txn: &TxnHandle) -> Option<Txn> {
         (!self.is_changing()).then(|| self.begin_beside(txn, TxnOptions::default()))
     }
 
@@ -394,7 +394,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn resolve_current(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
@@ -403,7 +403,11 @@ impl TxnCatalog {
 
     /// Reads the current descriptor without waiting for the schema lock or acquiring a lease.
     #[txn::boxed]
-    pub async fn read_current(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Descriptor>> {
+    pub async fn read_current(
+        &self,
+        txn: &mut TxnHandle,
+        id: TableId,
+    ) -> SqlResult<Option<Descriptor>> {
         let key = keys::descriptor(self.database, id);
         let bytes = self.beside(txn).as_deref_mut().unwrap_or(txn).get(key).await.or_sql()?;
         self.decode(id, bytes)
@@ -411,14 +415,14 @@ impl TxnCatalog {
 
     /// Releases any lease on a table. If writes used it, the commit checks the descriptor
     /// (SCHEMA-STORE-1).
-    pub fn do_without_lease(&mut self, txn: &mut Txn, id: TableId) {
+    pub fn do_without_lease(&mut self, txn: &mut TxnHandle, id: TableId) {
         // A merged change gives it up when it begins, and must know the descriptor until then.
         if !self.is_merged(id) {
             self.give_up_leases(txn, id);
         }
     }
 
-    pub(super) fn give_up_leases(&mut self, txn: &mut Txn, id: TableId) {
+    pub(super) fn give_up_leases(&mut self, txn: &mut TxnHandle, id: TableId) {
         if self.used.get(&id).is_some_and(|used| used.lease.is_some()) {
             // Up to here the lease vouches for the descriptor, from here on the commit checks it.
             self.leases.relied_on_at(txn.read_ts());
@@ -432,7 +436,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn keep_others_from(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         id: TableId,
         level: Level,

@@ -18,7 +18,7 @@ use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{Txn, TxnError, TxnOptions};
+use txn::db::{TxnError, TxnHandle, TxnOptions};
 
 use super::{TxnCatalog, Used};
 use crate::claim::Kind;
@@ -47,7 +47,7 @@ pub(super) async fn is_void(leases: &Leases, lease: &Lease, now: Timestamp) -> S
 }
 
 /// Deletes the lease rows of an object if it has been dropped. No later change would do so.
-async fn delete_leases(txn: &mut Txn, object: QualifiedTableId) -> Result<(), TxnError> {
+async fn delete_leases(txn: &mut TxnHandle, object: QualifiedTableId) -> Result<(), TxnError> {
     if txn.get(keys::descriptor(object.database, object.id)).await?.is_some() {
         return Ok(());
     }
@@ -63,7 +63,7 @@ impl TxnCatalog {
     }
 
     /// Forgets a leased object that has no committed descriptor any more (OBJECTS-2).
-    pub(super) async fn note_drop(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    pub(super) async fn note_drop(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         self.leases.relied_on_at(txn.read_ts());
         self.holder.holdings().leases.remove(&id.0);
         self.forget_dropped(id);
@@ -79,7 +79,11 @@ impl TxnCatalog {
 
     /// Returns whether a drop explains why an object could not be leased, and notes it if so.
     #[txn::boxed]
-    pub(super) async fn notice_drop(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<bool> {
+    pub(super) async fn notice_drop(
+        &mut self,
+        txn: &mut TxnHandle,
+        id: TableId,
+    ) -> SqlResult<bool> {
         if self.read_committed_descriptor(txn, id).await?.is_some() {
             return Ok(false);
         }
@@ -88,7 +92,7 @@ impl TxnCatalog {
 
     /// Forgets the dropped objects, which a browse would otherwise list beside those that it reads.
     #[txn::boxed]
-    pub(super) async fn refresh_objects(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn refresh_objects(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         for id in self.stale_objects() {
             self.refresh_privileges(txn, id).await?;
         }

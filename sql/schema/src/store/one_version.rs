@@ -16,7 +16,7 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_values::error::SqlResult;
 use sql_values::types::UserType;
 use txn::Mutant;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::{TxnCatalog, Used, concurrent_change, copies_in};
 use crate::level::{agree_outside_strings, is_user_defined};
@@ -122,7 +122,7 @@ impl TxnCatalog {
     /// Fails with 40001 if the statement has descriptors from both sides of a respelling
     /// (ONE-VERSION-1).
     #[txn::boxed]
-    pub async fn check_one_version(&self, txn: &Txn) -> SqlResult<()> {
+    pub async fn check_one_version(&self, txn: &TxnHandle) -> SqlResult<()> {
         let acquired = self.acquired_with_spelling();
         // Descriptors without a lease all come from the snapshot.
         if acquired.len() < 2 || !acquired.iter().any(|it| it.is_leased) {

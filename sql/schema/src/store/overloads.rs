@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::publication;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Txn, TxnOptions};
+use txn::db::{TxnHandle, TxnOptions};
 
 use super::{RoleChanges, TxnCatalog, find_name};
 use crate::absent_overloads::LIFETIME;
@@ -48,7 +48,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn renew_overloads(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         names: &[(String, String)],
     ) -> SqlResult<()> {
         let mut expired: Vec<&(String, String)> = names.iter().collect();

@@ -13,7 +13,7 @@ use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, Object, ObjectDefinition, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{LockStrength, Txn};
+use txn::db::{LockStrength, TxnHandle};
 
 use super::acquire::Found;
 use super::role_scope::Scope;
@@ -50,7 +50,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn lock_publications(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         lock: PublicationLock<'_>,
     ) -> SqlResult<Vec<Publication>> {
@@ -84,7 +84,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn put_publication(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         oid: u32,
         new: Option<Publication>,
     ) -> SqlResult<()> {
@@ -105,7 +105,7 @@ impl TxnCatalog {
         self.enter_publications(txn, list.id).await.map(drop)
     }
 
-    async fn begin_draft(&mut self, txn: &mut Txn) -> SqlResult<Descriptor> {
+    async fn begin_draft(&mut self, txn: &mut TxnHandle) -> SqlResult<Descriptor> {
         let empty = ObjectDefinition::Publications(Vec::new());
         let draft = self.new_draft(txn, DESCRIPTOR_NAME, empty).await?;
         self.role_changes.draft_list = Some(draft.clone());
@@ -114,7 +114,7 @@ impl TxnCatalog {
 
     /// Finds the list for a schema change. As with its contents, the commit does not depend on the
     /// answer, so another role's first publication fails no transaction.
-    pub(super) async fn find_list(&self, txn: &mut Txn) -> SqlResult<Option<Object>> {
+    pub(super) async fn find_list(&self, txn: &mut TxnHandle) -> SqlResult<Option<Object>> {
         match self.peek_name(txn, NO_SCHEMA, DESCRIPTOR_NAME).await? {
             None if !self.is_past => self.committed_unscoped(txn, DESCRIPTOR_NAME).await,
             found => Ok(found),
@@ -126,7 +126,7 @@ impl TxnCatalog {
     }
 
     /// If `id` is the draft's, the result may have the ID of another transaction's list.
-    async fn latest_publications(&self, txn: &Txn, id: TableId) -> Found {
+    async fn latest_publications(&self, txn: &TxnHandle, id: TableId) -> Found {
         let committed = match self.draft(id) {
             None => self.committed_descriptor(txn, id).await?,
             draft => match Box::pin(self.committed_unscoped(txn, DESCRIPTOR_NAME)).await? {
@@ -138,7 +138,7 @@ impl TxnCatalog {
     }
 
     /// Makes the statement see the latest publications with the transaction's own changes.
-    pub(super) async fn enter_publications(&mut self, txn: &Txn, id: TableId) -> Found {
+    pub(super) async fn enter_publications(&mut self, txn: &TxnHandle, id: TableId) -> Found {
         let list = self.latest_publications(txn, id).await?.ok_or_else(concurrent_change)?;
         if list.id != id {
             self.forget(id);
@@ -151,7 +151,7 @@ impl TxnCatalog {
     }
 
     /// Before the commit: merges the changes into the latest version and writes it.
-    pub(super) async fn write_publications(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn write_publications(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         let Some(mut id) = self.role_changes.publication_list.take() else { return Ok(()) };
         if let Some(draft) = self.draft(id) {
             let Some(list) = self.lock_draft(txn, &draft).await? else {

@@ -9,7 +9,7 @@ use sql_catalog::descriptor::{Descriptor, Persistence, RelationKind, TableDescri
 use sql_rows::{OrSql, notes, row};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::commit_mark::{self, Step};
 use super::schema_notes::SchemaNote;
@@ -54,7 +54,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn try_begin_change(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         id: TableId,
     ) -> SqlResult<bool> {
@@ -85,7 +85,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn publish(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &mut TableDescriptor,
         staging: &Arc<Staging>,
     ) -> SqlResult<()> {
@@ -105,7 +105,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn mark_commit(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &TableDescriptor,
         step: Step,
     ) -> SqlResult<()> {
@@ -131,7 +131,11 @@ impl TxnCatalog {
 
     /// Returns what [`TxnCatalog::mark_unpublished`] has recorded for a table, if anything.
     #[txn::boxed]
-    pub async fn unpublished(&self, txn: &mut Txn, id: TableId) -> SqlResult<Vec<Descriptor>> {
+    pub async fn unpublished(
+        &self,
+        txn: &mut TxnHandle,
+        id: TableId,
+    ) -> SqlResult<Vec<Descriptor>> {
         match self.staged.marked.contains(&id) {
             true => commit_mark::unpublished(txn, self.place(id)).await,
             false => Ok(Vec::new()),
@@ -143,7 +147,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn mark_unpublished(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         id: TableId,
         descriptors: &[Descriptor],
     ) -> SqlResult<()> {
@@ -158,7 +162,7 @@ impl TxnCatalog {
     }
 
     /// Stores the home regions of the tables that still exist.
-    pub(super) async fn write_homes(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn write_homes(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         for id in self.staged.rehomed.clone() {
             let stored = txn.get(crate::keys::descriptor(self.database, id)).await.or_sql()?;
             let Some(stored) = stored else { continue };
@@ -172,7 +176,7 @@ impl TxnCatalog {
 
     /// Corrects the marks of tables that were rewritten in place and also written, and refuses
     /// writes that no mark can describe (COMMIT-MARK-3 and COMMIT-MARK-4).
-    pub(super) async fn finish_commit_marks(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn finish_commit_marks(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         for &id in &self.staged.marked {
             let writes = self.statistics.writes(id);
             // One write cannot lie on both sides of a statement.
@@ -189,7 +193,7 @@ impl TxnCatalog {
     /// Deletes the mark of a table that the transaction drops.
     pub(super) fn drop_commit_mark(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         table: &TableDescriptor,
     ) -> SqlResult<()> {
         let key = commit_mark::key(table.place());

@@ -7,7 +7,7 @@
 //!   then. No remaining write depends on it.
 
 use sql_catalog::descriptor::TableId;
-use txn::db::{Isolation, Txn};
+use txn::db::{Isolation, TxnHandle};
 
 use super::{SchemaLocks, TxnCatalog};
 use crate::keys;
@@ -33,7 +33,7 @@ impl TxnCatalog {
     }
 
     /// Gives up the leases that were taken since `mark` (RELEASE-1).
-    pub fn release_leases(&mut self, txn: &mut Txn, mark: LockMark) {
+    pub fn release_leases(&mut self, txn: &mut TxnHandle, mark: LockMark) {
         let taken = self.used.iter().filter(|(_, used)| used.lease.is_some());
         let later = taken.filter(|(_, used)| {
             let locked_since = used.lock_lease.iter().map(|(_, since)| since);

@@ -8,7 +8,7 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::api::Decline;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::{TableUse, TxnCatalog, Used};
 use crate::lease_state::Lease;
@@ -39,7 +39,7 @@ impl TxnCatalog {
     /// for the gateway's leases.
     pub(super) async fn lease_without_wait(
         &self,
-        txn: &Txn,
+        txn: &TxnHandle,
         id: TableId,
         level: Level,
     ) -> SqlResult<Option<Lease>> {
@@ -72,7 +72,7 @@ impl TxnCatalog {
 
     /// Acquires a descriptor that another node has used for this transaction. Returns false unless it
     /// has had that version, and no table lock, since the read timestamp.
-    pub async fn take_over(&mut self, txn: &mut Txn, table: TableUse) -> SqlResult<bool> {
+    pub async fn take_over(&mut self, txn: &mut TxnHandle, table: TableUse) -> SqlResult<bool> {
         let (TableUse { id, version, level }, read_ts) = (table, txn.read_ts());
         let is_held = |used: &Used| used.table.version == version && used.is_leased_at(level);
         let is_read = |used: &Used| {

@@ -25,7 +25,7 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{LockStrength, LockTimeout, Replicate, RowLock, Txn, WaitPolicy};
+use txn::db::{LockStrength, LockTimeout, Replicate, RowLock, TxnHandle, WaitPolicy};
 
 use super::acquire::Found;
 use super::role_scope::{self, Scope};
@@ -90,12 +90,12 @@ fn has_cycle(roles: &Roles, scopes: &BTreeSet<Scope>) -> bool {
 impl TxnCatalog {
     /// Returns the roles descriptor, or `None` if only the bootstrap role exists.
     #[txn::boxed]
-    pub async fn roles(&mut self, txn: &mut Txn) -> Found {
+    pub async fn roles(&mut self, txn: &mut TxnHandle) -> Found {
         self.descriptor_by_id(txn, ROLES).await
     }
 
     /// Returns the roles as the current statement sees them (STORE-ROLES-2).
-    pub(super) async fn current_roles(&mut self, txn: &mut Txn) -> Found {
+    pub(super) async fn current_roles(&mut self, txn: &mut TxnHandle) -> Found {
         let used = self.used.get(&ROLES);
         if let Some(used) = used.filter(|used| !used.is_stale && !used.is_browsed) {
             return Ok(Some(used.table.clone()));
@@ -152,7 +152,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn change_roles(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         new: Roles,
     ) -> SqlResult<()> {
@@ -182,7 +182,7 @@ impl TxnCatalog {
     /// Takes replicated locks.
     pub(super) async fn lock_scopes(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         locks: Vec<(Scope, LockStrength)>,
     ) -> SqlResult<()> {
         // A schema change limits its waits for rows. These locks stand for the objects themselves.
@@ -209,7 +209,7 @@ impl TxnCatalog {
     /// Keeps the named roles from being dropped (STORE-ROLES-3), or fails with 42704. Also
     /// locks the changed routines (STORE-ROUTINES-1). A statement calls this after its privilege checks.
     #[txn::boxed]
-    pub async fn keep_named_roles(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn keep_named_roles(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if !self.role_changes.groups.is_empty() {
             Box::pin(self.lock_routines(txn)).await?;
         }
@@ -236,7 +236,7 @@ impl TxnCatalog {
     /// (STORE-ROLES-3). Then moves to the present and loads all descriptors of the session's
     /// database.
     #[txn::boxed]
-    pub async fn begin_drop_of_role(&mut self, txn: &mut Txn, role: u32) -> SqlResult<()> {
+    pub async fn begin_drop_of_role(&mut self, txn: &mut TxnHandle, role: u32) -> SqlResult<()> {
         let entry = |table: Option<Descriptor>| table?.roles()?.role(role).cloned();
         let before = entry(self.current_roles(txn).await?);
         self.lock_scopes(txn, vec![(Scope::Role(role), LockStrength::Update)]).await?;
@@ -252,7 +252,7 @@ impl TxnCatalog {
     /// Returns all databases for DROP ROLE, each with its descriptors unless it is the session's.
     pub async fn search_databases(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         mut visit: impl FnMut(Database, Vec<Descriptor>),
     ) -> SqlResult<()> {
         // STORE-ROLES-3 keeps new references away, so the commit need not depend on these reads.
@@ -290,7 +290,7 @@ impl TxnCatalog {
     /// its level.
     pub(super) async fn lock_for_commit(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         id: TableId,
         level: Level,
     ) -> SqlResult<Level> {
@@ -309,7 +309,7 @@ impl TxnCatalog {
     }
 
     /// Before the commit: merges the changes into the latest version and writes it (STORE-ROLES-4).
-    pub(super) async fn write_roles(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn write_roles(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         self.keep_named_roles(txn).await?;
         let Some(edit) = self.role_changes.edit.take() else { return Ok(()) };
         let level = self.lock_for_commit(txn, ROLES, Level::Privileges).await?;
@@ -332,7 +332,10 @@ fn successor(base: Option<&Descriptor>, roles: Roles) -> Descriptor {
     table
 }
 
-async fn peek_descriptors_of(txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
+async fn peek_descriptors_of(
+    txn: &mut TxnHandle,
+    database: DatabaseId,
+) -> SqlResult<Vec<Descriptor>> {
     let rows = txn.peek_span(keys::descriptors(database), ALL_ROWS).await.or_sql()?;
     rows.iter().map(|(_, value)| codec::read_table(value, txn.version())).collect()
 }

@@ -20,7 +20,7 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{LockStrength, Txn};
+use txn::db::{LockStrength, TxnHandle};
 
 use super::acquire::Found;
 use super::role_scope::Scope;
@@ -106,7 +106,7 @@ impl GroupEdit {
     /// Records that `new` replaces `old`, or that `old` is dropped.
     pub(super) fn change(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         old: &Descriptor,
         new: Option<&Descriptor>,
     ) -> SqlResult<()> {
@@ -173,7 +173,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn begin_overload(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         id: TableId,
     ) -> SqlResult<Descriptor> {
@@ -185,7 +185,7 @@ impl TxnCatalog {
 
     pub(super) async fn begin_merged_change(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         id: TableId,
         level: Level,
     ) -> SqlResult<Descriptor> {
@@ -226,7 +226,7 @@ impl TxnCatalog {
     }
 
     /// Returns a changed descriptor as the current statement sees it (STORE-ROUTINES-2).
-    pub(super) async fn current_group(&mut self, txn: &Txn, id: TableId) -> Found {
+    pub(super) async fn current_group(&mut self, txn: &TxnHandle, id: TableId) -> Found {
         if self.used.get(&id).is_none_or(|used| used.is_browsed) {
             let committed = self.committed_descriptor(txn, id).await?;
             let Some(edit) = self.role_changes.groups.get_mut(&id) else { return Ok(None) };
@@ -246,7 +246,7 @@ impl TxnCatalog {
     }
 
     /// Locks the signatures that the transaction has changed (STORE-ROUTINES-1).
-    pub(super) async fn lock_routines(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn lock_routines(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         for id in Vec::from_iter(self.role_changes.groups.keys().copied()) {
             let GroupEdit { base, own, locked, .. } = &self.role_changes.groups[&id];
             let oids = changed(base, own);
@@ -269,7 +269,7 @@ impl TxnCatalog {
     }
 
     /// Before the commit: merges the changes into the latest versions and writes them (STORE-ROUTINES-3).
-    pub(super) async fn write_groups(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn write_groups(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         if self.role_changes.groups.is_empty() {
             return Ok(());
         }
@@ -296,7 +296,7 @@ impl TxnCatalog {
     /// `called` lists the routines to which the transaction's other descriptors refer.
     async fn write_group(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         edit: GroupEdit,
         mut called: Vec<u32>,
     ) -> SqlResult<()> {
@@ -345,7 +345,7 @@ impl TxnCatalog {
     }
 
     /// Stores new overloads whose descriptor has been dropped or renamed. Its ID is not used again.
-    async fn write_elsewhere(&mut self, txn: &mut Txn, mut new: Descriptor) -> SqlResult<()> {
+    async fn write_elsewhere(&mut self, txn: &mut TxnHandle, mut new: Descriptor) -> SqlResult<()> {
         txn.try_catch_up().await.or_sql()?;
         let Some(found) = find_name(txn, self.database, &new.schema, &new.name).await? else {
             txn.rely_on(&keys::name(self.database, &new.schema, &new.name));

@@ -12,7 +12,7 @@
 use sql_catalog::descriptor::TableId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::{TxnCatalog, Used};
 use crate::lease_state::Lease;
@@ -30,7 +30,7 @@ impl TxnCatalog {
 
     /// Takes the lease for row locks. If that needs a wait, the descriptor may change meanwhile.
     #[txn::boxed]
-    pub async fn prepare_row_locks(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    pub async fn prepare_row_locks(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
             let options = self.wait_options(txn);
             let passed = Box::pin(schema_lock::pass(&self.leases, id, Level::RowLocks, options));
@@ -56,7 +56,11 @@ impl TxnCatalog {
     }
 
     #[txn::boxed]
-    async fn wait_as_locker(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
+    async fn wait_as_locker(
+        &mut self,
+        txn: &mut TxnHandle,
+        id: TableId,
+    ) -> SqlResult<Option<Lease>> {
         self.recheck_functions();
         if self.used.get(&id).is_some_and(|used| !used.is_in_use) {
             return self.queue_for(txn, id, Level::RowLocks).await;

@@ -10,7 +10,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableId};
 use sql_rows::{OrSql, notes};
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::commit_mark::Truncation;
 use crate::{codec, keys};
@@ -58,7 +58,7 @@ pub fn prefix(database: DatabaseId) -> Bytes {
 
 impl SchemaNote {
     /// Writes the note at the transaction's next place.
-    pub fn put(self, txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
+    pub fn put(self, txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<()> {
         let of = |id: TableId| Stored { id: id.0, ..Stored::default() };
         let stored = match self {
             SchemaNote::Replaced(old) => {
@@ -96,7 +96,7 @@ impl SchemaNote {
 /// Keeps a descriptor's `old` version for the changes that the transaction has numbered so far. A new
 /// object has none, and no earlier change can depend on it.
 pub(super) fn replaced(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
     old: Option<&Descriptor>,
 ) -> SqlResult<()> {

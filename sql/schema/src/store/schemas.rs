@@ -8,7 +8,7 @@ use sql_catalog::descriptor::{Object, ObjectKind, TableId};
 use sql_catalog::system;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Db, Txn, TxnOptions};
+use txn::db::{Db, TxnHandle, TxnOptions};
 
 use super::{DROPPED, TxnCatalog, find_name};
 use crate::{codec, keys};
@@ -16,7 +16,7 @@ use crate::{codec, keys};
 impl TxnCatalog {
     /// The oid of a schema, if it exists.
     #[txn::boxed]
-    pub async fn schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<Option<u32>> {
+    pub async fn schema(&mut self, txn: &mut TxnHandle, name: &str) -> SqlResult<Option<u32>> {
         let always = system::schema_oid(name);
         if always.is_some() && name != system::PUBLIC {
             return Ok(always);
@@ -49,14 +49,14 @@ impl TxnCatalog {
     }
 
     /// Creates a schema.
-    pub fn create_schema(&mut self, txn: &mut Txn, name: &str, oid: u32) -> SqlResult<()> {
+    pub fn create_schema(&mut self, txn: &mut TxnHandle, name: &str, oid: u32) -> SqlResult<()> {
         match name {
             system::PUBLIC => self.forget_schema(txn, name),
             _ => self.put_schema(txn, name, oid),
         }
     }
 
-    fn put_schema(&mut self, txn: &mut Txn, name: &str, oid: u32) -> SqlResult<()> {
+    fn put_schema(&mut self, txn: &mut TxnHandle, name: &str, oid: u32) -> SqlResult<()> {
         let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
         self.has_written_names = true;
         self.changed_schemas.insert(self.database, name);
@@ -68,14 +68,14 @@ impl TxnCatalog {
     }
 
     /// Drops an empty schema.
-    pub fn drop_schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<()> {
+    pub fn drop_schema(&mut self, txn: &mut TxnHandle, name: &str) -> SqlResult<()> {
         match name {
             system::PUBLIC => self.put_schema(txn, name, DROPPED),
             _ => self.forget_schema(txn, name),
         }
     }
 
-    fn forget_schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<()> {
+    fn forget_schema(&mut self, txn: &mut TxnHandle, name: &str) -> SqlResult<()> {
         self.has_written_names = true;
         self.changed_schemas.insert(self.database, name);
         txn.delete(keys::schema(self.database, name)).or_sql()?;

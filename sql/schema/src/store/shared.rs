@@ -7,7 +7,7 @@
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use txn::Timestamp;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::{LockMark, TxnCatalog, Used};
 use crate::level::{Level, generation};
@@ -58,7 +58,7 @@ impl TxnCatalog {
 
     /// Returns true after acquiring all tables with their current privileges, if they have the
     /// given versions and nothing needs a wait.
-    pub fn acquire_shared(&mut self, txn: &mut Txn, tables: &[TableUse]) -> bool {
+    pub fn acquire_shared(&mut self, txn: &mut TxnHandle, tables: &[TableUse]) -> bool {
         if tables.is_empty() || !self.is_plain() {
             return tables.is_empty();
         }
@@ -66,7 +66,7 @@ impl TxnCatalog {
         tables.iter().all(|table| self.acquire_one(txn, *table, now).is_some())
     }
 
-    fn acquire_one(&mut self, txn: &mut Txn, table: TableUse, now: Timestamp) -> Option<()> {
+    fn acquire_one(&mut self, txn: &mut TxnHandle, table: TableUse, now: Timestamp) -> Option<()> {
         let (TableUse { id, version, level }, place) = (table, self.place(table.id));
         let is_wanted = |found: &Descriptor| found.version == version && stands_alone(found);
         if let Some(used) = self.used.get_mut(&id) {

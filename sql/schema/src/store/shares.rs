@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::TableId;
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 use txn::version::Gate;
 
 use super::{SchemaLocks, TxnCatalog};
@@ -14,7 +14,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn share_lock(
         &mut self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         schema_locks: &mut SchemaLocks,
         id: TableId,
     ) -> SqlResult<()> {
@@ -51,7 +51,7 @@ impl TxnCatalog {
 
     /// Call before the transaction writes or changes a table (SHARING-3).
     #[txn::boxed]
-    pub async fn end_sharing(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    pub async fn end_sharing(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         if let Some(share) = self.entered.get(&id).and_then(|entered| entered.share) {
             share.end(&self.leases, id, self.wait_options(txn)).await?;
             self.entered.entry(id).and_modify(|entered| entered.share = None);

@@ -6,7 +6,7 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{Txn, TxnOptions};
+use txn::db::{TxnHandle, TxnOptions};
 
 use super::acquire::{Found, decoded};
 use super::{TxnCatalog, commit_mark};
@@ -15,7 +15,11 @@ use crate::{keys, staging};
 
 impl TxnCatalog {
     /// False if the roles and these objects are known to be unchanged since the snapshot.
-    pub fn may_have_later_grants(&self, txn: &Txn, mut ids: impl Iterator<Item = TableId>) -> bool {
+    pub fn may_have_later_grants(
+        &self,
+        txn: &TxnHandle,
+        mut ids: impl Iterator<Item = TableId>,
+    ) -> bool {
         let is_unchanged = |id: TableId| {
             let Some(used) = self.used.get(&id) else { return true };
             let version = used.table.version;
@@ -29,7 +33,7 @@ impl TxnCatalog {
 
     /// Reads a descriptor with the privileges that it had at the transaction's snapshot.
     #[txn::boxed]
-    pub async fn descriptor_at_snapshot(&self, txn: &mut Txn, id: TableId) -> Found {
+    pub async fn descriptor_at_snapshot(&self, txn: &mut TxnHandle, id: TableId) -> Found {
         match self.cached_lease(id, Level::Privileges).filter(|it| it.start <= txn.read_ts()) {
             Some(lease) => Ok(Some(lease.table)),
             None => decoded(txn.peek(keys::descriptor(self.database, id)).await, txn.version()),
@@ -39,7 +43,11 @@ impl TxnCatalog {
     /// Reads whether another transaction has truncated, rewritten or restructured a relation since
     /// the snapshot.
     #[txn::boxed]
-    pub async fn is_replaced_since_snapshot(&self, txn: &mut Txn, id: TableId) -> SqlResult<bool> {
+    pub async fn is_replaced_since_snapshot(
+        &self,
+        txn: &mut TxnHandle,
+        id: TableId,
+    ) -> SqlResult<bool> {
         let Some(seen) = self.known_by_id(id).filter(|it| it.is_relation()) else {
             return Ok(false);
         };

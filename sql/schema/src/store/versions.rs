@@ -3,13 +3,13 @@
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Header, TableId};
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::{TxnCatalog, Used};
 
 impl TxnCatalog {
     /// Returns the version of [`TxnCatalog::roles`]. The transaction must not read the past.
-    pub async fn roles_version(&mut self, txn: &mut Txn) -> SqlResult<Option<u64>> {
+    pub async fn roles_version(&mut self, txn: &mut TxnHandle) -> SqlResult<Option<u64>> {
         match self.used.get(&ROLES).filter(|used| !used.is_stale && !used.is_browsed) {
             Some(used) => Ok(Some(used.table.version)),
             None => Ok(Box::pin(self.current_roles(txn)).await?.map(|roles| roles.version)),

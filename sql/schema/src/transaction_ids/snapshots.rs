@@ -30,7 +30,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnError, TxnOptions};
+use txn::db::{TxnError, TxnHandle, TxnOptions};
 use txn::{NodeId, Timestamp};
 
 use super::{
@@ -242,7 +242,7 @@ pub struct Snapshot {
 }
 
 /// Returns the timestamp of the transaction's next plain read.
-pub fn read_time(txn: &Txn) -> Timestamp {
+pub fn read_time(txn: &TxnHandle) -> Timestamp {
     txn.snapshot_ts().filter(|_| txn.has_snapshot()).unwrap_or(txn.read_ts())
 }
 
@@ -272,7 +272,7 @@ impl TransactionIds {
     /// Returns the snapshot of the transaction's plain reads. It reads the outcomes that would falsify
     /// that, so it stays true if the transaction's timestamp advances.
     #[txn::boxed]
-    pub async fn snapshot(&self, database: DatabaseId, txn: &mut Txn) -> SqlResult<Snapshot> {
+    pub async fn snapshot(&self, database: DatabaseId, txn: &mut TxnHandle) -> SqlResult<Snapshot> {
         txn.resolve_uncertainty().await.or_sql()?;
         let mut xmax = 1;
         for _ in 0..MAX_ROUNDS {
@@ -347,7 +347,7 @@ impl TransactionIds {
 
 /// Returns the epoch, which it creates if necessary, and the issuers with their keys.
 async fn read_issuers(
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     database: DatabaseId,
 ) -> Result<(Epoch, Vec<(Bytes, Issuer)>), TxnError> {
     let epoch = codec::get::<Epoch>(txn, epoch_key(database)).await?;
@@ -362,7 +362,7 @@ async fn read_issuers(
 }
 
 /// Seals the slots with these issuer keys, unless another snapshot has done so (ID-SNAPSHOT-3).
-async fn seal(txn: &mut Txn, database: DatabaseId, keys: Vec<Bytes>) -> Result<(), TxnError> {
+async fn seal(txn: &mut TxnHandle, database: DatabaseId, keys: Vec<Bytes>) -> Result<(), TxnError> {
     let found = txn.get_many(&keys).await?;
     let keys = Vec::from_iter(keys.into_iter().zip(found).filter(|(_, row)| row.is_some()));
     if keys.is_empty() {
@@ -379,7 +379,7 @@ async fn seal(txn: &mut Txn, database: DatabaseId, keys: Vec<Bytes>) -> Result<(
 }
 
 /// Moves the transaction's plain reads to the present, unless what they have read has changed.
-async fn catch_up(txn: &mut Txn) -> SqlResult<()> {
+async fn catch_up(txn: &mut TxnHandle) -> SqlResult<()> {
     let earlier = read_time(txn);
     if !txn.try_catch_up().await.or_sql()? {
         return Err(too_old(SqlState::SERIALIZATION_FAILURE));

@@ -18,7 +18,7 @@ use sql_schema::store::TxnCatalog;
 use sql_testing::TestCatalog;
 use sql_values::error::SqlResult;
 use txn::Env;
-use txn::db::{Config, Db, OwnedTxn, TxnOptions};
+use txn::db::{Config, Db, Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
 #[derive(Default)]
@@ -96,7 +96,7 @@ impl World {
         World { cluster, db, env, here, tasks, there, table }
     }
 
-    pub(crate) fn begin(&self) -> OwnedTxn {
+    pub(crate) fn begin(&self) -> Txn {
         self.db.begin(TxnOptions::default())
     }
 

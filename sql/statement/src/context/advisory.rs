@@ -31,7 +31,7 @@ use sql_schema::store::SessionWaits;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
-use txn::db::{Db, LockStrength, Released, RowLock, SessionLocks, Txn, TxnError, WaitPolicy};
+use txn::db::{Db, LockStrength, Released, RowLock, SessionLocks, TxnError, TxnHandle, WaitPolicy};
 
 use crate::notices::NoticeQueue;
 
@@ -245,7 +245,7 @@ impl SessionAdvisory {
 
     /// Associates `txn` with the session's locks and, if it `commits`, sets its deadline
     /// (ADVISORY-4). Returns whether the session has ever asked for a lock.
-    pub fn bind(&self, txn: &mut Txn, commits: bool) -> bool {
+    pub fn bind(&self, txn: &mut TxnHandle, commits: bool) -> bool {
         let Some(state) = self.used_state() else { return false };
         txn.belongs_to(state.cluster.as_ref().map(|cluster| cluster.owner()));
         if let Some(lasts) = state.cluster.as_ref().filter(|_| commits).and_then(|c| c.lasts()) {
@@ -302,7 +302,7 @@ impl StatementAdvisory<'_> {
     /// Acquires a lock. Returns false if it is unavailable.
     async fn lock(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         (key, shared): Name,
         of_transaction: bool,
         wait: bool,
@@ -366,7 +366,7 @@ impl StatementAdvisory<'_> {
 impl AdvisoryLocks for StatementAdvisory<'_> {
     fn ask<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         request: AdvisoryRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async move {

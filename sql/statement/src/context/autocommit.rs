@@ -16,7 +16,7 @@ use sql_rows::OrSql;
 use sql_schema::store::CatalogEpoch;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
-use txn::db::{At, Isolation, StatementOptions, Txn, TxnOptions};
+use txn::db::{At, Isolation, StatementOptions, TxnHandle, TxnOptions};
 
 use super::epoch::Epoch;
 use super::short::{self, Caller};
@@ -166,7 +166,7 @@ impl LoneQuery {
         &self,
         session: &SessionContext<'_>,
         blank: &mut BlankState,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         query: ShortQuery<'_>,
         params: &[Datum],
     ) -> SqlResult<Option<RowList>> {

@@ -10,7 +10,7 @@
 //! - CONSTRAINTS-2. Checks are reads of the transaction, so deleting a key and concurrently
 //!   referencing it cannot both serialize. The FOR KEY SHARE lock only turns that conflict into a
 //!   wait. Below SERIALIZABLE, the lock protects the key, and unlocked reads are validated at
-//!   commit (`Txn::rely`).
+//!   commit (`TxnHandle::rely`).
 //! - CONSTRAINTS-3. Only checks are deferred. Referential actions and RESTRICT run at statement
 //!   end.
 //! - CONSTRAINTS-4. Locks can be lost and clocks can differ. At READ COMMITTED, a removed key is

@@ -26,7 +26,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::authority::{CurrentRole, Definer, SessionIdentity};
 use super::backfill::{self, TableScan};
@@ -325,8 +325,8 @@ impl<'a, Rights: ?Sized> Editor<'a, Rights> {
     }
 }
 
-impl<Rights: ?Sized> AsMut<Txn> for Editor<'_, Rights> {
-    fn as_mut(&mut self) -> &mut Txn {
+impl<Rights: ?Sized> AsMut<TxnHandle> for Editor<'_, Rights> {
+    fn as_mut(&mut self) -> &mut TxnHandle {
         &mut self.open.txn
     }
 }

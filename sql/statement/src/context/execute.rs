@@ -19,7 +19,7 @@ use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Tenant, UNLIMITED};
 use sql_values::types::Datum;
-use txn::db::{At, OwnWrites, StatementSnapshot, Txn};
+use txn::db::{At, OwnWrites, StatementSnapshot, TxnHandle};
 
 use super::constraints::moved::order_checks;
 use super::exemption::Exemption;
@@ -479,7 +479,7 @@ fn may_lock_conflicts(plan: &Plan, role: &Authority) -> bool {
 async fn run_as(
     mode: RunMode<'_>,
     plan: Authorized<'_>,
-    (txn, mut snapshot): (&mut Txn, Option<Option<StatementSnapshot>>),
+    (txn, mut snapshot): (&mut TxnHandle, Option<Option<StatementSnapshot>>),
     context: &ExecContext<'_>,
 ) -> SqlResult<RunResult> {
     let mut scope = txn.with((At::Snapshot, snapshot.as_mut()));

@@ -12,7 +12,7 @@ use sql_schema::comments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::Tenant;
 use sql_values::types::Datum;
-use txn::db::{OwnedTxn, Txn, TxnOptions, WithPolicy};
+use txn::db::{Txn, TxnHandle, TxnOptions, WithPolicy};
 
 use super::authority::denied;
 use super::{StatementContext, set_config};
@@ -234,7 +234,7 @@ async fn check_privileges(
 async fn visible(
     cx: &mut StatementContext<'_>,
     from: Descriptor,
-) -> SqlResult<(LargeObject, Option<Box<OwnedTxn>>)> {
+) -> SqlResult<(LargeObject, Option<Box<Txn>>)> {
     let (engine, Descriptor { oid, snapshot, .. }) = (cx.session.engine, from);
     let mut found = LargeObject::find(&mut cx.open.txn, engine.database, oid, false).await?;
     let mut past = None;

@@ -31,7 +31,7 @@ use sql_schema::store::schema_notes::SchemaNote;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
-use txn::db::{RowLock, Savepoint, Txn, TxnOptions, Validate, WaitPolicy};
+use txn::db::{RowLock, Savepoint, TxnHandle, TxnOptions, Validate, WaitPolicy};
 use txn::mvcc::Order;
 use txn::{Mutant, Timestamp};
 
@@ -47,7 +47,7 @@ pub fn threshold(cx: &StatementContext<'_>) -> Option<usize> {
 }
 
 /// Returns whether the table looks empty, without waiting or adding to the read set.
-async fn looks_empty(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<bool> {
+async fn looks_empty(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<bool> {
     let span = row::index_span(table.place(), table.primary_id());
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     let rows = txn.look_at_rows((span.start, span.end), Order::Ascending, 1, skip).await;
@@ -68,7 +68,7 @@ struct Target {
 
 impl Target {
     /// Returns a writer for staged indexes, if the table is empty and in one piece.
-    async fn try_stage(&self, txn: &mut Txn) -> SqlResult<Option<BulkWriter>> {
+    async fn try_stage(&self, txn: &mut TxnHandle) -> SqlResult<Option<BulkWriter>> {
         let Target { engine, table, pool, .. } = self;
         if !looks_empty(txn, table).await? {
             return Ok(None);
@@ -87,7 +87,7 @@ impl Target {
 }
 
 impl Stager for Target {
-    fn stage<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Phase>> {
+    fn stage<'f>(&'f self, txn: &'f mut TxnHandle) -> BoxFuture<'f, SqlResult<Phase>> {
         Box::pin(async move {
             if let Some(writer) = self.try_stage(txn).await? {
                 return Ok(Phase::Ingesting(Box::new(writer)));

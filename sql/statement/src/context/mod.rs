@@ -104,7 +104,7 @@ use sequences::SessionSequences;
 use system_tables::SystemRows;
 use transaction::OpenTxn;
 use transaction_id::SessionTransactionId;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 /// How to run a plan.
 enum RunMode<'j> {
@@ -317,8 +317,8 @@ impl<'a> StatementContext<'a> {
     }
 }
 
-impl AsMut<Txn> for StatementContext<'_> {
-    fn as_mut(&mut self) -> &mut Txn {
+impl AsMut<TxnHandle> for StatementContext<'_> {
+    fn as_mut(&mut self) -> &mut TxnHandle {
         &mut self.open.txn
     }
 }

@@ -20,7 +20,7 @@ use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 use txn::Mutant;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::reached::{Reached, chosen};
 
@@ -79,7 +79,7 @@ impl<'p> Acquisition<'p> {
     pub(super) async fn table(
         &mut self,
         catalog: &mut TxnCatalog,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         (id, version): (TableId, u64),
     ) -> SqlResult<Option<Descriptor>> {
         let is_written = self.written.tables.contains(&id);
@@ -117,7 +117,7 @@ impl<'p> Acquisition<'p> {
     async fn left_out(
         &mut self,
         catalog: &mut TxnCatalog,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         (id, version): (TableId, u64),
     ) -> SqlResult<Option<Descriptor>> {
         if let Some((_, child)) = self.above.filter(|(parent, _)| *parent == id) {

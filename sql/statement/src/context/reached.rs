@@ -14,7 +14,7 @@ use sql_schema::store::{TxnCatalog, concurrent_change};
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, Zone};
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 /// What a plan itself may write. Its functions and triggers have their own plans.
 #[derive(Default)]
@@ -158,7 +158,7 @@ impl Reached {
     pub(super) async fn keeps_defaults(
         &self,
         catalog: &mut TxnCatalog,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
     ) -> SqlResult<bool> {
         for (parent, generation) in &self.defaults_of {
             if !catalog.keeps_default_bound(txn, *parent, *generation).await? {
@@ -173,7 +173,7 @@ impl Reached {
 /// is outdated, and with the plan's error if it may not write one of these tables.
 pub(super) async fn begin_writes(
     catalog: &mut TxnCatalog,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     plan: &Plan,
     reached: &Reached,
 ) -> SqlResult<()> {

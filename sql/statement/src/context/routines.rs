@@ -31,7 +31,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Array, Datum, Names, SqlType};
-use txn::db::{At, OwnWrites, Savepoint, Scope, Txn};
+use txn::db::{At, OwnWrites, Savepoint, Scope, TxnHandle};
 
 use super::authority::Definer;
 use super::nested::{self, Wanted};
@@ -183,14 +183,14 @@ enum CallTarget<'c> {
 /// A borrowed transaction, returned on drop (ROUTINES-1).
 struct BorrowedTxn<'t> {
     /// Meanwhile holds the placeholder of `open`.
-    txn: Scope<'t, Txn, (OwnWrites, At)>,
+    txn: Scope<'t, TxnHandle, (OwnWrites, At)>,
     open: &'t mut OpenTxn,
     /// The writes that the calling statement sees.
     pin: OwnWrites,
 }
 
 impl<'t> BorrowedTxn<'t> {
-    fn new(txn: &'t mut Txn, open: &'t mut OpenTxn) -> Self {
+    fn new(txn: &'t mut TxnHandle, open: &'t mut OpenTxn) -> Self {
         // The calling statement must not see the function's writes, which the function itself does.
         txn.pin();
         let pin = txn.visible_writes();
@@ -208,7 +208,7 @@ impl Drop for BorrowedTxn<'_> {
 
 impl StatementRoutines<'_> {
     /// Returns the transaction state accumulated by the calls, if any ran.
-    pub(crate) fn end(self, txn: &mut Txn) -> Option<Box<OpenTxn>> {
+    pub(crate) fn end(self, txn: &mut TxnHandle) -> Option<Box<OpenTxn>> {
         let progress = self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         if let Some(savepoint) = progress.savepoint {
             txn.unpin();
@@ -224,7 +224,7 @@ impl StatementRoutines<'_> {
 
     async fn run(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         called: CallTarget<'_>,
         mut unwritten: Option<&mut BufferedWrites>,
     ) -> SqlResult<Vec<Datum>> {
@@ -296,7 +296,7 @@ impl StatementRoutines<'_> {
 impl Routines for StatementRoutines<'_> {
     fn call<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         call: UserFunctionCall,
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
@@ -305,7 +305,7 @@ impl Routines for StatementRoutines<'_> {
 
     fn next_of_set<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         set: &'f mut OpenSet,
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
@@ -314,7 +314,7 @@ impl Routines for StatementRoutines<'_> {
 
     fn set_config<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         change: SettingChange,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async move {
@@ -324,7 +324,7 @@ impl Routines for StatementRoutines<'_> {
 
     fn large_object<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         request: LargeObjectRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async move {
@@ -335,7 +335,7 @@ impl Routines for StatementRoutines<'_> {
 
     fn emit_message<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         message: sql_catalog::function::LogicalMessage,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         let is_read_only = self.outer.modes.read_only;
@@ -348,7 +348,10 @@ impl Routines for StatementRoutines<'_> {
         Box::pin(async { Ok(assigned.await) })
     }
 
-    fn current_snapshot<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Vec<u64>>> {
+    fn current_snapshot<'f>(
+        &'f self,
+        txn: &'f mut TxnHandle,
+    ) -> BoxFuture<'f, SqlResult<Vec<u64>>> {
         Box::pin(self.session.resources.transaction_id.snapshot(self.session.engine, txn))
     }
 
@@ -385,7 +388,7 @@ impl Routines for StatementRoutines<'_> {
 
     fn fire<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         firing: TriggerCall<'f>,
         unwritten: &'f mut BufferedWrites,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>> {

@@ -50,7 +50,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
 use txn::api::Decline;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use super::SessionContext;
 use super::transaction::Outer;
@@ -192,7 +192,7 @@ struct Taken {
     stamp: Option<u64>,
     /// The next block's size.
     size: u64,
-    /// The [`Txn::turns`] at which nobody had drawn a later value (CONTEXT-SEQUENCES-9).
+    /// The [`TxnHandle::turns`] at which nobody had drawn a later value (CONTEXT-SEQUENCES-9).
     turns: u64,
 }
 
@@ -299,7 +299,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Fails with 42501 unless the current role may perform the request.
-    async fn check_may(&self, txn: &mut Txn, request: &SequenceRequest) -> SqlResult<()> {
+    async fn check_may(&self, txn: &mut TxnHandle, request: &SequenceRequest) -> SqlResult<()> {
         let Some((authority, inserted)) = &self.bound else { return Ok(()) };
         let (id, wanted) = match request {
             SequenceRequest::Next(id) => {
@@ -353,7 +353,7 @@ impl<'a> StatementSequences<'a> {
     /// (CONTEXT-SEQUENCES-4).
     async fn step<T: Send + 'static>(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         request: Request,
         step: Step<T>,
     ) -> SqlResult<T> {
@@ -391,7 +391,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Reserves values, if possible on the sequence's leaseholder.
-    async fn reserve(&self, txn: &mut Txn, request: Request) -> SqlResult<ReservedBlock> {
+    async fn reserve(&self, txn: &mut TxnHandle, request: Request) -> SqlResult<ReservedBlock> {
         // The request for a sequence that the transaction has changed has no definition, and stays here.
         match sequence_call::send(&self.engine.sequence_call, request).await {
             Some(reserved) => Ok(reserved),
@@ -400,7 +400,11 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Reads a sequence's latest descriptor and state.
-    async fn read(&self, txn: &mut Txn, id: TableId) -> SqlResult<(Descriptor, SequenceState)> {
+    async fn read(
+        &self,
+        txn: &mut TxnHandle,
+        id: TableId,
+    ) -> SqlResult<(Descriptor, SequenceState)> {
         let place = self.catalog.database().place(id);
         let stored = if self.is_changed(id) {
             sequence::read(txn, place).await
@@ -413,7 +417,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Reads a sequence's state without the values of its stock.
-    async fn position(&self, txn: &mut Txn, id: TableId) -> SqlResult<SequenceState> {
+    async fn position(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<SequenceState> {
         let (table, stored) = self.read(txn, id).await?;
         if self.is_changed(id) {
             return Ok(stored);
@@ -422,7 +426,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Reads a sequence's latest descriptor. That must not involve a state in another region.
-    async fn descriptor(&self, txn: &mut Txn, id: TableId) -> SqlResult<Descriptor> {
+    async fn descriptor(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<Descriptor> {
         // Drivers call `lastval` after each insert, whose lease on the sequence saves the requests.
         let is_latest = self.session.known().latest == Some(id);
         if (is_latest || self.engine.regions().is_some())
@@ -436,7 +440,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// The version of a sequence's descriptor.
-    async fn version(&self, txn: &mut Txn, id: TableId) -> SqlResult<u64> {
+    async fn version(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<u64> {
         let is_current = !self.changed_by_calls().contains(&id);
         match self.catalog.known_by_id(id).filter(|_| is_current) {
             Some(table) => Ok(table.version),
@@ -445,7 +449,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Abandons the reserved values that CONTEXT-SEQUENCES-9 forbids.
-    async fn forget_overtaken(&self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    async fn forget_overtaken(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         // A declined call may have lost its locks, or the statement may now take others.
         if let Some(last) = self.session.last_ahead(id)
             && !(txn.has_only_read() && txn.turns() == 0 || self.is_cached(id))
@@ -469,7 +473,7 @@ impl<'a> StatementSequences<'a> {
         Ok(())
     }
 
-    async fn next(&self, txn: &mut Txn, id: TableId) -> SqlResult<i64> {
+    async fn next(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<i64> {
         self.check_may_write(id, "nextval")?;
         self.forget_overtaken(txn, id).await?;
         let mut request = self.request(id);
@@ -592,7 +596,7 @@ impl<'a> StatementSequences<'a> {
     /// Takes a value from the node's block after checking or refilling it (CONTEXT-SEQUENCES-7).
     async fn renew_node_block(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         request: Request,
         known: Known,
     ) -> SqlResult<i64> {
@@ -629,7 +633,7 @@ impl<'a> StatementSequences<'a> {
     /// none, prepares `request` for a reservation.
     async fn of_stock(
         &self,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         request: &mut Request,
         needed: u64,
         mut policy: Policy,
@@ -658,14 +662,14 @@ impl<'a> StatementSequences<'a> {
 
     /// Keeps the rest of a block for this statement, and doubles the next block's size
     /// (CONTEXT-SEQUENCES-2).
-    fn keep(&self, txn: &Txn, id: TableId, last: i64, rest: Block, stamp: Option<u64>) {
+    fn keep(&self, txn: &TxnHandle, id: TableId, last: i64, rest: Block, stamp: Option<u64>) {
         let mut all = self.taken();
         let size = all.get(&id).map_or(1, |before| (before.size * 2).min(MAX_BLOCK));
         all.insert(id, Taken { rest, last, stamp, size, turns: txn.turns() });
     }
 
     /// Takes a value from the session's cache.
-    async fn of_cache(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<i64>> {
+    async fn of_cache(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<Option<i64>> {
         let has_some = |known: &SequenceCache| {
             let used = known.sequences.get(&id);
             used.is_some_and(|used| used.cached.as_ref().is_some_and(|c| !c.block.is_empty()))
@@ -688,7 +692,7 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
-    async fn set(&self, txn: &mut Txn, request: Request) -> SqlResult<i64> {
+    async fn set(&self, txn: &mut TxnHandle, request: Request) -> SqlResult<i64> {
         self.check_may_write(request.id, "setval")?;
         txn.require_gateway(Decline::Session).or_sql()?;
         self.taken().remove(&request.id);
@@ -706,7 +710,7 @@ impl<'a> StatementSequences<'a> {
         Ok(request.value)
     }
 
-    async fn current(&self, txn: &mut Txn, id: TableId) -> SqlResult<i64> {
+    async fn current(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<i64> {
         let last = self.session.known().sequences.get(&id).and_then(|used| used.last);
         let is_known = self.catalog.known_by_id(id).is_some_and(|table| table.sequence().is_some());
         if let Some(last) = last.filter(|_| is_known) {
@@ -723,7 +727,7 @@ impl<'a> StatementSequences<'a> {
         })
     }
 
-    async fn latest(&self, txn: &mut Txn) -> SqlResult<i64> {
+    async fn latest(&self, txn: &mut TxnHandle) -> SqlResult<i64> {
         let undefined = || {
             let text = "lastval is not yet defined in this session";
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
@@ -760,7 +764,7 @@ impl<'a> StatementSequences<'a> {
 impl Sequences for StatementSequences<'_> {
     fn ask<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         request: SequenceRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async move {
@@ -812,7 +816,7 @@ impl Sequences for StatementSequences<'_> {
 
     fn state<'f>(
         &'f self,
-        txn: &'f mut Txn,
+        txn: &'f mut TxnHandle,
         id: TableId,
     ) -> BoxFuture<'f, SqlResult<SequenceState>> {
         Box::pin(self.position(txn, id))
@@ -823,7 +827,7 @@ impl Sequences for StatementSequences<'_> {
 pub(crate) async fn all_states(
     engine: &SqlEngine,
     catalog: &TxnCatalog,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
 ) -> SqlResult<BTreeMap<TableId, SequenceState>> {
     let mut other = engine.db.begin(TxnOptions::default());
     // The other transaction would wait for the states that this one has written.

@@ -10,7 +10,7 @@ use sql_system::settings::ParsedSettings;
 use sql_system::view::StatementCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
-use txn::db::{At, Txn};
+use txn::db::{At, TxnHandle};
 
 use super::session_view::SessionView;
 use super::snapshots::{self, SnapshotSource};
@@ -95,7 +95,7 @@ pub(super) async fn run(
 /// Runs a query that only copies and compares values.
 pub(super) async fn run_plainly(
     session: &SessionContext<'_>,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     query: ShortQuery<'_>,
     (params, wanted): (&[Datum], Option<usize>),
 ) -> SqlResult<Option<RowList>> {
@@ -108,7 +108,7 @@ pub(super) async fn run_plainly(
 /// advisory locks or routines.
 pub(super) async fn run_in_context(
     session: &SessionContext<'_>,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     query: ShortQuery<'_>,
     (params, wanted): (&[Datum], Option<usize>),
     Caller { outer, notes, bound, trigger_depth, raised }: Caller<'_>,

@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
 use txn::Timestamp;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use super::SessionContext;
 use crate::engine::SqlEngine;
@@ -43,7 +43,7 @@ pub async fn wants_messages(engine: &SqlEngine) -> SqlResult<bool> {
 /// only the commit determines.
 pub(super) async fn emit_message(
     engine: &SqlEngine,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     message: LogicalMessage,
     is_read_only: bool,
 ) -> SqlResult<Datum> {

@@ -9,7 +9,7 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Timestamp;
-use txn::db::{At, EarlyMove, StatementSnapshot, Txn};
+use txn::db::{At, EarlyMove, StatementSnapshot, TxnHandle};
 
 use super::pruned::{Selection, scanned_by};
 use super::transaction::OpenTxn;
@@ -78,7 +78,7 @@ async fn check_tables(open: &mut OpenTxn, plan: &Plan, ts: Timestamp) -> SqlResu
 
 /// Ensures that the remaining fetches of a restartable statement need no retry.
 #[txn::boxed]
-pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> SqlResult<()> {
+pub async fn resolve_uncertainty(txn: &mut TxnHandle, execution: &mut Execution) -> SqlResult<()> {
     // After the last read, an advance of the snapshot would only restart the statement.
     let mut none = None;
     let snapshot = if execution.has_ended() { &mut none } else { &mut execution.snapshot };
@@ -86,7 +86,7 @@ pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> Sq
 }
 
 /// Returns whether the transaction should try to end its uncertainty before `plan` runs.
-pub(super) fn needs_early_move(txn: &Txn, plan: &Plan) -> bool {
+pub(super) fn needs_early_move(txn: &TxnHandle, plan: &Plan) -> bool {
     match txn.early_move() {
         EarlyMove::Never => false,
         EarlyMove::BeforeFullScan => has(plan, is_full_scan),
@@ -99,7 +99,7 @@ pub(super) fn needs_early_move(txn: &Txn, plan: &Plan) -> bool {
 }
 
 /// Returns whether `plan` may decide between a poll of the region and one of the cluster.
-pub(super) fn is_first_read(txn: &Txn, plan: &Plan) -> bool {
+pub(super) fn is_first_read(txn: &TxnHandle, plan: &Plan) -> bool {
     txn.awaits_first_read() && !has(plan, locks_rows)
 }
 
@@ -131,7 +131,7 @@ fn may_skip_partitions(node: &Node) -> bool {
 }
 
 impl OpenTxn {
-    /// Calls [`Txn::note_first_read`] if the plan reads a regional table.
+    /// Calls [`TxnHandle::note_first_read`] if the plan reads a regional table.
     pub(super) fn note_first_read(&mut self, engine: &SqlEngine, plan: &Plan, params: &[Datum]) {
         let Some(regions) = engine.regions() else { return };
         let (own, catalog) = (engine.env.regions.own(), &self.catalog);

@@ -30,7 +30,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
 use txn::db::{
-    Isolation, OuterReads, OwnedTxn, Savepoint, StatementOptions, Txn, TxnError, TxnOptions,
+    Isolation, OuterReads, Savepoint, StatementOptions, Txn, TxnError, TxnHandle, TxnOptions,
 };
 use txn::{Mutant, Timestamp};
 
@@ -138,7 +138,7 @@ struct Mark {
 /// An open transaction.
 pub struct OpenTxn {
     /// The key-value transaction.
-    pub txn: OwnedTxn,
+    pub txn: Txn,
     /// The transaction's descriptors and schema leases.
     pub catalog: TxnCatalog,
     /// Opened by BEGIN.
@@ -249,7 +249,7 @@ impl OpenTxn {
     /// Inlined, because a call would copy its large arguments once more.
     #[inline(always)]
     fn new(
-        txn: OwnedTxn,
+        txn: Txn,
         catalog: TxnCatalog,
         explicit: bool,
         Modes { read_only, isolation, deferrable }: Modes,
@@ -306,7 +306,7 @@ impl OpenTxn {
     }
 
     /// Splits the transaction into the parts that a running statement changes, and the rest.
-    pub(crate) fn lend(&mut self) -> (&mut Txn, &mut NotifyActions, Outer<'_>) {
+    pub(crate) fn lend(&mut self) -> (&mut TxnHandle, &mut NotifyActions, Outer<'_>) {
         let outer = Outer {
             modes: self.modes(),
             depth: self.depth(),

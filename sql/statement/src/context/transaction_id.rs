@@ -8,7 +8,7 @@ use sql_schema::transaction_ids::{Status, TransactionId};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Timestamp;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 use crate::engine::SqlEngine;
 
@@ -66,7 +66,11 @@ impl SessionTransactionId {
     }
 
     /// Returns the numbers of `pg_current_snapshot`.
-    pub(super) async fn snapshot(&self, engine: &SqlEngine, txn: &mut Txn) -> SqlResult<Vec<u64>> {
+    pub(super) async fn snapshot(
+        &self,
+        engine: &SqlEngine,
+        txn: &mut TxnHandle,
+    ) -> SqlResult<Vec<u64>> {
         let last = || self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
         let known =
             last().clone().filter(|(it, began)| (it.at, *began) == (read_time(txn), txn.began()));

@@ -11,7 +11,7 @@ use sql_rows::OrSql;
 use sql_schema::{codec, keys};
 use sql_values::error::SqlResult;
 use tokio::sync::Notify;
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};
 use txn::feed::{Change, FeedBatch, FeedOptions};
 use txn::zone_config::ZoneConfig;
 use txn::{Env, Mutant, Timestamp};
@@ -131,7 +131,7 @@ impl Hub {
     /// Writes notifications in their transaction, just before its commit (NOTIFY-1).
     pub(super) async fn write(
         self: &Arc<Self>,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         pid: i32,
         notes: &NotifyActions,
         named: impl Fn(&str) -> String,

@@ -8,7 +8,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation};
 use tokio::sync::Notify;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 use txn::{Clock, Timestamp};
 
 use super::Notification;
@@ -72,7 +72,7 @@ impl Listening {
     pub async fn prepare(
         &mut self,
         hub: &Arc<Hub>,
-        txn: &mut Txn,
+        txn: &mut TxnHandle,
         (pid, role): (i32, u32),
         notes: &NotifyActions,
     ) -> SqlResult<()> {

@@ -18,7 +18,7 @@ use kv::keys::successor;
 use crate::api::{
     BatchRequest, Change, Changes, ErrorKind, Get, RequestKind, Response, Span, TxnMeta,
 };
-use crate::coordinator::Txn;
+use crate::coordinator::TxnHandle;
 use crate::coordinator::error::TxnError;
 use crate::coordinator::heartbeat::aborted_error;
 use crate::coordinator::sender::request;
@@ -27,8 +27,8 @@ use crate::coordinator::state::new_id;
 /// The most keys that are inspected.
 const MAX_KEYS: usize = 8;
 
-impl Txn {
-    /// Like [`Txn::put`], for a value that no other transaction ever gives this key. The gateway can
+impl TxnHandle {
+    /// Like [`TxnHandle::put`], for a value that no other transaction ever gives this key. The gateway can
     /// then tell from it whether a commit without a response has succeeded (EVIDENCE-3).
     pub fn put_witness(&mut self, key: Bytes, value: Bytes) -> Result<(), TxnError> {
         self.put(key.clone(), value)?;

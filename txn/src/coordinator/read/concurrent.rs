@@ -16,7 +16,7 @@ use kv::mutant::Mutant;
 
 use super::{FAST_READS, SPANS_BYTES, SpanPage, covered, rows_of};
 use crate::api::{BatchRequest, Get, LockMode, RequestKind, Response, Scan, Span};
-use crate::coordinator::Txn;
+use crate::coordinator::TxnHandle;
 use crate::coordinator::error::TxnError;
 use crate::coordinator::read_ahead::ReadView;
 use crate::coordinator::row_lock::RowLock;
@@ -32,7 +32,7 @@ const SPAN_ROWS: u32 = 32;
 /// A range that has not answered by then is left to the ordinary read.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The most ordinary reads of one [`Txn::read_pages`], whose sizes nothing else bounds.
+/// The most ordinary reads of one [`TxnHandle::read_pages`], whose sizes nothing else bounds.
 const MAX_ORDINARY_READS: usize = 32;
 
 /// A plain read of one key, or of one end of a span.
@@ -92,7 +92,7 @@ enum Goal {
     Ahead(Option<LockMode>),
 }
 
-impl Txn {
+impl TxnHandle {
     /// Reads short spans concurrently. Returns all rows of each span, or `None` if it stays unread.
     /// With `stops_at_row`, it awaits no further range once it has a row.
     #[kv::boxed]
@@ -113,7 +113,7 @@ impl Txn {
     }
 
     /// Requests short spans together, for the reads that will follow (READ-AHEAD-1). Returns the stored
-    /// rows of those that it has read in full, as a hint. `look` is as for [`Txn::look_at_rows`].
+    /// rows of those that it has read in full, as a hint. `look` is as for [`TxnHandle::look_at_rows`].
     #[kv::boxed]
     pub async fn read_ahead(
         &mut self,
@@ -128,7 +128,7 @@ impl Txn {
         Ok(pages.into_iter().map(|page| Some(page?.0)).collect())
     }
 
-    /// Returns whether [`Txn::read_ahead`] probably has a span.
+    /// Returns whether [`TxnHandle::read_ahead`] probably has a span.
     pub fn has_read_ahead(&self, span: &Range<Bytes>) -> bool {
         self.locks.reads_ahead.as_ref().is_some_and(|ahead| ahead.has(span))
     }

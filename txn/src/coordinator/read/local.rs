@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::{FAST_READS, SpanPage};
 use crate::api::MAX_KEY_BYTES;
-use crate::coordinator::Txn;
+use crate::coordinator::TxnHandle;
 use crate::coordinator::error::TxnError;
 use crate::mvcc::Order;
 
-impl Txn {
-    /// Like [`Txn::get`]. Returns `None` if the read needs a request.
+impl TxnHandle {
+    /// Like [`TxnHandle::get`]. Returns `None` if the read needs a request.
     pub fn try_get(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
         if key.len() > MAX_KEY_BYTES {
             return Ok(Some(None));
@@ -23,7 +23,7 @@ impl Txn {
         })
     }
 
-    /// Like [`Txn::try_get`] for keys in any order. Returns `None` unless one step reads them all.
+    /// Like [`TxnHandle::try_get`] for keys in any order. Returns `None` unless one step reads them all.
     pub fn try_get_many(&mut self, keys: &[Bytes]) -> Result<Option<Vec<Option<Bytes>>>, TxnError> {
         let is_stored = |key: &Bytes| key.len() <= MAX_KEY_BYTES && self.buffer.get(key).is_none();
         if keys.len() > FAST_READS
@@ -81,7 +81,7 @@ impl Txn {
         Ok(())
     }
 
-    fn read_locally<T>(&mut self, read: impl FnOnce(&mut Txn) -> T) -> Result<T, TxnError> {
+    fn read_locally<T>(&mut self, read: impl FnOnce(&mut TxnHandle) -> T) -> Result<T, TxnError> {
         self.begin_plain_read()?;
         let found = read(self);
         self.settle(Ok(found))

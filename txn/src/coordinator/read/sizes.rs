@@ -9,7 +9,7 @@ use kv::version::Gate;
 
 use crate::api::{BatchRequest, Span};
 use crate::coordinator::sender::{FanOutDeadline, Piece};
-use crate::coordinator::{Txn, TxnError};
+use crate::coordinator::{TxnError, TxnHandle};
 
 /// A part of the span at this position of the caller's list.
 #[derive(Clone)]
@@ -29,7 +29,7 @@ impl Piece for Part {
     }
 }
 
-impl Txn {
+impl TxnHandle {
     /// Returns the present bytes of keys and values in each span, uncommitted ones included. A
     /// segment that a span covers contributes its stored count, which includes uncollected versions.
     /// The leaseholders keep count of the rest (`server::live_sizes`).
@@ -101,7 +101,7 @@ impl Txn {
         const BATCH_SIZE: usize = 1_000;
         // Outside its scope, the versions at this transaction's timestamp may have been collected.
         let mut present = (self.scope.is_some_and(|scope| !scope.includes(&span)))
-            .then(|| Box::new(Txn::begin(self.sender.clone(), Default::default())));
+            .then(|| Box::new(TxnHandle::begin(self.sender.clone(), Default::default())));
         let txn = present.as_deref_mut().unwrap_or(self);
         let (mut bytes, mut next) = (0, span.start);
         loop {

@@ -7,7 +7,7 @@ use kv::env::Rng;
 use kv::mutant::Mutant;
 
 use super::*;
-use crate::db::{Config, Db, OwnedTxn, TxnOptions};
+use crate::db::{Config, Db, Txn, TxnOptions};
 use crate::ingest::IngestOptions;
 use crate::processor::{Column, Run, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use crate::rows::Rows;
@@ -254,7 +254,7 @@ struct Model {
     /// Timestamps above the GC threshold.
     times: Vec<Timestamp>,
     /// A transaction with intents on these rows.
-    open: Option<(OwnedTxn, Vec<u64>)>,
+    open: Option<(Txn, Vec<u64>)>,
 }
 
 impl Model {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use txn::api::Amend;
-use txn::db::{Db, Isolation, StatementOptions, Txn, TxnOptions};
+use txn::db::{Db, Isolation, StatementOptions, TxnHandle, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, get};
@@ -28,7 +28,7 @@ async fn start() -> (Arc<LocalCluster>, Db) {
 }
 
 /// Amends both keys from `old` to `new`, and returns the refused ones.
-async fn amend(txn: &mut Txn, old: i64, new: i64) -> Vec<Bytes> {
+async fn amend(txn: &mut TxnHandle, old: i64, new: i64) -> Vec<Bytes> {
     let both = ["a", "n"].map(|key| Amend::new(key.into(), &bytes(old), bytes(new)));
     let (_, refused) = txn.amend(both.into()).await.expect("answered");
     refused.into_iter().map(|amend| amend.key).collect()

@@ -9,7 +9,7 @@ use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::api::LOCK_LOST;
 use txn::db::{
-    Config, Db, Isolation, LockStrength, OwnedTxn, Replicate, RowLock, StatementOptions, TxnError,
+    Config, Db, Isolation, LockStrength, Replicate, RowLock, StatementOptions, Txn, TxnError,
     TxnOptions, WaitPolicy,
 };
 use txn::mvcc::Order;
@@ -43,7 +43,7 @@ pub(super) async fn set(db: &Db, key: &'static str, value: Option<i64>) {
 }
 
 /// Returns a READ COMMITTED block that has locked each key in a statement of its own.
-pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> OwnedTxn {
+pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
     let mut txn =
         db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
     txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
@@ -54,11 +54,11 @@ pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> OwnedTx
     txn
 }
 
-async fn both_rows(db: &Db) -> OwnedTxn {
+async fn both_rows(db: &Db) -> Txn {
     block(db, &[("a", RowLock::UPDATE), ("n", RowLock::UPDATE)]).await
 }
 
-pub(super) async fn commit(mut txn: OwnedTxn, written: &[&'static str]) -> Result<(), TxnError> {
+pub(super) async fn commit(mut txn: Txn, written: &[&'static str]) -> Result<(), TxnError> {
     for key in written {
         txn.put((*key).into(), bytes(2))?;
     }

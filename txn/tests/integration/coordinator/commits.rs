@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv::api::SendError;
 use kv::clock::Timestamp;
 use txn::api::{ErrorKind, RequestKind, TxnStatus};
-use txn::db::{CommitDeadline, Config, Db, OwnedTxn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Config, Db, Txn, TxnError, TxnOptions};
 
 use super::fake::{Fate, World, ends_with};
 
@@ -15,7 +15,7 @@ fn b(text: &'static str) -> Bytes {
 }
 
 /// Returns a transaction that has written each key with itself as the value.
-fn writing(world: &World, keys: &[&'static str]) -> OwnedTxn {
+fn writing(world: &World, keys: &[&'static str]) -> Txn {
     let mut txn = world.db().begin(TxnOptions::default());
     for key in keys {
         txn.put(b(key), b(key)).expect("small");

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::env::Rng;
 use kv::keys::Space;
-use txn::db::{Db, OwnedTxn, TxnError, TxnOptions};
+use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn_testing::{LocalCluster, TestRng};
 
 fn b(text: &'static str) -> Bytes {
@@ -29,7 +29,7 @@ fn key(n: u64) -> Bytes {
     Bytes::from(vec![b'c' + n as u8])
 }
 
-async fn step(txn: &mut OwnedTxn, rng: &TestRng) -> Result<Done, TxnError> {
+async fn step(txn: &mut Txn, rng: &TestRng) -> Result<Done, TxnError> {
     let (a, c) = (rng.below(10), rng.below(10));
     let (start, end) = (key(a.min(c)), key(a.max(c) + 1));
     let what = rng.below(6);

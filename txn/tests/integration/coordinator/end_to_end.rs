@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::keys::Space;
-use txn::db::{Config, Db, Txn, TxnError, TxnOptions};
+use txn::db::{Config, Db, TxnError, TxnHandle, TxnOptions};
 use txn_testing::LocalCluster;
 
 fn b(text: &'static str) -> Bytes {
@@ -49,7 +49,7 @@ fn account(n: u64) -> Bytes {
     Bytes::from(format!("acc/{n}"))
 }
 
-async fn transfer(txn: &mut Txn, from: u64, to: u64, locking: bool) -> Result<(), TxnError> {
+async fn transfer(txn: &mut TxnHandle, from: u64, to: u64, locking: bool) -> Result<(), TxnError> {
     let mut balances = [0; 2];
     for (n, balance) in [from, to].into_iter().zip(&mut balances) {
         let read = match locking {
@@ -64,7 +64,7 @@ async fn transfer(txn: &mut Txn, from: u64, to: u64, locking: bool) -> Result<()
     txn.put(account(to), bytes(balances[1] + 1))
 }
 
-async fn audit(txn: &mut Txn) -> Result<i64, TxnError> {
+async fn audit(txn: &mut TxnHandle) -> Result<i64, TxnError> {
     let mut rows = txn.scan(account(0), account(3), 99).await?;
     tokio::time::sleep(Duration::from_millis(2)).await;
     rows.extend(txn.scan(account(3), b("acc0"), 99).await?);
@@ -72,7 +72,11 @@ async fn audit(txn: &mut Txn) -> Result<i64, TxnError> {
 }
 
 /// Adds one to each key, with locks.
-async fn count_up(txn: &mut Txn, keys: [&'static str; 2], pause: Duration) -> Result<(), TxnError> {
+async fn count_up(
+    txn: &mut TxnHandle,
+    keys: [&'static str; 2],
+    pause: Duration,
+) -> Result<(), TxnError> {
     for key in keys {
         let old = number(txn.get_for_update(b(key)).await?);
         txn.put(b(key), bytes(old + 1))?;

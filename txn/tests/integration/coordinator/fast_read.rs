@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use txn::Mutant;
 use txn::api::{Draw, Drawn, Restock};
-use txn::db::{Db, Isolation, Txn, TxnOptions};
+use txn::db::{Db, Isolation, TxnHandle, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -17,11 +17,11 @@ fn beside(cluster: &Arc<LocalCluster>) -> Db {
     db(cluster).beside(cluster.server().local_server())
 }
 
-async fn read(txn: &mut Txn) -> i64 {
+async fn read(txn: &mut TxnHandle) -> i64 {
     number(txn.get(KEY).await.expect("read"))
 }
 
-async fn write(txn: &mut Txn, value: i64) {
+async fn write(txn: &mut TxnHandle, value: i64) {
     txn.put(KEY, bytes(value)).expect("there is room");
 }
 

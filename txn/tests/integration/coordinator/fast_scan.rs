@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use txn::db::{Db, Txn, TxnOptions};
+use txn::db::{Db, TxnHandle, TxnOptions};
 use txn::mvcc::Order;
 use txn_testing::LocalCluster;
 
@@ -16,7 +16,7 @@ async fn commit(gateway: &Db, keys: &[&'static str]) {
     txn.commit().await.expect("committed");
 }
 
-async fn scan(txn: &mut Txn, order: Order, limit: usize) -> String {
+async fn scan(txn: &mut TxnHandle, order: Order, limit: usize) -> String {
     let rows = txn.scan_rows(("a".into(), "z".into()), order, limit, None).await.expect("read");
     rows.iter().map(|(key, _)| String::from_utf8_lossy(key).into_owned()).collect()
 }

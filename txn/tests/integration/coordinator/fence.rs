@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::mutant::Mutant;
-use txn::db::{Db, OwnedTxn, RowLock, TxnOptions};
+use txn::db::{Db, RowLock, Txn, TxnOptions};
 
 use super::async_locks::{KEY_SHARE, block, commit, start};
 
 /// Returns a block that has deleted and fenced the row `a`, and has also locked `c`.
-async fn remover(db: &Db) -> OwnedTxn {
+async fn remover(db: &Db) -> Txn {
     let mut txn = block(db, &[("c", RowLock::UPDATE), ("a", RowLock::UPDATE)]).await;
     txn.delete("a".into()).expect("small");
     let rows = Bytes::from("a")..Bytes::from("b");

@@ -12,24 +12,21 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::range::size::SizeScan;
 use tokio::time::{Instant, sleep};
 use txn::api::{LockStrength, TXN_EXPIRY, WaitPolicy};
-use txn::db::{Db, OwnedTxn, RowLock, TxnOptions};
+use txn::db::{Db, RowLock, Txn, TxnOptions};
 use txn::feed::FeedOptions;
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::deferred::{MOMENT, leftovers, warm_up};
 use super::end_to_end::{bytes, db, get, number};
 
-async fn increment(txn: &mut OwnedTxn, key: &'static str) {
+async fn increment(txn: &mut Txn, key: &'static str) {
     let value = number(txn.get_for_update(key.into()).await.expect("locked"));
     txn.put(key.into(), bytes(value + 1)).expect("small");
 }
 
 /// Lets a transaction that increments `keys` wait for one that sets `a` and `z` to 1. Returns it
 /// before its commit, and the other's commit timestamp.
-async fn successor(
-    cluster: &Arc<LocalCluster>,
-    keys: &[&'static str],
-) -> (Db, OwnedTxn, Timestamp) {
+async fn successor(cluster: &Arc<LocalCluster>, keys: &[&'static str]) -> (Db, Txn, Timestamp) {
     cluster.split("m");
     let db = db(cluster);
     // The range must be busy even before the first transaction writes.

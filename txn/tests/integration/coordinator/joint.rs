@@ -8,7 +8,7 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::api::RequestKind;
-use txn::db::{Config, Db, OwnedTxn, Replicate, TxnError, TxnOptions};
+use txn::db::{Config, Db, Replicate, Txn, TxnError, TxnOptions};
 use txn_testing::{FaultTrigger, LocalCluster, ProposalFault, SendFault};
 
 use super::end_to_end::{bytes, get};
@@ -26,7 +26,7 @@ fn start() -> (Arc<LocalCluster>, Db) {
 }
 
 /// Returns a transaction that has set `a`, `n` and `z` to 1.
-fn writing(db: &Db) -> OwnedTxn {
+fn writing(db: &Db) -> Txn {
     let mut txn = db.begin(TxnOptions::default());
     for key in ["a", "n", "z"] {
         txn.put(key.into(), bytes(1)).expect("small");

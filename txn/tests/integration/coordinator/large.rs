@@ -9,7 +9,7 @@ use kv::env::Rng;
 use kv::keys::Space;
 use txn::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, RequestKind};
 use txn::coordinator::Savepoint;
-use txn::db::{Config, Db, RowLock, Txn, TxnError, TxnOptions};
+use txn::db::{Config, Db, RowLock, TxnError, TxnHandle, TxnOptions};
 use txn_testing::{LocalCluster, TestRng};
 
 fn db(cluster: &Arc<LocalCluster>, flush_keys: usize) -> Db {
@@ -27,7 +27,7 @@ fn key(n: u64) -> Bytes {
     format!("k{n:03}").into()
 }
 
-async fn all(txn: &mut Txn) -> BTreeMap<Bytes, Bytes> {
+async fn all(txn: &mut TxnHandle) -> BTreeMap<Bytes, Bytes> {
     let rows = txn.scan("a".into(), "z".into(), usize::MAX).await.expect("read");
     rows.into_iter().map(|row| (row.key, row.value)).collect()
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kv::keys::Space;
 use txn::api::{LockStrength, RequestKind};
 use txn::coordinator::RowLock;
-use txn::db::{Db, Isolation, OwnedTxn, StatementOptions, TxnOptions};
+use txn::db::{Db, Isolation, StatementOptions, Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -41,7 +41,7 @@ fn lookups(cluster: &LocalCluster) -> usize {
 }
 
 /// Begins a READ COMMITTED block that references the parent and inserts a row.
-async fn reference(db: &Db, child: &'static str) -> OwnedTxn {
+async fn reference(db: &Db, child: &'static str) -> Txn {
     let mut txn =
         db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
     txn.configure(StatementOptions { protects_locks: true, ..txn.options() });

@@ -8,14 +8,14 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::api::{ErrorKind, Request, RequestKind};
-use txn::db::{Db, Isolation, OwnedTxn, RowLock, StatementOptions, TxnError, TxnOptions};
+use txn::db::{Db, Isolation, RowLock, StatementOptions, Txn, TxnError, TxnOptions};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::async_locks::{KEY_SHARE, block, commit, is_locked, set, start};
 use super::end_to_end::{bytes, get};
 
 /// Returns a transaction that has read `a` and locked `b`, and whose write of `c` will be pushed.
-async fn pushed(db: &Db, isolation: Isolation, changes_read: bool) -> OwnedTxn {
+async fn pushed(db: &Db, isolation: Isolation, changes_read: bool) -> Txn {
     let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
     txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
     txn.get("a".into()).await.unwrap();

@@ -8,7 +8,7 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use txn::api::RequestKind;
 use txn::db::{
-    Db, Isolation, OwnedTxn, StatementOptions, Txn, TxnError, TxnOptions, Validate, Writers,
+    Db, Isolation, StatementOptions, Txn, TxnError, TxnHandle, TxnOptions, Validate, Writers,
 };
 use txn::feed::{FeedOptions, History};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
@@ -26,20 +26,20 @@ async fn set(db: &Db, key: &'static str, value: i64) {
 }
 
 /// Returns a transaction with an intent of 2 on `key`, over a committed 1.
-async fn writer(db: &Db, key: &'static str, isolation: Isolation) -> OwnedTxn {
+async fn writer(db: &Db, key: &'static str, isolation: Isolation) -> Txn {
     set(db, key, 1).await;
     let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
     txn.write_through([(key.into(), Some(bytes(2)))]).await.unwrap();
     txn
 }
 
-fn reader(db: &Db) -> OwnedTxn {
+fn reader(db: &Db) -> Txn {
     let mut txn = db.begin(TxnOptions::default());
     txn.configure(StatementOptions { lock_timeout: Some(Duration::from_secs(2)), ..txn.options() });
     txn
 }
 
-async fn read(txn: &mut Txn, key: &'static str) -> Result<i64, TxnError> {
+async fn read(txn: &mut TxnHandle, key: &'static str) -> Result<i64, TxnError> {
     txn.get(key.into()).await.map(number)
 }
 

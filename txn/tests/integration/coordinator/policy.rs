@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use txn::db::{At, Db, Isolation, OwnWrites, OwnedTxn, TxnOptions, Validate, Writers};
+use txn::db::{At, Db, Isolation, OwnWrites, Txn, TxnOptions, Validate, Writers};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -13,7 +13,7 @@ async fn set(db: &Db, key: &'static str, value: i64) {
     txn.commit().await.unwrap();
 }
 
-fn read_committed(db: &Db) -> OwnedTxn {
+fn read_committed(db: &Db) -> Txn {
     db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..TxnOptions::default() })
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kv::keys::Space;
 use kv::mutant::Mutant;
 use txn::db::{
-    Config, Db, Isolation, LockStrength, OwnedTxn, RowLock, StatementOptions, Txn, TxnError,
+    Config, Db, Isolation, LockStrength, RowLock, StatementOptions, Txn, TxnError, TxnHandle,
     TxnOptions,
 };
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
@@ -19,7 +19,7 @@ fn db(cluster: &Arc<LocalCluster>) -> Db {
     Db::new(cluster.env.clone(), cluster.clone(), Config::default())
 }
 
-fn begin(cluster: &Arc<LocalCluster>) -> OwnedTxn {
+fn begin(cluster: &Arc<LocalCluster>) -> Txn {
     db(cluster).begin(TxnOptions::default())
 }
 
@@ -47,7 +47,7 @@ async fn set(cluster: &Arc<LocalCluster>, keys: impl Iterator<Item = usize>, val
 }
 
 /// Counts the keys that have a value.
-async fn count(txn: &mut Txn, value: &str) -> usize {
+async fn count(txn: &mut TxnHandle, value: &str) -> usize {
     let rows = txn.scan("a".into(), "z".into(), usize::MAX).await.unwrap();
     rows.iter().filter(|row| row.value == value).count()
 }

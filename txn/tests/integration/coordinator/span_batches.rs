@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use txn::db::{Config, Db, PageRead, Txn, TxnOptions};
+use txn::db::{Config, Db, PageRead, TxnHandle, TxnOptions};
 use txn_testing::LocalCluster;
 
 fn key(n: u64) -> Bytes {
@@ -19,7 +19,7 @@ async fn fill(db: &Db, count: u64, value: Bytes) {
 }
 
 /// Reads the spans to their ends, compares them with single scans, and returns the rounds needed.
-async fn compare(txn: &mut Txn, spans: &[Range<Bytes>], limit: usize) -> usize {
+async fn compare(txn: &mut TxnHandle, spans: &[Range<Bytes>], limit: usize) -> usize {
     let (mut rest, mut found, mut rounds) = (spans.to_vec(), vec![Vec::new(); spans.len()], 0);
     while rest.iter().any(|span| !span.is_empty()) {
         let pages = txn.scan_spans(&rest, limit).await.unwrap();

@@ -11,7 +11,7 @@ use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::db::LockStrength::{KeyShare, NoKeyUpdate, Share, Update};
 use txn::db::{
-    Config, Db, Isolation, LockStrength, OwnedTxn, RowLock, StatementOptions, Txn, TxnError,
+    Config, Db, Isolation, LockStrength, RowLock, StatementOptions, Txn, TxnError, TxnHandle,
     TxnOptions, WaitPolicy,
 };
 use txn::mvcc::Order;
@@ -52,7 +52,7 @@ async fn fill(cluster: Arc<LocalCluster>, config: Config, rows: usize) -> (Arc<L
     (cluster, db)
 }
 
-fn begin(db: &Db, isolation: Isolation) -> OwnedTxn {
+fn begin(db: &Db, isolation: Isolation) -> Txn {
     let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
     txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
     txn.configure(StatementOptions {
@@ -62,7 +62,7 @@ fn begin(db: &Db, isolation: Isolation) -> OwnedTxn {
     txn
 }
 
-async fn lock_all(txn: &mut Txn, lock: RowLock) -> Result<Vec<Bytes>, TxnError> {
+async fn lock_all(txn: &mut TxnHandle, lock: RowLock) -> Result<Vec<Bytes>, TxnError> {
     let rows = txn.scan_rows(("k".into(), "l".into()), Order::Ascending, usize::MAX, Some(lock));
     Ok(rows.await?.to_vec().into_iter().map(|row| row.key).collect())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use txn::db::{Config, Db, OwnedTxn, StatementOptions, TxnError, TxnOptions};
+use txn::db::{Config, Db, StatementOptions, Txn, TxnError, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, get, number};
@@ -15,7 +15,7 @@ fn b(text: &'static str) -> Bytes {
 }
 
 /// Begins a transaction without a lock timeout.
-fn begin(db: &Db) -> OwnedTxn {
+fn begin(db: &Db) -> Txn {
     let mut txn = db.begin(TxnOptions::default());
     txn.configure(StatementOptions { lock_timeout: None, ..txn.options() });
     txn
@@ -25,7 +25,7 @@ async fn pause(millis: u64) {
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
-async fn holding(db: &Db, keys: &[&'static str]) -> OwnedTxn {
+async fn holding(db: &Db, keys: &[&'static str]) -> Txn {
     let mut txn = begin(db);
     for key in keys {
         txn.get_for_update(b(key)).await.expect("free");

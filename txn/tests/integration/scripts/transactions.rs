@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 use txn::api::{BatchRequest, Change, RequestKind};
 use txn::coordinator::{CommitDeadline, RowLock, Savepoint, TxnError};
 use txn::db::{
-    Config, Db, Isolation, LockStrength, OwnedTxn, Replicate, SessionLocks, StatementOptions,
+    Config, Db, Isolation, LockStrength, Replicate, SessionLocks, StatementOptions, Txn,
     TxnOptions, WaitPolicy,
 };
 use txn::feed::{Feed, FeedBatch, FeedOptions};
@@ -45,7 +45,7 @@ pub(super) struct World {
 
 /// A transaction and its savepoints.
 struct Open {
-    txn: OwnedTxn,
+    txn: Txn,
     db: Db,
     gateway: Arc<CrashableScope>,
     savepoints: BTreeMap<String, Savepoint>,

@@ -9,12 +9,12 @@ use sql_catalog::descriptor::TableId;
 use sql_exec::changes::ChangeLog;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::SqlResult;
-use txn::db::Txn;
+use txn::db::TxnHandle;
 
 /// Puts the checks of the partitions that have received rows before the statement's actions.
 pub(crate) async fn order_checks(
     catalog: &mut TxnCatalog,
-    txn: &mut Txn,
+    txn: &mut TxnHandle,
     log: &ChangeLog,
 ) -> SqlResult<()> {
     let (destinations, children) = log.moves();
@@ -38,7 +38,11 @@ pub(crate) async fn order_checks(
 }
 
 /// Returns the partitioned table at the top of a partition's tree, or else the table itself.
-async fn root(catalog: &mut TxnCatalog, txn: &mut Txn, mut id: TableId) -> SqlResult<TableId> {
+async fn root(
+    catalog: &mut TxnCatalog,
+    txn: &mut TxnHandle,
+    mut id: TableId,
+) -> SqlResult<TableId> {
     while let Some(table) = catalog.table_by_id(txn, id).await?
         && let Some(parent) = table.family.parents.first().filter(|_| table.family.is_partition)
     {

@@ -18,7 +18,7 @@ use kv::version::ClusterVersion;
 use kv_sim::disk::SyncLatency;
 use node::node::Node;
 use tokio::time::{Instant, sleep};
-use txn::db::{OwnedTxn, TxnOptions};
+use txn::db::{Txn, TxnOptions};
 
 use crate::sim::costs::plain_seed;
 use crate::sim::in_the_world;
@@ -67,7 +67,7 @@ impl World {
         self.cluster.node(id).unwrap().0
     }
 
-    fn begin(&self, gateway: NodeId) -> OwnedTxn {
+    fn begin(&self, gateway: NodeId) -> Txn {
         let mut txn = self.node(gateway).db().begin(TxnOptions::default());
         txn.use_read_leases(START..END);
         txn
@@ -121,7 +121,7 @@ impl World {
     }
 }
 
-async fn commit(mut txn: OwnedTxn, value: &'static str) -> Timestamp {
+async fn commit(mut txn: Txn, value: &'static str) -> Timestamp {
     txn.put(KEY, value.into()).unwrap();
     txn.commit().await.unwrap()
 }
