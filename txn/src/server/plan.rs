@@ -117,7 +117,7 @@ impl Plan {
             // below that.
             oldest_read: self.reads.then(|| self.refreshes_from.unwrap_or(read_ts)),
             min_write_ts: self.writes.then_some(if puts { write_ts } else { now }),
-            is_passive: is_passive,
+            is_passive,
         }
     }
 
