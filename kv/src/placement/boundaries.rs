@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn no_steady_load_both_splits_and_merges() {
-        let (key, mut outcomes) = (Bytes::from("m"), std::collections::BTreeSet::new());
+        let (key, mut outcomes) = (Bytes::from("m"), BTreeSet::new());
         for nodes in [3, 12] {
             let rules = LoadRules { rate: 2_500, mode: LoadSplit::Auto, nodes };
             for (rate, across) in (0..18).flat_map(|power| (0..=20).map(move |n| (1 << power, n))) {

@@ -128,7 +128,7 @@ async fn only_a_schedule_that_has_succeeded_waits_for_an_unreachable_store() {
 /// Returns the description of the backup whose failure monitoring reports.
 async fn failing(engine: &SqlEngine) -> Option<String> {
     pause(10).await;
-    JobHistory::load(&engine.db).await.unwrap().failed_backup.map(|job| job.description)
+    JobHistory::load(&engine.db).await.expect("reads").failed_backup.map(|job| job.description)
 }
 
 #[tokio::test(start_paused = true)]

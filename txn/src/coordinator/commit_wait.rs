@@ -1,4 +1,4 @@
-//! Commit wait: optional strict serializability ([`TxnHandle::set_commit_wait`]).
+//! Commit wait: optional strict serializability ([`super::StatementOptions::has_commit_wait`]).
 //!
 //! Clocks differ by up to the maximum offset. A transaction that begins on another gateway after a
 //! commit was acknowledged may thus get an earlier timestamp if the two share no keys, and a third

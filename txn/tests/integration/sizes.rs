@@ -1,5 +1,7 @@
 //! The sizes of spans, compared with scans.
 
+#![expect(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;

@@ -139,7 +139,7 @@ impl Run<WithQuery> for Refresh {
             Catalog::of(cx)
                 .update(&old, TableDescriptor { kind: RelationKind::Table, ..(*old).clone() })?;
             // The view is a snapshot, which later writes to its sources do not invalidate.
-            make_rows(&mut *cx.with_policy(Validate::ByLevel), &old).await?;
+            make_rows(&mut cx.with_policy(Validate::ByLevel), &old).await?;
         }
         let old = crate::rights::begin_maintenance(cx, found.id).await?;
         let kind = RelationKind::MaterializedView(ViewDescriptor {

@@ -465,7 +465,7 @@ pub(super) async fn validate_constraint(
     // that satisfy it at the snapshot do so at any later time, and the commit need not check them.
     if cx.open.catalog.change_level() == Level::Privileges {
         let reads = cx.open.txn.reads_so_far();
-        let validated = validate(&mut *cx.with_policy(Validate::ByLevel), old, name).await;
+        let validated = validate(&mut cx.with_policy(Validate::ByLevel), old, name).await;
         // A violation is no lasting fact, and a savepoint lets the client act on it.
         if validated.is_ok() && cx.open.txn.isolation() == Isolation::Serializable {
             cx.open.txn.end_nested_statement(reads);

@@ -98,7 +98,7 @@ async fn is_stale(cx: &mut DataEditor<'_>, table: &Table, index: u32) -> SqlResu
     let mut as_owner = cx.as_role(Some(restriction.role()));
     // Only a warning rests on these reads, so concurrent writes must not fail the commit.
     let changed =
-        Box::pin(changed_values(&mut *as_owner.with_policy(Validate::ByLevel), table, &[index]))
+        Box::pin(changed_values(&mut as_owner.with_policy(Validate::ByLevel), table, &[index]))
             .await;
     let is_stale = changed?.is_some();
     cx.end_restriction(restriction)?;
@@ -225,7 +225,7 @@ pub(crate) async fn reindex(
     let outdated: Vec<IndexDescriptor> = secondary(table, indexes).filter_map(renewed).collect();
     if compares_first && outdated.is_empty() {
         // The outcome rests on no read, so concurrent writes must not fail the commit.
-        if Box::pin(are_intact(&mut *cx.with_policy(Validate::ByLevel), table, indexes)).await? {
+        if Box::pin(are_intact(&mut cx.with_policy(Validate::ByLevel), table, indexes)).await? {
             return Ok(());
         }
     }

@@ -12,7 +12,7 @@ use sql_schema::comments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::Tenant;
 use sql_values::types::Datum;
-use txn::db::{Txn, TxnHandle, TxnOptions, WithPolicy};
+use txn::db::{Txn, TxnOptions, WithPolicy};
 
 use super::authority::denied;
 use super::{StatementContext, set_config};
