@@ -333,18 +333,24 @@ async fn a_divided_analysis_equals_an_undivided_one() {
 async fn a_job_shows_its_progress_within_a_round() {
     let mut world = World::new(0).await;
     // `LocalCluster` knows no range's size, so the table must cover no range completely.
-    for text in ["drop table t", TABLE, "alter table t split at values (600)", "analyze t"] {
+    let split = "alter table t split at values (600)";
+    // A backup reads several files ahead of its uploads, so it needs many.
+    let widen = "update t set c = repeat(c, 30)";
+    for text in ["drop table t", TABLE, widen, split, "analyze t"] {
         ok(&mut world.client, text).await;
     }
     world.store.state().latency_ms = 2_000;
     world.cluster.set_apply_delay(std::time::Duration::from_millis(300));
+    let mut all = Vec::new();
     for (text, expected_unit) in [
         (BACKUP, "bytes"),
         (RESTORE, "rows"),
         ("create database twin template defaultdb", "bytes"),
-        ("set ingest_threshold = 40; create index built on t (b)", "rows"),
+        ("create index built on t (b)", "rows"),
     ] {
-        let (statement, mut seen) = (begin(&world.coordinator, text), Vec::new());
+        let (mut runner, mut seen) = (session(&world.coordinator), Vec::new());
+        ok(&mut runner, SETTINGS).await;
+        let statement = tokio::spawn(async move { run(&mut runner, text).await });
         while !statement.is_finished() {
             let job = first(&mut world.client, "show jobs").await;
             if let [fraction, unit, total, done, ..] = Vec::from_iter(job.rsplit(','))[..]
@@ -359,8 +365,11 @@ async fn a_job_shows_its_progress_within_a_round() {
         }
         statement.await.unwrap().unwrap();
         seen.dedup();
-        let partial = seen.iter().filter(|fraction| (0.1..0.9).contains(*fraction)).count();
-        assert!(seen.is_sorted() && partial > 0 && seen.last() > Some(&0.8), "{text}: {seen:?}");
+        all.push(seen);
         assert!(first(&mut world.client, "show jobs").await.ends_with(",rows,1"), "{text}");
+    }
+    for seen in &all {
+        let is_partial = seen.iter().any(|fraction| (0.1..0.9).contains(fraction));
+        assert!(seen.is_sorted() && is_partial && seen.last() > Some(&0.8), "{all:?}");
     }
 }
