@@ -7,12 +7,9 @@
 //! - NODE-SNAPSHOT-1. A [`Version`] has exactly the records that were committed up to its `as_of`.
 //!   It never has uncommitted ones.
 //! - NODE-SNAPSHOT-2. In a database without regions, `as_of` is at or above each commit that was
-//!   acknowledged before `current_at`, on any node.
+//!   acknowledged before its refresh began, on any node.
 //! - NODE-SNAPSHOT-3. A refresh runs in the background, and a statement waits only briefly for it.
 //!   Every statement also works without a version, with more reads.
-//!
-//! Like any read of a span, a refresh makes older transactions that write there commit above it.
-//! Those must then validate their reads, so statements ask for no more than they need ([`Need`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -45,8 +42,8 @@ const AFTER_EXCESS: Duration = Duration::from_secs(60);
 pub(crate) struct Version {
     pub(crate) snapshot: Snapshot,
     pub(crate) as_of: Timestamp,
-    /// When the last refresh that read up to the present began.
-    current_at: Timestamp,
+    /// When its refresh began.
+    began: Timestamp,
     /// The timestamps and keys of all changes after `complete_from`.
     recent: Set<(Timestamp, Bytes)>,
     complete_from: Timestamp,
@@ -70,24 +67,6 @@ impl Version {
     }
 }
 
-/// How recent a version must be.
-#[derive(Clone, Copy)]
-pub(crate) enum Need {
-    /// It has all commits that were acknowledged before this time (NODE-SNAPSHOT-2).
-    AcknowledgedBefore(Timestamp),
-    /// It has all commits up to this timestamp. Later transactions do not notice such a refresh.
-    UpTo(Timestamp),
-}
-
-impl Need {
-    fn is_met_by(self, version: &Version) -> bool {
-        match self {
-            Need::AcknowledgedBefore(time) => time <= version.current_at,
-            Need::UpTo(ts) => ts <= version.as_of,
-        }
-    }
-}
-
 /// Where a refresh reads.
 #[derive(Clone)]
 pub(crate) struct Source {
@@ -104,9 +83,10 @@ impl Source {
         nearby::regions_of(&self.db, &self.env, self.database).is_some()
     }
 
-    /// Applies the changes up to `to`.
-    async fn follow(&self, version: &mut Version, to: Timestamp) -> SqlResult<()> {
+    /// Applies the changes up to the present.
+    async fn follow(&self, version: &mut Version) -> SqlResult<()> {
         let records = Records::of(self.database);
+        let to = self.env.clock.now();
         let mut feed =
             self.db.subscribe_spans(records.spans(), version.as_of, FeedOptions::default());
         let mut newest = BTreeMap::new();
@@ -139,7 +119,7 @@ impl Source {
                 return Ok(Version {
                     snapshot,
                     as_of,
-                    current_at: Timestamp::ZERO,
+                    began: as_of,
                     recent: Set::default(),
                     complete_from: as_of,
                 });
@@ -147,21 +127,12 @@ impl Source {
         }
     }
 
-    async fn read(
-        &self,
-        earlier: Option<Arc<Version>>,
-        need: Need,
-        room: usize,
-    ) -> SqlResult<Version> {
+    async fn read(&self, earlier: Option<Arc<Version>>, room: usize) -> SqlResult<Version> {
         let (began, is_nearby) = (self.env.clock.now(), self.scans_nearby());
-        let to = match need {
-            Need::AcknowledgedBefore(_) => began,
-            Need::UpTo(ts) => ts.min(began),
-        };
         let mut next = earlier.as_deref().cloned();
         next.take_if(|it| is_nearby || it.as_of.saturating_add(MAX_FEED_AGE) < began);
         if let Some(version) = &mut next
-            && self.follow(version, to).await.is_err()
+            && self.follow(version).await.is_err()
         {
             // Garbage collection may have removed the changes.
             next = None;
@@ -172,14 +143,12 @@ impl Source {
                 self.scan(earlier.map(|it| it.snapshot.clone()).unwrap_or_default(), room).await?
             }
         };
-        if let Need::AcknowledgedBefore(_) = need {
-            // A commit can lie ahead of this node's clock. The answers above have moved the clock
-            // past those of the leaseholders, so a second read includes it (NODE-SNAPSHOT-2).
-            if self.db.has_peers() && !is_nearby {
-                self.follow(&mut version, self.env.clock.now()).await?;
-            }
-            version.current_at = began;
+        // A commit can lie ahead of this node's clock. The answers above have moved the clock past
+        // those of the leaseholders, so a second read includes it (NODE-SNAPSHOT-2).
+        if self.db.has_peers() && !is_nearby {
+            self.follow(&mut version).await?;
         }
+        version.began = began;
         check_room(&version.snapshot, room)?;
         Ok(version)
     }
@@ -232,22 +201,22 @@ impl NodeSnapshot {
         self.state().latest.clone()
     }
 
-    /// Returns a version that meets `need`. Gives up on a refresh that has run for
-    /// `patience` (NODE-SNAPSHOT-3).
+    /// Returns a version whose refresh began at or after `since`. Gives up on a refresh that has
+    /// run for `patience` (NODE-SNAPSHOT-3).
     pub(crate) async fn refreshed(
         self: &Arc<Self>,
         source: &Source,
-        need: Need,
+        since: Timestamp,
         patience: Duration,
     ) -> Option<Arc<Version>> {
-        let recent = || self.latest().filter(|version| need.is_met_by(version));
+        let recent = || self.latest().filter(|version| since <= version.began);
         // The refresh that is running may have begun too early, but the next one has not.
         for _ in 0..2 {
             let finished = self.finished.notified();
             if let Some(version) = recent() {
                 return Some(version);
             }
-            let give_up = self.begin_refresh(source, need)? + patience;
+            let give_up = self.begin_refresh(source)? + patience;
             let clock = &source.env.clock;
             let left = give_up.checked_sub(clock.monotonic()).filter(|left| !left.is_zero())?;
             clock.timeout(left, finished).await?;
@@ -257,7 +226,7 @@ impl NodeSnapshot {
 
     /// Begins a refresh unless one is running, and returns when it began. Returns `None` during a
     /// pause.
-    pub(crate) fn begin_refresh(self: &Arc<Self>, source: &Source, need: Need) -> Option<Duration> {
+    pub(crate) fn begin_refresh(self: &Arc<Self>, source: &Source) -> Option<Duration> {
         let now = source.env.clock.monotonic();
         let mut state = self.state();
         if state.running_since.is_some() || now < state.paused_until {
@@ -265,15 +234,15 @@ impl NodeSnapshot {
         }
         state.running_since = Some(now);
         drop(state);
-        let task = self.clone().refresh(source.clone(), need);
+        let task = self.clone().refresh(source.clone());
         source.env.tasks.spawn("catalog refresh", Box::pin(task));
         Some(now)
     }
 
-    async fn refresh(self: Arc<Self>, source: Source, need: Need) {
+    async fn refresh(self: Arc<Self>, source: Source) {
         let own = self.state().bytes();
         let others = self.node_bytes.load(Ordering::Relaxed).saturating_sub(own);
-        let read = source.read(self.latest(), need, source.max_bytes.saturating_sub(others)).await;
+        let read = source.read(self.latest(), source.max_bytes.saturating_sub(others)).await;
         let (now, mut state) = (source.env.clock.monotonic(), self.state());
         let replaced = match read {
             Ok(version) => state.latest.replace(Arc::new(version)),

@@ -291,9 +291,7 @@ impl StatementCatalog<'_> {
                 (name, self.collation(None, name).ok()?.and_then(|(_, first)| first))
             }
             Some(ObjectDefinition::Type(ty)) => {
-                let first = self.type_descriptor(None, &ty.name()).ok()?;
-                let is_free = SqlType::from_name(&ty.name()).is_none_or(SqlType::yields_to_users);
-                (found.name.as_str(), first.filter(|_| is_free))
+                (found.name.as_str(), self.type_descriptor(None, &ty.name()).ok()?)
             }
             _ => return Some(self.relation_called(&found)),
         };

@@ -23,12 +23,13 @@ use sql_catalog::system::is_temporary_schema;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
+use txn::Timestamp;
 use txn::db::{Isolation, RowLock, TxnHandle};
 
 use super::{TxnCatalog, Used};
 use crate::comments::{Comment, Place};
 use crate::level::Level;
-use crate::node_snapshot::{Need, NodeSnapshot, Source, Version};
+use crate::node_snapshot::{NodeSnapshot, Source, Version};
 use crate::snapshot::{Admit, Key, Records, Snapshot};
 use crate::{ALL_ROWS, codec, databases, keys, nearby};
 
@@ -43,9 +44,10 @@ const BROWSE_PATIENCE: Duration = Duration::from_secs(1);
 const BIND_PATIENCE: Duration = Duration::from_millis(20);
 const REGIONAL_BIND_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Asks for all commits that the running statement must see.
-fn all_before(txn: &TxnHandle) -> Need {
-    Need::AcknowledgedBefore(txn.read_ts().max(txn.began()))
+/// Returns a time after which a refresh must have begun to include all commits that the running
+/// statement must see.
+fn start_of(txn: &TxnHandle) -> Timestamp {
+    txn.read_ts().max(txn.began())
 }
 
 impl TxnCatalog {
@@ -105,7 +107,7 @@ impl TxnCatalog {
         } else {
             BIND_PATIENCE
         };
-        node.refreshed(&source, all_before(txn), patience).await;
+        node.refreshed(&source, start_of(txn), patience).await;
     }
 
     /// Browses as much as a statement may ask for.
@@ -215,15 +217,11 @@ impl TxnCatalog {
         let key = Key::Constraint(schema, name);
         let snapshot = match self.snapshot.take() {
             Some(snapshot) => snapshot,
-            // Steady refreshes would delay the commits of other sessions' temporary tables.
+            // Such a schema is small, and in a database with regions each refresh is a scan.
             None if is_temporary_schema(schema) => {
                 return Ok(self.peek_schema(txn, schema).await?.iter().any(|it| key.matches(it)));
             }
-            None => {
-                // A refresh at the read timestamp would push this transaction's own commit.
-                let need = Need::UpTo(txn.read_ts().prev().unwrap_or_default());
-                self.read_snapshot(txn, need, &mut |_| Ok(())).await?
-            }
+            None => self.read_snapshot(txn, &mut |_| Ok(())).await?,
         };
         Ok(!self.snapshot.insert(snapshot).find(key).is_empty())
     }
@@ -250,8 +248,7 @@ impl TxnCatalog {
             let read_ts = txn.read_ts();
             self.schemas = None;
             self.load_schemas(txn).await?;
-            let snapshot =
-                self.read_snapshot(txn, all_before(txn), &mut |it| charge.cover(it)).await?;
+            let snapshot = self.read_snapshot(txn, &mut |it| charge.cover(it)).await?;
             if txn.read_ts() == read_ts {
                 break snapshot;
             }
@@ -287,22 +284,14 @@ impl TxnCatalog {
     }
 
     /// Returns the descriptors and comments that the transaction sees (BROWSE-1).
-    async fn read_snapshot(
-        &self,
-        txn: &mut TxnHandle,
-        need: Need,
-        admit: Admit<'_>,
-    ) -> SqlResult<Snapshot> {
+    async fn read_snapshot(&self, txn: &mut TxnHandle, admit: Admit<'_>) -> SqlResult<Snapshot> {
         let records = Records::of(self.database);
         let refreshable = self.refreshable(txn);
         let mut derived = None;
         if let Some((node, source)) = refreshable.as_ref().filter(|it| !it.1.scans_nearby())
-            && let Some(version) = node.refreshed(source, need, BROWSE_PATIENCE).await
+            && let Some(version) = node.refreshed(source, start_of(txn), BROWSE_PATIENCE).await
         {
             derived = self.derive(txn, &records, &version).await?;
-            // An uncertain commit may have moved the transaction beyond the version.
-            let is_exact = matches!(need, Need::AcknowledgedBefore(_));
-            derived.take_if(|_| is_exact && version.as_of < txn.read_ts());
         }
         // No list tells which comments the transaction has written.
         let needs_comments = derived.is_none()
@@ -317,7 +306,7 @@ impl TxnCatalog {
                 if let Some((node, source)) = refreshable.filter(|_| !self.is_changing())
                     && !snapshot.is_same(&known)
                 {
-                    node.begin_refresh(&source, need);
+                    node.begin_refresh(&source);
                 }
                 snapshot
             }
@@ -346,7 +335,8 @@ impl TxnCatalog {
                 snapshot.apply(records, key, value.as_deref(), txn.version())?;
             }
         }
-        Ok(Some(snapshot))
+        // An uncertain commit may have moved the transaction beyond the version.
+        Ok((txn.read_ts() <= version.as_of).then_some(snapshot))
     }
 
     /// Scans all descriptors at one timestamp: the read timestamp on return.
