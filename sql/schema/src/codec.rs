@@ -489,10 +489,10 @@ pub(crate) async fn get<M: Message + Default>(
     txn.get(key).await?.map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 
-fn decode_up_to<M: Message + Default>(newest: u8, bytes: &[u8]) -> SqlResult<M> {
-    match bytes.split_first() {
-        Some((version, rest)) if (VERSION..=newest).contains(version) => {
-            M::decode(rest).map_err(|_| corrupted("an unreadable record"))
+fn decode_up_to<M: Message + Default>(newest: u8, mut bytes: impl bytes::Buf) -> SqlResult<M> {
+    match bytes.try_get_u8() {
+        Ok(version) if (VERSION..=newest).contains(&version) => {
+            M::decode(bytes).map_err(|_| corrupted("an unreadable record"))
         }
         _ => Err(corrupted("a record of an unknown version")),
     }
@@ -844,7 +844,8 @@ fn take_definition(stored: &mut Table) -> SqlResult<Option<ObjectDefinition>> {
 }
 
 fn decode_current(bytes: &[u8]) -> SqlResult<Descriptor> {
-    let mut stored: Table = decode_up_to(version::NEWEST_BYTE, bytes)?;
+    // The values in partition bounds then share one copy, instead of having one each.
+    let mut stored: Table = decode_up_to(version::NEWEST_BYTE, Bytes::copy_from_slice(bytes))?;
     if stored.format.is_some() {
         return decode_fields(stored);
     }

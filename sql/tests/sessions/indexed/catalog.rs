@@ -241,6 +241,7 @@ async fn a_dump_takes_no_leases() {
 async fn cost_of([before, each, after]: [&str; 3], count: usize) -> [u64; 2] {
     let cluster = LocalCluster::new();
     let mut one = session(&engine(&cluster));
+    ok(&mut one, "create table parent (id int primary key) partition by range (id)").await;
     ok(&mut one, "create table target (id int primary key)").await;
     cluster.take_work();
     let allocated = allocator::counting::allocated().count;
@@ -271,4 +272,13 @@ async fn ten_times_the_objects_take_at_most_fifteen_times_the_work_to_create() {
         }
     }
     assert!(excessive.is_empty(), "{excessive:?}");
+}
+
+/// Its allocations still grow with its siblings, because one record lists them all.
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_reads_none_of_its_siblings() {
+    let each = "create table p# partition of parent for values from (#) to (# + 1)";
+    let statements = ["select 1", each, "select 1"];
+    let ([few, _], [many, _]) = (cost_of(statements, 10).await, cost_of(statements, 100).await);
+    assert!(many <= 11 * few, "{few} to {many} records");
 }
