@@ -79,6 +79,45 @@ async fn queries_share_columns_and_writes_patch_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_pushes_down_the_search_for_its_rows() {
+    for level in ["read committed", "serializable"] {
+        let (_, mut client, _) = numbers(4_000).await;
+        ok(&mut client, &format!("set default_transaction_isolation = '{level}'")).await;
+        for sparse in ["update t set v = -1 where s like '%999'", "delete from t where s = 's3500'"] {
+            let [rows, _, bytes] = counters(&mut client, sparse).await;
+            assert!(rows > 3_000 && bytes < 20_000, "{level}: {sparse}: {rows} rows, {bytes} bytes");
+        }
+        let found = "select count(*), count(*) filter (where v = -1) from t";
+        assert_eq!(ok(&mut client, found).await[0], "3999,4");
+        assert_eq!(counters(&mut client, "update t set v = 1 where s <> ''").await[0], 0);
+        // The matches begin after the search has been pushed down, and end before the table does.
+        let dense = "update t set v = v + 1 where k + 0 between 1000 and 2500 or k % 1000 = 0";
+        assert_eq!(ok(&mut client, dense).await, ["UPDATE 1503"]);
+        assert_eq!(ok(&mut client, "select sum(v), max(v) from t").await[0], "5502,2");
+        assert_eq!(state(&mut client, "delete from t where 1 / (k - 3000) = 7").await, "22012");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_tests_a_pushed_down_match_again_after_a_wait() {
+    for level in ["read committed", "serializable"] {
+        let (_, mut client, mut holder) = numbers(4_000).await;
+        ok(&mut client, &format!("set default_transaction_isolation = '{level}'")).await;
+        let changes = "begin isolation level read committed; update t set s = 'other' where k = 1999;
+            update t set v = 100 where k = 2999; delete from t where k = 3999";
+        ok(&mut holder, changes).await;
+        let write = ok(&mut client, "update t set v = v + 1000 where s like '%999'");
+        let (written, _) = futures::join!(write, async {
+            pause(100).await;
+            ok(&mut holder, "commit").await
+        });
+        assert_eq!(written, ["UPDATE 2"], "{level}");
+        let found = ok(&mut client, "select k, v from t where v >= 1000 order by k").await;
+        assert_eq!(found[..2], ["999,1005", "2999,1100"], "{level}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_cache_yields_its_memory_to_statements() {
     let (cluster, mut client, _) = numbers(200).await;
     let memory = Memory::new(8 << 20);
