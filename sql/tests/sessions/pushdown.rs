@@ -83,9 +83,13 @@ async fn a_write_pushes_down_the_search_for_its_rows() {
     for level in ["read committed", "serializable"] {
         let (_, mut client, _) = numbers(4_000).await;
         ok(&mut client, &format!("set default_transaction_isolation = '{level}'")).await;
-        for sparse in ["update t set v = -1 where s like '%999'", "delete from t where s = 's3500'"] {
+        for sparse in ["update t set v = -1 where s like '%999'", "delete from t where s = 's3500'"]
+        {
             let [rows, _, bytes] = counters(&mut client, sparse).await;
-            assert!(rows > 3_000 && bytes < 20_000, "{level}: {sparse}: {rows} rows, {bytes} bytes");
+            assert!(
+                rows > 3_000 && bytes < 20_000,
+                "{level}: {sparse}: {rows} rows, {bytes} bytes"
+            );
         }
         let found = "select count(*), count(*) filter (where v = -1) from t";
         assert_eq!(ok(&mut client, found).await[0], "3999,4");
@@ -103,7 +107,8 @@ async fn a_write_tests_a_pushed_down_match_again_after_a_wait() {
     for level in ["read committed", "serializable"] {
         let (_, mut client, mut holder) = numbers(4_000).await;
         ok(&mut client, &format!("set default_transaction_isolation = '{level}'")).await;
-        let changes = "begin isolation level read committed; update t set s = 'other' where k = 1999;
+        let changes =
+            "begin isolation level read committed; update t set s = 'other' where k = 1999;
             update t set v = 100 where k = 2999; delete from t where k = 3999";
         ok(&mut holder, changes).await;
         let write = ok(&mut client, "update t set v = v + 1000 where s like '%999'");

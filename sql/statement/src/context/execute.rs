@@ -24,7 +24,7 @@ use txn::db::{At, OwnWrites, StatementSnapshot, TxnHandle};
 use super::constraints::moved::order_checks;
 use super::exemption::Exemption;
 use super::footprint::Footprint;
-use super::plan_writes::{inserted, needing_children, verb, writes_itself};
+use super::plan_writes::{needing_children, verb, writes_itself};
 use super::reached::{self, Reached};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
@@ -256,7 +256,7 @@ impl StatementContext<'_> {
         let is_own = source != SnapshotSource::Omitted && !self.calls.is_nested() && !is_copy;
         let may_restart = is_own && (open.alone || open.can_repeat_statement());
         let (txn, notes, outer) = open.lend();
-        let rights = tables.bound.clone().map(|bound| (bound, inserted(plan)));
+        let rights = tables.bound.clone().map(|bound| (bound, plan));
         let sequences = StatementSequences::new(session, &outer, rights);
         let routines = StatementRoutines {
             session,

@@ -1,18 +1,16 @@
 //! Describes what a plan writes.
 
-use std::collections::BTreeSet;
-
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_plan::{Node, Plan, RequiredPrivilege, node};
 use sql_values::stack::grow_stack;
 
-/// The tables whose identity columns the statement may assign.
-pub(super) fn inserted(plan: &Plan) -> BTreeSet<TableId> {
-    let inserts = |need: &&RequiredPrivilege| {
+/// Returns whether the statement may assign a table's identity columns.
+pub(super) fn may_assign(plan: &Plan, table: TableId) -> bool {
+    let inserts = |need: &RequiredPrivilege| {
         need.rights.iter().any(|(one, _)| [Privileges::INSERT, Privileges::UPDATE].contains(one))
     };
-    plan.required_privileges().iter().filter(inserts).map(|need| need.table).collect()
+    plan.required_privileges().iter().any(|need| need.table == table && inserts(need))
 }
 
 /// Returns the plan's tables, without the parents that only receive an INSERT's rows. A new child

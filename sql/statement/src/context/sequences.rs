@@ -43,6 +43,7 @@ use sql_catalog::descriptor::sequence::{Block, SequenceState};
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::SequenceRequest;
 use sql_exec::Sequences;
+use sql_plan::Plan;
 use sql_rows::{OrSql, from_txn};
 use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
 use sql_schema::store::TxnCatalog;
@@ -53,6 +54,7 @@ use txn::api::Decline;
 use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 use super::SessionContext;
+use super::plan_writes::may_assign;
 use super::transaction::Outer;
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
@@ -210,7 +212,7 @@ pub(crate) struct StatementSequences<'a> {
     /// The statement must wait for other nodes to notice a `setval` (CONTEXT-SEQUENCES-8).
     has_voided_blocks: AtomicBool,
     /// Privilege context; `None` for a superuser.
-    bound: Option<Bound>,
+    bound: Option<Bound<'a>>,
     taken: Mutex<BTreeMap<TableId, Taken>>,
     /// The announced `nextval` calls that have not run yet.
     announced: Mutex<BTreeMap<TableId, u64>>,
@@ -218,8 +220,8 @@ pub(crate) struct StatementSequences<'a> {
     changed_by_calls: Mutex<BTreeSet<TableId>>,
 }
 
-/// The current role's privileges and the tables that the statement inserts into.
-type Bound = (Arc<Authority>, BTreeSet<TableId>);
+/// The current role's privileges, and the statement's plan.
+type Bound<'a> = (Arc<Authority>, &'a Plan);
 
 /// Returns the stocks that this node has filled, before an event that would make them a gap.
 #[txn::boxed]
@@ -231,7 +233,7 @@ impl<'a> StatementSequences<'a> {
     pub(crate) fn new(
         session: &SessionContext<'a>,
         outer: &Outer<'a>,
-        bound: Option<Bound>,
+        bound: Option<Bound<'a>>,
     ) -> Self {
         StatementSequences {
             db: &session.engine.db,
@@ -300,7 +302,7 @@ impl<'a> StatementSequences<'a> {
 
     /// Fails with 42501 unless the current role may perform the request.
     async fn check_may(&self, txn: &mut TxnHandle, request: &SequenceRequest) -> SqlResult<()> {
-        let Some((authority, inserted)) = &self.bound else { return Ok(()) };
+        let Some((authority, plan)) = &self.bound else { return Ok(()) };
         let (id, wanted) = match request {
             SequenceRequest::Next(id) => {
                 (Some(TableId(*id)), [Privileges::USAGE, Privileges::UPDATE])
@@ -326,7 +328,7 @@ impl<'a> StatementSequences<'a> {
         // The table's privileges cover its identity sequences.
         let owner = table.sequence().and_then(|sequence| sequence.owner);
         let is_part = matches!(request, SequenceRequest::Next(_))
-            && owner.is_some_and(|owner| owner.identity && inserted.contains(&owner.table));
+            && owner.is_some_and(|owner| owner.identity && may_assign(plan, owner.table));
         let known = authority.privileges(&table.rights.own, Securable::Sequence);
         match is_part || wanted.into_iter().any(|one| known.has(one)) {
             true => Ok(()),
