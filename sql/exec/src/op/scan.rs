@@ -10,15 +10,17 @@
 //!   early too.
 //! - OP-SCAN-4. The buckets of a hash-sharded index are merged, so its entries arrive in column
 //!   order, unless the consumer ignores the order.
-//! - OP-SCAN-5. Between pages, a long scan may leave part of a span to [`crate::pushdown`].
+//! - OP-SCAN-5. Between pages, a long scan may leave part of a span to [`crate::pushdown`]. A locking
+//!   scan gets only candidates from there, which a [`Matcher`] locks like any others.
 //! - OP-SCAN-6. An index search replaces the span of a table scan with the keys of its candidates.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
-use sql_plan::node;
+use sql_plan::{WaitPolicy, node};
 use sql_rows::of_table;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
+use txn::db::Isolation;
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -69,6 +71,7 @@ struct ScanState {
     candidates: Option<Candidates>,
     /// All keys have become `candidates`.
     has_short_spans: bool,
+    is_locking: bool,
     /// Scan in descending key order.
     reverse: bool,
     page: usize,
@@ -105,7 +108,8 @@ impl Scan {
 
     /// Returns the pushdown state, once the scan has started.
     pub(super) fn pushed(&mut self) -> Option<&mut PushedScan> {
-        self.started.as_mut()?.pushed.as_mut()
+        let started = self.started.as_mut().filter(|started| !started.is_locking)?;
+        started.pushed.as_mut()
     }
 
     pub(super) fn has_span_left(&self) -> bool {
@@ -224,18 +228,19 @@ impl Scan {
                     ReadMode::Plain if !may_push_down && reads_to_limit => (MAX_ROWS, page),
                     _ => (page, MAX_ROWS),
                 };
+                let (filters, reduction) = (&self.join_filters, self.reduction.take());
+                let pushed = match node.is_locking() {
+                    false => PushedScan::new(node, &keys, filters, reduction, run),
+                    true if may_push_search(node, run) => PushedScan::new(node, &keys, &[], None, run),
+                    true => None,
+                };
                 none.insert(ScanState {
-                    pushed: PushedScan::new(
-                        node,
-                        &keys,
-                        &self.join_filters,
-                        self.reduction.take(),
-                        run,
-                    ),
+                    pushed,
                     keys,
                     merge: None,
                     has_short_spans: candidates.is_some(),
                     candidates,
+                    is_locking: node.is_locking(),
                     reverse: *reverse,
                     page,
                     fetch,
@@ -276,6 +281,7 @@ impl Scan {
             if started.read.is_empty() && started.rows.is_empty() {
                 if let Some(pushed) = started.pushed.as_mut().filter(|pushed| pushed.is_due())
                     && started.merge.is_none()
+                    && !started.is_locking
                 {
                     let (keys, failure) = (&mut started.keys, &mut self.failure);
                     match Box::pin(pushed.step(node, keys, started.left, failure, run)).await? {
@@ -330,6 +336,24 @@ impl Scan {
     }
 }
 
+/// True if a locking scan will lock all rows that match, and may search for them with plain reads.
+fn may_push_search(scan: &node::Scan, run: &Run<'_>) -> bool {
+    // Above READ COMMITTED, such a read fails the transaction if it then waits for a matching row's
+    // writer. The next attempt reads ordinary pages.
+    let reads_plainly = |matcher: Matcher<'_>| {
+        matcher.read_mode(run) == ReadMode::Plain
+            || matcher.lock.policy == WaitPolicy::Block
+                && run.txn.isolation() != Isolation::ReadCommitted
+                && run.ctx.may_repeat
+    };
+    scan.lock.is_some()
+        && scan.limit.is_none()
+        && run.shared.demand == u64::MAX
+        && !run.shared.is_paused
+        && PushedScan::can_find_keys(scan)
+        && Matcher::of(scan, run).is_some_and(reads_plainly)
+}
+
 /// Returns the input of [`EntryDecoder::batch`] for a scan's keys, if an Append has read it.
 fn prefetched_rows(scan: &node::Scan, keys: &[Keys], run: &Run<'_>) -> Option<Rows> {
     let [keys] = keys else { return None };
@@ -345,7 +369,7 @@ fn short_spans(
     keys: &[Keys],
     run: &Run<'_>,
 ) -> Option<Candidates> {
-    let applies = Matcher::resumed(scan, run)?.lock.policy != sql_plan::WaitPolicy::Skip
+    let applies = Matcher::resumed(scan, run)?.lock.policy != WaitPolicy::Skip
         && scan.table.holds_rows(index)
         && !(scan.reverse || scan.limit.is_some() || run.shared.is_paused)
         && run.shared.demand == u64::MAX
@@ -466,6 +490,13 @@ impl ScanState {
     ) -> SqlResult<bool> {
         let (table, page) = (&node.table, run.txn.page_rows(self.page.min(MAX_ROWS)));
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
+        if self.candidates.is_none()
+            && let Some(pushed) = self.pushed.as_mut().filter(|pushed| pushed.is_due())
+            && let Some(keys) = Box::pin(pushed.find_keys(node, &mut self.keys, run)).await?
+        {
+            self.candidates = (!keys.is_empty()).then_some(Candidates::Points(keys));
+            return Ok(true);
+        }
         let mut candidates = match self.candidates.take() {
             Some(candidates) => candidates,
             None if !table.holds_rows(index) => match self.page(ReadMode::Plain, false, run).await?
@@ -494,6 +525,7 @@ impl ScanState {
             _ => Vec::new(),
         };
         let wanted = self.left.min(run.shared.demand);
+        let is_span = matches!(candidates, Candidates::Span(..));
         let mut matched = matcher.lock(candidates, page, wanted, run).await?;
         if !later.is_empty()
             && let Candidates::Points(keys) =
@@ -501,7 +533,16 @@ impl ScanState {
         {
             keys.extend(later);
         }
-        run.ctx.changes.count_reads(node, 0, matched.page.len());
+        // The pushed search has counted the rows of its candidates.
+        if is_span || self.pushed.is_none() {
+            run.ctx.changes.count_reads(node, 0, matched.page.len());
+        }
+        if let Some(pushed) = self.pushed.as_mut().filter(|_| is_span) {
+            pushed.note_matches(matched.page.len(), matched.rows.len());
+            if let Some(Candidates::Span(rest, _)) = matched.rest.take() {
+                self.keys.push(Keys::Span(rest.start, rest.end));
+            }
+        }
         // The rest of a page is read again, so a cursor that wants few rows keeps its pages small.
         self.page = match matched.rows.len() as u64 == wanted {
             true => page.min(FIRST_PAGE.max(matched.rows.len())),

@@ -3,11 +3,15 @@
 //! A scan begins with ordinary pages, so a short one neither builds a program nor reads a whole
 //! chunk. It returns to ordinary pages wherever the stream stops, for longer each time that pushing
 //! down achieves nothing.
+//!
+//! A locking scan pushes down only the search for its rows. It then reads and locks them by their keys,
+//! which pays only while few rows match.
 
 use std::collections::VecDeque;
 
-use sql_plan::node;
-use sql_rows::OrSql;
+use bytes::Bytes;
+use sql_plan::{Expr, node};
+use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use txn::db::ScanStream;
@@ -21,7 +25,7 @@ use super::stages::WireStage;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::eval::Evaluator;
-use crate::spans::Keys;
+use crate::spans::{Keys, index_of};
 
 /// The chunk size under `scan_pushdown = always`, which tests with small tables use.
 const TINY_CHUNK_ROWS: u32 = 5;
@@ -29,6 +33,9 @@ const TINY_CHUNK_ROWS: u32 = 5;
 const SHORT_SCAN_DIVISOR: u32 = 10;
 /// A stream reads ahead once its consumer has taken this many outputs.
 const READ_AHEAD_AFTER: usize = 2;
+
+/// A locking scan reads ordinary pages if more than one of this many rows matches.
+const SPARSE_ROWS: usize = 8;
 
 /// What the scan operator does next.
 pub(crate) enum Step {
@@ -65,7 +72,8 @@ struct Stream {
 }
 
 impl PushedScan {
-    /// Returns `None` if the scan only reads ordinary pages.
+    /// Returns `None` if the scan only reads ordinary pages. A locking scan must be one that
+    /// [`Self::can_find_keys`] accepts.
     pub(crate) fn new(
         scan: &node::Scan,
         keys: &[Keys],
@@ -74,7 +82,6 @@ impl PushedScan {
         run: &Run<'_>,
     ) -> Option<PushedScan> {
         let is_possible = keys.iter().any(|keys| matches!(keys, Keys::Span(..)))
-            && !scan.is_locking()
             && !scan.reverse
             && !run.shared.pace.has_effects()
             && (scan.table.holds_rows(scan.table.index(scan.index)?) || scan.is_index_only());
@@ -99,6 +106,62 @@ impl PushedScan {
             rows: VecDeque::new(),
             partials: Vec::new(),
         })
+    }
+
+    /// True if the rows that [`Self::find_keys`] receives show their keys, and may be tested twice.
+    pub(crate) fn can_find_keys(scan: &node::Scan) -> bool {
+        scan.filter.as_ref().is_some_and(Expr::is_pure)
+            && scan.table.primary().is_some_and(|primary| {
+                primary.id == scan.index && primary.key.iter().all(|(id, _)| scan.columns.contains(id))
+            })
+    }
+
+    /// Counts the rows of a locking scan's ordinary page, of which `matched` satisfy its filter.
+    pub(crate) fn note_matches(&mut self, rows: usize, matched: usize) {
+        if matched * SPARSE_ROWS <= rows {
+            self.note_page(rows);
+        }
+    }
+
+    /// Like [`Self::step`], for a locking scan. Returns the primary keys of a chunk's matching rows,
+    /// or `None` if the scan must read an ordinary page.
+    pub(crate) async fn find_keys(
+        &mut self,
+        scan: &node::Scan,
+        keys: &mut Vec<Keys>,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Vec<Bytes>>> {
+        let index = index_of(scan)?;
+        let slot = |(id, _): &(_, bool)| scan.columns.iter().position(|column| column == id);
+        let slots: Vec<usize> = index.key.iter().filter_map(slot).collect();
+        let mut found = Vec::new();
+        loop {
+            let mut failure = None;
+            let step = self.step(scan, keys, u64::MAX, &mut failure, run).await?;
+            failure.map_or(Ok(()), Err)?;
+            match step {
+                Step::Rows(batch) => {
+                    for at in 0..batch.len() {
+                        let values = slots.iter().map(|slot| batch.datum(*slot, at));
+                        let values = values.collect::<SqlResult<Vec<_>>>()?;
+                        found.push(row::point_key(&scan.table, index, &values)?);
+                    }
+                }
+                Step::Continue => {}
+                Step::Page => {
+                    debug_assert!(found.is_empty(), "a page follows only when no rows wait");
+                    return Ok(None);
+                }
+            }
+            if self.rows.is_empty() {
+                break;
+            }
+        }
+        if found.len() > (self.chunk_rows as usize / SPARSE_ROWS).max(TINY_CHUNK_ROWS as usize) {
+            self.stream = None;
+            self.wait_rows = self.chunk_rows as usize;
+        }
+        Ok(Some(found))
     }
 
     /// Counts the rows of an ordinary page.
