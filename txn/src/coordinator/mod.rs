@@ -458,7 +458,6 @@ impl TxnHandle {
     }
 
     /// Like [`TxnHandle::get_for_update`] with the given lock. A skipped key yields `None`.
-    #[kv::boxed]
     pub async fn get_locked(
         &mut self,
         key: Bytes,

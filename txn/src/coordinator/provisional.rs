@@ -36,7 +36,6 @@ impl TxnHandle {
     /// `is_blind` is called only then, with that value and the durable one. It must return true
     /// only if the caller would do nothing with either but compute the key's next value, without
     /// an error (TXN-PROVISIONAL-1).
-    #[kv::boxed]
     pub async fn get_for_blind_update(
         &mut self,
         key: Bytes,

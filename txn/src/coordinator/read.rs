@@ -82,12 +82,15 @@ enum ReadTarget<'k> {
 }
 
 impl TxnHandle {
+    /// Reads one key. Only a wait or a request allocates a future.
     pub(super) async fn read_key(
         &mut self,
         key: Bytes,
         lock: Option<RowLock>,
     ) -> Result<Option<Bytes>, TxnError> {
-        self.confirm_before_read(|it| *it == key).await?;
+        if self.is_unconfirmed(|it| *it == key) {
+            self.confirm_key(&key).await?;
+        }
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
         // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
@@ -99,24 +102,46 @@ impl TxnHandle {
         }
         // The write has left the buffer, but may not have reached the server (TXN-PIPELINE-2).
         if self.is_in_flight(&key) {
-            self.await_pipelined_writes().await?;
+            self.await_sent_writes().await?;
         }
-        if lock.is_none()
-            && let Some(value) = self.fast_read(&key, false)
-        {
-            return Ok(value);
+        self.may_lock(lock, std::slice::from_ref(&key));
+        let local = match lock {
+            Some(lock) => self.fast_lock(&key, lock),
+            None => self.fast_read(&key, false),
+        };
+        match local {
+            Some(value) => Ok(buffered.unwrap_or(value)),
+            None => self.request_key(key, lock, buffered).await,
         }
+    }
+
+    #[kv::boxed]
+    async fn confirm_key(&mut self, key: &Bytes) -> Result<(), TxnError> {
+        self.confirm_before_read(|it| it == key).await
+    }
+
+    #[kv::boxed]
+    async fn await_sent_writes(&mut self) -> Result<(), TxnError> {
+        self.await_pipelined_writes().await
+    }
+
+    /// Asks the leaseholder for a key, after [`TxnHandle::may_lock`]. A `buffered` write replaces its value.
+    #[kv::boxed]
+    async fn request_key(
+        &mut self,
+        key: Bytes,
+        lock: Option<RowLock>,
+        buffered: Option<Option<Bytes>>,
+    ) -> Result<Option<Bytes>, TxnError> {
         let chunk = std::slice::from_ref(&key);
         let (mut responses, locked) = loop {
-            self.may_lock(lock, chunk);
-            if let Some(value) = lock.and_then(|lock| self.fast_lock(&key, lock)) {
-                return Ok(buffered.unwrap_or(value));
-            }
             let locked = lock.map(|lock| (lock, self.lock_replication()));
             let read = self.read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await;
             if let Some((responses, _)) = self.unless_table_is_full(lock, read)? {
                 break (responses, locked);
             }
+            // The next request asks for a stored lock, which the transaction tracks by its span.
+            self.may_lock(lock, chunk);
         };
         let response = responses.pop().expect("the sender counts answers");
         if response.skipped {

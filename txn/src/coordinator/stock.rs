@@ -18,11 +18,15 @@ fn batch_of(draws: impl Iterator<Item = Draw>) -> BatchRequest {
 impl TxnHandle {
     /// Draws from a key's stock, outside the transaction: no rollback returns the units, and a lost
     /// response wastes them. Returns `None` if the key has an intent, another label or no value.
-    #[kv::boxed]
     pub async fn draw(&mut self, draw: Draw) -> Result<Option<Drawn>, TxnError> {
-        if let Some(drawn) = self.sender.here().and_then(|here| here.draw(&draw).ok()) {
-            return Ok(Some(drawn));
+        match self.sender.here().and_then(|here| here.draw(&draw).ok()) {
+            Some(drawn) => Ok(Some(drawn)),
+            None => self.request_draw(draw).await,
         }
+    }
+
+    #[kv::boxed]
+    async fn request_draw(&mut self, draw: Draw) -> Result<Option<Drawn>, TxnError> {
         let (key, batch) = (draw.key.clone(), Arc::new(batch_of(std::iter::once(draw))));
         let sent = self.sender.send_to_key(&key, batch, true, self.op_deadline()).await;
         let mut response = sent.map_err(TxnError::from_send)?.response;
