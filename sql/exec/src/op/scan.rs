@@ -231,7 +231,9 @@ impl Scan {
                 let (filters, reduction) = (&self.join_filters, self.reduction.take());
                 let pushed = match node.is_locking() {
                     false => PushedScan::new(node, &keys, filters, reduction, run),
-                    true if may_push_search(node, run) => PushedScan::new(node, &keys, &[], None, run),
+                    true if may_push_search(node, run) => {
+                        PushedScan::new(node, &keys, &[], None, run)
+                    }
                     true => None,
                 };
                 none.insert(ScanState {

@@ -112,7 +112,8 @@ impl PushedScan {
     pub(crate) fn can_find_keys(scan: &node::Scan) -> bool {
         scan.filter.as_ref().is_some_and(Expr::is_pure)
             && scan.table.primary().is_some_and(|primary| {
-                primary.id == scan.index && primary.key.iter().all(|(id, _)| scan.columns.contains(id))
+                primary.id == scan.index
+                    && primary.key.iter().all(|(id, _)| scan.columns.contains(id))
             })
     }
 
