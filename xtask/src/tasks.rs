@@ -175,7 +175,7 @@ const LONG_TESTS: &[Task] = &[
     task("parallel-reads", "The manual's recipes for Spark, DuckDB and ConnectorX (needs Java 17 and pgjdbc)", &[BUILD]),
     task("prometheus", "Cause the fault of every alert while Prometheus scrapes (needs prometheus and cc)", &[
         "cargo test --locked -p meridian --test processes prometheus_scrapes -- --ignored",
-        "cargo test --locked -p meridian --test processes alerts:: -- --ignored --test-threads 2",
+        "cargo test --locked -p meridian --test processes alerts:: -- --ignored",
     ]),
     task("console", "The web console in a headless browser (needs Node.js 26 and chromium)", &[
         "cargo build --profile test --locked -p meridian",
