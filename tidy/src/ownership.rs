@@ -8,7 +8,10 @@ const STATEMENT_CRATES: [&str; 3] = ["sql/exec/src/", "sql/ddl/src/", "sql/rows/
 #[test]
 fn statements_do_not_name_the_owner_of_a_transaction() {
     let names_owner = |code: &str| {
-        code.split(|it: char| !it.is_alphanumeric() && it != '_').any(|word| word == OWNER)
+        // A variant of `IngestError` has the same name.
+        code.replace("Error::Txn", "")
+            .split(|it: char| !it.is_alphanumeric() && it != '_')
+            .any(|word| word == OWNER)
     };
     let (mut allowed, mut forbidden) = (0, Vec::new());
     for file in sources().iter().filter(|file| names_owner(&file.shipped())) {
