@@ -45,6 +45,10 @@ pub(super) fn serve_at_once(
     range: RangeId,
     batch: &BatchRequest,
 ) -> Option<BatchResponse> {
+    // A resend probably waits again, and its attempt here would count as the table's traffic.
+    if !batch.tickets.is_empty() {
+        return None;
+    }
     let (first, last) = (key_of(batch.requests.first()?)?, key_of(batch.requests.last()?)?);
     // A refusal corrects the gateway's descriptor.
     server.ranges.local_range(first).filter(|it| it.id() == range && it.contains_key(last))?;
