@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::api::SplitKeyPolicy;
 use crate::range::load::{Traffic, fair_cut, spanning};
 use crate::tuning::LoadSplit;
 
@@ -80,17 +79,19 @@ impl LoadRules {
     }
 }
 
-/// Returns the useful key that best divides a database's requests (BOUNDARIES-2).
+/// Returns the useful key that best divides a database's requests (BOUNDARIES-2). `table_of`
+/// identifies a key's table, and `row_start` returns the first key of its row.
 pub(crate) fn load_cut(
     traffic: &Traffic,
-    policy: &dyn SplitKeyPolicy,
+    table_of: impl Fn(&[u8]) -> Option<u64>,
+    row_start: impl Fn(&[u8]) -> Bytes,
     is_useful: impl Fn(&Bytes) -> bool,
 ) -> Option<Bytes> {
     let sample = &traffic.requests;
     // A table's keys begin with the shortest prefix that identifies it.
     let table_start = |key: &Bytes| {
-        let table = policy.table(key)?;
-        let len = (0..=key.len()).find(|len| policy.table(&key[..*len]) == Some(table))?;
+        let table = table_of(&key[..])?;
+        let len = (0..=key.len()).find(|len| table_of(&key[..*len]) == Some(table))?;
         Some(key.slice(..len))
     };
     let smaller_side = |cut: &Bytes| {
@@ -100,7 +101,7 @@ pub(crate) fn load_cut(
     let starts: BTreeSet<_> = sample.iter().filter_map(|(key, _)| table_start(key)).collect();
     let fair = starts.into_iter().filter(|cut| 4 * smaller_side(cut) >= sample.len());
     let between_tables = fair.filter(&is_useful).max_by_key(smaller_side);
-    between_tables.or_else(|| fair_cut(sample).map(|key| policy.boundary(&key)).filter(is_useful))
+    between_tables.or_else(|| fair_cut(sample).map(|key| row_start(&key[..])).filter(is_useful))
 }
 
 /// Takes the first key of each sampled request's database. Returns those at which to split, ascending.
@@ -141,20 +142,8 @@ mod tests {
     }
 
     /// The first byte of a key is its table.
-    struct Tables;
-
-    impl SplitKeyPolicy for Tables {
-        fn boundary(&self, key: &[u8]) -> Bytes {
-            Bytes::copy_from_slice(key)
-        }
-
-        fn database(&self, _: &[u8]) -> Option<std::ops::Range<Bytes>> {
-            None
-        }
-
-        fn table(&self, key: &[u8]) -> Option<u64> {
-            key.first().copied().map(u64::from)
-        }
+    fn table_of(key: &[u8]) -> Option<u64> {
+        key.first().copied().map(u64::from)
     }
 
     #[test]
@@ -167,7 +156,9 @@ mod tests {
             let writes = writes.iter().map(|(start, end)| ((*start).into(), (*end).into()));
             let (requests, writes) = (requests.collect(), writes.collect());
             let traffic = Traffic { requests, writes, ..Traffic::default() };
-            load_cut(&traffic, &Tables, |key| rules.splits(&traffic, 9_000, key))
+            load_cut(&traffic, table_of, Bytes::copy_from_slice, |key| {
+                rules.splits(&traffic, 9_000, key)
+            })
         };
         assert_eq!(cut([40, 30, 30], &[]), Some("b".into()));
         assert_eq!(cut([40, 30, 30], &[("a1", "b1")]), Some("c".into()));

@@ -177,8 +177,10 @@ impl<P: Protocol> Service<P> {
                 let is_useful = |key: &Bytes| {
                     rules.splits(&traffic, rate, key) || env.mutation(Mutant::SplitCutsCommits)
                 };
+                let table_of = |key: &[u8]| self.policy.table(key);
+                let row_start = |key: &[u8]| self.policy.boundary(key);
                 // The planner must be free to remove the boundary as soon as commits span it.
-                (load_cut(&traffic, &*self.policy, is_useful), Duration::ZERO)
+                (load_cut(&traffic, table_of, row_start, is_useful), Duration::ZERO)
             }
             LoadSplit::Auto => {
                 let is_useful = |key: &Bytes| spanning(sample, key) <= sample.len() / SPANNING_PART;
