@@ -332,6 +332,10 @@ impl Replicator {
         if self.with_state(|_| ()).is_none() {
             return false;
         }
+        // Direct calls bypass the router, whose descriptor may therefore name former replicas.
+        if let Some(range) = self.sender.leased_here(&self.meta.anchor) {
+            return self.sender.env.regions.has_remote_voter(&range);
+        }
         let anchor = self.sender.lookup(&self.meta.anchor, self.sender.deadline_in(ROUND_DELAY));
         anchor.await.is_ok_and(|range| self.sender.env.regions.has_remote_voter(&range))
     }
