@@ -36,10 +36,10 @@ async fn allocations(client: &mut Session, request: Request<'_>) -> u64 {
     least
 }
 
-/// Returns the engine lookups of a prepared request, and the batches that it sends. Background work
-/// adds to some runs, and the first ones do not know that the range is free of intents.
+/// Returns the median of a prepared request's engine lookups, and of the batches that it sends.
+/// Background work adds to some runs, and others find a version that an earlier request has left.
 async fn work(cluster: &LocalCluster, client: &mut Session, request: Request<'_>) -> [usize; 2] {
-    let mut least = [usize::MAX; 2];
+    let mut counts = [Vec::new(), Vec::new()];
     for key in (1..=20).cycle().take(100) {
         pause(10).await;
         let values: Vec<Value> = (0..3).map(|_| text(&key.to_string())).collect();
@@ -48,9 +48,10 @@ async fn work(cluster: &LocalCluster, client: &mut Session, request: Request<'_>
         for (statement, count) in request {
             send_all(client, statement, &values[..*count], &mut Discard).await.expect(statement);
         }
-        least = least.min([cluster.take_work().lookups, cluster.sent().len() - sent]);
+        counts[0].push(cluster.take_work().lookups);
+        counts[1].push(cluster.sent().len() - sent);
     }
-    least
+    counts.map(|mut runs| *runs.select_nth_unstable(50).1)
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,10 +84,9 @@ async fn the_writes_of_a_web_application_allocate_little_and_look_up_each_key_on
     ];
     let mut excess = Vec::new();
     for (name, request, most) in
-        [("update", &update[..], 170), ("insert", &insert[..], 340), ("block", &block[..], 540)]
+        [("update", &update[..], 104), ("insert", &insert[..], 210), ("block", &block[..], 340)]
     {
         let count = allocations(client, request).await;
-        eprintln!("{name}: {count} allocations");
         excess.extend((count > most).then(|| format!("{name}: {count}")));
     }
     assert!(excess.is_empty(), "{excess:#?}");
