@@ -229,15 +229,8 @@ impl Scan {
                     _ => (page, MAX_ROWS),
                 };
                 let (filters, reduction) = (&self.join_filters, self.reduction.take());
-                let pushed = match node.is_locking() {
-                    false => PushedScan::new(node, &keys, filters, reduction, run),
-                    true if may_push_search(node, run) => {
-                        PushedScan::new(node, &keys, &[], None, run)
-                    }
-                    true => None,
-                };
                 none.insert(ScanState {
-                    pushed,
+                    pushed: pushed_scan(node, &keys, filters, reduction, run),
                     keys,
                     merge: None,
                     has_short_spans: candidates.is_some(),
@@ -335,6 +328,21 @@ impl Scan {
             }
         }
         Ok(None)
+    }
+}
+
+/// Returns the scan's pushdown, if it has one. A locking scan pushes down only its own filter.
+fn pushed_scan(
+    node: &node::Scan,
+    keys: &[Keys],
+    filters: &[JoinFilter],
+    reduction: Option<Reduction>,
+    run: &Run<'_>,
+) -> Option<PushedScan> {
+    match node.is_locking() {
+        false => PushedScan::new(node, keys, filters, reduction, run),
+        true if may_push_search(node, run) => PushedScan::new(node, keys, &[], None, run),
+        true => None,
     }
 }
 
