@@ -339,14 +339,22 @@ async fn a_job_shows_its_progress_within_a_round() {
     for text in ["drop table t", TABLE, widen, split, "analyze t"] {
         ok(&mut world.client, text).await;
     }
+    // The same holds for a copied database. Reads take no time here, so a copy pauses only once it
+    // fills several runs of 8 MiB.
+    ok(&mut world.client, "create database wide").await;
+    let mut wide = session_in(&world.coordinator, "wide").await;
+    ok(&mut wide, "create table t (a int primary key, c text)").await;
+    ok(&mut wide, "insert into t select g, repeat('x', 40000) from generate_series(1, 1200) g")
+        .await;
+    drop(wide);
     world.store.state().latency_ms = 2_000;
     world.cluster.set_apply_delay(std::time::Duration::from_millis(300));
     let mut all = Vec::new();
     for (text, expected_unit) in [
         (BACKUP, "bytes"),
         (RESTORE, "rows"),
-        ("create database twin template defaultdb", "bytes"),
         ("create index built on t (b)", "rows"),
+        ("create database twin template wide", "bytes"),
     ] {
         let (mut runner, mut seen) = (session(&world.coordinator), Vec::new());
         ok(&mut runner, SETTINGS).await;
