@@ -16,6 +16,9 @@
 //!   because the waiters of its own locks depend on that one too.
 //! - TXN-WAIT-5. A read that is *suspended*, so that its caller can reconsider a key, keeps its place
 //!   in the queue and the start of its wait.
+//! - TXN-WAIT-6. A waiter is missing from its server's graph between a response and the resend.
+//!   Distant waiters with equal rounds could take turns there forever, and hide their cycle. Their
+//!   rounds therefore get random lengths.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +35,9 @@ use super::{Txn, TxnHandle};
 use crate::api::{
     BatchRequest, BatchResponse, ErrorKind, RequestKind, Ticket, TxnMeta, Wait, WaitPolicy,
 };
+
+/// The age from which a distant waiter varies its rounds. Most deadlocks are broken sooner.
+const VARIES_AFTER: Duration = Duration::from_secs(1);
 
 /// Lets a layer with waits of its own take part in deadlock detection.
 pub trait LockWaitObserver: Send + Sync {
@@ -95,6 +101,9 @@ pub(super) struct LockWait {
     /// The ID and anchor under which the operation waits, if not the transaction's (TXN-WAIT-3).
     stand_in: Option<(Bytes, Bytes)>,
     inherited: Option<Box<(Ticket, Duration)>>,
+    /// The time spent waiting at servers, in the ended rounds and in the current one.
+    queued_ms: u32,
+    round_ms: u32,
 }
 
 impl LockWait {
@@ -112,6 +121,7 @@ impl LockWait {
         }
         let Ticket { key, number } = error.ticket.clone().unwrap_or_default();
         let waited = Duration::from_millis(error.waited_ms.into());
+        self.round_ms = self.round_ms.max(error.waited_ms);
         let inherited = self.inherited.take_if(|it| it.0.key == key);
         let began = inherited.map_or(now.saturating_sub(waited), |it| it.1);
         let since = self.last.get(&key).map_or(began, |(_, since)| *since);
@@ -122,11 +132,23 @@ impl LockWait {
     /// Ends a round of responses.
     pub(super) fn turn(&mut self) {
         self.last = std::mem::take(&mut self.next);
+        self.queued_ms = self.queued_ms.saturating_add(std::mem::take(&mut self.round_ms));
     }
 
     fn longest(&self, now: Duration) -> Duration {
         let since = self.last.values().map(|(_, since)| *since).min();
         since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
+    }
+
+    /// Returns the length of the next round (TXN-WAIT-6).
+    fn round(&self, sender: &Sender, now: Duration) -> Duration {
+        let (poll, waited) = (sender.config.lock_poll, self.longest(now));
+        let queued = Duration::from_millis(self.queued_ms.into());
+        // Waiters that are missing for under a fifth of the time meet anyway.
+        if waited < VARIES_AFTER || queued * 5 > waited * 4 {
+            return poll;
+        }
+        poll - Duration::from_millis(sender.env.rng.below(u64::from(millis(poll)) / 2 + 1))
     }
 
     /// Returns how long the next batch may wait at the server, or `LockTimeout`.
@@ -142,8 +164,8 @@ impl LockWait {
         match of_lock.into_iter().chain(of_txn).min() {
             Some(Duration::ZERO) if !self.last.is_empty() => Err(TxnError::LockTimeout),
             // The batch carries whole milliseconds.
-            Some(left) => Ok(left.clamp(Duration::from_millis(1), sender.config.lock_poll)),
-            None => Ok(sender.config.lock_poll),
+            Some(left) => Ok(left.clamp(Duration::from_millis(1), self.round(sender, now))),
+            None => Ok(self.round(sender, now)),
         }
     }
 
