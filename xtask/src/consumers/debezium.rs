@@ -10,7 +10,7 @@ use super::source::{Source, eventually, expect, script};
 use crate::external::install;
 use crate::external::process::{Result, Service, run};
 
-const PACKAGE: &str = "pydbzengine==3.6.3.0";
+const PACKAGE: &str = "pydbzengine==3.7.1.0";
 /// The streamed rows after which the engine halts.
 const ROWS_PER_RUN: u64 = 100;
 
