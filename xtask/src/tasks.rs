@@ -78,7 +78,7 @@ const CHECKS: &[Task] = &[
     task("test-packages", "Tests of the Python and npm packages (needs pip and npm)", &[BUILD]),
     task("deny", "Licences and duplicate dependencies (needs cargo-deny)", &["cargo deny check bans licenses sources"]),
     task("ci", "Everything that CI runs", &["env -u MERIDIAN .ci/run"]),
-    task("release", "Every check on one build, resuming the last run: [STEP...] [--status | --keep REASON]", &[]),
+    task("release", "Every check on one commit, resuming its last run: [STEP...] [--status]", &[]),
 ];
 
 #[rustfmt::skip]

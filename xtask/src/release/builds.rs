@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::checkout::{Checkout, HARNESS, PRODUCT};
+use super::record::Record;
 use crate::external::install::{cached, target_dir};
 use crate::external::process::{Result, run_visibly, shell};
 use crate::tasks::BUILD_BOTH;
@@ -14,36 +14,26 @@ pub(super) const PREVIOUS_RELEASE: &str = "6d1896d8";
 /// Makes `cli/build.rs` embed this commit instead of the checked-out one.
 const COMMIT_VARIABLE: &str = "MERIDIAN_BUILD_COMMIT";
 
-/// Copies of the binary and the harness, which later builds do not replace.
-pub(super) struct Build {
-    /// The last commit that changed the binary's sources. A commit of docs or tests keeps the build.
-    pub(super) commit: String,
-    pub(super) directory: PathBuf,
+/// Puts the commit's binary and harness beside its record, where later builds do not replace them.
+pub(super) fn build(record: &Record) -> Result<()> {
+    let Record { checkout, directory } = record;
+    if directory.join("bin").exists() {
+        return Ok(());
+    }
+    run_visibly(shell(BUILD_BOTH, &checkout.root).env(COMMIT_VARIABLE, &checkout.head))?;
+    checkout.require_frozen()?;
+    let partial = directory.join("bin.partial");
+    fs::create_dir_all(&partial)?;
+    for program in ["meridian", "jepsen-style-tests"] {
+        fs::copy(target_dir().join("release").join(program), partial.join(program))?;
+    }
+    Ok(fs::rename(partial, directory.join("bin"))?)
 }
 
-impl Build {
-    /// Builds the checkout, unless an earlier run has built the same sources.
-    pub(super) fn of(checkout: &Checkout) -> Result<Build> {
-        checkout.require_committed(&[PRODUCT, HARNESS])?;
-        let commit = checkout.last_change(PRODUCT)?;
-        let name = format!("{commit}-{}", checkout.last_change(HARNESS)?);
-        let directory = target_dir().join("candidates").join(name);
-        if !directory.exists() {
-            run_visibly(shell(BUILD_BOTH, &checkout.root).env(COMMIT_VARIABLE, &commit))?;
-            let partial = directory.with_extension("partial");
-            fs::create_dir_all(&partial)?;
-            for program in ["meridian", "jepsen-style-tests"] {
-                fs::copy(target_dir().join("release").join(program), partial.join(program))?;
-            }
-            fs::rename(partial, &directory)?;
-        }
-        Ok(Build { commit, directory })
-    }
-
-    /// Makes a task use this build.
-    pub(super) fn select(&self, task: &mut Command) {
-        task.env("MERIDIAN", self.directory.join("meridian")).env(COMMIT_VARIABLE, &self.commit);
-    }
+/// Makes a task use the programs of [`build`].
+pub(super) fn select(record: &Record, task: &mut Command) {
+    task.env("MERIDIAN", record.directory.join("bin/meridian"));
+    task.env(COMMIT_VARIABLE, &record.checkout.head);
 }
 
 /// Copies files of the previous release into a directory. Spaces separate the paths.

@@ -1,19 +1,12 @@
-//! Questions to git about the sources of a step.
+//! The commit that a release checks.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::external::process::Result;
 
-/// A set of files: git pathspecs, separated by spaces.
-pub(super) type Files = &'static str;
-
-/// The sources of the `meridian` binary.
-pub(super) const PRODUCT: Files = "Cargo.toml Cargo.lock rust-toolchain.toml .cargo kv txn sql node cli \
-    :!*/tests/* :!*/tests.rs :!*/testdata/* :!*/benches/* :!kv/sim :!sql/testing :!txn/testing \
-    :!sql/conformance :!node/console/test :!cli/clients :!cli/packaging";
-/// The further sources of the harness.
-pub(super) const HARNESS: Files = "jepsen-style-tests/Cargo.toml jepsen-style-tests/src kv/sim";
+/// All files but the figures and seeds that the steps themselves write.
+const SOURCES: &str = ". :!README.md :!docs/reference/performance.* :!.ci/mutant-seeds.tsv";
 
 /// A work tree, and its commit when the task began.
 pub(super) struct Checkout {
@@ -26,36 +19,20 @@ impl Checkout {
         Ok(Checkout { root: root.to_owned(), head: git(root, "rev-parse --short=8 HEAD")? })
     }
 
-    /// Returns the last commit that changed one of the files.
-    pub(super) fn last_change(&self, files: Files) -> Result<String> {
-        git(&self.root, &format!("log -1 --format=%h --abbrev=8 {} -- {files}", self.head))
-    }
-
-    /// Describes how the files differ from those of a commit, if they do.
-    pub(super) fn change_since(&self, commit: &str, inputs: &[Files]) -> Result<Option<String>> {
-        if git(&self.root, &format!("cat-file -e {commit}^{{commit}}")).is_err() {
-            return Ok(Some("this repository lacks that commit".into()));
+    /// Fails unless the work tree still has exactly the sources of that commit.
+    pub(super) fn require_frozen(&self) -> Result<()> {
+        let head = Checkout::at(&self.root)?.head;
+        if head != self.head {
+            return Err(format!(
+                "the run began on commit {}, but {head} is checked out",
+                self.head
+            )
+            .into());
         }
-        let file = self.first_line(&format!("diff --name-only {commit} {}", self.head), inputs)?;
-        Ok(file.map(|file| format!("{file} has changed")))
-    }
-
-    /// Fails if one of the files has changes that no commit names.
-    pub(super) fn require_committed(&self, inputs: &[Files]) -> Result<()> {
-        match self.first_line("status --porcelain", inputs)? {
-            Some(line) => Err(format!("results are recorded by commit: commit `{line}`").into()),
+        match git(&self.root, &format!("status --porcelain -- {SOURCES}"))?.lines().next() {
+            Some(line) => Err(format!("a release checks one commit: commit `{line}`").into()),
             None => Ok(()),
         }
-    }
-
-    /// Asks about each set separately, so that its exclusions do not apply to the others.
-    fn first_line(&self, command: &str, inputs: &[Files]) -> Result<Option<String>> {
-        for files in inputs {
-            if let Some(line) = git(&self.root, &format!("{command} -- {files}"))?.lines().next() {
-                return Ok(Some(line.to_owned()));
-            }
-        }
-        Ok(None)
     }
 }
 
