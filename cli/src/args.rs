@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
-use node::real::process::Locality;
+use node::server::process::Locality;
 use tracing::level_filters::LevelFilter;
 
 pub(crate) use self::backup::{Backup, Transfer};
@@ -344,7 +344,7 @@ pub(crate) struct RangeArgs {
     pub dead_after: Duration,
 }
 
-impl From<RangeArgs> for node::real::process::RangeOptions {
+impl From<RangeArgs> for node::server::process::RangeOptions {
     fn from(range_options: RangeArgs) -> Self {
         let RangeArgs { range_size_max, range_requests_max, gc_age, replicas, dead_after } =
             range_options;
@@ -387,13 +387,13 @@ pub(crate) struct EngineArgs {
 
 impl EngineArgs {
     /// Combines these flags, the machine's defaults and the range settings.
-    pub(crate) fn with_ranges(&self, ranges: RangeArgs) -> node::real::process::RangeOptions {
+    pub(crate) fn with_ranges(&self, ranges: RangeArgs) -> node::server::process::RangeOptions {
         let mut engine = node::real::machine::engine_options();
         engine.caches.blocks = self.block_cache.unwrap_or(engine.caches.blocks);
         engine.caches.rows = self.row_cache.unwrap_or(engine.caches.rows);
         engine.compaction_threads =
             self.compaction_threads.map_or(engine.compaction_threads, usize::from);
-        node::real::process::RangeOptions { engine, ..ranges.into() }
+        node::server::process::RangeOptions { engine, ..ranges.into() }
     }
 }
 

@@ -1,8 +1,8 @@
 //! node: a cluster node and its production environment.
 //!
-//! Only [`real`] uses the operating system's clock, randomness, tasks and sockets. The other modules
-//! and the lower crates see only the traits of [`kv::env`], so the test harness can run them in its
-//! simulated world.
+//! The modules up to [`sessions`] and the lower crates see only the traits of [`kv::env`], so the
+//! test harness can run them in its simulated world. The modules from [`pki`] on use the operating
+//! system's clock, randomness, tasks, files and sockets, and never run in the simulator.
 //!
 //! The modules are listed in reading order: each uses only those above it.
 
@@ -23,7 +23,23 @@ pub mod drain;
 pub mod node;
 pub mod sessions;
 
+// Simulated code must stay above this line, where it cannot use the modules below.
+pub mod pki;
 pub mod real;
+pub mod rpc;
+
+pub mod listener;
+pub mod setup;
+pub mod transport;
+
+pub mod offline;
+pub mod real_node;
+
+pub mod monitor;
+
+mod console;
+
+pub mod server;
 
 pub use sql::auth::audit;
 pub use sql::session::spans;

@@ -11,11 +11,11 @@ const MAY_FORMAT: [&str; 10] = [
     "kv/src/store/consistency.rs",
     "kv/src/store/shared.rs",
     "kv/src/store/stall.rs",
+    "node/src/pki/",
     "node/src/real/files.rs",
-    "node/src/real/node.rs",
-    "node/src/real/pki/",
-    "node/src/real/setup/",
     "node/src/real/temp_files.rs",
+    "node/src/real_node/mod.rs",
+    "node/src/setup/",
 ];
 
 /// Returns whether the macro call at the start of `text` has a format string with a placeholder.

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use node::real::pki::Serial;
+use node::pki::Serial;
 
 use super::{parse_age, parse_node};
 

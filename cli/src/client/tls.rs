@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use bytes::BytesMut;
-use node::real::pki::{end_point_hash, provider, read_certificates, read_key};
+use node::pki::{end_point_hash, provider, read_certificates, read_key};
 use postgres_protocol::message::frontend;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use node::real::rpc::Address;
-use node::real::setup::diagnostics;
+use node::rpc::Address;
+use node::setup::diagnostics;
 use tokio::runtime::Runtime;
 
 use super::credentials;

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use node::real::pki::{
+use node::pki::{
     CertificateInfo, CertsDir, Credential, Peer, Serial, format_time, read_certificates, unix_now,
 };
 

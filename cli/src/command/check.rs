@@ -4,10 +4,10 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use node::real::pki::Connector;
-use node::real::rpc::Address;
-use node::real::setup::check::{CheckResult, CheckScope, check_store, uncovered};
-use node::real::setup::{Condition, node_infos};
+use node::pki::Connector;
+use node::rpc::Address;
+use node::setup::check::{CheckResult, CheckScope, check_store, uncovered};
+use node::setup::{Condition, node_infos};
 
 use super::table::{align, size};
 

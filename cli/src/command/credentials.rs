@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use node::real::pki::{CertsDir, Connector, NodeTls, TlsOptions, Token, read_secret};
-use node::real::setup::{Security, StoreSecrets};
+use node::pki::{CertsDir, Connector, NodeTls, TlsOptions, Token, read_secret};
+use node::setup::{Security, StoreSecrets};
 
 use crate::args::{OperatorArgs, Secret, SecurityArgs};
 

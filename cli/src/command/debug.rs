@@ -3,8 +3,8 @@
 use std::io::{BufWriter, ErrorKind, Write};
 use std::process::ExitCode;
 
-use node::real::inspect::{RangeId, describe, open};
-use node::real::repair::{accept_outdated, reset_log};
+use node::offline::inspect::{RangeId, describe, open};
+use node::offline::repair::{accept_outdated, reset_log};
 use tokio::runtime::Runtime;
 
 use crate::args::{Debug, DebugCommand};

@@ -6,11 +6,11 @@ use std::io::{IsTerminal, Write, stderr, stdout};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use node::real::escape_path;
-use node::real::pki::{CertsDir, ROOT, read_secret};
-use node::real::process::Process;
-use node::real::setup::Security;
+use node::listener::escape_path;
+use node::pki::{CertsDir, ROOT, read_secret};
+use node::server::process::Process;
 use node::sessions::Sessions;
+use node::setup::Security;
 
 use super::credentials::host_of;
 use crate::args::SecurityArgs;

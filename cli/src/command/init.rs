@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use node::real::pki::Connector;
-use node::real::setup::set_isolation;
+use node::pki::Connector;
+use node::setup::set_isolation;
 use tokio::runtime::Runtime;
 
 use super::{credentials, isolation_line};
@@ -15,7 +15,7 @@ pub(crate) fn run(runtime: &Runtime, init: Init) -> anyhow::Result<ExitCode> {
     let tls = credentials::for_operator(&init.operator)?;
     let membership = runtime.block_on(async {
         let address = init.rpc_addr.parse()?;
-        anyhow::Ok(node::real::setup::init(address, tls.as_ref()).await?)
+        anyhow::Ok(node::setup::init(address, tls.as_ref()).await?)
     })?;
     eprintln!("cluster {:016x} created", membership.cluster_id);
     for (id, member) in &membership.members {

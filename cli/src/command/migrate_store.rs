@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use node::offline::migrate::migrate;
 use node::real::files::FileBudget;
-use node::real::migrate::migrate;
 use tokio::runtime::Runtime;
 
 use crate::args::MigrateStore;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use node::drain::{Progress, Step};
-use node::real::pki::Connector;
-use node::real::rpc::Address;
-use node::real::setup::{
+use node::pki::Connector;
+use node::rpc::Address;
+use node::setup::{
     Change, NodeInfo, change_node, check_removal, check_stop, drain_clients, node_infos,
 };
 use tokio::runtime::Runtime;
@@ -273,7 +273,7 @@ fn table(nodes: &[NodeInfo]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use node::real::setup::Condition;
+    use node::setup::Condition;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::process::ExitCode;
 
+use node::offline::recover::{Mode, RecoverOptions, Recovered, recover};
 use node::real::files::FileBudget;
-use node::real::recover::{Mode, RecoverOptions, Recovered, recover};
 use tokio::runtime::Runtime;
 
 use crate::args::Recover;

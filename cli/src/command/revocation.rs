@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use anyhow::{Context, bail};
-use node::real::pki::{Connector, Token, TokenId, format_time};
-use node::real::rpc::Address;
-use node::real::setup::{Revoke, create_token, credentials};
+use node::pki::{Connector, Token, TokenId, format_time};
+use node::rpc::Address;
+use node::setup::{Revoke, create_token, credentials};
 
 use super::table::align;
 use crate::args::CredentialCommand;

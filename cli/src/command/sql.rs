@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use node::pki::CertsDir;
 use node::real::URL_FILE;
-use node::real::embedded::{Embedded, EmbeddedError};
-use node::real::pki::CertsDir;
-use node::real::setup::StoreSecrets;
+use node::server::embedded::{Embedded, EmbeddedError};
+use node::setup::StoreSecrets;
 use tokio::runtime::Runtime;
 
 use crate::args::Sql;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::Context;
 use node::node::Node;
 use node::real::files::FileBudget;
-use node::real::http::{Health, Readiness};
-use node::real::process::{Locality, MAX_STOP, Ports, Process, ProcessOptions};
-use node::real::rpc::Address;
 use node::real::scratch::ScratchDir;
 use node::real::{PinnedPath, URL_FILE, isolation, object_stores, temp_files};
+use node::rpc::Address;
+use node::server::http::{Health, Readiness};
+use node::server::process::{Locality, MAX_STOP, Ports, Process, ProcessOptions};
 use node::sessions::{CACHE_PART, Memory, Sessions};
 use tokio::runtime::Runtime;
 

@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
+use node::pki::Connector;
 use node::real::binary::{FINALIZE_COMMAND, Gate};
-use node::real::pki::Connector;
-use node::real::rpc::Address;
-use node::real::setup::{UpgradeStatus, finalize_upgrade, upgrade_status};
+use node::rpc::Address;
+use node::setup::{UpgradeStatus, finalize_upgrade, upgrade_status};
 
 use super::table::align;
 

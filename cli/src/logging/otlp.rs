@@ -169,7 +169,7 @@ pub(super) fn start(
 
 fn client(endpoint: &Url) -> anyhow::Result<reqwest::Client> {
     // An error means that the default provider is already set.
-    let _ = Arc::unwrap_or_clone(node::real::pki::provider()).install_default();
+    let _ = Arc::unwrap_or_clone(node::pki::provider()).install_default();
     let mut headers = HeaderMap::new();
     for pair in std::env::var(HEADERS).unwrap_or_default().split_terminator(',') {
         let header = pair.split_once('=').and_then(|(name, value)| {

@@ -20,11 +20,11 @@ const SAFE_FIELDS: [&str; 10] =
 const SAFE_MODULES: [&str; 7] = [
     "kv::clock",
     "kv::service::nodes",
-    "node::real::members",
-    "node::real::pki",
-    "node::real::process",
-    "node::real::setup",
-    "node::real::transport",
+    "node::pki",
+    "node::server::members",
+    "node::server::process",
+    "node::setup",
+    "node::transport",
 ];
 
 /// The newest entries and their total size.

@@ -227,7 +227,7 @@ async fn subscribe(
 ) -> anyhow::Result<()> {
     remove(source, target, name).await?;
     let mut secret = [0; 24];
-    let random = node::real::pki::provider().secure_random.fill(&mut secret);
+    let random = node::pki::provider().secure_random.fill(&mut secret);
     random.map_err(|_| anyhow!("cannot generate a password"))?;
     let password: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let verifier = postgres_protocol::password::scram_sha_256(password.as_bytes());

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use node::real::pki::{CertificateInfo, unix_now};
+use node::pki::{CertificateInfo, unix_now};
 use tempfile::tempdir;
 
 use crate::harness::{eventually, meridian, readiness, run, text, wait_until};

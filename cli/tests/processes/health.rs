@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use node::drain::Step;
-use node::real::setup::drain_clients;
+use node::setup::drain_clients;
 
 use crate::harness::{
     Cluster, Node, connect, eventually, free, health, readiness, run, text, wait_until,

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use node::real::os_rng;
-use node::real::rpc::Address;
-use node::real::setup::{StoreFile, StoreState};
+use node::rpc::Address;
+use node::setup::{StoreFile, StoreState};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;

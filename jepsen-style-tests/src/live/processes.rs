@@ -12,7 +12,7 @@ use futures::future::LocalBoxFuture;
 use kv::ids::NodeId;
 use launch::{Node, Role, Service, SparePort};
 use node::real::os_rng;
-use node::real::setup::{StoreFile, StoreState};
+use node::setup::{StoreFile, StoreState};
 use tokio::net::TcpStream;
 use tokio_postgres::Config;
 

@@ -1,4 +1,4 @@
-// The responses of node/src/real/console, and the types that pages share.
+// The responses of node/src/console, and the types that pages share.
 // Times are Unix seconds, and durations are seconds.
 
 /** The response of each path below `/api/`. */

@@ -24,7 +24,7 @@
 use std::fmt;
 use std::path::Path;
 
-use node::real::embedded::{Embedded, EmbeddedError};
+use node::server::embedded::{Embedded, EmbeddedError};
 use node::sessions::{DATABASE, USER};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;

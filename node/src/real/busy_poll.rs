@@ -40,7 +40,7 @@ pub fn disable_socket_polling() {
 }
 
 /// Returns whether a new node's workers may poll. With one core, the client could not run meanwhile.
-pub(super) fn is_enabled() -> bool {
+pub(crate) fn is_enabled() -> bool {
     !IS_DISABLED.load(Ordering::Relaxed)
         && std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1)
 }
@@ -88,7 +88,7 @@ impl Policy {
 }
 
 /// Records that this thread has sent a complete answer.
-pub(super) fn note_answer(socket: &Arc<Mutex<TcpStream>>) {
+pub(crate) fn note_answer(socket: &Arc<Mutex<TcpStream>>) {
     WORKER.with_borrow_mut(|worker| {
         let is_same = std::ptr::eq(worker.socket.as_ptr(), Arc::as_ptr(socket));
         if !is_same {
@@ -99,7 +99,7 @@ pub(super) fn note_answer(socket: &Arc<Mutex<TcpStream>>) {
 }
 
 /// Call when a worker is about to sleep. It consumes no input: the runtime finds that at once.
-pub(super) fn before_sleep() {
+pub(crate) fn before_sleep() {
     WORKER.with_borrow_mut(|Worker { socket, policy }| {
         if policy.should_poll() {
             policy.note_poll(poll(socket));

@@ -25,7 +25,7 @@ const THREADS: usize = 64;
 
 /// The read pool of one node.
 #[derive(Debug)]
-pub(super) struct DiskReads {
+pub(crate) struct DiskReads {
     score: AtomicU32,
     threads: Semaphore,
 }

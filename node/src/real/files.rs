@@ -58,7 +58,7 @@ impl FileBudget {
 
     /// Returns the budget of a node inside another program, whose limit it must not change. The
     /// sessions of such a node need no files.
-    pub(super) fn of_guest() -> io::Result<FileBudget> {
+    pub(crate) fn of_guest() -> io::Result<FileBudget> {
         let limit = usize::try_from(rlimit::Resource::NOFILE.get_soft()?).unwrap_or(WANTED);
         let budget =
             FileBudget { tables: FileBudget::within(limit).tables, ..FileBudget::default() };

@@ -22,10 +22,10 @@ use crate::scope::ScopeHandle;
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// A connection that sends nothing for this long is closed. Longer than any request takes.
-pub(super) const MAX_IDLE: Duration = Duration::from_secs(90);
+pub(crate) const MAX_IDLE: Duration = Duration::from_secs(90);
 
 /// The next connection of a listener.
-pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
+pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((io, _)) => {
@@ -42,14 +42,14 @@ pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
 }
 
 /// A listener that keeps a limited number of connections open. Further clients wait.
-pub(super) struct GuardedListener {
+pub(crate) struct GuardedListener {
     listener: TcpListener,
     scope: ScopeHandle,
     permits: Arc<Semaphore>,
 }
 
 impl GuardedListener {
-    pub(super) fn new(listener: TcpListener, scope: ScopeHandle, connections: usize) -> Self {
+    pub(crate) fn new(listener: TcpListener, scope: ScopeHandle, connections: usize) -> Self {
         GuardedListener { listener, scope, permits: Arc::new(Semaphore::new(connections)) }
     }
 
@@ -79,7 +79,7 @@ impl axum::serve::Listener for GuardedListener {
 }
 
 /// A socket that breaks when the scope stops.
-pub(super) struct Guarded {
+pub(crate) struct Guarded {
     io: TcpStream,
     stopped: BoxFuture<'static, ()>,
     is_stopped: bool,
@@ -95,7 +95,7 @@ impl Guarded {
     }
 
     /// Waits for the client's first byte, without consuming it.
-    pub(super) async fn peek_byte(&mut self) -> io::Result<u8> {
+    pub(crate) async fn peek_byte(&mut self) -> io::Result<u8> {
         let mut first = [0];
         self.io.peek(&mut first).await.map(|_| first[0])
     }

@@ -8,7 +8,7 @@ use kv_fjall::FjallOptions;
 use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES};
 
 /// Assumed where the memory size is unknown.
-pub(super) const FALLBACK_MEMORY: u64 = 8 << 30;
+pub(crate) const FALLBACK_MEMORY: u64 = 8 << 30;
 
 /// Returns the engine options for a node that has this machine or container to itself.
 pub fn engine_options() -> FjallOptions {
@@ -20,7 +20,7 @@ pub fn engine_options() -> FjallOptions {
 }
 
 /// Returns the engine options for a node inside another program.
-pub(super) fn guest_engine_options() -> FjallOptions {
+pub(crate) fn guest_engine_options() -> FjallOptions {
     let memory = memory().unwrap_or(FALLBACK_MEMORY);
     let columns = caches_within(memory).columns.min(DEFAULT_NODE_BYTES / CACHE_PART);
     FjallOptions {
@@ -36,7 +36,7 @@ pub fn sql_memory() -> usize {
 }
 
 /// Returns that limit for a node inside another program.
-pub(super) fn guest_sql_memory() -> usize {
+pub(crate) fn guest_sql_memory() -> usize {
     sql_memory().min(DEFAULT_NODE_BYTES)
 }
 
@@ -57,7 +57,7 @@ fn caches_within(memory: u64) -> CacheBudget {
 }
 
 /// Returns the cores that the process may use, within the quota of its control group.
-pub(super) fn cores() -> usize {
+pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
@@ -79,7 +79,7 @@ pub fn host_name() -> Option<String> {
 }
 
 /// Returns a value that changes whenever the kernel starts, and with it the page cache.
-pub(super) fn boot_id() -> Option<Vec<u8>> {
+pub(crate) fn boot_id() -> Option<Vec<u8>> {
     let linux = fs::read("/proc/sys/kernel/random/boot_id").ok();
     linux.or_else(|| sysctl("kern.bootsessionuuid").map(String::into_bytes))
 }

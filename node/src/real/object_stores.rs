@@ -109,7 +109,7 @@ fn has_tls_peer(builder: &AmazonS3Builder) -> bool {
 
 fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
     // The HTTP client uses the process's default provider. An error means that it is already set.
-    let _ = Arc::unwrap_or_clone(super::pki::provider()).install_default();
+    let _ = Arc::unwrap_or_clone(crate::pki::provider()).install_default();
     let (mut builder, secrets) = authenticate(&location.credentials)?;
     if let Some(region) = location.region.clone().or_else(|| variable("AWS_REGION")) {
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {

@@ -12,40 +12,40 @@ use sql::credentials::{self, Change, TokenRecord};
 use sql::error::SqlResult;
 use txn::db::Db;
 
-use super::pki::{RevocationList, TokenId, unix_now};
 use crate::node::Node;
+use crate::pki::{RevocationList, TokenId, unix_now};
 
 const POLL: Duration = Duration::from_secs(1);
 /// How long a client waits for the cluster's list.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The file in a store that holds the node's copy.
-pub(super) fn file_in(store: &PinnedPath) -> PinnedPath {
+pub(crate) fn file_in(store: &PinnedPath) -> PinnedPath {
     store.join("revoked")
 }
 
 /// Returns the record of a token that has been neither used nor revoked.
-pub(super) fn record_of(id: &TokenId) -> TokenRecord {
+pub(crate) fn record_of(id: &TokenId) -> TokenRecord {
     TokenRecord { id: id.as_str().to_owned(), expires: id.expires, ..TokenRecord::default() }
 }
 
 /// A node's copy of the list, with its source.
 #[derive(Clone)]
-pub(super) struct Revocations {
-    pub(super) db: Db,
-    pub(super) list: RevocationList,
+pub(crate) struct Revocations {
+    pub(crate) db: Db,
+    pub(crate) list: RevocationList,
 }
 
 impl Revocations {
     /// Brings the copy up to date.
-    pub(super) async fn read(&self) -> SqlResult<()> {
+    pub(crate) async fn read(&self) -> SqlResult<()> {
         let newer = credentials::revoked_since(&self.db, self.list.changes()).await?;
         newer.into_iter().for_each(|revoked| self.list.adopt(revoked));
         Ok(())
     }
 
     /// Returns the copy, after a brief attempt to bring it up to date.
-    pub(super) async fn current(&self) -> &RevocationList {
+    pub(crate) async fn current(&self) -> &RevocationList {
         let _ = tokio::time::timeout(READ_TIMEOUT, self.read()).await;
         &self.list
     }
@@ -53,7 +53,7 @@ impl Revocations {
 
 /// Follows the cluster's list and saves it in `file`, until the node stops. Also lists the token
 /// that this node issued before the cluster could store anything.
-pub(super) async fn follow(
+pub(crate) async fn follow(
     node: Node,
     list: RevocationList,
     file: PinnedPath,

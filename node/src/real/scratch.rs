@@ -34,7 +34,7 @@ impl ScratchDir {
         ScratchDir::within(&std::env::temp_dir())
     }
 
-    pub(super) fn within(parent: &Path) -> io::Result<ScratchDir> {
+    pub(crate) fn within(parent: &Path) -> io::Result<ScratchDir> {
         let name = format!("{PREFIX}{:016x}", os_rng()?.next_u64());
         let path = std::path::absolute(parent.join(name))?;
         DirBuilder::new().mode(0o700).create(&path).map_err(|error| {
@@ -48,7 +48,7 @@ impl ScratchDir {
         Ok(ScratchDir { path, _lock: lock })
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 

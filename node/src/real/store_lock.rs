@@ -20,7 +20,7 @@ pub const URL_FILE: &str = "meridian.url";
 /// An exclusive lock on a store's directory. It precedes the locks of the engine and the log, and
 /// so also covers a new store's identity.
 #[derive(Debug)]
-pub(super) struct StoreLock {
+pub(crate) struct StoreLock {
     directory: File,
     store: PinnedPath,
     owner: Option<Owner>,
@@ -28,7 +28,7 @@ pub(super) struct StoreLock {
 
 impl StoreLock {
     /// Returns `None` if the store is in use.
-    pub(super) fn acquire(store: &Path) -> io::Result<Option<StoreLock>> {
+    pub(crate) fn acquire(store: &Path) -> io::Result<Option<StoreLock>> {
         let store = PinnedPath::from(store.to_owned()).pin()?;
         let directory = File::open(&store)?;
         // NFS cannot lock a directory. The engine's lock still protects the data there.
@@ -41,12 +41,12 @@ impl StoreLock {
     }
 
     /// Returns the locked directory.
-    pub(super) fn store(&self) -> &PinnedPath {
+    pub(crate) fn store(&self) -> &PinnedPath {
         &self.store
     }
 
     /// Gives the store's owner any files that this process has created as root.
-    pub(super) fn return_files(&self) {
+    pub(crate) fn return_files(&self) {
         if let Some(owner) = &self.owner {
             owner.return_files();
         }
@@ -65,7 +65,7 @@ impl Drop for StoreLock {
 
 /// Creates the directory of the engine or the log if it is missing, and pins it. Each has its own
 /// descriptor, because a user may replace the store's contents instead of the store.
-pub(super) fn pin_part(store: &PinnedPath, name: &str) -> io::Result<PinnedPath> {
+pub(crate) fn pin_part(store: &PinnedPath, name: &str) -> io::Result<PinnedPath> {
     let part = store.join(name);
     let pinned = fs::create_dir_all(&part).and_then(|()| part.pin()).map_err(|error| {
         io::Error::new(error.kind(), format!("cannot open {}: {error}", part.display()))

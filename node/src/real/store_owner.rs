@@ -24,7 +24,7 @@ const CLOCK_STEP: Duration = Duration::from_secs(2);
 
 /// The owner of a store that root has open. Dropping this calls [`Owner::return_files`].
 #[derive(Debug)]
-pub(super) struct Owner {
+pub(crate) struct Owner {
     store: PinnedPath,
     user: u32,
     group: u32,
@@ -33,7 +33,7 @@ pub(super) struct Owner {
 
 impl Owner {
     /// Returns `None` unless this process is root's, and another user has created the store.
-    pub(super) fn of(store: &PinnedPath) -> Option<Owner> {
+    pub(crate) fn of(store: &PinnedPath) -> Option<Owner> {
         // The engine's lock comes first because it is never replaced. The directory proves
         // nothing: root may create a store of its own in another user's directory.
         let mut files = ["data/lock", "meridian.store"].into_iter();
@@ -47,7 +47,7 @@ impl Owner {
     }
 
     /// Gives the owner the files that root has written since it opened the store.
-    pub(super) fn return_files(&self) {
+    pub(crate) fn return_files(&self) {
         self.return_within(&self.store, 0);
     }
 
@@ -104,7 +104,7 @@ impl Drop for Owner {
 
 /// Returns a file that a node needs and this user may not read or write. The storage libraries
 /// report such a file without its name.
-pub(super) fn find_denied(store: &Path) -> Option<PathBuf> {
+pub(crate) fn find_denied(store: &Path) -> Option<PathBuf> {
     ["data", "log", "watermark"].iter().find_map(|name| first_denied(store.join(name), 0))
 }
 

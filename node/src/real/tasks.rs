@@ -50,11 +50,11 @@ impl Drop for RealScope {
 }
 
 /// The runtime of a node's statements. Dropping it stops it, without waiting.
-pub(super) struct WorkRuntime(Option<Runtime>);
+pub(crate) struct WorkRuntime(Option<Runtime>);
 
 impl WorkRuntime {
     /// Starts one thread per CPU, with stacks sized for statement recursion.
-    pub(super) fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
         if busy_poll::is_enabled() {
             builder.on_thread_park(busy_poll::before_sleep);
@@ -68,7 +68,7 @@ impl WorkRuntime {
     }
 
     /// Returns a spawn handle.
-    pub(super) fn handle(&self) -> Option<Handle> {
+    pub(crate) fn handle(&self) -> Option<Handle> {
         self.0.as_ref().map(|runtime| runtime.handle().clone())
     }
 }

@@ -21,7 +21,7 @@ const NAME: &str = "watermark";
 const VERSION: u8 = 1;
 
 /// The open file of a store that has never had a peer.
-pub(super) struct WatermarkFile {
+pub(crate) struct WatermarkFile {
     path: PinnedPath,
     file: File,
     /// Empty if the system has none.
@@ -32,7 +32,7 @@ pub(super) struct WatermarkFile {
 
 impl WatermarkFile {
     /// Returns `None` if the store has had a peer. The caller must hold the store's lock.
-    pub(super) fn open(store: &PinnedPath) -> io::Result<Option<Self>> {
+    pub(crate) fn open(store: &PinnedPath) -> io::Result<Option<Self>> {
         Self::open_during(store, machine::boot_id().unwrap_or_default())
     }
 

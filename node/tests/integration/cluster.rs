@@ -15,7 +15,7 @@ use launch::SparePort;
 use node::node::NodeConfig;
 use node::real::RealTime;
 use node::real::files::FileBudget;
-use node::real::node::{RealNode, RealOptions, StartError};
+use node::real_node::{RealNode, RealOptions, StartError};
 use tokio::net::TcpListener;
 use txn::coordinator::TxnError;
 use txn::db::TxnOptions;

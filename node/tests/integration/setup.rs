@@ -8,8 +8,8 @@ use kv::env::Rng;
 use kv::ids::NodeId;
 use launch::SparePort;
 use node::real::os_rng;
-use node::real::rpc::Address;
-use node::real::setup::{
+use node::rpc::Address;
+use node::setup::{
     Access, Membership, SetupError, StoreFile, StoreState, Waiting, request_init,
     wait_for_membership,
 };

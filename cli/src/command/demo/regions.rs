@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use node::node::Node;
-use node::real::transport::LinkDelay;
+use node::transport::LinkDelay;
 use postgres_protocol::escape::escape_identifier;
 use tokio::time::{sleep, timeout};
 

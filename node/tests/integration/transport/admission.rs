@@ -4,8 +4,8 @@ use tempfile::{TempDir, tempdir};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use node::real::pki::{CertsDir, Connector, Credential, NodeTls, TlsOptions};
-use node::real::rpc;
+use node::pki::{CertsDir, Connector, Credential, NodeTls, TlsOptions};
+use node::rpc;
 
 const MAX_HANDSHAKES: usize = 8;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

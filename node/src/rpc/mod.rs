@@ -1,0 +1,18 @@
+//! Connections of the RPC port: addresses, TLS and HTTP/2, on which tonic runs.
+
+#![expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "it owns the sockets of the RPC port and their timeouts"
+)]
+
+mod address;
+mod connection;
+mod driver;
+mod socket;
+mod stream;
+
+pub use address::{Address, AddressError};
+pub(crate) use connection::{Caller, Connection};
+pub(crate) use driver::Driver;
+pub use stream::{Stream, channel, connect};
