@@ -1,8 +1,8 @@
 //! A node's schema leases and the transactions that use them. See `lease` for the invariants.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
@@ -11,6 +11,7 @@ use txn::Timestamp;
 use txn::db::CommitDeadline;
 
 use crate::claim::Record;
+use crate::lease_use::Use;
 use crate::level::Level;
 
 /// With this many cached leases, the expired ones are removed before another is added.
@@ -77,20 +78,18 @@ pub struct Lease {
     pub end: Timestamp,
     /// Follows the renewals of the lease.
     pub deadline: CommitDeadline,
-    /// The reference that counts as one user. Clones share it.
-    usage: Arc<Mutex<Option<Arc<CommitDeadline>>>>,
+    usage: Use,
 }
 
 impl Lease {
     /// Takes the use away from all clones, so that dropping the result ends it.
     pub(crate) fn into_sole(self) -> Lease {
-        let usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner).take();
-        Lease { usage: Arc::new(Mutex::new(usage)), ..self }
+        Lease { usage: self.usage.into_sole(), ..self }
     }
 
     /// True if a clone has taken the use away.
     pub(crate) fn is_surrendered(&self) -> bool {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+        self.usage.is_surrendered()
     }
 }
 
@@ -223,7 +222,7 @@ impl Held {
     pub(crate) fn begin_use(&self, taken: &Taken, level: Level) -> Option<Lease> {
         let Taken { table, start, end, .. } = taken.clone();
         let users = &self.uses.get(&epoch_of(&table, level))?.users;
-        let usage = Arc::new(Mutex::new(Some(users.clone())));
+        let usage = Use::new(users.clone());
         Some(Lease { table, level, start, end, deadline: CommitDeadline::clone(users), usage })
     }
 

@@ -73,6 +73,8 @@ pub mod division;
 
 pub mod statistics;
 
+mod lease_use;
+
 mod lease_state;
 mod schema_lock_state;
 mod warm_leases;

@@ -31,6 +31,7 @@ mod publications;
 mod publish;
 mod release;
 mod remote;
+mod reuse;
 mod role_scope;
 mod roles;
 mod routines;
@@ -82,6 +83,7 @@ pub use publications::{MAX_PUBLICATIONS, PublicationLock};
 pub use publish::Staged;
 pub(crate) use publish::with_recording;
 pub use release::LockMark;
+pub use reuse::CatalogBuffers;
 pub(crate) use roles::roles_in;
 pub use roles::{MAX_ROLES, RoleChanges};
 pub use schemas::schema_exists;
@@ -287,8 +289,12 @@ pub struct TxnCatalog {
 impl TxnCatalog {
     /// Creates an empty catalog state for `database`.
     pub(crate) fn new(leases: Arc<Leases>, database: DatabaseId) -> Self {
+        Self::with_holder(Holder::new(leases.clone()), leases, database)
+    }
+
+    fn with_holder(holder: Arc<Holder>, leases: Arc<Leases>, database: DatabaseId) -> Self {
         TxnCatalog {
-            holder: Holder::new(leases.clone()),
+            holder,
             staged: Staged::default(),
             statistics: TxnStatistics::new(leases.statistics().clone(), database),
             leases,
@@ -331,14 +337,6 @@ impl TxnCatalog {
             pending_drops: Vec::new(),
             creator: (BOOTSTRAP_ROLE, None),
         }
-    }
-
-    /// Creates a session's catalog state. No `presence` means the first database.
-    pub fn of_session(leases: Arc<Leases>, presence: Option<Arc<Presence>>) -> Self {
-        let database = presence.as_ref().map_or(DatabaseId::FIRST, |known| known.database.id);
-        let mut catalog = TxnCatalog::new(leases, database);
-        catalog.presence = presence;
-        catalog
     }
 
     /// Returns the number of objects that the transaction has created and not dropped.

@@ -75,6 +75,7 @@ use sql_statement::context::SessionResources;
 use sql_statement::context::authority::LoginIdentity;
 use sql_statement::context::autocommit::BlankState;
 use sql_statement::context::remote::CallHistory;
+use sql_statement::context::spare::SpareTxn;
 use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
 use sql_system::settings::Settings;
@@ -189,6 +190,7 @@ pub struct Session {
     /// The temporary schema, created on first use.
     temporary: Option<TemporarySchema>,
     state: State,
+    spare: SpareTxn,
     blank: BlankState,
     schema_locks: SchemaLocks,
     /// The transaction has made or dropped schemas.
@@ -260,6 +262,7 @@ impl Session {
             audit: audit::SessionAudit::new(audit_log.clone()),
             temporary: None,
             state: State::Idle,
+            spare: SpareTxn::default(),
             blank: BlankState::default(),
             schema_locks: SchemaLocks::default(),
             has_changed_schemas: false,

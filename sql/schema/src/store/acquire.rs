@@ -733,7 +733,6 @@ impl TxnCatalog {
     /// Makes the commit depend on the unleased table versions that a statement writes with, at
     /// every isolation level (SCHEMA-STORE-1). Fails with 40001 if LOCK TABLE has fenced one of the
     /// `written` tables (SCHEMA-LOCK-7).
-    #[txn::boxed]
     pub async fn rely_on(
         &mut self,
         txn: &mut TxnHandle,
