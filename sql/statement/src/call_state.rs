@@ -102,6 +102,12 @@ impl CallState {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the state as a new transaction needs it, unless it has another owner.
+    pub(crate) fn emptied(mut self) -> Option<Self> {
+        *Arc::get_mut(&mut self.0)? = Mutex::default();
+        Some(self)
+    }
+
     /// Charges deferred work until the transaction ends, if its statement was too small to charge
     /// the node (MEMORY-3).
     pub(crate) fn hold_deferred(&self, memory: &Memory, uncharged: usize) -> SqlResult<()> {

@@ -57,6 +57,7 @@ pub mod set_config;
 mod short;
 pub mod slots;
 pub mod snapshots;
+pub mod spare;
 mod sql_result;
 pub mod statistics;
 pub mod system_tables;
@@ -67,6 +68,7 @@ pub(crate) mod triggers;
 mod unattended;
 pub mod usage;
 pub mod user_schemas;
+mod validity;
 mod variants;
 mod warm_up;
 

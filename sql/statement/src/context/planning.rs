@@ -115,34 +115,16 @@ impl StatementContext<'_> {
         Ok(shows)
     }
 
-    /// Returns whether a cached plan is valid for this transaction and role.
-    #[txn::boxed]
-    pub async fn may_reuse(&mut self, plan: &Plan) -> SqlResult<bool> {
-        self.may_reuse_as(plan, false).await
-    }
-
-    /// Like [`Self::may_reuse`]. The instances of a template must pass [`Self::is_current`] if it
-    /// has partitions or children.
-    pub(super) async fn may_reuse_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
-        Footprint::record(plan);
-        // The statistics of the partitions that a run uses are checked with its variant.
-        let is_deferred =
-            (self.defers_leaves || is_template) && plan.variants.common_tables.is_some();
-        Ok(plan.options.stamp == self.session.settings.present().planning.stamp()
-            && (!plan.options.depends_on_tolerance
-                || plan.options.tolerates_stale_entries
-                    == plan_cache::tolerates_stale_entries(self))
-            && self.is_current_as(plan, is_template).await?
-            && (is_deferred || self.open.catalog.statistics.are_current(&plan.statistics))
-            && self.resolves_alike(plan).await?)
-    }
-
     /// Acquires the tables of a plan, and returns whether they are as the plan assumes (CONTEXT-1).
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
         self.is_current_as(plan, false).await
     }
 
-    async fn is_current_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
+    pub(super) async fn is_current_as(
+        &mut self,
+        plan: &Plan,
+        is_template: bool,
+    ) -> SqlResult<bool> {
         plan.types.hold();
         let mut is_renewed = false;
         for (schema, name) in &plan.absent_names {

@@ -112,6 +112,12 @@ impl Assignments {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the list as a new transaction needs it, unless it has another owner.
+    pub fn emptied(mut self) -> Option<Self> {
+        *Arc::get_mut(&mut self.0)? = Mutex::default();
+        Some(self)
+    }
+
     /// Adds an assignment and returns the value as SHOW displays it. `settings` are the caller's.
     pub fn add(&self, settings: &Settings, new: Assignment) -> SqlResult<String> {
         let mut state = self.state();

@@ -1,7 +1,5 @@
 //! `uuid`.
 
-use std::fmt::Write;
-
 use bytes::{BufMut, BytesMut};
 
 use super::definition::{Codec, Comparisons, Form, TypeDef};
@@ -61,10 +59,13 @@ fn parse(text: &str) -> SqlResult<[u8; 16]> {
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     let Datum::Uuid(bytes) = value else { return value.write_as_natural_type(ty, format, out) };
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
     for (at, byte) in bytes.iter().enumerate() {
-        let dash = if matches!(at, 4 | 6 | 8 | 10) { "-" } else { "" };
-        // Writing to a string cannot fail.
-        let _ = write!(out, "{dash}{byte:02x}");
+        if matches!(at, 4 | 6 | 8 | 10) {
+            out.push('-');
+        }
+        out.push(DIGITS[usize::from(byte >> 4)].into());
+        out.push(DIGITS[usize::from(byte & 0xf)].into());
     }
 }
 
