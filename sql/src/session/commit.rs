@@ -176,10 +176,11 @@ impl Session {
         self.recorder.end_transaction(committed);
         self.client.activity.iter().for_each(|entry| entry.end_transaction());
         self.events.end_transaction(&self.engine.events, &self.client, committed);
-        if let (false, State::Open(open)) = (committed, &mut self.state) {
-            self.running.row_release = open.txn.release_signal();
+        match std::mem::take(&mut self.state) {
+            State::Open(open) if committed => self.spare.keep(open),
+            State::Open(open) => self.running.row_release = open.txn.release_signal(),
+            State::Idle | State::Failed(_) => {}
         }
-        self.state = State::Idle;
         self.schema_locks.clear();
         self.resources.advisory.roll_back(None);
         self.resources.transaction_id.release();

@@ -9,6 +9,7 @@ use sql_plan::OutputColumn;
 use sql_statement::context::transaction::State;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
 
 use super::buffer::Buffer;
 use super::portal::{Description, Portal, Prepared, parameters};
@@ -98,7 +99,7 @@ impl Session {
         self.begin_bind(("", name), &prepared, values, !is_unopened)?;
         let format = parameters::text_format(self, &prepared);
         let held = parameters::reserve(self, values, &prepared)?;
-        let mut params = Vec::with_capacity(values.len());
+        let mut params = self.space_for_params(values.len());
         for (value, ty) in values.iter().zip(&prepared.types) {
             params.push(parameters::decode(value, *ty, &format, self.encoding())?);
         }
@@ -109,6 +110,16 @@ impl Session {
             self.ensure_open_unless_failed();
         }
         self.keep_portal("", bound)
+    }
+
+    /// Returns an empty list for the parameters of a Bind, in the space of the last portal's.
+    fn space_for_params(&mut self, count: usize) -> Vec<Datum> {
+        // A named portal is charged for the length of its list, so that must fit it closely.
+        let fits = |last: &mut Vec<Datum>| count > 0 && last.capacity() <= 2 * count.max(8);
+        let mut params = self.retry.portal_params.take_if(fits).unwrap_or_default();
+        params.clear();
+        params.reserve_exact(count);
+        params
     }
 
     /// Checks a Bind message. With `opens`, the message begins a transaction if none is open.
@@ -153,7 +164,7 @@ impl Session {
         }
         let format = parameters::text_format(self, &prepared);
         let held = parameters::reserve(self, values, &prepared)?;
-        let mut params = Vec::with_capacity(values.len());
+        let mut params = self.space_for_params(values.len());
         for (value, ty) in values.iter().zip(&prepared.types) {
             let value = parameters::decode(value, *ty, &format, self.encoding())?;
             if parameters::contains_domain(*ty) {

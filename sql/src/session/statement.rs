@@ -197,7 +197,7 @@ impl Session {
     pub(super) fn ensure_open_since(&mut self, time: i64) {
         if matches!(self.state, State::Idle) {
             let modes = self.settings.present().modes;
-            self.state = State::Open(OpenTxn::begin(&self.engine, false, modes, time));
+            self.state = State::Open(self.spare.begin(&self.engine, modes, time));
         }
     }
 

@@ -10,6 +10,7 @@ use txn::Timestamp;
 use txn::db::TxnHandle;
 
 use super::{LockMark, TxnCatalog, Used};
+use crate::lease_state::Lease;
 use crate::level::{Level, generation};
 
 /// A table as a plan uses it.
@@ -38,6 +39,15 @@ impl Used {
             Level::Writes | Level::Privileges => self.write_lease.is_some(),
         };
         is_wide_enough && self.lease.is_some() && !self.is_browsed
+    }
+
+    fn add_wider_lease(&mut self, lease: Lease, since: LockMark) {
+        if lease.level == Level::RowLocks {
+            self.lock_lease = Some((lease, since));
+        } else {
+            self.write_lease = Some(lease);
+            self.leased_since[1] = since;
+        }
     }
 }
 
@@ -69,8 +79,13 @@ impl TxnCatalog {
     fn acquire_one(&mut self, txn: &mut TxnHandle, table: TableUse, now: Timestamp) -> Option<()> {
         let (TableUse { id, version, level }, place) = (table, self.place(table.id));
         let is_wanted = |found: &Descriptor| found.version == version && stands_alone(found);
+        if self.used.get(&id).is_some_and(|used| !used.is_leased_at(level)) {
+            self.widen(txn, table, now)?;
+        }
         if let Some(used) = self.used.get_mut(&id) {
-            (used.is_leased_at(level) && is_wanted(&used.table)).then_some(())?;
+            if !is_wanted(&used.table) {
+                return None;
+            }
             let withdrawals = self.leases.withdrawals();
             if used.is_stale && !used.period.is_some_and(|it| it.lasts(withdrawals, now)) {
                 let (committed, period) = self.leases.shared(place, now)?;
@@ -88,14 +103,42 @@ impl TxnCatalog {
         (used.lease, used.leased_since) = (Some(lease), [self.mark, LockMark::default()]);
         (used.snapshot_version, used.period, used.stays_childless) =
             (Some(version), Some(period), true);
-        match wider {
-            Some(lease) if level == Level::RowLocks => used.lock_lease = Some((lease, self.mark)),
-            Some(lease) => (used.write_lease, used.leased_since[1]) = (Some(lease), self.mark),
-            None => {}
+        if let Some(wider) = wider {
+            used.add_wider_lease(wider, self.mark);
         }
         self.used.insert(id, used);
         self.lacks_names = true;
         Some(())
+    }
+
+    /// Adds a lease for row locks or for writes to a table that the transaction has leased for less,
+    /// if its snapshot and the node both still have the wanted version.
+    fn widen(&mut self, txn: &mut TxnHandle, table: TableUse, now: Timestamp) -> Option<()> {
+        let TableUse { id, version, level } = table;
+        let used = self.used.get(&id)?;
+        let is_leased = used.is_leased_at(Level::Structure) && !used.writes_unleased;
+        if !is_leased || used.table.version != version || used.snapshot_version != Some(version) {
+            return None;
+        }
+        let (_, wider, _) = self.leases.use_shared(self.place(id), level, now)?;
+        let wider = wider.filter(|it| it.table.version == version && it.start <= txn.read_ts())?;
+        self.note_held(txn, &wider);
+        self.used.get_mut(&id)?.add_wider_lease(wider, self.mark);
+        Some(())
+    }
+
+    /// Returns the version of the roles as the running statement sees them, if that needs no read.
+    pub fn shared_roles_version(&mut self) -> Option<u64> {
+        if let Some(used) = self.used.get(&ROLES).filter(|it| !it.is_stale && !it.is_browsed) {
+            return Some(used.table.version);
+        }
+        if !self.is_plain() || self.role_changes.edit.is_some() {
+            return None;
+        }
+        let (roles, _) = self.leases.shared(self.place(ROLES), self.statement_time())?;
+        let version = roles.version;
+        self.enter(Used::of(roles));
+        Some(version)
     }
 
     /// Enters the names of the tables that were acquired here or browsed. Most transactions never ask for

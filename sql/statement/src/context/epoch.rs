@@ -138,6 +138,23 @@ impl PassedChecks {
 
 /// Returns the statement's epoch for a plan that has run before, unless it has none (EPOCH-2).
 pub(super) async fn of(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<Option<Epoch>> {
+    if lacks_epoch(cx, plan) {
+        return Ok(None);
+    }
+    let roles = cx.open.catalog.roles_version(&mut cx.open.txn).await?;
+    Ok(Some(Epoch::new(cx, roles)))
+}
+
+/// Like [`of`], but also returns `None` if the version of the roles needs a read.
+pub(super) fn at_once(cx: &mut StatementContext<'_>, plan: &Plan) -> Option<Epoch> {
+    if lacks_epoch(cx, plan) {
+        return None;
+    }
+    let roles = cx.open.catalog.shared_roles_version()?;
+    Some(Epoch::new(cx, Some(roles)))
+}
+
+fn lacks_epoch(cx: &StatementContext<'_>, plan: &Plan) -> bool {
     let (identity, present) = (cx.session.identity, cx.session.settings.present());
     let catalog = &cx.open.catalog;
     let is_seen = |(id, version): &(TableId, u64)| {
@@ -145,17 +162,12 @@ pub(super) async fn of(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<
     };
     // The bootstrap role's checks cost less than an epoch (AUTHORITY-3). A session with
     // `debug_plan_without` is the reference of a test.
-    if identity.is_first(present)
+    identity.is_first(present)
         || present.without.is_some()
         || plan.compiled.identity().is_none()
         || catalog.is_changing()
         || cx.open.past().is_some()
         || !plan.tables.iter().all(is_seen)
-    {
-        return Ok(None);
-    }
-    let roles = cx.open.catalog.roles_version(&mut cx.open.txn).await?;
-    Ok(Some(Epoch::new(cx, roles)))
 }
 
 /// Returns the result of a plan's checks for a session without a transaction, and the period in which

@@ -11,6 +11,7 @@
 //!   validated.
 
 use std::collections::BTreeSet;
+use std::mem::MaybeUninit;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use sql_rows::OrSql;
 use sql_rows::row::DATA_PREFIX;
 use sql_schema::jobs::JobKey;
 use sql_schema::statistics::TxnStatistics;
-use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
+use sql_schema::store::{CatalogBuffers, LockMark, RoleChanges, SchemaLocks, TxnCatalog};
 use sql_system::session_objects::SessionObjects;
 use sql_system::settings::{Assignment, Assignments, Modes, Saved};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -213,6 +214,16 @@ pub(crate) struct Outer<'a> {
     pub(crate) shown: Option<&'a Arc<SessionObjects>>,
 }
 
+/// The parts that a new [`OpenTxn`] takes instead of allocating them.
+#[derive(Default)]
+pub(super) struct Parts {
+    pub(super) place: Option<Box<MaybeUninit<OpenTxn>>>,
+    pub(super) catalog: CatalogBuffers,
+    pub(super) assignments: Option<Assignments>,
+    pub(super) call_state: Option<CallState>,
+    pub(super) constraints: Constraints,
+}
+
 impl OpenTxn {
     /// Begins a transaction. `time` is its `now()`, in microseconds since 2000.
     pub fn begin(engine: &Arc<SqlEngine>, explicit: bool, modes: Modes, time: i64) -> Box<OpenTxn> {
@@ -227,7 +238,19 @@ impl OpenTxn {
         time: i64,
         restarts: u32,
     ) -> Box<OpenTxn> {
-        let mut catalog = TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone());
+        Self::begin_with(&mut Parts::default(), engine, explicit, modes, (time, restarts))
+    }
+
+    pub(super) fn begin_with(
+        parts: &mut Parts,
+        engine: &Arc<SqlEngine>,
+        explicit: bool,
+        modes: Modes,
+        (time, restarts): (i64, u32),
+    ) -> Box<OpenTxn> {
+        let buffers = std::mem::take(&mut parts.catalog);
+        let mut catalog =
+            TxnCatalog::reusing(buffers, engine.leases.clone(), engine.presence.clone());
         catalog.charge_browsing(engine.memory.clone(), FREE_DESCRIPTORS);
         let options = TxnOptions {
             priority: restarts,
@@ -243,19 +266,21 @@ impl OpenTxn {
         if restarts >= STABLE_AFTER_RESTARTS {
             txn.require_stable_snapshot();
         }
-        Self::new(txn, catalog, explicit, modes, (time, restarts))
+        Self::new(parts, txn, catalog, explicit, modes, (time, restarts))
     }
 
     /// Inlined, because a call would copy its large arguments once more.
     #[inline(always)]
     fn new(
+        parts: &mut Parts,
         txn: Txn,
         catalog: TxnCatalog,
         explicit: bool,
         Modes { read_only, isolation, deferrable }: Modes,
         (time, restarts): (i64, u32),
     ) -> Box<OpenTxn> {
-        Box::new(OpenTxn {
+        let place = parts.place.take().unwrap_or_else(Box::new_uninit);
+        let open = OpenTxn {
             txn,
             catalog,
             explicit,
@@ -266,13 +291,13 @@ impl OpenTxn {
             copy_clock: i64::MIN,
             restarts,
             statements: 0,
-            assignments: Assignments::default(),
-            call_state: CallState::default(),
+            assignments: parts.assignments.take().unwrap_or_default(),
+            call_state: parts.call_state.take().unwrap_or_default(),
             alone: false,
             change: None,
             dry_run: None,
             jobs: Vec::new(),
-            constraints: Constraints::default(),
+            constraints: std::mem::take(&mut parts.constraints),
             below: 0,
             shown: None,
             temporary: BTreeSet::new(),
@@ -288,7 +313,8 @@ impl OpenTxn {
             ending: false,
             committing: false,
             committed_elsewhere: None,
-        })
+        };
+        Box::write(place, open)
     }
 
     /// Restarts the transaction with a higher priority (TRANSACTION-3).
@@ -326,10 +352,13 @@ impl OpenTxn {
     /// Creates the state for nested statements, which borrow the caller's transaction.
     pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
         let (txn, catalog) = (engine.db.placeholder(), outer.catalog.fork());
-        let mut open = Self::new(txn, catalog, true, outer.modes, (outer.started, 0));
-        open.constraints = outer.constraints.fork();
-        open.assignments = outer.assignments.clone();
-        open.call_state = outer.call_state.clone();
+        let parts = &mut Parts {
+            assignments: Some(outer.assignments.clone()),
+            call_state: Some(outer.call_state.clone()),
+            constraints: outer.constraints.fork(),
+            ..Parts::default()
+        };
+        let mut open = Self::new(parts, txn, catalog, true, outer.modes, (outer.started, 0));
         open.active_tables = outer.active_tables.to_vec();
         open.has_locked_table = outer.has_locked_table;
         open.past = outer.past.cloned();
@@ -445,7 +474,6 @@ impl OpenTxn {
     }
 
     /// Takes a new statement snapshot at READ COMMITTED (TRANSACTION-5).
-    #[txn::boxed]
     pub async fn begin_statement(&mut self) -> SqlResult<()> {
         if !self.is_read_committed() {
             return Ok(());
@@ -455,8 +483,11 @@ impl OpenTxn {
         self.catalog.advance_statement();
         // A multi-statement transaction needs locks that survive a leaseholder change.
         self.txn.configure(StatementOptions { protects_locks: true, ..self.txn.options() });
-        self.call_state.lock().large_objects.begin_statement();
-        self.call_state.lock().cursors.is_unrepeatable = false;
+        {
+            let mut calls = self.call_state.lock();
+            calls.large_objects.begin_statement();
+            calls.cursors.is_unrepeatable = false;
+        }
         self.mark_statement()
     }
 
@@ -525,7 +556,6 @@ impl OpenTxn {
 
     /// Commits and returns the timestamp. The transaction ends even on failure. A client's commit
     /// reports its true outcome despite that client's `interrupt` (INTERRUPT-6).
-    #[txn::boxed]
     pub async fn commit(&mut self, interrupt: Option<&Interrupt>) -> SqlResult<Timestamp> {
         self.ending = true;
         if let Some(ts) = self.committed_elsewhere {
