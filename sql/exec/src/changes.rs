@@ -5,8 +5,9 @@
 //! the first trigger that was queued after it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use smallvec::SmallVec;
 use sql_catalog::descriptor::foreign_key::ReferenceDescriptor;
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, Deferral, TableDescriptor, TableId};
@@ -264,7 +265,11 @@ pub struct TriggerQueue {
 
 /// Records a statement's key changes and trigger events.
 pub struct ChangeLog {
-    inner: Mutex<Inner>,
+    counts: Mutex<Counts>,
+    /// Most statements queue nothing, and never make this.
+    queued: OnceLock<Mutex<Queued>>,
+    /// The statement's memory.
+    pool: Pool,
     /// `session_replication_role` is `replica`: foreign keys and ordinary triggers are off.
     pub(crate) is_replica: bool,
     /// The referenced tables whose rows the statement's end will lock, by the foreign key's OID. The
@@ -280,23 +285,49 @@ struct Noted {
     turns: Vec<usize>,
 }
 
-struct Inner {
+/// The work for the end of the statement.
+struct Queued {
     changes: BTreeMap<AffectedConstraint, Noted>,
     /// The flag is set for updates of referenced keys.
     spools: BTreeMap<(AffectedConstraint, bool), Spool>,
     /// The partitions to which referenced rows have moved, each with [`ConstraintChanges::is_early`].
     destinations: BTreeMap<TableId, bool>,
-    has_contested_keys: bool,
-    has_unlocked_keys: bool,
-    has_withdrawn_keys: bool,
     held: Reservation,
     calls: TriggerQueue,
     calls_held: Reservation,
-    /// In the order of the keys. Most statements have one or two.
-    accesses: Vec<(AccessKey, Access)>,
 }
 
-impl Inner {
+impl Queued {
+    /// Deferred work outlives its statement, so it has a pool of its own.
+    fn new(of_statement: &Pool) -> Self {
+        let node = of_statement.node();
+        let pool = node.map_or_else(|| of_statement.clone(), |node| node.statement(usize::MAX));
+        Queued {
+            changes: BTreeMap::new(),
+            spools: BTreeMap::new(),
+            destinations: BTreeMap::new(),
+            held: pool.reserve(),
+            calls: TriggerQueue::default(),
+            calls_held: pool.reserve(),
+        }
+    }
+}
+
+/// What every statement records.
+#[derive(Default)]
+struct Counts {
+    has_contested_keys: bool,
+    has_unlocked_keys: bool,
+    has_withdrawn_keys: bool,
+    /// In the order of the keys.
+    accesses: SmallVec<[(AccessKey, Access); 2]>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Counts {
     fn access(&mut self, key: AccessKey) -> &mut Access {
         let found = self.accesses.binary_search_by_key(&key, |(known, _)| *known);
         let at = found.unwrap_or_else(|at| {
@@ -308,27 +339,20 @@ impl Inner {
 }
 
 impl ChangeLog {
-    /// Creates an empty log whose memory is charged to `pool`.
+    /// Creates the empty log of the statement that has this `pool`.
     pub fn new(pool: &Pool) -> Self {
-        let (changes, calls) = (BTreeMap::new(), TriggerQueue::default());
-        let inner = Inner {
-            changes,
-            spools: BTreeMap::new(),
-            destinations: BTreeMap::new(),
-            has_contested_keys: false,
-            has_unlocked_keys: false,
-            has_withdrawn_keys: false,
-            held: pool.reserve(),
-            calls,
-            calls_held: pool.reserve(),
-            accesses: Vec::new(),
-        };
-        ChangeLog { inner: Mutex::new(inner), is_replica: false, parents: Vec::new() }
+        ChangeLog {
+            counts: Mutex::default(),
+            queued: OnceLock::new(),
+            pool: pool.clone(),
+            is_replica: false,
+            parents: Vec::new(),
+        }
     }
 
     /// Sets whether `session_replication_role` is `replica`.
-    pub fn for_replica(self, is_replica: bool) -> Self {
-        ChangeLog { is_replica, ..self }
+    pub fn set_replica(&mut self, is_replica: bool) {
+        self.is_replica = is_replica;
     }
 
     /// True if writes to `table` are checked against the foreign key with this OID.
@@ -337,21 +361,24 @@ impl ChangeLog {
     }
 
     /// Continues the events started by an earlier statement, such as the previous batch of a COPY.
-    pub fn after(self, begun: &BTreeSet<(TableId, Event)>) -> Self {
+    pub fn continue_events(&self, begun: &BTreeSet<(TableId, Event)>) {
         if !begun.is_empty() {
-            self.inner().calls.begun.clone_from(begun);
+            self.queued().calls.begun.clone_from(begun);
         }
-        self
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        lock(&self.counts)
+    }
+
+    fn queued(&self) -> MutexGuard<'_, Queued> {
+        lock(self.queued.get_or_init(|| Mutex::new(Queued::new(&self.pool))))
     }
 
     /// Counts rows that were written in the same way. `growth` is the change in the row count.
     pub(crate) fn count(&self, table: TableId, modified: u64, growth: i64) {
-        let mut inner = self.inner();
-        let access = inner.access(AccessKey { table, index: 0 });
+        let mut counts = self.counts();
+        let access = counts.access(AccessKey { table, index: 0 });
         match growth {
             1.. => access.inserted += modified,
             0 => access.updated += modified,
@@ -361,23 +388,23 @@ impl ChangeLog {
 
     /// Takes back counted updates that the statement will repeat.
     pub(crate) fn uncount_updates(&self, table: TableId, rows: u64) {
-        let mut inner = self.inner();
-        let access = inner.access(AccessKey { table, index: 0 });
+        let mut counts = self.counts();
+        let access = counts.access(AccessKey { table, index: 0 });
         access.updated = access.updated.saturating_sub(rows);
     }
 
     /// Counts executions of a scan, and the rows that it read.
     pub(crate) fn count_reads(&self, scan: &node::Scan, scans: usize, rows: usize) {
-        let mut inner = self.inner();
-        let access = inner.access(AccessKey::of(scan));
+        let mut counts = self.counts();
+        let access = counts.access(AccessKey::of(scan));
         access.scans += scans as u64;
         access.rows_read += rows as u64;
     }
 
     /// Counts the reads of a program.
     pub(crate) fn count_access(&self, key: AccessKey, reads: Access) {
-        let mut inner = self.inner();
-        let access = inner.access(key);
+        let mut counts = self.counts();
+        let access = counts.access(key);
         access.scans += reads.scans;
         access.rows_read += reads.rows_read;
     }
@@ -387,7 +414,7 @@ impl ChangeLog {
         &self,
         observe: &dyn Fn(AccessKey, Access),
     ) -> impl Iterator<Item = (TableId, RowChanges)> + use<> {
-        let accesses = std::mem::take(&mut self.inner().accesses);
+        let accesses = std::mem::take(&mut self.counts().accesses);
         accesses.iter().for_each(|(key, access)| observe(*key, *access));
         accesses.into_iter().filter_map(|(key, access)| {
             let modified = access.inserted + access.updated + access.deleted;
@@ -398,13 +425,13 @@ impl ChangeLog {
 
     /// Marks an event as started on a table. Returns false if it was already started.
     pub(crate) fn begin(&self, table: TableId, event: Event) -> bool {
-        self.inner().calls.begun.insert((table, event))
+        self.queued().calls.begun.insert((table, event))
     }
 
     /// Queues a trigger.
     pub(crate) fn fire(&self, fired: QueuedTrigger) -> SqlResult<()> {
-        let mut inner = self.inner();
-        let Inner { calls, calls_held, .. } = &mut *inner;
+        let mut queued = self.queued();
+        let Queued { calls, calls_held, .. } = &mut *queued;
         let sides = [&fired.old, &fired.new].into_iter().flatten();
         calls_held
             .grow(size_of::<QueuedTrigger>() + sides.map(|side| row_bytes(side)).sum::<usize>())?;
@@ -426,8 +453,8 @@ impl ChangeLog {
             let values = shows.places.iter().map(|place| value(place).unwrap_or(Datum::Null));
             Datum::record(values.collect())
         };
-        let mut inner = self.inner();
-        let Inner { calls, calls_held, .. } = &mut *inner;
+        let mut queued = self.queued();
+        let Queued { calls, calls_held, .. } = &mut *queued;
         let shown = calls.shown.entry((shows.table, event)).or_default();
         let sides = [
             (old.filter(|_| shows.old.has(event)), &mut shown.old),
@@ -442,19 +469,11 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// Returns the key changes, grouped by constraint, and the queued trigger calls.
-    pub fn into_parts(self) -> (impl Iterator<Item = ConstraintChanges>, TriggerQueue) {
-        let Inner {
-            changes,
-            mut spools,
-            destinations,
-            has_contested_keys,
-            has_unlocked_keys,
-            held,
-            mut calls,
-            calls_held,
-            ..
-        } = self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
+    /// Returns the key changes, grouped by constraint, and the trigger calls, if it has queued any.
+    pub fn into_parts(self) -> Option<(impl Iterator<Item = ConstraintChanges>, TriggerQueue)> {
+        let queued = self.queued.into_inner()?.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let Queued { changes, mut spools, destinations, held, mut calls, calls_held } = queued;
+        let Counts { has_contested_keys, has_unlocked_keys, .. } = *lock(&self.counts);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = (!changes.is_empty()).then(|| Arc::new(held));
         let noted = move |(concern, Noted { rank, changes, turns }): (AffectedConstraint, _)| {
@@ -476,54 +495,44 @@ impl ChangeLog {
                 held: held.clone()?,
             })
         };
-        (changes.into_iter().filter_map(noted), calls)
+        Some((changes.into_iter().filter_map(noted), calls))
     }
 
     /// True if the statement has moved rows of a referenced table to other partitions.
     pub fn has_moves(&self) -> bool {
-        !self.inner().destinations.is_empty()
+        self.queued.get().is_some_and(|queued| !lock(queued).destinations.is_empty())
     }
 
     /// Returns the partitions that have received such rows, and the tables of the statement's actions.
     pub fn moves(&self) -> (Vec<TableId>, Vec<TableId>) {
-        let inner = self.inner();
-        let actions = inner.changes.keys().filter(|it| it.side == Side::Referenced);
-        (inner.destinations.keys().copied().collect(), actions.map(|it| it.table).collect())
+        let queued = self.queued();
+        let actions = queued.changes.keys().filter(|it| it.side == Side::Referenced);
+        (queued.destinations.keys().copied().collect(), actions.map(|it| it.table).collect())
     }
 
     /// Makes the checks of such a partition precede the actions.
     pub fn check_first(&self, partition: TableId) {
-        self.inner().destinations.insert(partition, true);
+        self.queued().destinations.insert(partition, true);
     }
 
     /// Records that a row has taken a key which another row still has (WRITE-9).
     pub(crate) fn note_contested(&self) {
-        self.inner().has_contested_keys = true;
+        self.counts().has_contested_keys = true;
     }
 
     /// Records that a row which the transaction may have written has lost a deferrable unique key.
     pub(crate) fn note_withdrawn(&self) {
-        self.inner().has_withdrawn_keys = true;
+        self.counts().has_withdrawn_keys = true;
     }
 
     /// True if the statement may have removed a deferrable unique key that an earlier one added.
     pub fn has_withdrawn_keys(&self) -> bool {
-        self.inner().has_withdrawn_keys
-    }
-
-    /// True if [`ChangeLog::into_parts`] would return nothing, and no key was withdrawn.
-    pub fn is_empty(&self) -> bool {
-        let Inner { changes, calls, has_withdrawn_keys, .. } = &*self.inner();
-        changes.is_empty()
-            && !has_withdrawn_keys
-            && calls.fired.is_empty()
-            && calls.shown.is_empty()
-            && calls.begun.is_empty()
+        self.counts().has_withdrawn_keys
     }
 
     /// Records that the statement has claimed keys without locks (WRITE-2).
     pub(crate) fn note_unlocked(&self) {
-        self.inner().has_unlocked_keys = true;
+        self.counts().has_unlocked_keys = true;
     }
 
     /// Records a change of these columns.
@@ -533,8 +542,8 @@ impl ChangeLog {
         (table, columns): (&TableDescriptor, &[ColumnId]),
         change: KeyChange,
     ) -> SqlResult<()> {
-        let mut inner = self.inner();
-        let Inner { changes, spools, held, calls, .. } = &mut *inner;
+        let mut queued = self.queued();
+        let Queued { changes, spools, held, calls, .. } = &mut *queued;
         let mut rank = 0;
         if concern.side != Side::Referenced && !changes.contains_key(&concern) {
             let sibling = changes
@@ -615,7 +624,7 @@ impl ChangeLog {
             let there = to.references.iter().find(|other| other.oid == reference.oid);
             let after = there.map(|there| key_of(to, new, &there.columns));
             self.note_referenced((from, reference), before, after)?;
-            self.inner().destinations.entry(to.id).or_default();
+            self.queued().destinations.entry(to.id).or_default();
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ use crate::batch_policy::BatchPolicy;
 use crate::bulk::Load;
 use crate::changes::{ChangeLog, TriggerCall};
 use crate::column_uses::ColumnUses;
-use crate::lineage::{self, Selection};
+use crate::lineage::Selection;
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
 use crate::pending::{BufferedWrites, Pending};
@@ -437,7 +437,7 @@ pub(crate) struct Shared {
     /// While a query's LockSources reads its input: whether the scans take the locks instead.
     pub(crate) scans_lock: Option<bool>,
     /// At READ COMMITTED, how the statement selects among the rows of its locking scans.
-    pub(crate) selections: Vec<Selection>,
+    pub(crate) selections: Option<Arc<[Selection]>>,
     /// The last unique key that a write found taken, unless the statement had written it itself.
     pub(crate) found_key: Option<bytes::Bytes>,
     /// The tables in which a locking scan could miss a moved row (MOVES-3).
@@ -462,6 +462,8 @@ pub(crate) struct Shared {
     pub(crate) placeholders: Option<Box<Placeholders>>,
     /// The large values of all row versions that a write has read, by the start of their keys.
     pub(crate) large_values: BTreeMap<Vec<u8>, sql_rows::row::Reference>,
+    /// False if no write of the statement assigns to a key, so that LOCK-3 does not apply.
+    pub(crate) may_assign_keys: bool,
     /// The tables whose updated rows are locked FOR UPDATE from the start (LOCK-3).
     pub(crate) strongly_locked: Vec<TableId>,
     /// Rows that lose a key, and removed entries, that are not yet locked FOR UPDATE.
@@ -512,7 +514,7 @@ impl Shared {
             is_paused: false,
             is_single_read: false,
             scans_lock: None,
-            selections: Vec::new(),
+            selections: None,
             found_key: None,
             watched: Vec::new(),
             watched_since: None,
@@ -526,6 +528,7 @@ impl Shared {
             column_uses: None,
             placeholders: None,
             large_values: BTreeMap::new(),
+            may_assign_keys: true,
             strongly_locked: Vec::new(),
             rekeyed: Vec::new(),
             locks_for_removal: false,
@@ -580,14 +583,6 @@ impl Run<'_> {
     pub(crate) fn can_restart(&self) -> bool {
         self.ctx.may_restart && !self.shared.is_streaming()
             || self.ctx.may_restart_caller && !self.shared.is_paused
-    }
-
-    /// Prepares for rechecks of the rows that the scans of a plan lock.
-    pub(crate) fn trace_locks(&mut self, plan: &Node) {
-        if self.txn.has_snapshot() && !self.shared.is_single_read {
-            let found = lineage::selections(plan, Vec::new(), &|scan| scan.is_locking());
-            self.shared.selections.extend(found);
-        }
     }
 
     /// Returns the plan's programs, which see neither a recheck's rows nor changed settings.

@@ -348,7 +348,9 @@ impl Execution {
         shared.hides_rows = plan.row_security.iter().any(|applied| applied.positions.is_some());
         shared.rereads_ctid = plan.rereads_ctid;
         shared.unread.clone_from(&plan.unread);
-        shared.pace = Program::of(plan).pace;
+        let program = Program::of(plan);
+        shared.pace = program.pace;
+        shared.may_assign_keys = program.may_assign_keys;
         Execution {
             state: State::New,
             held: shared.pool.reserve(),
@@ -627,7 +629,7 @@ impl Execution {
             State::New => {
                 run.shared.is_single_read =
                     run.txn.has_snapshot() && !run.shared.is_paused && program.is_single_read;
-                run.trace_locks(&plan.root);
+                program.trace_locks(plan, &mut run);
                 if is_write {
                     let measurement = run.begin_measuring();
                     let done = op::complete_write(&plan.root, Some(program), &mut run).await?;
@@ -651,7 +653,7 @@ impl Execution {
             }
             State::Operators(mut op) => {
                 if !self.started {
-                    run.trace_locks(&plan.root);
+                    program.trace_locks(plan, &mut run);
                     if !run.shared.writes {
                         run.shared.column_uses = Some(program.column_uses(plan).clone());
                     }
@@ -700,7 +702,6 @@ async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
         if let Some(profile) = &mut run.shared.profile {
             profile.note_copy(node, &plan.ctes[index]);
         }
-        run.trace_locks(node);
         let mut rows = spill::Spool::new(&node.types(), &run.shared.pool);
         let is_lazy = !is_call && !node.contains(&Node::is_modification);
         let writes_on_demand = run.shared.pace.has_effects()

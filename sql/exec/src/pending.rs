@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use hashbrown::HashTable;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_rows::{OrSql, from_txn, row};
@@ -12,6 +13,7 @@ use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Savepoint, TxnError, TxnHandle};
 use txn::rows::RowsBuilder;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::bulk::SortedWriter;
 
@@ -22,6 +24,15 @@ const CONTEST_BYTES: usize = 512;
 /// Buffered writes may use the statement's memory limit divided by this number.
 const KEPT_PART: usize = 4;
 
+/// A key that the current batch has locked and read. Its record also follows the buffered writes, so
+/// that a batch finds out all about such a key without a search among those.
+struct Known {
+    key: Bytes,
+    value: Option<Bytes>,
+    /// The value is that of a buffered write.
+    is_buffered: bool,
+}
+
 /// A statement's buffered writes. A value of `None` is a deletion.
 pub(crate) struct Pending {
     entries: BTreeMap<Bytes, Option<Bytes>>,
@@ -30,7 +41,7 @@ pub(crate) struct Pending {
     bytes: usize,
     held: Reservation,
     /// Results of locking reads, which the locks keep valid. Cleared per batch to save memory.
-    known: BTreeMap<Bytes, Option<Bytes>>,
+    known: HashTable<Known>,
     known_held: Reservation,
     /// The savepoint taken before the statement's first flush to the transaction.
     through: Option<Savepoint>,
@@ -107,7 +118,7 @@ impl Pending {
             markers: None,
             bytes: 0,
             held,
-            known: BTreeMap::new(),
+            known: HashTable::new(),
             known_held,
             through: None,
             written: BTreeSet::new(),
@@ -189,7 +200,11 @@ impl Pending {
     /// True if the statement has written this key. Flushed keys must have been prefetched.
     pub(crate) fn contains(&self, key: &Bytes) -> bool {
         let is_own = self.own.as_ref().is_some_and(|own| own.contains(key));
-        self.entries.contains_key(key) || self.written.contains(key) || is_own
+        let is_buffered = match self.find_known(key) {
+            Some(known) => known.is_buffered,
+            None => self.entries.contains_key(key),
+        };
+        is_buffered || self.written.contains(key) || is_own
     }
 
     /// True if [`Pending::contains`] is false for every key.
@@ -223,6 +238,12 @@ impl Pending {
         let bytes = key.len() + value_bytes;
         self.held.grow(ENTRY_BYTES + bytes)?;
         self.bytes += bytes;
+        if !self.known.is_empty()
+            && let Some(known) = self.known.find_mut(xxh3_64(&key), |it| it.key == key)
+        {
+            known.value.clone_from(&value);
+            known.is_buffered = true;
+        }
         self.entries.insert(key, value);
         Ok(())
     }
@@ -297,7 +318,14 @@ impl Pending {
 
     /// Returns the key's current value, if it is buffered or prefetched.
     pub(crate) fn known(&self, key: &Bytes) -> Option<&Option<Bytes>> {
-        self.entries.get(key).or_else(|| self.known.get(key))
+        self.find_known(key).map(|known| &known.value).or_else(|| self.entries.get(key))
+    }
+
+    fn find_known(&self, key: &Bytes) -> Option<&Known> {
+        if self.known.is_empty() {
+            return None;
+        }
+        self.known.find(xxh3_64(key), |it| it.key == *key)
     }
 
     /// Removes those of `keys` that have a buffered value, and returns them with it.
@@ -318,13 +346,18 @@ impl Pending {
     pub(crate) fn know(&mut self, key: &Bytes, value: Option<Bytes>) -> SqlResult<()> {
         let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
         self.known_held.grow(ENTRY_BYTES + bytes)?;
-        self.known.insert(key.clone(), value);
+        let buffered = self.entries.get(key).cloned();
+        let is_buffered = buffered.is_some();
+        let known = Known { key: key.clone(), value: buffered.unwrap_or(value), is_buffered };
+        self.known.entry(xxh3_64(key), |it| it.key == *key, |it| xxh3_64(&it.key)).insert(known);
         Ok(())
     }
 
     /// Forgets a read whose lock has been released.
     pub(crate) fn forget_key(&mut self, key: &Bytes) {
-        self.known.remove(key);
+        if let Ok(known) = self.known.find_entry(xxh3_64(key), |it| it.key == *key) {
+            known.remove();
+        }
     }
 
     /// Records that an earlier flush has written these keys.
@@ -343,6 +376,7 @@ impl Pending {
     /// Discards the unflushed writes.
     pub(crate) fn drop_entries(&mut self) {
         self.take_entries();
+        self.known.retain(|known| !known.is_buffered);
     }
 
     fn take_entries(&mut self) -> BTreeMap<Bytes, Option<Bytes>> {

@@ -4,6 +4,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
+use smallvec::{SmallVec, smallvec};
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
@@ -67,7 +68,9 @@ pub fn parent_key<'v>(
 ) -> Option<Bytes> {
     let primary = parent.primary().filter(|index| index.oid == key.target_index)?;
     primary.key.iter().all(|(id, _)| key.target_columns.contains(id)).then_some(())?;
-    let mut referenced = vec![Datum::Null; parent.columns.len()];
+    // The encoder reads no column after the last one of the key.
+    let width = key.target_columns.iter().filter_map(|id| parent.position(*id)).max()? + 1;
+    let mut referenced: SmallVec<[Datum; 8]> = smallvec![Datum::Null; width];
     for (own, target) in key.columns.iter().zip(&key.target_columns) {
         let (from, to) = (table.position(*own)?, parent.position(*target)?);
         let types = [table.columns[from].ty.base(), parent.columns[to].ty.base()];

@@ -73,7 +73,8 @@ async fn follows(
         return Ok(false);
     }
     let has_changed = |id: &ColumnId| table.position(*id).is_some_and(|at| old[at] != new[at]);
-    let selection = run.shared.selections.iter().find(|it| it.scan == lineage::address(scan));
+    let selections = run.shared.selections.as_deref().unwrap_or_default();
+    let selection = selections.iter().find(|it| it.scan == lineage::address(scan));
     if selection.is_some_and(|it| it.columns.iter().any(has_changed)) && run.can_restart() {
         run.txn.advance_snapshot().await.or_sql()?;
     }

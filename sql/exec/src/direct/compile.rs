@@ -105,15 +105,42 @@ pub(crate) fn has_one_row(mut node: &Node) -> bool {
     false
 }
 
-/// Resolves the scan of a plan of one row, unless it has none or chooses among partitions.
+/// Like [`has_one_row`], but the row may also be joined with rows that it looks up by their keys.
+pub(super) fn joins_one_row(mut node: &Node) -> bool {
+    fn has_locking_scan(node: &Node) -> bool {
+        let mut found = matches!(node, Node::Scan(scan) if scan.is_locking());
+        node.inputs(&mut |input, _| found = found || has_locking_scan(input));
+        found
+    }
+    let mut is_joined = false;
+    for _ in 0..MAX_STEPS {
+        match node {
+            Node::Filter(node::Filter { input, .. })
+            | Node::Project(node::Project { input, .. }) => node = input,
+            Node::Apply(apply) if apply.kind == JoinKind::Inner && has_one_row(&apply.inner) => {
+                is_joined = true;
+                node = &apply.input;
+            }
+            // Only a scan's operator watches for the move of a locked row that a join has used.
+            _ => return has_one_row(node) && !(is_joined && has_locking_scan(node)),
+        }
+    }
+    false
+}
+
+/// Resolves the scan of a plan of one row, or the lookup of its last join, unless it has none or
+/// chooses among partitions.
 pub(super) fn resolve_scan(root: &Node) -> Option<ResolvedScan> {
     let mut node = if root.is_modification() { input_of(root).ok()? } else { root };
-    while let Node::Filter(node::Filter { input, .. })
-    | Node::Project(node::Project { input, .. }) = node
-    {
-        node = input;
+    loop {
+        node = match node {
+            Node::Filter(node::Filter { input, .. })
+            | Node::Project(node::Project { input, .. }) => input,
+            Node::Apply(apply) => &apply.inner,
+            Node::Scan(scan) => return ResolvedScan::new(scan),
+            _ => return None,
+        };
     }
-    if let Node::Scan(scan) = node { ResolvedScan::new(scan) } else { None }
 }
 
 /// True if a program yields a node's rows as its operator does (DIRECT-4), given those of its

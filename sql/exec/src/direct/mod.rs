@@ -41,8 +41,8 @@ use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use txn::db::TxnHandle;
 
-use self::compile::Query;
 pub(crate) use self::compile::has_one_row;
+use self::compile::{Query, joins_one_row};
 use self::fetch::Fetches;
 use self::frame::{Demand, Frame, Stop};
 pub use self::frame::{Inputs, MAX_SHORT_BYTES};
@@ -54,10 +54,11 @@ use crate::access::{Access, AccessKey};
 use crate::authorized::Authorized;
 use crate::batch_policy::BatchPolicy;
 use crate::column_uses::ColumnUses;
-use crate::context::{ExecContext, Subprograms};
+use crate::context::{ExecContext, Run, Subprograms};
+use crate::lineage::{self, Selection};
 use crate::lookup_cache::LookupCache;
 use crate::read::ResolvedScan;
-use crate::write::input_of;
+use crate::write::{assigns_keys, input_of};
 
 /// What every execution of a plan would otherwise derive from it again.
 pub(crate) struct Program {
@@ -69,7 +70,9 @@ pub(crate) struct Program {
     pub(crate) effects: Option<Effects>,
     /// It assigns to a column that FOR KEY SHARE protects, or may delete under a weaker lock.
     pub(crate) assigns_keys: bool,
-    /// The scan of that plan.
+    /// The same for a write at any depth.
+    pub(crate) may_assign_keys: bool,
+    /// The scan of that plan, or the lookup of its last join.
     pub(crate) scan: Option<ResolvedScan>,
     pub(crate) pace: BatchPolicy,
     pub(crate) reference_tables: ReferenceTables,
@@ -79,6 +82,7 @@ pub(crate) struct Program {
     /// Copies of the WITH queries, which a running statement can keep between its fetches.
     pub(crate) ctes: Vec<Arc<Node>>,
     column_uses: OnceLock<Arc<ColumnUses>>,
+    selections: OnceLock<Arc<[Selection]>>,
     parts: OnceLock<Option<Arc<dyn Subprograms>>>,
 }
 
@@ -87,11 +91,13 @@ impl Program {
         plan.compiled.get_or_init(|| {
             let is_single_row = match &plan.root {
                 Node::Merge(_) => false,
-                root if root.is_modification() => input_of(root).is_ok_and(has_one_row),
+                root if root.is_modification() => input_of(root).is_ok_and(joins_one_row),
                 root => has_one_row(root),
             };
-            let reads_more =
-                |node: &Node| matches!(node, Node::Filter(_)) || !node.subplans().is_empty();
+            let reads_more = |node: &Node| {
+                matches!(node, Node::Filter(_) | Node::Apply(_)) || !node.subplans().is_empty()
+            };
+            let roots = || plan.ctes.iter().chain([&plan.root]);
             let copy = |cte: &Node| Arc::new(grow_stack(|| cte.clone()));
             let ctes: Vec<_> = plan.ctes.iter().map(copy).collect();
             // A value that shows an object's name needs the catalog on its way to the client.
@@ -110,13 +116,15 @@ impl Program {
                 is_single_row,
                 is_single_read: is_single_row && !plan.root.contains(&reads_more),
                 effects: is_single_row.then(|| plan.root.effects()),
-                assigns_keys: plan.ctes.iter().chain([&plan.root]).any(crate::write::assigns_keys),
+                assigns_keys: roots().any(assigns_keys),
+                may_assign_keys: roots().any(|root| root.contains(&assigns_keys)),
                 pace: BatchPolicy::of(plan),
                 reference_tables: ReferenceTables::of(plan),
                 query,
                 catalog_query: catalog_query.filter(|it| is_catalog && it.accesses.is_empty()),
                 ctes,
                 column_uses: OnceLock::new(),
+                selections: OnceLock::new(),
                 parts: OnceLock::new(),
             }
         })
@@ -124,6 +132,18 @@ impl Program {
 
     pub(crate) fn column_uses(&self, plan: &Plan) -> &Arc<ColumnUses> {
         self.column_uses.get_or_init(|| Arc::new(ColumnUses::of(plan)))
+    }
+
+    /// Prepares an execution for rechecks of the rows that the plan's scans lock.
+    pub(crate) fn trace_locks(&self, plan: &Plan, run: &mut Run<'_>) {
+        if !run.txn.has_snapshot() || run.shared.is_single_read {
+            return;
+        }
+        // A scan at the root moves with its plan, but no node above it selects its rows.
+        let trace = |root| lineage::selections(root, Vec::new(), &|scan| scan.is_locking());
+        let roots = [&plan.root].into_iter().chain(self.ctes.iter().map(|cte| &**cte));
+        let selections = self.selections.get_or_init(|| roots.flat_map(trace).collect());
+        run.shared.selections = Some(selections.clone());
     }
 
     /// Runs a query of system tables. Returns `None` for other plans, and if it gives up (DIRECT-2).

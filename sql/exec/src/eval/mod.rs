@@ -24,6 +24,7 @@ mod vector;
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use sql_catalog::function::{Body, ExecutorRequest, Volatility};
 use sql_plan::{Expr, SubqueryKind};
 use sql_rows::Row;
@@ -58,6 +59,9 @@ impl From<SqlError> for Stop<'_> {
 /// The result of an evaluation.
 pub(crate) type Value<'e> = Result<Datum, Stop<'e>>;
 
+/// The values of volatile calls, by address. An expression seldom has several.
+type VolatileValues = SmallVec<[(usize, Datum); 1]>;
+
 /// Evaluates expressions within a statement.
 #[derive(Clone, Copy)]
 pub(crate) struct Evaluator<'a> {
@@ -67,7 +71,7 @@ pub(crate) struct Evaluator<'a> {
     /// Cached subquery and call results for this row.
     pub(crate) answers: ResultCache<'a>,
     /// Collects the values of volatile calls by address, if the evaluation may be repeated.
-    evaluated: Option<&'a RefCell<Vec<(usize, Datum)>>>,
+    evaluated: Option<&'a RefCell<VolatileValues>>,
     /// The statement's hashed IN lists.
     pub(crate) sets: Option<&'a LookupCache<ValueSet>>,
     /// The value of [`Expr::Operand`].
@@ -85,7 +89,7 @@ impl<'a> Evaluator<'a> {
     pub(crate) fn repeating(
         self,
         answers: ResultCache<'a>,
-        evaluated: &'a RefCell<Vec<(usize, Datum)>>,
+        evaluated: &'a RefCell<VolatileValues>,
     ) -> Self {
         Evaluator { answers, evaluated: Some(evaluated), ..self }
     }

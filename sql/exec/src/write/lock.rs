@@ -124,7 +124,7 @@ impl Run<'_> {
 
     /// True if LOCK-3 applies to a write.
     pub(super) fn must_choose_lock(&self, node: &Node) -> bool {
-        self.restart_point().is_none() && names_keys(node)
+        self.shared.may_assign_keys && self.restart_point().is_none() && names_keys(node)
     }
 
     /// Enforces LOCK-3, before the write reads its input.

@@ -32,6 +32,7 @@ mod unique;
 
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::{
@@ -347,7 +348,8 @@ impl StatementContext<'_> {
             self.require_referred(sides, &keys, &mut checked, true).await?;
             block += 1;
         }
-        let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+        let keys: SmallVec<[&Key; 4]> =
+            queued.changes.iter().filter_map(|change| change.new.as_deref()).collect();
         self.require_referred(sides, &keys, &mut checked, true).await
     }
 

@@ -275,10 +275,9 @@ impl StatementContext<'_> {
             }
             _ => engine.memory.statement(present.work_mem),
         };
-        // The change log may outlive the statement, so it has its own memory pool.
-        let changes = ChangeLog::new(&engine.memory.statement(usize::MAX));
-        let is_replica = session.settings.is_replica();
-        let mut changes = changes.after(outer.constraints.begun()).for_replica(is_replica);
+        let mut changes = ChangeLog::new(&memory);
+        changes.continue_events(outer.constraints.begun());
+        changes.set_replica(session.settings.is_replica());
         if plan.writes && txn.may_lock_ahead() {
             changes.parents = super::parents::of(
                 engine,
@@ -489,7 +488,7 @@ async fn run_as(
         descriptors::resolve_names(&plan, context)?;
     }
     match mode {
-        RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.may_show_names()) => {
+        RunMode::Run(sink) if shows_names(&plan) => {
             let mut named = Named { sink, plan: &plan, context };
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
         }
@@ -505,8 +504,10 @@ async fn run_as(
             drop(scope);
             execution.snapshot = snapshot.flatten().filter(|_| !execution.is_done());
             let mut rows = rows?;
-            for row in &mut rows {
-                append_current_names(row, &plan.columns, context)?;
+            if shows_names(&plan) {
+                for row in &mut rows {
+                    append_current_names(row, &plan.columns, context)?;
+                }
             }
             Ok(RunResult::Rows(rows))
         }
@@ -523,6 +524,10 @@ async fn run_as(
             })
         }
     }
+}
+
+fn shows_names(plan: &Plan) -> bool {
+    plan.columns.iter().any(|column| column.ty.may_show_names())
 }
 
 fn locks_rows(plan: &Plan) -> bool {

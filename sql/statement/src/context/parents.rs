@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::locality::TableLocality;
@@ -9,6 +10,8 @@ use sql_exec::access::{Access, AccessKey};
 use sql_exec::store::parent_key;
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::OrSql;
+use sql_schema::level::Level;
+use sql_schema::store::TableUse;
 use sql_values::error::SqlResult;
 use txn::Mutant;
 use txn::db::{LockStrength, RowLock, TxnError, WaitPolicy};
@@ -39,10 +42,13 @@ pub(super) async fn lock(
     let encoder = cx.session.resources.encoder();
     let keys =
         references.iter().map(|values| parent_key(encoder, table, key, parent, values.iter()));
-    let Some(mut keys) = keys.collect::<Option<Vec<_>>>() else { return Ok(false) };
+    let Some(mut keys) = keys.collect::<Option<SmallVec<[_; 2]>>>() else { return Ok(false) };
     keys.sort_unstable();
     keys.dedup();
-    if open.catalog.may_bar_row_locks(parent.id) {
+    let locked = TableUse { id: parent.id, version: parent.version, level: Level::RowLocks };
+    if open.catalog.may_bar_row_locks(parent.id)
+        && !open.catalog.acquire_shared(&mut open.txn, &[locked])
+    {
         open.catalog.prepare_row_locks(&mut open.txn, parent.id).await?;
     }
     let tables = [(parent.id, parent.version)];

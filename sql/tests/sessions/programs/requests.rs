@@ -84,7 +84,7 @@ async fn the_writes_of_a_web_application_allocate_little_and_look_up_each_key_on
     ];
     let mut excess = Vec::new();
     for (name, request, most) in
-        [("update", &update[..], 104), ("insert", &insert[..], 210), ("block", &block[..], 340)]
+        [("update", &update[..], 86), ("insert", &insert[..], 180), ("block", &block[..], 280)]
     {
         let count = allocations(client, request).await;
         excess.extend((count > most).then(|| format!("{name}: {count}")));

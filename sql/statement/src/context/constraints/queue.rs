@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{Deferral, TableDescriptor, TableId};
 use sql_exec::changes::{ChangeLog, ConstraintChanges};
@@ -47,6 +48,16 @@ pub(crate) struct ConstraintMark {
 }
 
 impl Constraints {
+    /// Returns the state of a new transaction, with the space of this one's queue.
+    pub(crate) fn take_buffers(&mut self) -> Constraints {
+        /// A statement seldom queues more constraints.
+        const KEPT_ENTRIES: usize = 8;
+        let mut now = std::mem::take(&mut self.now);
+        now.clear();
+        now.shrink_to(KEPT_ENTRIES);
+        Constraints { now, ..Constraints::default() }
+    }
+
     /// Begins a statement that may run again.
     pub(crate) fn mark(&mut self) -> ConstraintMark {
         self.before_set = None;
@@ -72,12 +83,9 @@ impl Constraints {
 
     /// Queues a statement's recorded changes.
     pub(crate) fn take(&mut self, log: ChangeLog) {
-        if log.is_empty() {
-            return;
-        }
         self.has_withdrawn_keys |= log.has_withdrawn_keys();
-        let (queued, calls) = log.into_parts();
-        let mut queued: Vec<ConstraintChanges> = queued.collect();
+        let Some((queued, calls)) = log.into_parts() else { return };
+        let mut queued: SmallVec<[ConstraintChanges; 2]> = queued.collect();
         queued.sort_by_key(|it| (!it.is_early, it.rank));
         let first = self.now.len();
         for changes in queued {
