@@ -3,22 +3,22 @@
 mod backup;
 pub(crate) mod help;
 mod launch;
-mod migrate;
 mod observe;
 mod recover;
 mod security;
 
-use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
+use clap::{Args as ClapArgs, Parser, Subcommand};
+use cli_client::units::{parse_duration, quantity};
+use cli_migrate::Migrate;
+use cli_shell::Statements;
 use node::server::process::Locality;
 use tracing::level_filters::LevelFilter;
 
 pub(crate) use self::backup::{Backup, Transfer};
 pub(crate) use self::launch::LaunchArgs;
-pub(crate) use self::migrate::Migrate;
 pub(crate) use self::observe::{Bundle, LogArgs, LogFormat};
 pub(crate) use self::recover::Recover;
 pub(crate) use self::security::{
@@ -89,16 +89,16 @@ pub(crate) enum Command {
     /// Open a SQL shell, or run statements.
     Sql(Sql),
     /// Load a CSV, JSON, xlsx or Parquet file into a table, or a whole SQLite database.
-    Import(crate::transfer::options::Import),
+    Import(cli_transfer::Import),
     /// Write a table or a query's result to a CSV or Parquet file.
-    Export(crate::transfer::options::Export),
+    Export(cli_transfer::Export),
     /// Move a live PostgreSQL database into Meridian.
     Migrate(Migrate),
     /// Create, restore, list, verify and expire backups.
     #[command(subcommand)]
     Backup(Backup),
     /// Load and run benchmarks, optionally beside a second server.
-    Workload(crate::workload::Workload),
+    Workload(cli_workload::Workload),
     /// Collect a debug bundle, or inspect or repair the store of a stopped node.
     Debug(Debug),
     /// Convert the stores of a stopped cluster from format 1.
@@ -264,41 +264,6 @@ pub(crate) struct NodeNumber {
     /// The node ID, as shown by `meridian node status`.
     #[arg(value_name = "ID", value_parser = parse_node)]
     pub node: u64,
-}
-
-/// Statements to run instead of opening a shell.
-#[derive(Clone, Debug, Default, ClapArgs)]
-pub(crate) struct Statements {
-    /// Run these statements and exit. May be repeated.
-    #[arg(short = 'e', long = "execute", value_name = "SQL")]
-    pub execute: Vec<String>,
-    /// Run the statements in a file, after those of -e, and exit. Use - for stdin.
-    #[arg(short = 'f', long = "file", value_name = "FILE")]
-    pub file: Option<PathBuf>,
-    /// The encoding of scripts that have no byte order mark. [default: utf-8]
-    #[arg(long, value_name = "NAME", value_parser = node::text::encoding_named)]
-    pub encoding: Option<&'static node::text::Encoding>,
-    /// The format of results. [default: table on a terminal, otherwise tsv]
-    #[arg(long, value_name = "FORMAT")]
-    pub format: Option<Format>,
-}
-
-impl Statements {
-    /// Returns whether the statements come from a person at a terminal.
-    pub(crate) fn is_interactive(&self) -> bool {
-        self.execute.is_empty() && self.file.is_none() && std::io::stdin().is_terminal()
-    }
-}
-
-/// The format of the shell's results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Format {
-    #[value(alias = "aligned")]
-    Table,
-    Csv,
-    Json,
-    Markdown,
-    Tsv,
 }
 
 /// The choice that a new cluster makes for its transactions.
@@ -588,17 +553,6 @@ fn parse_range_size(text: &str) -> Result<u64, String> {
     parse_bytes(text, MIN_RANGE_SIZE).map(|bytes| bytes as u64)
 }
 
-/// Splits off a leading number and its unit, and returns their product and the remaining text.
-/// `factor` gives the value of a lower-case unit.
-fn quantity(text: &str, factor: fn(&str) -> Result<u64, String>) -> Result<(u64, &str), String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, rest) = text.split_at(digits);
-    let number: f64 = number.parse().map_err(|_| "expected a number with a unit".to_owned())?;
-    let (unit, rest) = rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
-    let amount = (number * factor(&unit.trim().to_ascii_lowercase())? as f64).round();
-    if amount < u64::MAX as f64 { Ok((amount as u64, rest)) } else { Err("too large".into()) }
-}
-
 /// Parses a node ID, with or without the `n` prefix.
 fn parse_node(text: &str) -> Result<u64, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse();
@@ -631,25 +585,6 @@ fn parse_bytes(text: &str, min: usize) -> Result<usize, String> {
     }
     let bytes = usize::try_from(bytes).map_err(|_| "too large")?;
     if bytes < min { Err(format!("at least {min} bytes")) } else { Ok(bytes) }
-}
-
-/// A duration of one or more parts: `5m`, `1.5h`, `1h30m`.
-fn parse_duration(mut text: &str) -> Result<Duration, String> {
-    let mut total = 0_u64;
-    loop {
-        let (millis, rest) = quantity(text, |unit| match unit {
-            "ms" => Ok(1),
-            "s" => Ok(1_000),
-            "m" | "min" => Ok(60_000),
-            "h" => Ok(3_600_000),
-            "d" => Ok(86_400_000),
-            _ => Err("expected one of the units ms, s, m, min, h or d".into()),
-        })?;
-        (total, text) = (total.checked_add(millis).ok_or("too large")?, rest);
-        if text.is_empty() {
-            return Ok(Duration::from_millis(total));
-        }
-    }
 }
 
 /// A duration of at least [`MIN_AGE`].

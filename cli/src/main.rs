@@ -3,22 +3,17 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "a client: it has a socket, files and a clock of its own"
+    reason = "commands have sockets, files and a clock of their own"
 )]
 
-// This comes first, so that its macros apply to all other modules.
+// Its `eprint` and `eprintln` replace the standard macros throughout this crate.
 #[macro_use]
-mod terminal;
+extern crate cli_client;
 
 mod args;
-mod client;
 mod command;
 mod config;
 mod logging;
-mod migrate;
-mod shell;
-mod transfer;
-mod workload;
 
 use std::process::ExitCode;
 
@@ -67,12 +62,12 @@ fn main() -> ExitCode {
         Command::Init(init) => command::init::run(&runtime, init),
         Command::Node(node) => command::node::run(&runtime, node),
         Command::Recover(args) => command::recover::run(&runtime, args),
-        Command::Migrate(options) => migrate::run(&runtime, &options),
+        Command::Migrate(options) => cli_migrate::run(&runtime, &options),
         Command::MigrateStore(args) => command::migrate_store::run(&runtime, &args),
         Command::Generate(generate) => command::generate::run(generate),
-        Command::Workload(command) => workload::run(&runtime, command),
-        Command::Import(options) => transfer::import::run(&runtime, &options),
-        Command::Export(options) => transfer::export::run(&runtime, &options),
+        Command::Workload(command) => cli_workload::run(&runtime, command),
+        Command::Import(options) => cli_transfer::import::run(&runtime, &options),
+        Command::Export(options) => cli_transfer::export::run(&runtime, &options),
         Command::Sql(sql) => command::sql::run(&runtime, sql),
     };
     if let Some(exporter) = exporter {

@@ -9,11 +9,16 @@ use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
 /// The workspace crates to check.
-const CRATES: [&str; 23] = [
+const CRATES: [&str; 28] = [
     "kv",
     "kv/fjall",
     "txn",
     "node",
+    "cli/client",
+    "cli/migrate",
+    "cli/shell",
+    "cli/transfer",
+    "cli/workload",
     "jepsen-style-tests",
     "sql",
     "sql/auth",

@@ -4,13 +4,13 @@ use std::path::{Component, Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use cli_client::{Config, connect};
+use cli_shell::Statements;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio::runtime::Runtime;
 
-use crate::args::{Backup, Statements, Transfer};
-use crate::client::{Config, connect};
-use crate::shell;
+use crate::args::{Backup, Transfer};
 
 /// A statement without its location, which goes after `head`.
 #[derive(Default)]
@@ -124,7 +124,7 @@ pub(crate) fn run(runtime: &Runtime, command: Backup) -> anyhow::Result<ExitCode
     let Statement { head, as_of, options } = statement;
     let with = if options.is_empty() { "" } else { "WITH" };
     let execute = vec![format!("{head} {location} {as_of} {with} {}", options.join(", "))];
-    shell::run(runtime, client, &Statements { execute, ..Statements::default() }, None)
+    cli_shell::run(runtime, client, &Statements::only(execute), None)
         .context("the outcome is unknown; a job that has started continues (see SHOW JOBS)")
 }
 

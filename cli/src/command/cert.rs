@@ -5,12 +5,12 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use cli_client::terminal::stdout;
 use node::pki::{
     CertificateInfo, CertsDir, Credential, Peer, Serial, format_time, read_certificates, unix_now,
 };
 
 use crate::args::{Cert, CertCommand, IssueArgs};
-use crate::terminal::stdout;
 
 /// Runs the subcommand.
 pub(crate) fn run(cert: Cert) -> anyhow::Result<ExitCode> {

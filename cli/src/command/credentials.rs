@@ -44,7 +44,7 @@ pub(super) fn for_operator(args: &OperatorArgs) -> anyhow::Result<Option<Connect
         let directory = directory.context("--user needs --certs-dir, a directory with ca.crt")?;
         let password = match std::env::var("PGPASSWORD") {
             Ok(password) => password,
-            Err(_) => crate::client::prompt_password(&format!("Password for user {user}: "))?
+            Err(_) => cli_client::prompt_password(&format!("Password for user {user}: "))?
                 .context("--user needs a password: set PGPASSWORD")?,
         };
         return Ok(Some(Connector::with_login(&directory, user.clone(), password)?));

@@ -12,7 +12,7 @@ use crate::args::{Debug, DebugCommand};
 /// Runs the subcommand. Listings go to stdout, one item per line.
 pub(crate) fn run(runtime: &Runtime, debug: &Debug) -> anyhow::Result<ExitCode> {
     let store = || open(&debug.store);
-    let mut out = BufWriter::new(crate::terminal::stdout());
+    let mut out = BufWriter::new(cli_client::terminal::stdout());
     let mut written = Ok(());
     let mut left = debug.limit.unwrap_or(u64::MAX);
     let mut line = |line: String| {

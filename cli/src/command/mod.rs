@@ -40,19 +40,3 @@ fn isolation_line(level: &str) -> String {
     };
     format!("isolation: {level} ({advice})")
 }
-
-/// Completes on SIGTERM or Ctrl-C.
-pub(crate) async fn shutdown_signal() -> anyhow::Result<()> {
-    tokio::select! {
-        biased;
-        ended = terminated() => ended,
-        ended = tokio::signal::ctrl_c() => Ok(ended?),
-    }
-}
-
-/// Completes at SIGTERM.
-async fn terminated() -> anyhow::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    signal(SignalKind::terminate())?.recv().await;
-    Ok(())
-}

@@ -34,7 +34,7 @@ pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
         match node.command {
             NodeCommand::Status => {
                 let table = table(&node_infos(address, tls).await?);
-                crate::terminal::stdout().write_all(table.as_bytes())?;
+                cli_client::terminal::stdout().write_all(table.as_bytes())?;
             }
             NodeCommand::Credential(command) => revocation::run(command, address, tls).await?,
             NodeCommand::Check { accept_loss } => {

@@ -21,8 +21,8 @@ pub(crate) fn run(runtime: &Runtime, args: Recover) -> anyhow::Result<ExitCode> 
     };
     let options =
         RecoverOptions { stores, destination, dry_run, mode, allow_missing_data, sequence_gap };
-    let recovered =
-        runtime.block_on(recover(&options, |plan| write!(crate::terminal::stdout(), "{plan}")))?;
+    let recovered = runtime
+        .block_on(recover(&options, |plan| write!(cli_client::terminal::stdout(), "{plan}")))?;
     let Some(Recovered { cluster_id, is_secure, copied }) = recovered else {
         eprintln!("Dry run: no store was written.");
         return Ok(ExitCode::SUCCESS);

@@ -3,13 +3,13 @@
 use std::io::Write;
 
 use anyhow::{Context, bail};
+use cli_client::terminal::stdout;
 use node::pki::{Connector, Token, TokenId, format_time};
 use node::rpc::Address;
 use node::setup::{Revoke, create_token, credentials};
 
 use super::table::align;
 use crate::args::CredentialCommand;
-use crate::terminal::stdout;
 
 /// Runs the subcommand.
 pub(super) async fn run(

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use cli_client::{Config, connect};
 use node::pki::CertsDir;
 use node::real::URL_FILE;
 use node::server::embedded::{Embedded, EmbeddedError};
@@ -11,8 +12,6 @@ use node::setup::StoreSecrets;
 use tokio::runtime::Runtime;
 
 use crate::args::Sql;
-use crate::client::{Config, connect};
-use crate::shell;
 
 /// Names an in-memory store, as in SQLite.
 const IN_MEMORY: &str = ":memory:";
@@ -55,7 +54,7 @@ fn run_at(runtime: &Runtime, url: &str, sql: &Sql) -> anyhow::Result<ExitCode> {
     }
     config.may_prompt = !sql.no_password;
     let client = runtime.block_on(connect(config))?;
-    shell::run(runtime, client, &sql.statements, None)
+    cli_shell::run(runtime, client, &sql.statements, None)
 }
 
 /// Takes the TLS parameters that the URL omits from a directory, in place of their variables.

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use cli_client::signals::shutdown_signal;
 use node::node::Node;
 use node::real::files::FileBudget;
 use node::real::scratch::ScratchDir;
@@ -17,7 +18,7 @@ use tokio::runtime::Runtime;
 
 use super::first_login::FirstLogin;
 use super::launch::{AddressFile, parent_ended};
-use super::{credentials, isolation_line, resolve, shutdown_signal};
+use super::{credentials, isolation_line, resolve};
 use crate::args::{LaunchArgs, SqlLimits, Start, StartSingleNode};
 
 /// How long a node delays reporting that it is ready while it sets root's first password.

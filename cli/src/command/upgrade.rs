@@ -12,7 +12,7 @@ use super::table::align;
 /// Prints the cluster version, each node's versions, and the operator's next step.
 pub(super) async fn show(address: Address, tls: Option<&Connector>) -> anyhow::Result<()> {
     let status = upgrade_status(address, tls).await?;
-    let mut out = crate::terminal::stdout();
+    let mut out = cli_client::terminal::stdout();
     writeln!(out, "cluster version: {}\n\n{}", status.active, node_table(&status))?;
     let Some(target) = status.target() else {
         writeln!(out, "nothing to finalize: no reachable node supports a newer version")?;

@@ -110,7 +110,7 @@ pub(crate) fn install(
     });
     let stderr: Box<dyn Layer<Registry> + Send + Sync> = match log.format {
         LogFormat::Text => tracing_subscriber::fmt::layer()
-            .with_writer(crate::terminal::stderr)
+            .with_writer(cli_client::terminal::stderr)
             .with_ansi(false)
             // Its report of a failed write goes to stderr too, and panics if that disk is full.
             .log_internal_errors(false)

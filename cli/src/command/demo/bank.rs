@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
+use cli_client::{Config, connect};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-
-use crate::client::{Config, connect};
 
 const SCHEMA: &str = include_str!("bank.sql");
 /// Recognises the sample, so that the workload never changes a user's table of the same name.

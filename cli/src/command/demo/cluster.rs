@@ -6,6 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use cli_client::Server;
+use cli_shell::DemoCluster;
 use node::node::Node;
 use node::real::files::FileBudget;
 use node::real::{PinnedPath, isolation, temp_files};
@@ -20,11 +22,9 @@ use tokio::time::timeout;
 use super::bank::{self, Workload};
 use super::regions;
 use crate::args::Demo;
-use crate::client::Server;
 use crate::command::resolve;
 use crate::command::start::url;
 use crate::command::table::align;
-use crate::shell::DemoCluster;
 
 const MAX_NODES: usize = 9;
 const START_TIMEOUT: Duration = Duration::from_secs(60);

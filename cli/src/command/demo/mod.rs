@@ -8,12 +8,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use cli_client::signals::terminated;
+use cli_client::{Config, connect};
+use cli_shell::DemoCluster;
 use tokio::runtime::Runtime;
 
-use super::{isolation_line, terminated};
+use super::isolation_line;
 use crate::args::Demo;
-use crate::client::{Config, connect};
-use crate::shell::{self, DemoCluster};
 use cluster::Cluster;
 
 const CONSOLE_ADDRESS: &str = "127.0.0.1:8080";
@@ -83,7 +84,7 @@ fn open_shell(
         eprint!("{}", cluster.command(&[if demo.workload { "workload" } else { "load" }])?);
     }
     let client = runtime.block_on(connect(Config::new(&urls[0], |_| None)?))?;
-    shell::run(runtime, client, &demo.statements, Some(cluster))
+    cli_shell::run(runtime, client, &demo.statements, Some(cluster))
 }
 
 /// Exits on SIGTERM and deletes temporary stores. Stores are crash-safe, so no orderly shutdown is

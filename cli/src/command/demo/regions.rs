@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
+use cli_client::{Config, connect};
 use node::node::Node;
 use node::transport::LinkDelay;
 use postgres_protocol::escape::escape_identifier;
 use tokio::time::{sleep, timeout};
-
-use crate::client::{Config, connect};
 
 pub(super) const NODES: u64 = 9;
 const REGIONS: [&str; 3] = ["us", "eu", "ap"];

@@ -528,7 +528,7 @@ async fn busy_databases_spread_over_the_nodes() {
 /// Creates TPC-C's tables with a partition for each warehouse, and a few rows.
 async fn load_warehouses(client: &mut WireClient, count: u64) {
     for statement in
-        include_str!("../../../../cli/src/workload/tpcc/schema.sql").split_terminator(";\n")
+        include_str!("../../../../cli/workload/src/tpcc/schema.sql").split_terminator(";\n")
     {
         let words: Vec<_> = statement.split([' ', '\n', '(']).collect();
         let column =
