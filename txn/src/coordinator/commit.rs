@@ -189,6 +189,9 @@ impl TxnHandle {
         // (TXN-PIPELINE-1).
         self.await_pipelined_writes().await?;
         self.confirm_before_commit(true).await?;
+        if !self.set_aside.is_empty() {
+            self.take_back_reads().await?;
+        }
         // While the buffer has all writes, an abort need not be final (ASYNC-LOCKS-5).
         let mut may_renew = !self.flushed;
         loop {

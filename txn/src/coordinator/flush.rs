@@ -118,6 +118,7 @@ impl TxnHandle {
     /// that would invalidate a read of an enclosing statement.
     #[kv::boxed]
     pub async fn begin_nested_statement(&mut self) -> Result<OuterReads, TxnError> {
+        self.set_reads_aside();
         if self.try_catch_up().await? {
             // Catching up has just read the clock.
             self.state.begin_statement_at(&self.sender.env, self.sender.env.clock.latest());

@@ -289,7 +289,7 @@ impl Txn {
         self.repeats = 0;
         let now = self.restart_reads().await?;
         self.0.state.begin_statement_at(&self.0.sender.env, now);
-        self.validated_before = self.validated_reads.clone();
+        self.begin_statement_reads();
         // A second node may have joined.
         self.start_replicator();
         Ok(())
@@ -301,7 +301,9 @@ impl Txn {
         // Locks and writes are checked against the versions since they were made.
         let is_free = self.phase.is_open() && self.has_only_read() && !self.has_writes();
         let has_no_reads = match self.isolation {
-            Isolation::ReadCommitted => self.validated_reads.is_empty(),
+            Isolation::ReadCommitted => {
+                self.validated_reads.is_empty() && self.set_aside.is_empty()
+            }
             Isolation::Serializable | Isolation::Snapshot => !self.has_read(),
         };
         if is_free && has_no_reads && self.state.may_advance() && !self.has_exported {
@@ -327,6 +329,7 @@ impl Txn {
         self.forget_attempt();
         // Nothing depends on the failed attempt's reads any more.
         self.validated_reads = self.validated_before.clone();
+        self.set_aside.forget_statement();
         // Keep the uncertainty interval and observed timestamps (ISOLATION-4).
         self.restart_reads().await.map(drop)
     }

@@ -54,6 +54,7 @@ impl TxnHandle {
             |terms: &LoanTerms| self.flushed != terms.has_intents || !self.sent_spans.is_empty();
         self.phase.is_open()
             && self.erased.is_empty()
+            && self.set_aside.is_empty()
             && self.flight.is_none()
             && self.inserts.is_none()
             && !self.locks.was_refused

@@ -95,6 +95,7 @@ mod runs;
 mod scan_stream;
 pub(crate) mod sender;
 mod session;
+mod set_aside;
 mod snapshot;
 mod sorted;
 mod spans;
@@ -187,6 +188,7 @@ pub struct TxnHandle {
     validated_reads: SpanSet,
     /// `validated_reads` at the start of the current statement.
     validated_before: SpanSet,
+    set_aside: set_aside::SetAside,
     /// How often the present statement has been repeated.
     repeats: u32,
     policy: ReadPolicy,
@@ -274,6 +276,7 @@ impl TxnHandle {
             isolation,
             validated_reads: SpanSet::default(),
             validated_before: SpanSet::default(),
+            set_aside: set_aside::SetAside::default(),
             repeats: 0,
             policy: ReadPolicy::new(LockTimeout(Some(config.lock_timeout))),
             operation: Operation::Ordinary,

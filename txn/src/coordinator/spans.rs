@@ -82,6 +82,14 @@ impl SpanSet {
         self.spans.insert(start, end);
     }
 
+    /// Removes a span if it is one of the set's. A wider one stays as it is.
+    pub(crate) fn remove(&mut self, span: &Span) {
+        if self.spans.get(&span.start) == Some(&span.end) {
+            self.spans.remove(&span.start);
+            self.key_bytes -= span.start.len() + span.end.len();
+        }
+    }
+
     /// Adds the keys of `keys` to a set of reads.
     pub(crate) fn insert_keys(&mut self, keys: Rows, config: &Config) {
         self.unsorted_bytes += size_of::<Rows>() + keys.bytes();
