@@ -43,7 +43,8 @@ fn login_spans() -> [Range<Bytes>; 2] {
     [roles.clone()..row::after(&roles), start..end]
 }
 
-fn catalog_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
+/// Returns the spans of the read leases on a database's catalog.
+pub(crate) fn catalog_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
     let mut spans = Vec::with_capacity(7);
     spans.extend(login_spans());
     spans

@@ -1,19 +1,22 @@
 //! A node's latest [`Snapshot`] of one database.
 //!
 //! The first refresh scans the catalog. Later ones read only its changes, from a feed. Both read
-//! the records themselves, so they see the changes of every node and release. Statements start
-//! refreshes when they need one, and an idle node reads nothing.
+//! the records themselves, so they see the changes of every node and release. In a database with
+//! regions, both read nearby. Statements start refreshes when they need one, and an idle node reads
+//! nothing.
 //!
 //! - NODE-SNAPSHOT-1. A [`Version`] has exactly the records that were committed up to its `as_of`.
 //!   It never has uncommitted ones.
-//! - NODE-SNAPSHOT-2. In a database without regions, `as_of` is at or above each commit that was
-//!   acknowledged before its refresh began, on any node.
+//! - NODE-SNAPSHOT-2. `as_of` is at or above each change of the catalog that was acknowledged before
+//!   its refresh began, on any node.
 //! - NODE-SNAPSHOT-3. A refresh runs in the background, and a statement waits only briefly for it.
 //!   Every statement also works without a version, with more reads.
+//! - NODE-SNAPSHOT-4. A node's snapshots exceed their share of memory only while catalog queries use
+//!   them, and by no more than one such query would take for a copy of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +39,8 @@ const MAX_FEED_AGE: Duration = Duration::from_secs(300);
 /// The pauses after a refresh that has failed, and after one that found the catalog too large.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 const AFTER_EXCESS: Duration = Duration::from_secs(60);
+/// How long after its last catalog query a snapshot may exceed the share (NODE-SNAPSHOT-4).
+const KEEP_EXCESS: Duration = Duration::from_secs(60);
 
 /// A snapshot with its timestamp (NODE-SNAPSHOT-1).
 #[derive(Clone)]
@@ -73,13 +78,15 @@ pub(crate) struct Source {
     pub(crate) db: Db,
     pub(crate) env: Env,
     pub(crate) database: DatabaseId,
-    /// The most memory that the snapshots of all the node's databases may take.
-    pub(crate) max_bytes: usize,
+    /// The memory that the snapshots of all the node's databases may take.
+    pub(crate) share: usize,
+    /// The further memory that they may take while catalog queries use this one.
+    pub(crate) excess: usize,
 }
 
 impl Source {
-    /// Returns whether a nearby replica serves scans, while a feed would leave the region.
-    pub(crate) fn scans_nearby(&self) -> bool {
+    /// Returns whether the catalog is read from a nearby replica.
+    pub(crate) fn is_nearby(&self) -> bool {
         nearby::regions_of(&self.db, &self.env, self.database).is_some()
     }
 
@@ -89,6 +96,9 @@ impl Source {
         let to = self.env.clock.now();
         let mut feed =
             self.db.subscribe_spans(records.spans(), version.as_of, FeedOptions::default());
+        if self.is_nearby() {
+            feed = feed.through_read_leases(nearby::catalog_spans(self.database));
+        }
         let mut newest = BTreeMap::new();
         while feed.resolved() < to {
             for change in feed.catch_up(to).await.or_sql()?.changes {
@@ -106,7 +116,7 @@ impl Source {
     /// Reads all records, and decodes those that differ from `snapshot`.
     async fn scan(&self, mut snapshot: Snapshot, room: usize) -> SqlResult<Version> {
         let (records, mut txn) = (Records::of(self.database), self.db.begin(TxnOptions::default()));
-        if self.scans_nearby() {
+        if self.is_nearby() {
             nearby::declare_catalog(&mut txn, self.database);
         }
         let admit = &mut |snapshot: &Snapshot| check_room(snapshot, room);
@@ -128,15 +138,16 @@ impl Source {
     }
 
     async fn read(&self, earlier: Option<Arc<Version>>, room: usize) -> SqlResult<Version> {
-        let (began, is_nearby) = (self.env.clock.now(), self.scans_nearby());
+        let began = self.env.clock.now();
         let mut next = earlier.as_deref().cloned();
-        next.take_if(|it| is_nearby || it.as_of.saturating_add(MAX_FEED_AGE) < began);
+        next.take_if(|it| it.as_of.saturating_add(MAX_FEED_AGE) < began);
         if let Some(version) = &mut next
             && self.follow(version).await.is_err()
         {
             // Garbage collection may have removed the changes.
             next = None;
         }
+        let reads_again = self.db.has_peers() && (next.is_some() || !self.is_nearby());
         let mut version = match next {
             Some(version) => version,
             None => {
@@ -144,8 +155,9 @@ impl Source {
             }
         };
         // A commit can lie ahead of this node's clock. The answers above have moved the clock past
-        // those of the leaseholders, so a second read includes it (NODE-SNAPSHOT-2).
-        if self.db.has_peers() && !is_nearby {
+        // those of the leaseholders, so a second read includes it (NODE-SNAPSHOT-2). A scan includes
+        // it anyway, and a region's cold statements should not wait for more.
+        if reads_again {
             self.follow(&mut version).await?;
         }
         version.began = began;
@@ -168,6 +180,12 @@ struct State {
     running_since: Option<Duration>,
     /// No refresh begins before this monotonic time.
     paused_until: Duration,
+    /// The snapshot may exceed the share before this monotonic time.
+    queried_until: Duration,
+    /// The pause follows a refresh that had only the share.
+    lacked_excess: bool,
+    /// A task will drop the snapshot if it still exceeds the share after `queried_until`.
+    is_watched: bool,
 }
 
 impl State {
@@ -199,6 +217,15 @@ impl NodeSnapshot {
     /// Returns the latest version, which may be of any age.
     pub(crate) fn latest(&self) -> Option<Arc<Version>> {
         self.state().latest.clone()
+    }
+
+    /// Notes that a catalog query needs all descriptors (NODE-SNAPSHOT-4).
+    pub(crate) fn note_query(&self, source: &Source) {
+        let mut state = self.state();
+        state.queried_until = source.env.clock.monotonic() + KEEP_EXCESS;
+        if std::mem::take(&mut state.lacked_excess) {
+            state.paused_until = Duration::ZERO;
+        }
     }
 
     /// Returns a version whose refresh began at or after `since`. Gives up on a refresh that has
@@ -242,12 +269,17 @@ impl NodeSnapshot {
     async fn refresh(self: Arc<Self>, source: Source) {
         let own = self.state().bytes();
         let others = self.node_bytes.load(Ordering::Relaxed).saturating_sub(own);
-        let read = source.read(self.latest(), source.max_bytes.saturating_sub(others)).await;
+        let is_queried = source.env.clock.monotonic() < self.state().queried_until;
+        let limit = source.share + if is_queried { source.excess } else { 0 };
+        let read = source.read(self.latest(), limit.saturating_sub(others)).await;
         let (now, mut state) = (source.env.clock.monotonic(), self.state());
         let replaced = match read {
             Ok(version) => state.latest.replace(Arc::new(version)),
             Err(error) if error.state == SqlState::OUT_OF_MEMORY => {
-                state.paused_until = now + AFTER_EXCESS;
+                // A catalog query may have arrived meanwhile.
+                let has_more_room = !is_queried && now < state.queried_until;
+                state.paused_until = if has_more_room { now } else { now + AFTER_EXCESS };
+                state.lacked_excess = !is_queried;
                 state.latest.take()
             }
             Err(_) => {
@@ -258,10 +290,45 @@ impl NodeSnapshot {
         self.node_bytes.fetch_add(state.bytes(), Ordering::Relaxed);
         self.node_bytes.fetch_sub(own, Ordering::Relaxed);
         state.running_since = None;
+        let exceeds = state.latest.is_some() && others + state.bytes() > source.share;
+        let needs_watch = exceeds && !std::mem::replace(&mut state.is_watched, true);
         drop(state);
+        if needs_watch {
+            let task = watch_excess(Arc::downgrade(&self), source.env.clone(), source.share);
+            source.env.tasks.spawn("catalog excess", Box::pin(task));
+        }
         self.finished.notify_waiters();
         // Freeing a large snapshot takes a while, so it happens outside the lock.
         drop(replaced);
+    }
+
+    /// Drops the snapshot if it is unused and the node's snapshots exceed `share`. Returns false if it
+    /// is still in use.
+    fn end_excess(&self, now: Duration, share: usize) -> bool {
+        let mut state = self.state();
+        if now < state.queried_until || state.running_since.is_some() {
+            return false;
+        }
+        state.is_watched = false;
+        if self.node_bytes.load(Ordering::Relaxed) > share {
+            self.node_bytes.fetch_sub(state.bytes(), Ordering::Relaxed);
+            state.paused_until = now + AFTER_EXCESS;
+            state.lacked_excess = true;
+            let dropped = state.latest.take();
+            drop(state);
+            drop(dropped);
+        }
+        true
+    }
+}
+
+/// Keeps NODE-SNAPSHOT-4.
+async fn watch_excess(snapshot: Weak<NodeSnapshot>, env: Env, share: usize) {
+    loop {
+        env.clock.sleep(KEEP_EXCESS / 4).await;
+        if snapshot.upgrade().is_none_or(|it| it.end_excess(env.clock.monotonic(), share)) {
+            return;
+        }
     }
 }
 

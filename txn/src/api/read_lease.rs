@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv::keys::successor;
 
-use super::{Get, Refresh, Request, RequestKind, Scan, Span};
+use super::{Changes, Get, Refresh, Request, RequestKind, Scan, Span};
 
 /// A holder's request for read leases, or their revocation (`server::read_lease`). It is addressed
 /// to a node, not to a range.
@@ -44,13 +44,15 @@ pub struct ReadLease {
 }
 
 impl Request {
-    /// Returns the keys of a read or refresh that neither takes nor examines locks.
+    /// Returns the keys of a read, a refresh or a list of changes that neither waits for writes, nor
+    /// takes or examines locks.
     fn plain_read(&self) -> Option<Span> {
         match self.kind.as_ref()? {
             RequestKind::Get(Get { key, lock: false, mode: None }) => {
                 Some(Span { start: key.clone(), end: successor(key) })
             }
             RequestKind::Scan(Scan { span, lock: false, mode: None, .. })
+            | RequestKind::Changes(Changes { span, wait_ms: 0, .. })
             | RequestKind::Refresh(Refresh { span, is_kept: false, lock: None, .. }) => {
                 Some(span.clone())
             }

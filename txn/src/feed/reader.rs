@@ -12,6 +12,7 @@ use kv::range::descriptor::RangeDescriptor;
 
 use crate::api::{
     BatchRequest, BatchResponse, Change, Changes, ErrorKind, RequestKind, Span, TxnMeta,
+    spans_covering,
 };
 use crate::coordinator::sender::{Answer, FanOutDeadline, Piece, Sender, request};
 use crate::coordinator::{TxnError, new_id};
@@ -46,16 +47,20 @@ pub(super) struct Reader {
     of_past: bool,
     /// See [`Changes::with_old_values`].
     pub(super) with_old_values: bool,
+    /// See [`super::Feed::through_read_leases`].
+    pub(super) leased_spans: Vec<Span>,
 }
 
 impl Reader {
     pub(super) fn new(sender: Sender, of_past: bool) -> Self {
-        Reader { id: new_id(&sender.env), sender, of_past, with_old_values: false }
+        let id = new_id(&sender.env);
+        Reader { id, sender, of_past, with_old_values: false, leased_spans: Vec::new() }
     }
 
-    /// Returns whether one request may cover a node's ranges. Any replica serves a lagging feed.
+    /// Returns whether one request may cover a node's ranges. Any replica serves a lagging feed, and
+    /// the nearest one serves leased spans.
     pub(super) fn asks_nodes(&self) -> bool {
-        !self.of_past
+        !self.of_past && self.leased_spans.is_empty()
     }
 
     /// Returns the calls for ascending spans, one for each range.
@@ -149,9 +154,11 @@ impl Reader {
         let ask = |span: &Span| {
             RequestKind::Changes(Changes { span: span.clone(), from_ts, wait_ms, with_old_values })
         };
+        let requests: Vec<_> = spans.iter().map(ask).map(request).collect();
         BatchRequest {
             txn: Some(txn),
-            requests: spans.iter().map(ask).map(request).collect(),
+            leased_spans: spans_covering(&self.leased_spans, &requests).unwrap_or_default(),
+            requests,
             max_wait_ms: Some(self.sender.config.lock_poll.as_millis() as u32),
             packs_rows: true,
             may_pass: true,

@@ -9,6 +9,9 @@
 //!
 //! - FOLLOWER-READ-1. All reads at that timestamp return the same data, at any time and on any
 //!   replica. The batch has no uncertainty interval and never changes its timestamp.
+//! - FOLLOWER-READ-2. A list of changes has no uncertainty interval, and its reader learns of later
+//!   commits from the clock of the node that answers. A holder's clock says nothing about them, so it
+//!   answers only if there are none.
 
 use bytes::Bytes;
 use kv::api::RangeSnapshot;
@@ -55,9 +58,11 @@ impl ServerState {
                 continue;
             }
             if let RequestKind::Changes(changes) = kind {
-                let Some(answer) = self.changes_of_past(range, view, changes, ts)? else {
-                    return Ok(None);
+                let answer = match is_closed {
+                    true => self.changes_of_past(range, view, changes, ts)?,
+                    false => self.leased_changes(view, changes, ts)?,
                 };
+                let Some(answer) = answer else { return Ok(None) };
                 answers.push(answer);
                 continue;
             }
@@ -111,6 +116,23 @@ impl ServerState {
             return Ok(None);
         }
         Ok(found.is_whole().then(|| answer_changes(found)))
+    }
+
+    /// Returns the changes up to `ts` under a read lease, unless the span has a later version or an
+    /// intent (FOLLOWER-READ-2).
+    fn leased_changes(
+        &self,
+        view: &RangeSnapshot,
+        changes: &Changes,
+        ts: Timestamp,
+    ) -> Result<Option<Response>, RangeError> {
+        let times = (Timestamp::from_raw(changes.from_ts), Timestamp::MAX);
+        let (owners, with_old_values) = (&Owners::default(), changes.with_old_values);
+        let query = ChangeQuery { snapshot: view, owners, times, with_old_values };
+        let span = (&changes.span.start, &changes.span.end);
+        let found = self.report_damage(find_changes(&self.env, query, span, None))?;
+        let is_newest = found.changes.iter().all(|change| change.ts <= ts.raw());
+        Ok((found.is_whole() && is_newest).then(|| answer_changes(found)))
     }
 }
 

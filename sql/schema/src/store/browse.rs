@@ -67,7 +67,7 @@ impl TxnCatalog {
     /// Returns the node's snapshot with its source, if the transaction may refresh it. A refresh
     /// would meet the transaction's own intents, and says nothing about the past.
     fn refreshable(&self, txn: &TxnHandle) -> Option<(&Arc<NodeSnapshot>, Source)> {
-        let (memory, _) = self.budget.as_ref()?;
+        let (memory, free) = self.budget.as_ref()?;
         let has_intents = txn.has_sent_writes()
             && Records::of(self.database).spans().iter().any(|span| txn.may_have_written(span));
         if self.is_past || has_intents {
@@ -77,7 +77,8 @@ impl TxnCatalog {
             db: self.leases.db().clone(),
             env: self.leases.env().clone(),
             database: self.database,
-            max_bytes: memory.limit() / NODE_SHARE,
+            share: memory.limit() / NODE_SHARE,
+            excess: free * BROWSED_BYTES,
         };
         Some((self.node_snapshot()?, source))
     }
@@ -99,7 +100,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn refresh_node_view(&self, txn: &TxnHandle) {
         let Some((node, source)) = self.refreshable(txn) else { return };
-        let patience = if source.scans_nearby() {
+        let patience = if source.is_nearby() {
             REGIONAL_BIND_PATIENCE
         } else if nearby::lacks_regions(&source.db, &source.env, self.database) && !self.is_near() {
             // The request for the statement's leases resolves its names in the same round trip.
@@ -217,7 +218,7 @@ impl TxnCatalog {
         let key = Key::Constraint(schema, name);
         let snapshot = match self.snapshot.take() {
             Some(snapshot) => snapshot,
-            // Such a schema is small, and in a database with regions each refresh is a scan.
+            // Such a schema is small, so reading it costs less than a refresh.
             None if is_temporary_schema(schema) => {
                 return Ok(self.peek_schema(txn, schema).await?.iter().any(|it| key.matches(it)));
             }
@@ -288,10 +289,11 @@ impl TxnCatalog {
         let records = Records::of(self.database);
         let refreshable = self.refreshable(txn);
         let mut derived = None;
-        if let Some((node, source)) = refreshable.as_ref().filter(|it| !it.1.scans_nearby())
-            && let Some(version) = node.refreshed(source, start_of(txn), BROWSE_PATIENCE).await
-        {
-            derived = self.derive(txn, &records, &version).await?;
+        if let Some((node, source)) = &refreshable {
+            node.note_query(source);
+            if let Some(version) = node.refreshed(source, start_of(txn), BROWSE_PATIENCE).await {
+                derived = self.derive(txn, &records, &version).await?;
+            }
         }
         // No list tells which comments the transaction has written.
         let needs_comments = derived.is_none()
