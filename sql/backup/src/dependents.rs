@@ -41,7 +41,8 @@ pub(crate) fn describe_all(
                 }
             }
             // These only mirror the ties that lead away from the other table.
-            (table.foreign_keys, table.references) = (Vec::new(), Vec::new());
+            table.foreign_keys.clear();
+            table.references.clear();
             // A parent does not depend on its children (`describe_detached`).
             table.family.children.clear();
         }

@@ -116,7 +116,7 @@ impl<'p> RoleMerge<'p> {
             here: _,
             elsewhere: _,
             settings,
-            logins: Logins { roles: mut logins, database_limits: _, rules, mock_key },
+            logins: Logins { roles: logins, database_limits: _, rules, mock_key },
         } = source;
         for Role { mut oid, name, options } in roles {
             let is_needed = plan.is_cluster || rewriter.seen.contains(&oid);
@@ -132,9 +132,9 @@ impl<'p> RoleMerge<'p> {
             if plan.copy.is_some() || !is_needed || target.named(&name).is_some() {
                 continue;
             }
-            let login = logins.remove(&oid).filter(|_| plan.is_cluster);
+            let login = logins.get(oid).filter(|_| plan.is_cluster).cloned();
             rewriter.id(&mut oid);
-            target.logins.roles.extend(login.map(|login| (oid, login)));
+            target.logins.roles.set(oid, login);
             let options = if plan.is_cluster { options } else { PLACEHOLDER };
             target.roles.push(Role { oid, name, options });
         }

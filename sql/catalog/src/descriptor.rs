@@ -12,6 +12,7 @@ pub mod foreign_key;
 mod index;
 mod key_order;
 pub mod layout;
+pub mod list;
 pub mod locality;
 pub mod logins;
 pub mod method;

@@ -28,7 +28,7 @@ use sql_catalog::descriptor::{
 };
 use sql_values::types::{SqlType, UserType};
 
-use crate::codec::{Lists, encode_without};
+use crate::codec::encode_without_lists;
 
 /// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -123,11 +123,9 @@ impl Level {
             || matches!(old.definition(), Some(ObjectDefinition::Publications(_)))
             || self <= Level::Writes && is_object(old);
         let tables = old.relation().zip(new.relation());
-        // The level may change these lists in any way. They can be long, so they are not compared.
-        let free = Lists {
-            children: tables.is_some_and(|(old, new)| keeps_children(old, new)),
-            references: self <= Level::Writes,
-        };
+        if tables.is_some_and(|(old, new)| !self.permits_lists(old, new)) {
+            return false;
+        }
         let mut expected = match (tables, new.definition()) {
             (Some((old, new)), _) => Descriptor::from(self.with_permitted_changes(old, new)),
             (None, Some(definition)) if may_redefine => old.with_definition(definition.clone()),
@@ -140,17 +138,22 @@ impl Level {
         }
         expected.rights.clone_from(&new.rights);
         expected.format = new.format;
-        if let Some((_, new)) = tables.filter(|_| free.children)
+        if let Some((_, new)) = tables
             && let Some(expected) = expected.relation_mut()
         {
             expected.family.departures = new.family.departures;
         }
         expected.subobject_oids.clone_from(&new.subobject_oids);
         // Compares the stored form, because a NaN default is not equal to itself.
-        encode_without(&expected, free) == encode_without(new, free)
+        encode_without_lists(&expected) == encode_without_lists(new)
     }
 
-    /// Returns `old` with the parts of `new` that this level may change, except the [`Lists`].
+    /// Like [`Level::permits`], for a table's children and the foreign keys that refer to it.
+    fn permits_lists(self, old: &TableDescriptor, new: &TableDescriptor) -> bool {
+        keeps_children(old, new) && (self <= Level::Writes || old.references == new.references)
+    }
+
+    /// Returns `old` with the parts of `new` that this level may change, except its lists.
     fn with_permitted_changes(
         self,
         old: &TableDescriptor,
@@ -215,8 +218,9 @@ impl Level {
 
 /// Returns whether `new` has every child of `old` that has not begun to leave.
 fn keeps_children(old: &TableDescriptor, new: &TableDescriptor) -> bool {
-    let kept: BTreeSet<_> = new.family.children.iter().map(|child| child.table).collect();
-    old.family.present().all(|child| kept.contains(&child.table))
+    let (old, new) = (&old.family.children, &new.family.children);
+    let kept: BTreeSet<_> = new.unshared(old).into_iter().map(|child| child.table).collect();
+    old.unshared(new).into_iter().all(|child| child.is_leaving || kept.contains(&child.table))
 }
 
 /// Returns whether two definitions have the same text outside their string constants.

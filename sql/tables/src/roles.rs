@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::list::List;
 use sql_catalog::descriptor::rights::{AclDisplay, BOOTSTRAP_ROLE, Grant, Rights, Securable};
 use sql_catalog::descriptor::roles::{
     Authority, Membership, PREDEFINED, Role, RoleOptions, Roles, name_of_role, role_of_name,
@@ -139,7 +140,7 @@ fn role(rows: &mut Builder<'_>, role: &Role) {
 
 /// Returns the grantor of each membership. From version 16 on, it must be the bootstrap role or
 /// hold the ADMIN option by a chain of grants from that role; `pg_dumpall` fails otherwise.
-fn grantors(members: &[Membership], version: PostgresVersion) -> Vec<u32> {
+fn grantors(members: &List<Membership>, version: PostgresVersion) -> Vec<u32> {
     let mut admins = BTreeSet::new();
     let grantor = |known: &Membership| {
         let is_valid =

@@ -11,6 +11,7 @@ use std::cmp::Ordering;
 
 use sql_values::types::{Datum, SqlType, partition_hash};
 
+use super::list::List;
 use super::{ColumnId, TableId};
 
 /// A table's inheritance and partitioning relationships.
@@ -21,7 +22,7 @@ pub struct Family {
     /// True if the table is a partition.
     pub is_partition: bool,
     /// The tables that inherit from it; if it is partitioned, its partitions.
-    pub children: Vec<Child>,
+    pub children: List<Child>,
     /// How its rows are divided among partitions.
     pub partitioning: Option<Partitioning>,
     /// How many partitions have ever begun to leave.
@@ -369,7 +370,7 @@ impl Family {
     /// Returns the position in `children` of the partition for `key`.
     pub fn place(&self, key: &[Datum]) -> Option<usize> {
         let partitioning = self.partitioning.as_ref()?;
-        let default = self.children.iter().rposition(|c| c.bound == Some(Bound::Default));
+        let default = self.default_partition().map(|_| self.children.len() - 1);
         if partitioning.strategy == Strategy::Range && !key.iter().any(Datum::is_null) {
             // Partitions are sorted, so only the last one starting at or before the key can contain
             // it.
@@ -426,8 +427,36 @@ impl Family {
 
     /// The default partition.
     pub fn default_partition(&self) -> Option<TableId> {
-        let mut children = self.children.iter();
-        children.find(|child| child.bound == Some(Bound::Default)).map(|child| child.table)
+        let last = self.children.last()?;
+        matches!(last.bound, Some(Bound::Default)).then_some(last.table)
+    }
+
+    /// Returns the first partition that may contain a key within `bound`.
+    pub fn overlapping(&self, bound: &Bound) -> Option<TableId> {
+        let by = self.partitioning.as_ref()?;
+        let overlaps =
+            |child: &&Child| child.bound.as_ref().is_some_and(|it| by.overlap(it, bound));
+        let found = match bound {
+            // The ranges ascend, so only the first that ends above the new one's start can matter.
+            Bound::Range(from, _) => {
+                let at = self.children.partition_point(|child| match &child.bound {
+                    Some(Bound::Range(_, to)) => by.compare_edges(to, from).is_le(),
+                    _ => false,
+                });
+                self.children.get(at).filter(overlaps)
+            }
+            _ => self.children.iter().find(overlaps),
+        };
+        found.map(|child| child.table)
+    }
+
+    /// Adds a partition that overlaps no other, at its place in the order (FAMILY-2).
+    pub fn add_partition(&mut self, table: TableId, bound: Bound) {
+        let at = self.children.partition_point(|child| match (&self.partitioning, &child.bound) {
+            (Some(by), Some(other)) => by.order(other, &bound).is_le(),
+            _ => true,
+        });
+        self.children.insert(at, Child { table, bound: Some(bound), is_leaving: false });
     }
 
     /// The bound of one of its partitions.
@@ -474,6 +503,23 @@ mod tests {
         assert_eq!(place(int(39)), Some(2));
         assert_eq!(place(int(-1)), Some(3));
         assert_eq!(place(Datum::Null), Some(3));
+    }
+
+    #[test]
+    fn a_new_partition_meets_its_first_overlap_or_takes_its_place() {
+        let mut family = family(Strategy::Range, 1, vec![Bound::Default]);
+        for number in (0..100).map(|step| step * 37 % 100) {
+            let bound = range(number * 10, number * 10 + 5);
+            assert_eq!(family.overlapping(&bound), None);
+            family.add_partition(TableId(100 + number as u32), bound);
+        }
+        assert!(family.children.iter().map(|child| child.table.0).eq((100..200).chain([1])));
+        assert_eq!(family.overlapping(&range(315, 320)), None);
+        assert_eq!(family.overlapping(&range(314, 320)), Some(TableId(131)));
+        assert_eq!(family.overlapping(&range(315, 900)), Some(TableId(132)));
+        assert_eq!(family.overlapping(&range(995, 2_000)), None);
+        assert_eq!(family.overlapping(&Bound::Default), Some(TableId(1)));
+        assert_eq!((family.place(&[int(644)]), family.place(&[int(645)])), (Some(64), Some(100)));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use sql_values::types::DatabaseLocale;
 use super::family::Family;
 use super::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use super::layout::{FIRST_HIDDEN, Layout};
+use super::list::List;
 use super::policy::RowSecurity;
 use super::publication::PublicationEntry;
 use super::rights::Securable;
@@ -82,7 +83,7 @@ pub struct TableDescriptor {
     /// Outgoing foreign keys.
     pub foreign_keys: Vec<ForeignKeyDescriptor>,
     /// Incoming foreign keys, including self-references.
-    pub references: Vec<ReferenceDescriptor>,
+    pub references: List<ReferenceDescriptor>,
     /// Inheritance and partitioning.
     pub family: Family,
     /// Its triggers, in the order of their names.
@@ -138,7 +139,7 @@ impl TableDescriptor {
             locale: DatabaseLocale::default(),
             checks: Vec::new(),
             foreign_keys: Vec::new(),
-            references: Vec::new(),
+            references: List::new(),
             family: Family::default(),
             triggers: Vec::new(),
             disabled_foreign_keys: Vec::new(),

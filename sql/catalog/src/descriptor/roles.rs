@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::database::{Database, DatabaseId};
+use super::list::List;
 use super::logins::Logins;
 use super::rights::{BOOTSTRAP_ROLE, EVERYBODY, Grant, Privileges, Rights, Securable};
 use super::{ColumnId, Descriptor, ObjectDefinition, TableDescriptor, TableId};
@@ -130,9 +131,9 @@ pub struct StoredSetting {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
     /// The roles.
-    pub roles: Vec<Role>,
+    pub roles: List<Role>,
     /// Role memberships.
-    pub members: Vec<Membership>,
+    pub members: List<Membership>,
     /// Schemas with a non-default owner or ACL, by name.
     pub schemas: Vec<(String, Rights)>,
     /// The database's owner and ACL.

@@ -62,7 +62,7 @@ pub(super) async fn set_role_login(
         login.valid_until = valid_until.or(login.valid_until);
         login.connection_limit = limit.unwrap_or(login.connection_limit);
         if login != logins.of_role(role) {
-            logins.roles.insert(role, login);
+            logins.roles.set(role, Some(login));
         }
     });
     changed.await.map(|()| notices)
@@ -78,7 +78,7 @@ pub async fn set_initial_root_password(
     change::enter(cx).await?;
     let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
-    let known = roles.and_then(|roles| roles.logins.roles.get(&BOOTSTRAP_ROLE).cloned());
+    let known = roles.and_then(|roles| roles.logins.roles.get(BOOTSTRAP_ROLE).cloned());
     if let Some(known) = known {
         let verifier = known.verifier.and_then(|text| Verifier::parse(&text.0));
         return Ok(verifier.is_some_and(|verifier| verifier.matches(password)));

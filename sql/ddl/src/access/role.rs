@@ -109,7 +109,7 @@ impl Run for AlterRole {
             AlterRoleAction::Options(_, login) => {
                 notices = set_role_login(cx, role, login).await?;
                 cx.change_roles(|roles| {
-                    let found = roles.roles.iter_mut().find(|known| known.oid == role);
+                    let found = roles.roles.find_mut(|known| known.oid == role);
                     found.into_iter().for_each(|found| found.options = options);
                     Ok(())
                 })
@@ -127,7 +127,7 @@ impl Run for AlterRole {
                     return Err(exists(name));
                 }
                 cx.change_roles(|roles| {
-                    let found = roles.roles.iter_mut().find(|known| known.oid == role);
+                    let found = roles.roles.find_mut(|known| known.oid == role);
                     found.into_iter().for_each(|found| found.name.clone_from(name));
                     Ok(())
                 })
@@ -202,7 +202,7 @@ impl Run for DropRole {
                 !dropped.contains(&known.role) && !dropped.contains(&known.member)
             };
             roles.members.retain(stays);
-            roles.logins.roles.retain(|role, _| !dropped.contains(role));
+            dropped.iter().for_each(|role| roles.logins.roles.set(*role, None));
             roles.settings.retain(|known| known.role.is_none_or(|role| !dropped.contains(&role)));
             Ok(())
         })

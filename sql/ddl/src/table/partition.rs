@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::family::{
-    Bound, BoundValue, Child, KeyPart, KeySource, Partitioning, Strategy,
+    Bound, BoundValue, KeyPart, KeySource, Partitioning, Strategy,
 };
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
@@ -52,7 +52,6 @@ async fn check_apart(
     name: &str,
     bound: &Bound,
 ) -> SqlResult<()> {
-    let Some(by) = &table.family.partitioning else { return Ok(()) };
     if *bound == Bound::Default {
         return match table.family.default_partition() {
             Some(other) => {
@@ -74,9 +73,8 @@ async fn check_apart(
             "The new modulus {modulus} is not {relation} {other}, the modulus of existing partition \"{partition}\"."
         )));
     }
-    let overlaps = |child: &&Child| child.bound.as_ref().is_some_and(|b| by.overlap(b, bound));
-    let Some(other) = table.family.children.iter().find(overlaps) else { return Ok(()) };
-    let other = name_of(cx, other.table).await?;
+    let Some(other) = table.family.overlapping(bound) else { return Ok(()) };
+    let other = name_of(cx, other).await?;
     Err(invalid_object(format!("partition \"{name}\" would overlap partition \"{other}\"")))
 }
 
@@ -429,13 +427,7 @@ pub(super) async fn enter_partition(
         }
     }
     let mut table = (*old).clone();
-    table.family.children.push(Child { table: child, bound: Some(bound), is_leaving: false });
-    if let Some(by) = table.family.partitioning.clone() {
-        table.family.children.sort_by(|a, b| match (&a.bound, &b.bound) {
-            (Some(a), Some(b)) => by.order(a, b),
-            _ => std::cmp::Ordering::Equal,
-        });
-    }
+    table.family.add_partition(child, bound);
     Catalog::of(cx).update(&old, table)?;
     let (above, old) = (old, cx.begin_change(child).await?);
     global_key::check_new_partition(&Catalog::of(cx), &above, &old)?;

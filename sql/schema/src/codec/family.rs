@@ -6,12 +6,14 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::family::{
     Bound, BoundValue, Child, Family, KeyPart, KeySource, Partitioning, Strategy,
 };
+use sql_catalog::descriptor::list::List;
 use sql_rows::row::{append_datum, decode_datum};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
+use super::pages::{Paged, StoredPages};
 use super::types::{AnyType, decode_any, encode_any};
-use super::{column_id, corrupted, number_of, numbered};
+use super::{column_id, corrupted, decode_message, number_of, numbered};
 
 /// A table's parents, children and partition key.
 #[derive(Clone, PartialEq, Message)]
@@ -89,6 +91,18 @@ struct End {
     is_greatest: bool,
 }
 
+/// A descriptor with only a page of its children.
+#[derive(Clone, PartialEq, Message)]
+struct ChildPage {
+    #[prost(message, required, tag = "50")]
+    family: Relatives,
+}
+
+pub(super) static CHILDREN: Paged<Child> = Paged::new(1, |children| {
+    let family = Relatives { children: encode_children(children), ..Relatives::default() };
+    ChildPage { family }.encode_to_vec()
+});
+
 /// The usual size of the values in a bound.
 const BOUND_BYTES: usize = 32;
 
@@ -126,6 +140,16 @@ fn encode_bound(buffer: &mut BytesMut, bound: &Bound) -> StoredBound {
     }
 }
 
+fn encode_children(children: &[Child]) -> Vec<StoredChild> {
+    let mut buffer = BytesMut::with_capacity(children.len() * BOUND_BYTES);
+    let encode = |child: &Child| StoredChild {
+        table: child.table.0,
+        bound: child.bound.as_ref().map(|bound| encode_bound(&mut buffer, bound)),
+        is_leaving: child.is_leaving,
+    };
+    children.iter().map(encode).collect()
+}
+
 /// Encodes `family` with these children, or returns `None` for a standalone table.
 pub(super) fn encode_family(family: &Family, children: &[Child]) -> Option<Relatives> {
     let Family { parents, is_partition, children: _, partitioning, departures } = family;
@@ -141,16 +165,10 @@ pub(super) fn encode_family(family: &Family, children: &[Child]) -> Option<Relat
         };
         Part { column, expression, ty: Some(encode_any(part.ty)) }
     };
-    let mut buffer = BytesMut::with_capacity(children.len() * BOUND_BYTES);
-    let below = |child: &Child| StoredChild {
-        table: child.table.0,
-        bound: child.bound.as_ref().map(|bound| encode_bound(&mut buffer, bound)),
-        is_leaving: child.is_leaving,
-    };
     Some(Relatives {
         parents: family.parents.iter().map(|id| id.0).collect(),
         is_partition: family.is_partition,
-        children: children.iter().map(below).collect(),
+        children: encode_children(children),
         strategy: partitioning.map_or(0, |by| number_of(&STRATEGIES, &by.strategy)),
         key: partitioning.iter().flat_map(|by| &by.key).map(part).collect(),
         departures: family.departures,
@@ -188,7 +206,10 @@ fn decode_bound(bound: &StoredBound, types: &[SqlType]) -> SqlResult<Bound> {
 }
 
 /// See [`encode_family`].
-pub(super) fn decode_family(family: Option<Relatives>) -> SqlResult<Family> {
+pub(super) fn decode_family(
+    family: Option<Relatives>,
+    pages: &mut StoredPages<'_>,
+) -> SqlResult<Family> {
     let Some(family) = family else { return Ok(Family::default()) };
     let part = |part: Part| {
         let of = match part.column {
@@ -203,13 +224,18 @@ pub(super) fn decode_family(family: Option<Relatives>) -> SqlResult<Family> {
         let bound = below.bound.map(|bound| decode_bound(&bound, &types)).transpose()?;
         Ok(Child { table: TableId(below.table), bound, is_leaving: below.is_leaving })
     };
+    let mut children: List<_> = family.children.into_iter().map(child).collect::<SqlResult<_>>()?;
+    CHILDREN.read(pages, &mut children, &types, |page| {
+        let page: ChildPage = decode_message(Bytes::copy_from_slice(page))?;
+        page.family.children.into_iter().map(child).collect()
+    })?;
     let strategy = numbered(&STRATEGIES, family.strategy)?;
     let mut by = Partitioning { strategy, key, has_key_order: false };
     by.has_key_order = by.depends_on_order() && !family.has_operator_order;
     Ok(Family {
         parents: family.parents.into_iter().map(TableId).collect(),
         is_partition: family.is_partition,
-        children: family.children.into_iter().map(child).collect::<SqlResult<_>>()?,
+        children,
         partitioning: (!by.key.is_empty()).then_some(by),
         departures: family.departures,
     })

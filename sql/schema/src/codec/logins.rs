@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::logins::{Logins, RoleLogin};
+use sql_catalog::descriptor::logins::{Logins, RoleLogin, RoleLogins};
 use sql_values::secret::Secret;
+
+use super::pages::last_page;
 
 /// The stored form of [`Logins`].
 #[derive(Clone, PartialEq, Message)]
@@ -30,18 +32,26 @@ struct StoredRoleLogin {
     connection_limit: Option<u32>,
 }
 
-/// Returns `None` if nothing is set.
+impl StoredLogins {
+    /// Returns the message that has only these roles' settings.
+    pub(super) fn of_roles(roles: &[(u32, RoleLogin)]) -> StoredLogins {
+        let role = |RoleLogin { verifier, valid_until, connection_limit }| StoredRoleLogin {
+            verifier: verifier.map(|text| text.0),
+            valid_until,
+            connection_limit,
+        };
+        let roles = roles.iter().map(|(oid, login)| (*oid, role(login.clone()))).collect();
+        StoredLogins { roles, ..StoredLogins::default() }
+    }
+}
+
+/// Returns `None` if nothing is set. The result has only the last page of the roles' settings.
 pub(super) fn encode_logins(logins: &Logins) -> Option<StoredLogins> {
-    let role = |RoleLogin { verifier, valid_until, connection_limit }| StoredRoleLogin {
-        verifier: verifier.map(|text| text.0),
-        valid_until,
-        connection_limit,
-    };
     (*logins != Logins::default()).then(|| StoredLogins {
-        roles: logins.roles.iter().map(|(oid, login)| (*oid, role(login.clone()))).collect(),
         database_limits: logins.database_limits.iter().map(|(id, limit)| (id.0, *limit)).collect(),
         rules: logins.rules.clone(),
         mock_key: logins.mock_key.0.clone(),
+        ..StoredLogins::of_roles(last_page(&logins.roles.0))
     })
 }
 
@@ -51,7 +61,7 @@ pub(super) fn decode_logins(stored: StoredLogins) -> Logins {
     };
     let limits = stored.database_limits.into_iter();
     Logins {
-        roles: stored.roles.into_iter().map(role).collect(),
+        roles: RoleLogins(stored.roles.into_iter().map(role).collect()),
         database_limits: limits.map(|(id, limit)| (DatabaseId(id), limit)).collect(),
         rules: stored.rules,
         mock_key: Secret(stored.mock_key),

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
+use sql_catalog::descriptor::logins::RoleLogin;
 use sql_catalog::descriptor::rights::{Grant, Privileges, Rights, Securable, TableRights};
 use sql_catalog::descriptor::roles::{
     DatabaseRights, DefaultRights, Membership, Role, RoleOptions, Roles, StoredSetting,
@@ -11,7 +12,8 @@ use sql_catalog::descriptor::roles::{
 use sql_values::error::SqlResult;
 
 use super::logins::{StoredLogins, decode_logins, encode_logins};
-use super::{number_of, numbered};
+use super::pages::{Paged, StoredPages, last_page};
+use super::{decode_message, number_of, numbered};
 
 /// A grant.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -234,8 +236,8 @@ pub(super) fn decode_table_rights(owned: Option<OwnedTable>) -> TableRights {
     TableRights { own: decode_rights(owned.own), parts: parts.collect() }
 }
 
-pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
-    let role = |role: &Role| StoredRole {
+fn encode_role(role: &Role) -> StoredRole {
+    StoredRole {
         oid: role.oid,
         name: role.name.clone(),
         superuser: role.options.superuser,
@@ -245,13 +247,81 @@ pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
         login: role.options.login,
         replication: role.options.replication,
         bypass_rls: role.options.bypass_rls,
-    };
-    let member = |known: &Membership| Member {
+    }
+}
+
+fn decode_role(person: StoredRole) -> Role {
+    Role {
+        oid: person.oid,
+        name: person.name,
+        options: RoleOptions {
+            superuser: person.superuser,
+            inherit: person.inherit,
+            create_role: person.create_role,
+            create_db: person.create_db,
+            login: person.login,
+            replication: person.replication,
+            bypass_rls: person.bypass_rls,
+        },
+    }
+}
+
+fn encode_member(known: &Membership) -> Member {
+    Member { role: known.role, member: known.member, grantor: known.grantor, admin: known.admin }
+}
+
+fn decode_member(known: Member) -> Membership {
+    Membership {
         role: known.role,
         member: known.member,
         grantor: known.grantor,
         admin: known.admin,
-    };
+    }
+}
+
+/// A descriptor with only a page of one of the roles' lists.
+#[derive(Clone, PartialEq, Message)]
+struct RolesPage {
+    #[prost(message, required, tag = "81")]
+    all: StoredRoles,
+}
+
+static ROLES: Paged<Role> = Paged::new(3, |roles| {
+    let roles = roles.iter().map(encode_role).collect();
+    RolesPage { all: StoredRoles { roles, ..StoredRoles::default() } }.encode_to_vec()
+});
+
+static MEMBERS: Paged<Membership> = Paged::new(4, |members| {
+    let members = members.iter().map(encode_member).collect();
+    RolesPage { all: StoredRoles { members, ..StoredRoles::default() } }.encode_to_vec()
+});
+
+static LOGINS: Paged<(u32, RoleLogin)> = Paged::new(5, |logins| {
+    let logins = Some(StoredLogins::of_roles(logins));
+    RolesPage { all: StoredRoles { logins, ..StoredRoles::default() } }.encode_to_vec()
+});
+
+/// Appends the pages that [`encode_roles`] leaves out.
+pub(super) fn write_role_pages(roles: &Roles, out: &mut Vec<u8>) {
+    ROLES.write(&roles.roles, out);
+    MEMBERS.write(&roles.members, out);
+    LOGINS.write(&roles.logins.roles.0, out);
+}
+
+fn read_role_pages(roles: &mut Roles, pages: &mut StoredPages<'_>) -> SqlResult<()> {
+    let decode = |page: &[u8]| decode_message::<RolesPage>(page).map(|page| page.all);
+    ROLES.read(pages, &mut roles.roles, &[], |page| {
+        Ok(decode(page)?.roles.into_iter().map(decode_role).collect())
+    })?;
+    MEMBERS.read(pages, &mut roles.members, &[], |page| {
+        Ok(decode(page)?.members.into_iter().map(decode_member).collect())
+    })?;
+    LOGINS.read(pages, &mut roles.logins.roles.0, &[], |page| {
+        Ok(decode_logins(decode(page)?.logins.unwrap_or_default()).roles.0.into_iter().collect())
+    })
+}
+
+pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
     let schema = |(name, rights): &(String, Rights)| OwnedSchema {
         name: name.clone(),
         rights: Some(encode_rights(rights)),
@@ -275,8 +345,8 @@ pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
         _ => Cow::Owned(roles.seen_from(&Database::new(DatabaseId::FIRST, FIRST_NAME))),
     };
     StoredRoles {
-        roles: roles.roles.iter().map(role).collect(),
-        members: roles.members.iter().map(member).collect(),
+        roles: last_page(&roles.roles).iter().map(encode_role).collect(),
+        members: last_page(&roles.members).iter().map(encode_member).collect(),
         schemas: roles.schemas.iter().map(schema).collect(),
         database: Some(encode_rights(&roles.database)),
         defaults: roles.defaults.iter().map(default).collect(),
@@ -287,26 +357,7 @@ pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
     }
 }
 
-pub(super) fn decode_roles(people: StoredRoles) -> SqlResult<Roles> {
-    let role = |person: StoredRole| Role {
-        oid: person.oid,
-        name: person.name,
-        options: RoleOptions {
-            superuser: person.superuser,
-            inherit: person.inherit,
-            create_role: person.create_role,
-            create_db: person.create_db,
-            login: person.login,
-            replication: person.replication,
-            bypass_rls: person.bypass_rls,
-        },
-    };
-    let member = |known: Member| Membership {
-        role: known.role,
-        member: known.member,
-        grantor: known.grantor,
-        admin: known.admin,
-    };
+pub(super) fn decode_roles(people: StoredRoles, pages: &mut StoredPages<'_>) -> SqlResult<Roles> {
     let schema = |part: OwnedSchema| (part.name, decode_rights(part.rights));
     let default = |known: Default| {
         Ok(DefaultRights {
@@ -325,16 +376,18 @@ pub(super) fn decode_roles(people: StoredRoles) -> SqlResult<Roles> {
         };
         Ok((DatabaseId(there.id), rights))
     };
-    Ok(Roles {
+    let mut roles = Roles {
         here: DatabaseId::FIRST,
         settings: people.settings.into_iter().map(decode_setting).collect(),
         logins: people.logins.map(decode_logins).unwrap_or_default(),
         elsewhere: people.elsewhere.into_iter().map(elsewhere).collect::<SqlResult<_>>()?,
-        roles: people.roles.into_iter().map(role).collect(),
-        members: people.members.into_iter().map(member).collect(),
+        roles: people.roles.into_iter().map(decode_role).collect(),
+        members: people.members.into_iter().map(decode_member).collect(),
         schemas: people.schemas.into_iter().map(schema).collect(),
         database: decode_rights(people.database),
         languages: people.languages.into_iter().map(schema).collect(),
         defaults: people.defaults.into_iter().map(default).collect::<SqlResult<_>>()?,
-    })
+    };
+    read_role_pages(&mut roles, pages)?;
+    Ok(roles)
 }

@@ -8,7 +8,8 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::TxnHandle;
 
-use super::{ALL_ROWS, TxnCatalog};
+use super::TxnCatalog;
+use crate::ALL_ROWS;
 use crate::{codec, keys};
 
 /// An object as `pg_depend` identifies it: its catalog, its OID and a column number.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::list::List;
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{
     DatabaseRights, DefaultRights, Membership, Roles, StoredSetting,
@@ -89,9 +90,12 @@ fn by_database(roles: &Roles) -> BTreeMap<DatabaseId, DatabaseRights> {
     all
 }
 
-fn grouped<T>(items: &[T], scope: impl Fn(&T) -> Scope) -> BTreeMap<Scope, Vec<&T>> {
+fn grouped<'l, T>(
+    items: impl IntoIterator<Item = &'l T>,
+    scope: impl Fn(&T) -> Scope,
+) -> BTreeMap<Scope, Vec<&'l T>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    items.iter().for_each(|item| groups.entry(scope(item)).or_default().push(item));
+    items.into_iter().for_each(|item| groups.entry(scope(item)).or_default().push(item));
     groups
 }
 
@@ -115,6 +119,15 @@ fn differing<T: PartialEq>(old: &[T], new: &[T], scope: impl Fn(&T) -> Scope) ->
     differing_keys(&grouped(old, &scope), &grouped(new, &scope))
 }
 
+/// Like [`differing`], for lists with one item in each scope. It skips the pages that they share.
+fn differing_items<T: PartialEq>(
+    old: &List<T>,
+    new: &List<T>,
+    scope: impl Fn(&T) -> Scope,
+) -> Vec<Scope> {
+    differing(&old.unshared(new), &new.unshared(old), |item| scope(item))
+}
+
 /// Returns the scopes in which two versions differ.
 pub(super) fn changed(old: &Roles, new: &Roles) -> BTreeSet<Scope> {
     // A new field needs a scope here and in `merge`. `by_database` covers the ignored ones.
@@ -131,14 +144,13 @@ pub(super) fn changed(old: &Roles, new: &Roles) -> BTreeSet<Scope> {
         logins: Logins { roles: logins, database_limits, rules, mock_key: _ },
     } = new;
     let mut found = BTreeSet::new();
-    let changed_roles = unequal_parts(&old.roles, roles);
-    found.extend(differing(changed_roles[0], changed_roles[1], |role| Scope::Role(role.oid)));
-    let [before, after] = changed_roles.map(|all| {
-        all.iter().map(|role| (role.name.as_str(), role.oid)).collect::<BTreeMap<_, _>>()
+    found.extend(differing_items(&old.roles, roles, |role| Scope::Role(role.oid)));
+    let [before, after] = [old.roles.unshared(roles), roles.unshared(&old.roles)].map(|all| {
+        all.into_iter().map(|role| (role.name.as_str(), role.oid)).collect::<BTreeMap<_, _>>()
     });
     found.extend(differing_keys(&before, &after).into_iter().map(|it| Scope::Name(it.into())));
-    found.extend(differing_keys(&old.logins.roles, logins).into_iter().map(Scope::Role));
-    found.extend(differing(&old.members, members, of_membership));
+    found.extend(differing_items(&old.logins.roles.0, &logins.0, |(role, _)| Scope::Role(*role)));
+    found.extend(differing_items(&old.members, members, of_membership));
     found.extend(differing(&old.settings, settings, of_setting));
     let limits = differing_keys(&old.logins.database_limits, database_limits);
     found.extend(limits.into_iter().map(Scope::Database));
@@ -183,9 +195,9 @@ pub(super) fn locks(scopes: &BTreeSet<Scope>, new: &Roles) -> Vec<(Scope, LockSt
 }
 
 /// Replaces the items of `scopes` in `target` with those of `source`, keeping their positions.
-fn merge_list<T: Clone>(
-    target: &mut Vec<T>,
-    source: &[T],
+fn merge_list<'s, T: Clone + 's, L: Default + Extend<T> + IntoIterator<Item = T>>(
+    target: &mut L,
+    source: impl IntoIterator<Item = &'s T> + Copy,
     scopes: &BTreeSet<Scope>,
     scope: impl Fn(&T) -> Scope,
 ) {
@@ -194,10 +206,10 @@ fn merge_list<T: Clone>(
     for item in std::mem::take(target) {
         match scopes.contains(&scope(&item)) {
             true => target.extend(new.remove(&scope(&item)).into_iter().flatten().cloned()),
-            false => target.push(item),
+            false => target.extend([item]),
         }
     }
-    target.extend(source.iter().filter(|item| new.contains_key(&scope(item))).cloned());
+    target.extend(source.into_iter().filter(|item| new.contains_key(&scope(item))).cloned());
 }
 
 fn merge_entry<K: Ord, V: Clone>(target: &mut BTreeMap<K, V>, source: &BTreeMap<K, V>, key: K) {
@@ -231,7 +243,7 @@ pub(super) fn merge(committed: &Roles, own: &Roles, scopes: &BTreeSet<Scope>) ->
     let logins = &mut merged.logins;
     for scope in scopes {
         match scope {
-            Scope::Role(role) => merge_entry(&mut logins.roles, &own.logins.roles, *role),
+            Scope::Role(role) => logins.roles.set(*role, own.logins.roles.get(*role).cloned()),
             Scope::Database(id) => {
                 merge_entry(&mut logins.database_limits, &own.logins.database_limits, *id);
                 if !own_databases.contains_key(id) {

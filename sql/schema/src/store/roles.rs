@@ -167,7 +167,10 @@ impl TxnCatalog {
             self.begin_change_at(txn, schema_locks, ROLES, Level::Privileges).await?;
         }
         self.lock_scopes(txn, role_scope::locks(&scopes, &new)).await?;
-        let created = new.roles.iter().filter(|role| scopes.contains(&Scope::Role(role.oid)));
+        let created = scopes.iter().filter_map(|scope| match scope {
+            Scope::Role(role) => new.role(*role),
+            _ => None,
+        });
         let created: Vec<u32> = created.map(|role| role.oid).collect();
         let edit = Edit { own: successor(base.as_ref(), new), base };
         // The result is discarded: the rest of the statement may depend on the version that it read.

@@ -1,10 +1,18 @@
 //! Tests the stored versions of descriptors.
 
+use std::sync::Arc;
+
+use prost::Message;
+use sql_catalog::descriptor::family::{Bound, KeyPart, KeySource, Partitioning, Strategy};
+use sql_catalog::descriptor::foreign_key::ReferenceDescriptor;
 use sql_catalog::descriptor::layout::{Layout, ShadowColumn, Transition};
+use sql_catalog::descriptor::logins::RoleLogin;
+use sql_catalog::descriptor::roles::{Membership, Role, RoleOptions, Roles};
 use sql_catalog::descriptor::{
     ColumnId, Descriptor, IndexDescriptor, IndexId, RelationKind, TableDescriptor, TableId,
 };
 use sql_schema::codec::{check_writable, decode_table, encode_table, read_table};
+use sql_values::types::{Datum, SqlType};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 
 #[test]
@@ -51,4 +59,72 @@ fn the_previous_release_refuses_only_the_newest_version() {
     assert!(read_table(&stored, &NodeVersion::default()).is_ok());
     stored[0] = 25;
     assert!(read_table(&stored, &NodeVersion::default()).is_err());
+}
+
+/// Returns a table with 100 partitions, to which 100 foreign keys refer.
+fn parent(ty: SqlType) -> Descriptor {
+    let mut table = TableDescriptor::new(TableId(16_384), "public", "t", RelationKind::Table);
+    let key = vec![KeyPart { of: KeySource::Column(ColumnId(1)), ty }];
+    let by = Partitioning { strategy: Strategy::List, key, has_key_order: false };
+    table.family.partitioning = Some(by);
+    for number in 0..100 {
+        let id = TableId(20_000 + number as u32);
+        table.family.add_partition(id, Bound::List(vec![Datum::Int4(number)]));
+        table.references.push(ReferenceDescriptor { oid: id.0, table: id, columns: Vec::new() });
+    }
+    table.into()
+}
+
+fn many_roles() -> Descriptor {
+    let mut roles = Roles::default();
+    let options = RoleOptions {
+        superuser: false,
+        inherit: true,
+        create_role: false,
+        create_db: false,
+        login: true,
+        replication: false,
+        bypass_rls: false,
+    };
+    for oid in 20_000..20_100 {
+        roles.roles.push(Role { oid, name: format!("r{oid}"), options });
+        roles.members.push(Membership { role: 20_000, member: oid, grantor: 10, admin: false });
+        let login = RoleLogin { connection_limit: Some(oid), ..RoleLogin::default() };
+        roles.logins.roles.set(oid, Some(login));
+    }
+    Roles::first().with_roles(roles)
+}
+
+#[test]
+fn long_lists_come_back_also_for_a_reader_that_knows_no_pages() {
+    #[derive(Clone, PartialEq, Message)]
+    struct Id {
+        #[prost(uint32, tag = "1")]
+        id: u32,
+    }
+    for object in [parent(SqlType::Int4), many_roles()] {
+        let stored = encode_table(&object);
+        assert_eq!((stored[0], decode_table(&stored).unwrap()), (23, object.clone()));
+        // With another field in front, the decoder takes the marks for unknown fields too.
+        let id = Id { id: object.id.0 }.encode_to_vec();
+        let merged = decode_table(&[&stored[..1], &id, &stored[1..]].concat()).unwrap();
+        assert_eq!(merged, object);
+        for length in 2..100 {
+            assert_eq!(decode_table(&stored[..length]).unwrap_err().state.as_str(), "XX001");
+        }
+    }
+}
+
+#[test]
+fn versions_share_the_pages_whose_values_have_one_type() {
+    let decoded = |object: &Descriptor| decode_table(&encode_table(object)).unwrap();
+    let old = decoded(&parent(SqlType::Int4)).into_relation().unwrap();
+    let mut new = Arc::unwrap_or_clone(old.clone());
+    new.family.add_partition(TableId(30_000), Bound::List(vec![Datum::Int4(100)]));
+    let new = decoded(&new.into()).into_relation().unwrap();
+    assert_eq!(new.family.children.unshared(&old.family.children).len(), 5);
+    assert_eq!(new.references.unshared(&old.references).len(), 4);
+    // These pages have the same bytes, and their values are widened.
+    let wide = decoded(&parent(SqlType::Int8)).into_relation().unwrap();
+    assert_eq!(wide.family.children[0].bound, Some(Bound::List(vec![Datum::Int8(0)])));
 }

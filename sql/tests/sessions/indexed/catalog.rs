@@ -1,6 +1,7 @@
 //! Catalog lookups and statements in a database with many tables.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use txn_testing::LocalCluster;
 
@@ -231,7 +232,7 @@ async fn a_dump_takes_no_leases() {
     for number in 0..TABLES {
         ok(&mut dump, &format!("lock table t{number} in access share mode")).await;
     }
-    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    tokio::time::sleep(Duration::from_millis(100)).await;
     let sent = cluster.sent();
     let writes = sent[before..].iter().filter(|batch| format!("{batch:?}").contains("Put")).count();
     assert!(writes < TABLES / 10, "{writes} writes");
@@ -263,7 +264,10 @@ async fn ten_times_the_objects_take_at_most_fifteen_times_the_work_to_create() {
         single(table),
         ["begin", table, "commit"],
         single("create table c# (id int primary key references target)"),
+        ["begin isolation level read committed", table, "commit"],
+        single("create table p# partition of parent for values from (#) to (# + 1)"),
         single("create role r#"),
+        single("create role r# in role pg_monitor connection limit 1"),
     ] {
         let (few, many) = (cost_of(statements, 20).await, cost_of(statements, 200).await);
         eprintln!("{few:?} to {many:?}: {statements:?}");
@@ -274,11 +278,61 @@ async fn ten_times_the_objects_take_at_most_fifteen_times_the_work_to_create() {
     assert!(excessive.is_empty(), "{excessive:?}");
 }
 
-/// Its allocations still grow with its siblings, because one record lists them all.
 #[tokio::test(start_paused = true)]
-async fn a_new_partition_reads_none_of_its_siblings() {
-    let each = "create table p# partition of parent for values from (#) to (# + 1)";
-    let statements = ["select 1", each, "select 1"];
-    let ([few, _], [many, _]) = (cost_of(statements, 10).await, cost_of(statements, 100).await);
-    assert!(many <= 11 * few, "{few} to {many} records");
+async fn a_function_that_creates_ten_times_the_tables_reads_at_most_fifteen_times_the_records() {
+    let records = async |count| {
+        let all = format!(
+            "do $$ begin for n in 1..{count} loop execute format('create table t%s ()', n); end loop; end $$"
+        );
+        cost_of(["begin isolation level read committed", &all, "commit"], 1).await[0]
+    };
+    let (few, many) = (records(40).await, records(400).await);
+    assert!(many <= 15 * few, "{few} to {many} records");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_read_committed_block_depends_on_the_names_that_it_read_first() {
+    let cluster = LocalCluster::new();
+    let (mut block, mut other) = (session(&engine(&cluster)), session(&engine(&cluster)));
+    ok(&mut other, "create table kept (); create table earlier ()").await;
+    ok(&mut block, "begin isolation level read committed; create table if not exists kept ()")
+        .await;
+    for number in 0..40 {
+        ok(&mut block, &format!("create table a{number} ()")).await;
+    }
+    // This name changes before the block reads it, which is no conflict.
+    ok(&mut other, "drop table earlier").await;
+    ok(&mut block, "create table earlier ()").await;
+    for number in 0..40 {
+        ok(&mut block, &format!("create table b{number} ()")).await;
+    }
+    ok(&mut block, "commit").await;
+
+    ok(&mut block, "begin isolation level read committed; drop table if exists late").await;
+    for number in 0..40 {
+        ok(&mut block, &format!("create table c{number} ()")).await;
+    }
+    ok(&mut other, "create table late ()").await;
+    ok(&mut block, "create table last ()").await;
+    assert_eq!(state(&mut block, "commit").await, "40001");
+    assert_eq!(state(&mut other, "table c0").await, "42P01");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_catalog_above_its_share_of_memory_is_kept_while_queries_use_it() {
+    let cluster = many_tables().await;
+    let engine = engine(&cluster);
+    // A quarter of this has no room for the tables.
+    engine.memory.set_limit(TABLES * 8_000);
+    let (mut one, query) = (session(&engine), "select relname from pg_class where relname = 't7'");
+    assert_eq!(first(&mut one, query).await, "t7");
+    let before = whole_reads(&cluster);
+    for _ in 0..3 {
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        assert_eq!(first(&mut one, query).await, "t7");
+    }
+    assert_eq!(whole_reads(&cluster), before);
+    tokio::time::sleep(Duration::from_secs(80)).await;
+    assert_eq!(first(&mut one, query).await, "t7");
+    assert!(whole_reads(&cluster) > before);
 }

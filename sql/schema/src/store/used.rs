@@ -1,0 +1,74 @@
+//! A transaction's record of a descriptor that it has looked up, with its protection.
+
+use sql_catalog::descriptor::Descriptor;
+use txn::Timestamp;
+
+use super::LockMark;
+use crate::lease_state::{Lease, Period};
+
+#[derive(Clone)]
+pub(super) struct Used {
+    pub(super) table: Descriptor,
+    /// The lease at level `Structure`.
+    pub(super) lease: Option<Lease>,
+    /// The lease at level `Writes`.
+    pub(super) write_lease: Option<Lease>,
+    /// When each of the two leases was taken.
+    pub(super) leased_since: [LockMark; 2],
+    /// The lease at level `RowLocks`, and when it was taken. It does not limit the commit.
+    pub(super) lock_lease: Option<(Lease, LockMark)>,
+    /// No such lease was available; see `unleased_writes`.
+    pub(super) writes_unleased: bool,
+    /// The version at the snapshot when the table was leased, if it existed there.
+    pub(super) snapshot_version: Option<u64>,
+    /// Otherwise the last read timestamp at which it was found absent.
+    pub(super) absent_at: Option<Timestamp>,
+    /// It has only been looked at, and nothing keeps it from changing.
+    pub(super) is_browsed: bool,
+    /// It is browsed, and only for the current statement (`glance`).
+    pub(super) is_glanced: bool,
+    /// The current statement has not yet looked for newer privileges.
+    pub(super) is_stale: bool,
+    /// It is stale only because the statement has waited, and may be in use (`one_version`).
+    pub(super) is_rechecked: bool,
+    /// The transaction may have accessed rows with it, rather than only looked it up.
+    pub(super) is_in_use: bool,
+    /// The transaction found no fence on the table, and its commit depends on that.
+    pub(super) is_unfenced: bool,
+    /// A first child of the table would have to wait for this transaction (CHILDREN-3).
+    pub(super) stays_childless: bool,
+    /// While this lasts, the table has no newer version (`shared`).
+    pub(super) period: Option<Period>,
+}
+
+impl Used {
+    /// A descriptor that the transaction has read or written itself.
+    pub(super) fn of(table: Descriptor) -> Used {
+        Used {
+            table,
+            lease: None,
+            write_lease: None,
+            leased_since: Default::default(),
+            lock_lease: None,
+            writes_unleased: false,
+            snapshot_version: None,
+            absent_at: None,
+            is_browsed: false,
+            is_glanced: false,
+            is_stale: false,
+            is_rechecked: false,
+            is_in_use: false,
+            is_unfenced: false,
+            stays_childless: false,
+            period: None,
+        }
+    }
+
+    pub(super) fn leases(&self) -> impl Iterator<Item = &Lease> {
+        self.lease.iter().chain(&self.write_lease)
+    }
+
+    pub(super) fn lacks_write_protection(&self) -> bool {
+        self.lease.is_some() && self.write_lease.is_none() && !self.writes_unleased
+    }
+}
