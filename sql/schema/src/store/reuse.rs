@@ -35,11 +35,9 @@ impl TxnCatalog {
         leases: Arc<Leases>,
         presence: Option<Arc<Presence>>,
     ) -> Self {
-        // Background work or `pg_locks` may still refer to the holder of the last transaction.
-        let unshared = buffers.holder.and_then(|mut holder| {
-            let is_sole = Arc::get_mut(&mut holder).is_some();
-            is_sole.then_some(holder)
-        });
+        // Background work may still use the holder of the last transaction. A weak reference is the
+        // session's own, through which `pg_locks` goes on to list the new transaction's locks.
+        let unshared = buffers.holder.filter(|holder| Arc::strong_count(holder) == 1);
         let holder = unshared.unwrap_or_else(|| Holder::new(leases.clone()));
         let database = presence.as_ref().map_or(DatabaseId::FIRST, |known| known.database.id);
         let mut catalog = TxnCatalog::with_holder(holder, leases, database);
@@ -48,16 +46,17 @@ impl TxnCatalog {
         catalog
     }
 
-    /// Releases the leases of a transaction whose commit has succeeded, and returns its buffers.
+    /// Returns the buffers of a transaction whose commit has succeeded. Drop the state afterwards.
     pub fn take_buffers(&mut self) -> CatalogBuffers {
         debug_assert!(!self.committing, "a commit in doubt needs its leases");
+        // A schema change may have left weak references to the holder in its schema locks.
+        if !self.is_plain() {
+            return CatalogBuffers::default();
+        }
         let mut used = std::mem::take(&mut self.used);
         empty(&mut used);
-        {
-            let mut holdings = self.holder.holdings();
-            empty(&mut holdings.leases);
-            holdings.schema_locks.clear();
-        }
+        empty(&mut self.holder.holdings().leases);
+        self.holder.holdings().schema_locks.clear();
         *self.holder.awaited() = None;
         *self.holder.session() = None;
         *self.holder.passed() = None;

@@ -5,7 +5,7 @@ use sql::session::{Session, Value};
 use txn_testing::LocalCluster;
 
 use super::{Discard, execute, node, send_all};
-use crate::{ok, pause, session, text};
+use crate::{ok, pause, rows, session, text};
 
 /// The statements of a request, each with the number of its parameters.
 type Request<'r> = &'r [(&'r str, usize)];
@@ -96,6 +96,33 @@ async fn the_writes_of_a_web_application_allocate_little_and_look_up_each_key_on
     }
     // One for each written key, and one for the block's SELECT. A parent's record has its version.
     assert_eq!(counts, [[1, 0], [4, 0], [8, 0]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_inherits_no_lock_and_no_setting_from_the_one_before() {
+    let (_cluster, engine) = node().await;
+    let client = &mut session(&engine).with_connection_id(7);
+    let observer = &mut session(&engine);
+    let locks = "select relation::regclass::text || ' ' || mode from pg_locks
+        where pid = 7 and locktype = 'relation' order by 1";
+    // The later rounds find the plans, the leases and the buffers of the first.
+    for _ in 0..3 {
+        ok(client, "begin; select s from t where id = 1; select set_config('app.a', 'x', true)")
+            .await;
+        assert_eq!(rows(observer, locks).await, ["t AccessShareLock"]);
+        ok(client, "update t set s = 'new' where id = 1").await;
+        assert_eq!(rows(observer, locks).await, ["t RowExclusiveLock"]);
+        ok(client, "commit").await;
+        assert_eq!(rows(observer, locks).await, [""; 0]);
+        client.set_idle();
+
+        ok(client, "begin; select label from kinds where g = 1").await;
+        assert_eq!(rows(observer, locks).await, ["kinds AccessShareLock"]);
+        assert_eq!(rows(client, "select current_setting('app.a') = ''").await, ["t"]);
+        ok(client, "commit").await;
+        client.set_idle();
+        pause(10).await;
+    }
 }
 
 const TENANTS: &str = "create role member; create role guest; create role stranger;
