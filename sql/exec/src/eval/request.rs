@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexId, TableId};
 use sql_catalog::function::{
@@ -46,7 +47,8 @@ impl Evaluator<'_> {
             }
             return Ok(answer.clone());
         }
-        let args = self.all(args, row)?;
+        let args = args.iter().map(|arg| self.eval(arg, row));
+        let args = args.collect::<Result<SmallVec<[Datum; 2]>, _>>()?;
         if function.strict && args.iter().any(Datum::is_null) {
             return Ok(Datum::Null);
         }

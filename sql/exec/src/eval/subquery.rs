@@ -31,6 +31,14 @@ const MANY_RECORDS: usize = 16;
 impl Run<'_> {
     /// Evaluates an expression over a row, running any subqueries and asynchronous calls it needs.
     pub(crate) async fn eval(&mut self, expr: &Expr, row: &[Datum]) -> SqlResult<Datum> {
+        match self.eval_leaf(expr, row) {
+            Some(value) => value,
+            None => self.eval_knowing(expr, row, &mut BTreeMap::new()).await,
+        }
+    }
+
+    /// Returns a constant, a column or a parameter, unless the task is due to give way.
+    pub(crate) fn eval_leaf(&self, expr: &Expr, row: &[Datum]) -> Option<SqlResult<Datum>> {
         let interrupt = self.ctx.eval.interrupt;
         let leaf = match expr {
             Expr::Const(value, _) => Some(value),
@@ -38,11 +46,8 @@ impl Run<'_> {
             Expr::Param(index, _) => self.ctx.params.get(*index),
             _ => None,
         };
-        if let Some(value) = leaf.filter(|_| !interrupt.is_due()) {
-            interrupt.spend(1)?;
-            return Ok(value.clone());
-        }
-        self.eval_knowing(expr, row, &mut BTreeMap::new()).await
+        let value = leaf.filter(|_| !interrupt.is_due())?;
+        Some(interrupt.spend(1).map(|()| value.clone()))
     }
 
     /// Like `eval`, but shares subquery results with the row's other expressions through `local`.

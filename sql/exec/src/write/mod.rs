@@ -295,7 +295,10 @@ async fn assign(
 ) -> SqlResult<()> {
     let mut answers = std::collections::BTreeMap::new();
     for (at, expr) in assignments {
-        let value = run.eval_knowing(expr, over, &mut answers).await?;
+        let value = match run.eval_leaf(expr, over) {
+            Some(value) => value?,
+            None => run.eval_knowing(expr, over, &mut answers).await?,
+        };
         let at = match leaf {
             Some(leaf) => leaf.places.get(*at).copied().flatten(),
             None => Some(*at),

@@ -16,6 +16,7 @@
 //!   wait for a query that has locked its row. Any other holder may have buffered the row's deletion.
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::OnConflict;
 use sql_rows::{OrSql, row};
@@ -199,7 +200,7 @@ impl Run<'_> {
 
     /// Returns the unknown keys of the rows that have no taken one.
     fn undecided<'t>(&self, keys: &[RowKey<'t>]) -> Vec<RowKey<'t>> {
-        let mut open = Vec::new();
+        let mut open = Vec::with_capacity(keys.len());
         for row in by_row(keys) {
             let start = open.len();
             for key in row {
@@ -259,7 +260,7 @@ impl Run<'_> {
 
     /// Decides at least one row. Returns false, without effect, if that needs a wait (UNIQUE-2).
     async fn try_claim(&mut self, part: &[RowKey<'_>], if_taken: IfTaken) -> SqlResult<bool> {
-        let mut keys: Vec<Bytes> = part.iter().map(|it| it.unique.key.clone()).collect();
+        let mut keys: SmallVec<[Bytes; 2]> = part.iter().map(|it| it.unique.key.clone()).collect();
         if self.are_absent(&keys, if_taken == IfTaken::Fail).await? {
             self.ctx.changes.note_unlocked();
             return self.know_all(&keys, vec![None; keys.len()]).map(|()| true);
@@ -271,7 +272,7 @@ impl Run<'_> {
         }
         // The stronger locks of rows whose keys change share the request for the new keys.
         let count = keys.len();
-        keys.extend_from_slice(&self.shared.rekeyed);
+        keys.extend(self.shared.rekeyed.iter().cloned());
         let lock =
             if keys.len() > count { RowLock::UPDATE } else { self.for_claim(WRITE, if_taken) };
         let mut locks = self.txn.begin_locks().or_sql()?;

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 use std::iter::Peekable;
+use std::ops::Range;
 use std::str::Chars;
 
 use super::layout::{Array, Dimension, MAX_ARRAY_DIMENSIONS, count, too_many_dimensions};
@@ -90,6 +91,7 @@ pub(super) fn parse(element: SqlType, text: &str, format: &TextFormat) -> SqlRes
     let mut reader = Reader {
         text: body,
         chars: body.chars().peekable(),
+        unescaped: String::new(),
         words: Vec::new(),
         lens: Vec::new(),
         leaf: None,
@@ -111,9 +113,9 @@ pub(super) fn parse(element: SqlType, text: &str, format: &TextFormat) -> SqlRes
         dimensions = given;
     }
     count(&dimensions)?;
-    let value = |word: Option<String>| match word {
+    let value = |word: Option<Range<usize>>| match word {
         None => Ok(Datum::Null),
-        Some(word) => Datum::parse_text(element, &word, format),
+        Some(word) => Datum::parse_text(element, &reader.unescaped[word], format),
     };
     let values = reader.words.into_iter().map(value).collect::<SqlResult<_>>()?;
     Array::shaped(values, dimensions)
@@ -123,8 +125,10 @@ pub(super) fn parse(element: SqlType, text: &str, format: &TextFormat) -> SqlRes
 struct Reader<'t> {
     text: &'t str,
     chars: Peekable<Chars<'t>>,
-    /// The elements; none is NULL.
-    words: Vec<Option<String>>,
+    /// The texts of all elements, one after the other.
+    unescaped: String,
+    /// The place of each element in `unescaped`; none is NULL.
+    words: Vec<Option<Range<usize>>>,
     /// Each dimension's length, known after its first subarray ends.
     lens: Vec<Option<usize>>,
     /// The nesting level of the elements.
@@ -199,24 +203,31 @@ impl Reader<'_> {
         }
     }
 
+    /// Adds the character after a backslash to the current element.
+    fn keep_escaped(&mut self) -> SqlResult<()> {
+        let escaped = self.next()?;
+        self.unescaped.push(escaped);
+        Ok(())
+    }
+
     /// Reads an element and its delimiter. Returns true at a closing brace.
     fn word(&mut self) -> SqlResult<bool> {
-        let mut word = String::new();
+        let start = self.unescaped.len();
         let mut quoted = false;
         // Trailing whitespace is dropped unless escaped.
-        let mut significant = 0;
+        let mut significant = start;
         let closed = loop {
             match self.next()? {
-                '"' if word.is_empty() && !quoted => {
+                '"' if self.unescaped.len() == start && !quoted => {
                     quoted = true;
                     loop {
                         match self.next()? {
                             '"' => break,
-                            '\\' => word.push(self.next()?),
-                            c => word.push(c),
+                            '\\' => self.keep_escaped()?,
+                            c => self.unescaped.push(c),
                         }
                     }
-                    significant = word.len();
+                    significant = self.unescaped.len();
                     match self.next_not_blank()? {
                         c if c == self.delimiter => break false,
                         '}' => break true,
@@ -227,23 +238,23 @@ impl Reader<'_> {
                 '"' => return Err(malformed(self.text, "Unexpected array element.")),
                 '\\' => {
                     quoted = true;
-                    word.push(self.next()?);
-                    significant = word.len();
+                    self.keep_escaped()?;
+                    significant = self.unescaped.len();
                 }
                 '{' => return Err(unexpected(self.text, '{')),
                 c if c == self.delimiter => break false,
                 '}' => break true,
                 c => {
-                    word.push(c);
+                    self.unescaped.push(c);
                     if !is_blank(c) {
-                        significant = word.len();
+                        significant = self.unescaped.len();
                     }
                 }
             }
         };
-        word.truncate(significant);
-        let is_null = !quoted && word.eq_ignore_ascii_case("null");
-        self.words.push(if is_null { None } else { Some(word) });
+        self.unescaped.truncate(significant);
+        let is_null = !quoted && self.unescaped[start..].eq_ignore_ascii_case("null");
+        self.words.push((!is_null).then_some(start..significant));
         Ok(closed)
     }
 }
