@@ -65,8 +65,8 @@ pub(crate) struct Compare {
     /// Take the tables and the grammar for --costs from this file.
     #[arg(long, value_name = "FILE", requires = "costs")]
     corpus: Option<PathBuf>,
-    /// Take the statements for --costs from a log that PostgreSQL wrote with log_statement = all.
-    /// Both databases must have the application's data.
+    /// Replay the statements for --costs from a log that PostgreSQL wrote with log_statement = all.
+    /// They commit, so both databases must be disposable copies of the application's data.
     #[arg(long, value_name = "FILE", requires_all = ["costs", "address"], conflicts_with = "corpus")]
     statement_log: Option<PathBuf>,
     /// How many of the most costly statements to shrink and print.
@@ -128,15 +128,19 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
                 let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
                 anyhow::Ok(String::from_utf8_lossy(&bytes).into_owned())
             };
-            let source = match (&compare.statement_log, &compare.corpus) {
-                (Some(file), _) => costs::Source::Log(read(file)?),
-                (None, Some(file)) => costs::Source::Corpus(read(file)?),
-                (None, None) => costs::Source::Corpus(costs::CORPUS.to_owned()),
-            };
-            let measured = Box::pin(costs::run(&run, &source, server.id(), compare.examples));
-            let outcome = runtime.block_on(measured)?;
-            println!("{outcome}");
-            outcome.has_passed()
+            let (pid, shown) = (server.id(), compare.examples);
+            if let Some(log) = compare.statement_log.as_ref().map(read).transpose()? {
+                let outcome =
+                    runtime.block_on(Box::pin(costs::replay::run(&run, &log, pid, shown)))?;
+                println!("{outcome}");
+                outcome.has_passed()
+            } else {
+                let corpus = compare.corpus.as_ref().map(read).transpose()?;
+                let corpus = corpus.as_deref().unwrap_or(costs::CORPUS);
+                let outcome = runtime.block_on(Box::pin(costs::run(&run, corpus, pid, shown)))?;
+                println!("{outcome}");
+                outcome.has_passed()
+            }
         }
         (None, false) => {
             let report = &mut |difference: &Difference| {

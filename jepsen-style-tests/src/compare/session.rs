@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use bytes::BytesMut;
 use futures::TryStreamExt;
 use tokio::net::TcpStream;
 use tokio_postgres::config::Host;
-use tokio_postgres::types::{FromSql, Type};
+use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, Config, NoTls, Row, SimpleQueryMessage, Statement};
 
 /// Client-side timeout.
@@ -25,6 +26,38 @@ pub(super) enum Response {
     Refused(String, String),
     /// The connection closed or timed out.
     Nothing(String),
+}
+
+/// A statement in one of the protocol's forms.
+pub(super) enum Request<'a> {
+    Simple(&'a str),
+    /// Parsed and executed in one round trip.
+    Unnamed(&'a str, &'a [TextValue]),
+    Named(&'a Statement, &'a [TextValue]),
+}
+
+/// A parameter of any type, in its text format. `None` is NULL.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct TextValue(pub(super) Option<String>);
+
+impl ToSql for TextValue {
+    fn to_sql(
+        &self,
+        _: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
+        self.0.to_sql(&Type::TEXT, out)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, _: &Type) -> Format {
+        Format::Text
+    }
+
+    to_sql_checked!();
 }
 
 /// A session.
@@ -100,6 +133,39 @@ impl Session {
             Ok(statement) => self.execute(&statement, values).await,
             Err(refusal) => refusal,
         }
+    }
+
+    /// Prepares a statement whose parameters have no declared types.
+    pub(super) async fn prepare_untyped(&self, text: &str) -> Result<Statement, Response> {
+        self.client.prepare(text).await.map_err(error_response)
+    }
+
+    /// Runs one statement, and returns its row count.
+    pub(super) async fn count(&self, request: Request<'_>) -> Result<u64, Response> {
+        let run = async {
+            let rows = match request {
+                Request::Simple(text) => {
+                    return Ok(match self.client.simple_query(text).await?.pop() {
+                        Some(SimpleQueryMessage::CommandComplete(count)) => count,
+                        _ => 0,
+                    });
+                }
+                Request::Unnamed(text, values) => {
+                    // The server infers the type of a parameter whose OID is 0.
+                    let undeclared = Type::new(String::new(), 0, Kind::Pseudo, String::new());
+                    let values = values.iter().map(|value| (value, undeclared.clone()));
+                    self.client.query_typed_raw(text, values).await?
+                }
+                Request::Named(statement, values) => {
+                    self.client.query_raw(statement, values).await?
+                }
+            };
+            let mut rows = std::pin::pin!(rows);
+            while rows.try_next().await?.is_some() {}
+            Ok(rows.rows_affected().unwrap_or_default())
+        };
+        let answer = tokio::time::timeout(TIMEOUT, run).await;
+        answer.map_err(|_| Response::Nothing("no answer in time".into()))?.map_err(error_response)
     }
 
     /// Returns the first column of a statement's result.

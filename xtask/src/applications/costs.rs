@@ -30,7 +30,9 @@ pub(super) fn rank(
     let mut pg_dump = theirs.command(postgres_bin()?.join("pg_dump"));
     run(pg_dump.args(["--no-owner", "--no-privileges", "--file"]).arg(&dump), &log)?;
 
-    let meridian = Server::meridian_single(&directory.join("meridian"))?;
+    // A worker that polls an idle client's socket would add its wait to each statement's CPU time.
+    let flags = ["--no-socket-polling"];
+    let meridian = Server::single_with(&default_binary(), &directory.join("meridian"), &flags)?;
     let mut psql = meridian.root.command(postgres_bin()?.join("psql"));
     run(psql.args(["-Xq", "-v", "ON_ERROR_STOP=1", "-f"]).arg(&dump), &log)?;
     fs::remove_file(dump)?;

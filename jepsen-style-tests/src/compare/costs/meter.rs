@@ -18,7 +18,9 @@ use crate::compare::session::{Response, Session};
 const PREPARED_RUNS: usize = 7;
 /// A statement runs at least twice, and no further once it has taken this long.
 const ENOUGH_TIME: Duration = Duration::from_millis(20);
-const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
+/// A server may apply a commit after it has answered, and the kernel accounts for a running thread late.
+const SETTLING_TIME: Duration = Duration::from_millis(1);
+const ISOLATION: &str = "SET default_transaction_isolation = 'read committed'";
 const TIMEOUT: &str = "SET statement_timeout = '15s'";
 const ROWS_READ: &str = "PREPARE rows_read AS SELECT \
     coalesce(sum(pg_stat_get_xact_tuples_returned(oid) + pg_stat_get_xact_tuples_fetched(oid)), 0) \
@@ -40,7 +42,7 @@ impl fmt::Display for Cost {
 pub(super) type Answer = Result<(Cost, Vec<String>), String>;
 
 pub(super) struct Meter {
-    session: Session,
+    pub(super) session: Session,
     is_postgres: bool,
     /// The server's process, if the CPU time of both servers can be read.
     pid: Option<u32>,
@@ -72,9 +74,11 @@ impl Meter {
         pid: Option<u32>,
     ) -> Result<(Meter, Meter)> {
         let (ours, theirs) = (Session::connect(ours).await?, Session::connect(theirs).await?);
-        ours.rows(TIMEOUT).await?;
+        for session in [&ours, &theirs] {
+            session.rows(&format!("{TIMEOUT}; {ISOLATION}")).await?;
+        }
         // Parallel workers would have their own counters.
-        theirs.rows(&format!("{TIMEOUT}; SET max_parallel_workers_per_gather = 0")).await?;
+        theirs.rows("SET max_parallel_workers_per_gather = 0").await?;
         theirs.rows(ROWS_READ).await?;
         let backend: u32 =
             theirs.rows("SELECT pg_backend_pid()").await?.concat().concat().parse()?;
@@ -111,6 +115,17 @@ impl Meter {
         self.pid.map_or(self.began.elapsed(), |pid| cpu_time(pid).unwrap_or_default())
     }
 
+    /// Returns the result of `work` and the server's time for it.
+    pub(super) async fn timed<T>(&self, work: impl Future<Output = T>) -> (T, Duration) {
+        tokio::time::sleep(SETTLING_TIME).await;
+        let before = self.clock();
+        let result = work.await;
+        if self.has_cpu_times() {
+            tokio::time::sleep(SETTLING_TIME).await;
+        }
+        (result, self.clock().saturating_sub(before))
+    }
+
     pub(super) async fn measure(&self, text: &Text) -> Result<Answer> {
         let Some(prepare) = &text.prepare else { return self.repeat(&text.run, 2).await };
         if let Response::Refused(state, message) = self.session.submit(prepare).await {
@@ -125,7 +140,7 @@ impl Meter {
         let (mut times, mut result) = (Vec::<Duration>::new(), Vec::new());
         while times.len() < 2 || times.len() < runs && times.iter().sum::<Duration>() < ENOUGH_TIME
         {
-            self.session.rows(BEGIN).await?;
+            self.session.rows("BEGIN").await?;
             let before = self.clock();
             let response = self.session.submit(sql).await;
             // The kernel accounts for a running thread late, so the time includes the rollback.
@@ -144,13 +159,18 @@ impl Meter {
         result.sort();
         // Only the last runs have the final plan, and background work may have slowed one of them.
         let time = times.into_iter().rev().take(2).min().unwrap_or_default();
-        self.session.rows(BEGIN).await?;
-        let rows = self.rows_read(sql).await;
-        self.session.rows("ROLLBACK").await?;
-        Ok(rows.map(|rows| (Cost { rows, time }, result)).map_err(|error| format!("{error:#}")))
+        Ok(self.rows_read(sql).await?.map(|rows| (Cost { rows, time }, result)))
     }
 
-    async fn rows_read(&self, sql: &str) -> Result<u64> {
+    /// Returns the rows that a statement reads, or its error. It is rolled back.
+    pub(super) async fn rows_read(&self, sql: &str) -> Result<Result<u64, String>> {
+        self.session.rows("BEGIN").await?;
+        let rows = self.count_reads(sql).await;
+        self.session.rows("ROLLBACK").await?;
+        Ok(rows.map_err(|error| format!("{error:#}")))
+    }
+
+    async fn count_reads(&self, sql: &str) -> Result<u64> {
         if !self.is_postgres {
             let plan = self.session.rows(&format!("EXPLAIN ANALYZE {sql}")).await?.concat();
             return Ok(plan.iter().filter_map(|line| keys_read(line)).sum());

@@ -1,12 +1,13 @@
 //! Finds statements that cost far more than on PostgreSQL.
 //!
-//! Each statement runs with literals and prepared, in transactions that are rolled back. The
-//! statements come from a grammar of what applications send (`corpus`), or from PostgreSQL's log of a
-//! real application (`log`).
+//! [`run`] draws statements from a grammar of what applications send (`corpus`). Each runs with
+//! literals and prepared, in transactions that are rolled back. [`replay`] takes the statements of a
+//! real application from PostgreSQL's log, and commits them.
 
 mod corpus;
 mod log;
 mod meter;
+pub mod replay;
 mod text;
 
 use std::fmt;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::Run;
-use super::tree::{Sort, Tree};
+use super::tree::Tree;
 use crate::rng::SeedRng;
 use corpus::Corpus;
 use meter::{Cost, Meter};
@@ -31,14 +32,6 @@ const MIN_TIME: Duration = Duration::from_micros(200);
 const MAX_PERCENT: f64 = 0.5;
 /// Attempts to make a statement smaller.
 const MAX_ATTEMPTS: usize = 30;
-
-/// Where the statements come from.
-pub enum Source {
-    /// A text like [`CORPUS`].
-    Corpus(String),
-    /// PostgreSQL's log under `log_statement = all`. Both databases must have the same data.
-    Log(String),
-}
 
 /// One form of a statement, with its costs.
 #[derive(Clone)]
@@ -71,9 +64,7 @@ pub struct Outcome {
     many_rows: [u64; 3],
     /// Statements that take too much time in either form.
     much_time: u64,
-    /// Statements that PostgreSQL refuses, such as a logged insert whose row exists.
-    refused: u64,
-    /// Statements that fail only on Meridian, or have other results.
+    /// Statements that fail on either server, or have other results.
     differences: Vec<String>,
     has_cpu_times: bool,
     shown: usize,
@@ -107,12 +98,8 @@ impl fmt::Display for Outcome {
             writeln!(f, "statement {number}: {ours}; PostgreSQL: {theirs}\n    {sql}")?;
         }
         self.differences.iter().try_for_each(|it| writeln!(f, "{it}"))?;
-        let (measured, refused, differ) =
-            (self.ranking.len(), self.refused, self.differences.len());
-        writeln!(
-            f,
-            "{measured} statements measured, {refused} refused by PostgreSQL, {differ} differ"
-        )?;
+        let (measured, differ) = (self.ranking.len(), self.differences.len());
+        writeln!(f, "{measured} statements measured, {differ} differ")?;
         let kind = if self.has_cpu_times { "CPU" } else { "elapsed" };
         let slow = self.percent(self.much_time);
         writeln!(f, "{slow:.2}% take over {FACTOR} times PostgreSQL's {kind} time")?;
@@ -131,15 +118,12 @@ fn worse([literal, prepared]: [Measured; 2]) -> Measured {
 
 enum Verdict {
     Measured(Box<[Measured; 2]>),
-    Refused(String),
     Differs(String),
 }
 
 struct Servers {
     ours: Meter,
     theirs: Meter,
-    /// The statements are valid and deterministic.
-    is_generated: bool,
 }
 
 impl Servers {
@@ -148,10 +132,12 @@ impl Servers {
         for form in [Text::with_literals(&text), Text::prepared(&text)] {
             let (theirs, expected) = match self.theirs.measure(&form).await? {
                 Ok(measured) => measured,
-                Err(error) => return Ok(Verdict::Refused(format!("{error}\n    {form}"))),
+                Err(error) => {
+                    return Ok(Verdict::Differs(format!("on PostgreSQL: {error}\n    {form}")));
+                }
             };
             let ours = match self.ours.measure(&form).await? {
-                Ok((_, rows)) if self.is_generated && rows != expected => {
+                Ok((_, rows)) if rows != expected => {
                     return Ok(Verdict::Differs(format!("other rows\n    {form}")));
                 }
                 Ok((cost, _)) => cost,
@@ -178,35 +164,24 @@ impl Servers {
     }
 }
 
-/// Measures a run's statements, and shrinks the `shown` worst ones. `pid` is Meridian's process.
+/// Measures a run's statements from a text like [`CORPUS`], and shrinks the `shown` worst ones. `pid`
+/// is Meridian's process.
 ///
 /// # Errors
 /// When a server is unreachable, or the corpus is invalid.
-pub async fn run(run: &Run, source: &Source, pid: Option<u32>, shown: usize) -> Result<Outcome> {
+pub async fn run(run: &Run, corpus: &str, pid: Option<u32>, shown: usize) -> Result<Outcome> {
     let postgres = run.theirs.as_ref().context("a comparison of costs needs PostgreSQL")?;
     let (ours, theirs) = Meter::connect(&run.ours, postgres, pid).await?;
-    let trees: Vec<Tree> = match source {
-        Source::Corpus(text) => {
-            let corpus = Corpus::parse(text)?;
-            tokio::try_join!(ours.load(&corpus.setup), theirs.load(&corpus.setup))?;
-            let numbers = run.first..run.first + run.statements;
-            let rngs = numbers.map(|number| SeedRng::stream(run.seed, "costs", number));
-            rngs.map(|rng| corpus.statement(&rng)).collect::<Result<_>>()?
-        }
-        Source::Log(text) => {
-            let all = log::statements(text).into_iter().skip(run.first as usize);
-            all.take(run.statements as usize).map(|it| Tree::text(Sort::Whole, it)).collect()
-        }
-    };
+    let corpus = Corpus::parse(corpus)?;
+    tokio::try_join!(ours.load(&corpus.setup), theirs.load(&corpus.setup))?;
+    let numbers = run.first..run.first + run.statements;
+    let rngs = numbers.map(|number| SeedRng::stream(run.seed, "costs", number));
+    let trees: Vec<Tree> = rngs.map(|rng| corpus.statement(&rng)).collect::<Result<_>>()?;
     let mut outcome = Outcome { has_cpu_times: ours.has_cpu_times(), shown, ..Outcome::default() };
-    let servers = Servers { ours, theirs, is_generated: matches!(source, Source::Corpus(_)) };
+    let servers = Servers { ours, theirs };
     for (number, tree) in (run.first..).zip(&trees) {
         match servers.measure(tree).await.with_context(|| format!("statement {number}"))? {
             Verdict::Measured(forms) => outcome.add(number, *forms),
-            Verdict::Refused(what) if servers.is_generated => {
-                outcome.differences.push(format!("statement {number} on PostgreSQL: {what}"));
-            }
-            Verdict::Refused(_) => outcome.refused += 1,
             Verdict::Differs(what) => {
                 outcome.differences.push(format!("statement {number}: {what}"))
             }

@@ -50,7 +50,7 @@ impl Text {
 impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let prepare = self.prepare.as_ref().map(|it| format!("{it}; ")).unwrap_or_default();
-        // A logged statement may have any characters.
+        // A corpus may have any characters.
         f.write_str(&(prepare + &self.run).replace(char::is_control, " "))
     }
 }
