@@ -41,6 +41,10 @@ use crate::store;
 /// One with a snapshot of its own tests its join again instead ([`changed::JoinLocks`]).
 const MAX_OPTIMISTIC_ATTEMPTS: u32 = 3;
 
+/// A plain read of this many keys leaves one span in the timestamp cache, which delays older writers
+/// between the keys too. An entry for each key would cost more than the lookups.
+const MIN_SPANNED_KEYS: usize = 128;
+
 /// Whether a change of a row that the statement has only read would reach the client as 40001.
 fn cannot_retry(run: &Run<'_>) -> bool {
     run.txn.isolation() == Isolation::Serializable && !run.ctx.may_repeat
@@ -137,21 +141,22 @@ async fn point(
 
 /// Reads the keys and returns the entries that exist, in the order of `keys`.
 pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Rows> {
-    let values = many(&keys, how, run).await?;
-    Ok(changed::found(keys, values))
-}
-
-async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
-    match how {
-        ReadMode::Locked(lock) => return changed::lock_keys(keys, lock, run).await,
+    let values = match how {
+        ReadMode::Locked(lock) => changed::lock_keys(&keys, lock, run).await?,
         // A single key can take the local fast path.
-        ReadMode::Plain if matches!(keys, [key] if key.len() <= row::MAX_KEY_LEN) => {
-            run.txn.get(keys[0].clone()).await.map(|value| vec![value])
+        ReadMode::Plain if matches!(&keys[..], [key] if key.len() <= row::MAX_KEY_LEN) => {
+            vec![run.txn.get(keys[0].clone()).await.or_sql()?]
         }
-        ReadMode::Plain => run.txn.get_many(keys).await,
-        ReadMode::Looking(lock) => run.txn.look_at_many(keys, store::txn_lock(lock)).await,
-    }
-    .or_sql()
+        ReadMode::Plain if keys.len() >= MIN_SPANNED_KEYS => {
+            let keys = keys.iter().map(|key| (key, b"")).collect();
+            return run.txn.fetch_rows(keys).await.or_sql();
+        }
+        ReadMode::Plain => run.txn.get_many(&keys).await.or_sql()?,
+        ReadMode::Looking(lock) => {
+            run.txn.look_at_many(&keys, store::txn_lock(lock)).await.or_sql()?
+        }
+    };
+    Ok(changed::found(keys, values))
 }
 
 /// Removes up to one batch from the front of `rows` and decodes the given columns. Returns `None`
@@ -214,7 +219,13 @@ pub(crate) async fn rows_of(
     if table.holds_rows(index) {
         return Ok(entries);
     }
-    let keys = row_keys(table, index, &entries)?;
+    let keys = match how {
+        // A lock would keep the buffer that these keys share.
+        ReadMode::Plain => {
+            row::PointerDecoder::new(table, index)?.primary_keys(entries.iter(), entries.len())?
+        }
+        ReadMode::Looking(_) | ReadMode::Locked(_) => row_keys(table, index, &entries)?,
+    };
     let may_lack = match how {
         ReadMode::Plain => false,
         // The row may be locked by another transaction, or deleted since its entry was read.
@@ -223,13 +234,11 @@ pub(crate) async fn rows_of(
         // snapshot may belong to a row that has been deleted since.
         ReadMode::Locked(lock) => lock.policy == WaitPolicy::Skip || run.txn.has_snapshot(),
     };
-    let values = many(&keys, how, run).await?;
-    let row = |(key, value): (Bytes, Option<Bytes>)| match value {
-        Some(value) => Some(Ok((key, value))),
-        None if may_lack => None,
-        None => Some(Err(store::missing_row(table, index))),
-    };
-    keys.into_iter().zip(values).filter_map(row).collect()
+    let rows = points(keys, how, run).await?;
+    if rows.len() < entries.len() && !may_lack {
+        return Err(store::missing_row(table, index));
+    }
+    Ok(rows)
 }
 
 /// Runs a point scan. Returns the row's columns if it exists and passes the filter. `update` is
@@ -249,7 +258,11 @@ pub(crate) async fn point_row(
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
     let encode = |scan: &ResolvedScan| {
-        let push = |key: &mut Vec<u8>| scan.push_key(key, node, run.ctx.params, &mut |_| None);
+        let mut outer_value = |expr: &Expr| match expr {
+            Expr::Outer { level: 0, slot, .. } => run.outer.last()?.get(*slot).cloned(),
+            _ => None,
+        };
+        let push = |key: &mut Vec<u8>| scan.push_key(key, node, run.ctx.params, &mut outer_value);
         run.ctx.encoder.with(|buffer| buffer.point_key(&scan.encoder, index, push))
     };
     let key = match resolved.and_then(encode) {

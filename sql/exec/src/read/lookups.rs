@@ -115,12 +115,15 @@ impl LookupQueue {
             let Keys::Point(key) = next else { break };
             keys.push(key.clone());
         }
-        let values = super::many(&keys, super::ReadMode::Plain, run).await?;
-        let bytes = values.iter().flatten().map(Bytes::len).sum();
-        self.count = adapted(self.count, keys.len(), bytes, MAX_ROWS);
-        for (((owner, _), key), value) in self.unread.drain(..keys.len()).zip(keys).zip(values) {
-            let entries = value.map(|value| Rows::from_iter([(key, value)]));
-            self.pages.extend(entries.map(|entries| Page { owner, entries, rest: None }));
+        let count = keys.len();
+        let mut rows = super::points(keys, super::ReadMode::Plain, run).await?;
+        self.count = adapted(self.count, count, rows.bytes(), MAX_ROWS);
+        // The rows have the order of the keys, and a repeated key has its row each time.
+        for (owner, keys) in self.unread.drain(..count) {
+            let next = rows.iter().next();
+            if matches!((keys, next), (Keys::Point(key), Some((found, _))) if key == found) {
+                self.pages.push_back(Page { owner, entries: rows.take(1), rest: None });
+            }
         }
         Ok(())
     }

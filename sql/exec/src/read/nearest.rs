@@ -12,7 +12,7 @@ use sql_plan::node;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
-use super::{ReadMode, many};
+use super::{ReadMode, points};
 use crate::context::Run;
 use crate::pushdown::Nearest;
 use crate::search::key::{RowKey, TermSpace};
@@ -121,11 +121,13 @@ async fn first_passing<'e>(
             part.iter().map(|it| &it.key).filter(|key| !verdicts.contains_key(*key)).collect();
         let keys = untested.iter().map(|key| key.in_table(table)).collect::<SqlResult<Vec<_>>>()?;
         if !keys.is_empty() {
-            let rows = Box::pin(many(&keys, ReadMode::Plain, run)).await?;
-            for (key, row) in untested.into_iter().zip(rows) {
+            let rows = Box::pin(points(keys, ReadMode::Plain, run)).await?;
+            if rows.len() < untested.len() {
+                return Err(store::missing_row(table, index));
+            }
+            for (key, row) in untested.into_iter().zip(rows.to_vec()) {
                 run.step().await?;
-                let row = row.ok_or_else(|| store::missing_row(table, index))?;
-                let row = run.decode_for(filter, (table, &scan.columns), &row).await?;
+                let row = run.decode_for(filter, (table, &scan.columns), &row.value).await?;
                 verdicts.insert(key.clone(), run.holds(filter, &row).await?);
             }
         }

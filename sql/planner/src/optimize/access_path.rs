@@ -33,8 +33,9 @@ const MAX_ORDERED_FETCHES: f64 = 10_000.0;
 const MIN_COSTED_ROWS: f64 = 100.0;
 /// The factor by which a riskier way must be cheaper than a restricted index.
 const CLEAR_MARGIN: f64 = 1.5;
-/// The least share of the rows for which a parameter or the time leads to a table scan.
-const MIN_SCANNED_SHARE: f64 = 0.2;
+/// The least share of the rows for which a parameter or the time leads to a table scan. The plan also
+/// serves values with a quarter of the rows, whose fetches then still cost about as much as the scan.
+const MIN_SCANNED_SHARE: f64 = 0.05;
 /// Added for a row that another restricted index might not read. The column cache may lack it.
 const DISCARDED_ROW: f64 = 0.1;
 /// Added for a path that reads all rows of another, since its range may be fuller than estimated.

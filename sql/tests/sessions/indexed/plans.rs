@@ -111,6 +111,54 @@ async fn a_page_looks_up_its_aggregates_and_more_rows_join_them() {
     assert!((2..50).contains(&requests.sum::<u64>()), "{plan:#?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_prepared_range_scans_the_table_if_its_fetches_would_cost_more() {
+    let mut pair = Pair::new(
+        "create table event (id int primary key, at int not null, n int not null);
+        insert into event select g, g * 7919 % 20000, g % 3 from generate_series(0, 19999) g;
+        create index on event (at);
+        prepare total (int, int) as select count(n) from event where at >= $1 and at < $2",
+    )
+    .await;
+    for (end, method) in [(100, "Index Scan"), (3_000, "Seq Scan"), (200, "Index Scan")] {
+        let query = format!("execute total(0, {end})");
+        assert_eq!(rows(&mut pair.optimized, &query).await, [end.to_string()]);
+        let plan = pair.plan(&query).await;
+        assert!(plan.contains(method), "{plan}");
+    }
+}
+
+/// Such reads take many keys at once, in any order, repeated, absent or among the transaction's writes.
+#[tokio::test(start_paused = true)]
+async fn long_fetches_and_lookups_find_their_rows() {
+    let mut pair = Pair::new(
+        "create table item (id int primary key, at int not null, parent int not null);
+        insert into item select g, g * 7 % 1500, g * 11 % 1000 * 2 from generate_series(0, 1499) g;
+        create index on item (at);
+        set enable_seqscan = off; set enable_hashjoin = off; set enable_mergejoin = off",
+    )
+    .await;
+    let cases = [
+        "select string_agg(id || ':' || parent, ',' order by at) from item where at > 100",
+        "select count(p.at), sum(c.id * p.at) from item c left join item p on p.id = c.parent",
+    ];
+    assert!(pair.plan(cases[0]).await.contains("Index Scan using item_at_idx"));
+    assert!(pair.plan(cases[1]).await.contains("Lookups: batched"));
+    let change = "update item set parent = 4 where id % 97 = 0; delete from item where id % 89 = 0";
+    let mut results = Vec::new();
+    for query in cases {
+        pair.same(query).await;
+    }
+    ok(&mut pair.optimized, &format!("begin; {change}")).await;
+    for query in cases {
+        results.push(ok(&mut pair.optimized, query).await);
+    }
+    ok(&mut pair.optimized, "commit").await;
+    for (query, result) in cases.iter().zip(results) {
+        assert_eq!(result, ok(&mut pair.plain, query).await, "{query}");
+    }
+}
+
 /// The transformations of PostgreSQL's planner that no other test of this file covers.
 #[tokio::test(start_paused = true)]
 async fn views_functions_and_implied_conditions_reach_indexes() {
