@@ -1,6 +1,7 @@
 //! Matches expression and partial indexes. Their expressions and predicates are stored as hidden
 //! columns, so replacing an expression with its column lets the index filter or order the scan.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -88,20 +89,23 @@ fn read(expr: &mut Expr, known: &[(usize, Expr)]) {
     });
 }
 
-/// True if a hidden column has its expression's value in every row that passes `filter`. A partial
-/// index leaves its columns NULL where its predicate does not hold.
-fn is_filled(
+/// Returns a test of whether the hidden column in a slot has its expression's value in every row that
+/// passes `filter`. A partial index leaves its columns NULL where its predicate does not hold.
+fn filled_under(
     table: &Arc<TableDescriptor>,
     columns: &[ColumnId],
-    slot: usize,
     filter: Option<&Expr>,
     facts: &Facts<'_>,
-) -> bool {
-    let index = table.partial_index_of(columns[slot]);
-    let Some((predicate, _)) = index.and_then(|index| index.key.last()) else { return true };
-    let parts = filter.cloned().map(conjuncts).unwrap_or_default();
-    let holding = implied(table, columns, &parts, facts);
-    holding.iter().any(|held| matches!(held, Expr::Slot(at, _) if columns[*at] == *predicate))
+) -> impl Fn(usize) -> bool {
+    // This tries the predicates of all partial indexes, so it must not repeat for each of them.
+    let holding = LazyCell::new(move || {
+        implied(table, columns, &filter.cloned().map(conjuncts).unwrap_or_default(), facts)
+    });
+    move |slot| {
+        let index = table.partial_index_of(columns[slot]);
+        let Some((predicate, _)) = index.and_then(|index| index.key.last()) else { return true };
+        holding.iter().any(|held| matches!(held, Expr::Slot(at, _) if columns[*at] == *predicate))
+    }
 }
 
 /// Replaces indexed expressions with their hidden columns, in scan filters and in the projections
@@ -118,7 +122,9 @@ pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
             for one in partial {
                 let mut rewritten = filter.clone();
                 read(&mut rewritten, std::slice::from_ref(&one));
-                if is_filled(table, columns, one.0, Some(&rewritten), facts) {
+                if rewritten != *filter
+                    && filled_under(table, columns, Some(&rewritten), facts)(one.0)
+                {
                     *filter = rewritten;
                 }
             }
@@ -168,7 +174,8 @@ fn shown(node: &Node, facts: &Facts<'_>) -> Vec<(usize, Expr)> {
     grow_stack(|| match node {
         Node::Scan(node::Scan { table, columns, filter, .. }) => {
             let mut known = computed(table, columns, Purpose::Show, facts);
-            known.retain(|(slot, _)| is_filled(table, columns, *slot, filter.as_ref(), facts));
+            let is_filled = filled_under(table, columns, filter.as_ref(), facts);
+            known.retain(|(slot, _)| is_filled(*slot));
             known
         }
         Node::Join(join) if join.kind != JoinKind::Full => {
