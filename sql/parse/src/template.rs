@@ -13,20 +13,52 @@ use super::script::Script;
 use super::statement::{Literal, Literals, Parsed, Statement};
 
 /// Longer statements are not shared.
-const MAX_TEXT_BYTES: usize = 4_096;
+pub const MAX_SHARED_BYTES: usize = 8 << 10;
 const MAX_NUMBER_BYTES: usize = 40;
-const FIRST_WORDS: &[&str] =
-    &["select", "insert", "update", "delete", "with", "begin", "commit", "end"];
+const FIRST_WORDS: &[&str] = &[
+    "select", "insert", "update", "delete", "with", "begin", "commit", "end", "rollback", "fetch",
+];
 const VALUE_CLAUSES: &[&str] = &["where", "set", "values"];
 /// In these clauses a literal may be a column number, or decide the plan or a result column.
 const OTHER_CLAUSES: &[&str] = &["select", "by", "returning", "limit", "offset", "fetch", "on"];
-/// Words that an operand follows, including the functions of case-insensitive comparisons.
+/// Words that an operand follows, including ARRAY and the functions of case-insensitive comparisons.
 const OPERATOR_WORDS: &[&str] =
-    &["and", "or", "not", "between", "in", "exists", "any", "all", "lower", "upper"];
+    &["and", "or", "not", "between", "in", "exists", "any", "all", "array", "lower", "upper"];
+
+/// Types whose casts a parameter can take over: those that drivers append to a value, and those by which a
+/// catalog query names its object. A literal of another type, such as an interval or a domain, may have
+/// no such parameter, and would keep the statement's other literals from sharing a plan.
+const PARAMETER_TYPES: &[&str] = &[
+    "bigint",
+    "date",
+    "float",
+    "float4",
+    "float8",
+    "inet",
+    "int",
+    "int2",
+    "int4",
+    "int8",
+    "integer",
+    "json",
+    "jsonb",
+    "numeric",
+    "oid",
+    "regclass",
+    "text",
+    "time",
+    "timestamp",
+    "timestamptz",
+    "timetz",
+    "uuid",
+    "varchar",
+];
 
 /// A statement's text with parameters in place of its literals.
 pub struct SplitText<'t> {
     source: &'t str,
+    /// The source from its first token to its last, without the semicolon.
+    statement: &'t str,
     template: String,
     values: Vec<Literal>,
 }
@@ -57,6 +89,22 @@ fn prefix_len(text: &str, matches: impl Fn(u8) -> bool) -> usize {
     text.bytes().take_while(|byte| matches(*byte)).count()
 }
 
+/// Skips leading blanks and comments. Returns `None` at a nested or unterminated comment.
+pub fn without_blanks(mut text: &str) -> Option<&str> {
+    loop {
+        text = &text[prefix_len(text, is_blank)..];
+        if text.starts_with("--") {
+            text = &text[text.find(['\n', '\r']).unwrap_or(text.len())..];
+        } else if let Some(comment) = text.strip_prefix("/*") {
+            let end = comment.find("*/")?;
+            // The `*` of the end may also complete a nested `/*`.
+            text = (!comment[..=end].contains("/*")).then(|| &comment[end + 2..])?;
+        } else {
+            return Some(text);
+        }
+    }
+}
+
 /// Returns the length of the string or identifier that `text` begins with, including its quotes.
 fn quoted_len(text: &str, quote: char) -> Option<usize> {
     let mut len = 0;
@@ -76,12 +124,14 @@ fn number_len(text: &str) -> Option<usize> {
     .then_some(len)
 }
 
-/// Returns whether `text` begins with a cast by which a catalog query names its object.
-fn is_object_cast(text: &str) -> bool {
+/// Returns whether `text` begins with a cast to one of [`PARAMETER_TYPES`], or to an array of it.
+fn is_parameter_cast(text: &str) -> bool {
     let Some(ty) = text.strip_prefix("::") else { return false };
     let ty = ty.strip_prefix("pg_catalog.").unwrap_or(ty);
     let (name, rest) = ty.split_at(prefix_len(ty, is_in_word));
-    is_among(&["regclass", "oid"], name) && !rest.trim_ascii_start().starts_with(['[', '.'])
+    let rest = rest.strip_prefix("[]").filter(|_| !is_among(&["regclass"], name)).unwrap_or(rest);
+    is_among(PARAMETER_TYPES, name)
+        && without_blanks(rest).is_some_and(|rest| !rest.starts_with(['[', '.']))
 }
 
 /// The scanner's position in the grammar.
@@ -97,16 +147,13 @@ impl Scanner {
     /// Returns the length of the next token and whether it is a literal to replace.
     fn token(&mut self, text: &str) -> Option<(usize, bool)> {
         let first = *text.as_bytes().first()?;
-        if is_blank(first) {
-            return Some((prefix_len(text, is_blank), false));
-        }
         let is_operand = std::mem::take(&mut self.expects_operand) && self.in_values;
         let is_negative = is_operand && first == b'-' && number_len(text).is_some();
         if first == b'\'' || first.is_ascii_digit() || is_negative {
             let len = if first == b'\'' { quoted_len(text, '\'') } else { number_len(text) }?;
-            let continues = text[len..].trim_ascii_start().starts_with([':', '[', '\'', '^']);
-            let names_object = first == b'\'' && is_object_cast(&text[len..]);
-            return Some((len, is_operand && (!continues || names_object)));
+            let continues = without_blanks(&text[len..])?.starts_with([':', '[', '\'', '^']);
+            let is_cast = first == b'\'' && is_parameter_cast(&text[len..]);
+            return Some((len, is_operand && (!continues || is_cast)));
         }
         let mut len = 1;
         match first {
@@ -119,7 +166,7 @@ impl Scanner {
             b')' | b']' => self.in_values = self.outer.pop()?,
             b',' => self.expects_operand = true,
             b'.' | b':' => {}
-            b';' if text[1..].bytes().all(is_blank) => {}
+            b';' if without_blanks(&text[1..]) == Some("") => {}
             _ if is_in_word(first) => len = self.word(text)?,
             _ if is_in_operator(first) => len = self.operator(text)?,
             _ => return None,
@@ -154,20 +201,27 @@ impl Scanner {
 impl<'t> SplitText<'t> {
     /// Splits a text that has one statement. Returns `None` if it cannot be shared.
     pub fn new(source: &'t str) -> Option<Self> {
-        let start = source.trim_ascii_start();
-        if source.len() > MAX_TEXT_BYTES
-            || !is_among(FIRST_WORDS, &start[..prefix_len(start, is_in_word)])
+        let start = without_blanks(Some(source).filter(|it| it.len() <= MAX_SHARED_BYTES)?)?;
+        if !is_among(FIRST_WORDS, &start[..prefix_len(start, is_in_word)])
             || source.contains('\\')
             || source.contains('\0')
         {
             return None;
         }
         let (mut template, mut values) = (String::with_capacity(source.len() + 16), Vec::new());
-        let (mut scanner, mut rest) = (Scanner::default(), source);
-        while !rest.is_empty() {
-            let (len, is_literal) = scanner.token(rest)?;
-            let token = &rest[..len];
-            rest = &rest[len..];
+        let (mut scanner, mut rest, mut statement) = (Scanner::default(), source, "");
+        loop {
+            let next = without_blanks(rest)?;
+            template.push_str(&rest[..rest.len() - next.len()]);
+            if next.is_empty() {
+                break;
+            }
+            let (len, is_literal) = scanner.token(next)?;
+            let token = &next[..len];
+            rest = &next[len..];
+            if token != ";" {
+                statement = &start[..start.len() - rest.len()];
+            }
             if !is_literal {
                 template.push_str(token);
                 continue;
@@ -178,7 +232,7 @@ impl<'t> SplitText<'t> {
             });
             write!(template, " ${} ", values.len()).ok()?;
         }
-        Some(SplitText { source, template, values })
+        Some(SplitText { source, statement, template, values })
     }
 
     /// The text with parameters. It equals the source if no literal was replaced.
@@ -186,17 +240,13 @@ impl<'t> SplitText<'t> {
         &self.template
     }
 
-    fn statement_text(&self) -> &'t str {
-        self.source.trim_ascii().trim_end_matches(';').trim_ascii()
-    }
-
     /// Parses the template. Returns `None` if it or the source is invalid or cannot be shared.
     pub fn parse(&self) -> Option<Template> {
         let original = Script::read_one(self.source).ok()?;
         let parsed = Script::read_one(&self.template).ok()?;
         let is_shareable = match parsed.statement {
-            Statement::Query(_) => original.text == self.statement_text(),
-            Statement::Control(_) => self.values.is_empty(),
+            Statement::Query(_) => original.text == self.statement,
+            Statement::Control(_) | Statement::Fetch { .. } => self.values.is_empty(),
             _ => false,
         };
         is_shareable.then(|| Template { parsed, misses: Arc::default() })
@@ -208,7 +258,7 @@ impl<'t> SplitText<'t> {
         if let Statement::Query(query) = &mut parsed.statement
             && !self.values.is_empty()
         {
-            self.statement_text().clone_into(&mut parsed.text);
+            self.statement.clone_into(&mut parsed.text);
             query.literals = Some(Arc::new(Literals {
                 source: self.source.to_owned(),
                 template: self.template,

@@ -10,7 +10,9 @@ use sql_plan::{Node, Plan, PlanOptions};
 use sql_values::stack::grow_stack;
 
 use crate::bind::{self, Environment, with_literals};
-use crate::optimize::{note_partitions, optimize, reads_by_key};
+use crate::optimize::{
+    IndexedExpressions, note_partitions, optimize, optimize_knowing, reads_by_key,
+};
 
 /// Limit on the nodes and expressions of a template, whose plan each statement copies.
 const MAX_SIZE: usize = 2_000;
@@ -50,7 +52,7 @@ pub fn plan(
     }
     let mut optimized = grow_stack(|| bound.clone());
     optimize(&mut optimized, environment).ok()?;
-    optimize(&mut own, without_parameters).ok()?;
+    let indexed = optimize_knowing(&mut own, IndexedExpressions::new(), without_parameters).ok()?;
     // The own plan has lost partitions, which each instance prunes for itself.
     let is_alike = || has_partitions || gives(&optimized, &own);
     // System tables have no statistics by which one value could deserve another plan.
@@ -59,7 +61,12 @@ pub fn plan(
     let suits_all = is_catalog || reads_by_key(&optimized.root, true);
     match optimized.ctes.is_empty() && suits_all && is_alike() {
         true => Some((optimized, Sharing::Optimized)),
-        false => Some((bound, Sharing::Bound)),
+        false => {
+            // Binding the expressions and predicates of indexes can take most of an instance's planning.
+            let size = indexed.values().flatten().map(|(expr, _)| expr.size()).sum();
+            bound.variants.source = Some((Box::new(indexed), size));
+            Some((bound, Sharing::Bound))
+        }
     }
 }
 
@@ -74,7 +81,8 @@ pub fn instantiate(
     let mut plan = with_literals(template, query, environment)?;
     if sharing == Sharing::Bound {
         plan.options.tolerates_stale_entries = tolerates_stale_entries;
-        optimize(&mut plan, environment).ok()?;
+        let known = template.variants.source.as_ref().and_then(|(known, _)| known.downcast_ref());
+        optimize_knowing(&mut plan, known.cloned().unwrap_or_default(), environment).ok()?;
     }
     Some(plan)
 }

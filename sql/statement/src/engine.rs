@@ -9,7 +9,7 @@ use sql_monitoring::Monitor;
 use sql_monitoring::activity::Activities;
 use sql_monitoring::events::{AuditLog, EventLog};
 use sql_parse::procedural::Block;
-use sql_parse::template::{SplitText, Template};
+use sql_parse::template::{MAX_SHARED_BYTES, SplitText, Template, without_blanks};
 use sql_parse::{Parsed, Script};
 use sql_plan::Plan;
 use sql_rows::OrSql;
@@ -31,7 +31,7 @@ use crate::limits::SessionLimits;
 use crate::node_blocks::NodeBlocks;
 use crate::notify::Hub;
 use crate::object_store::ObjectStores;
-use crate::parse_cache::ParseCache;
+use crate::parse_cache::{ParseCache, RepeatedTexts};
 use crate::plan_cache::{PlanKey, Plans};
 use crate::sampled_expression;
 use crate::sequence_reserve::Reserves;
@@ -128,8 +128,8 @@ pub struct SqlEngine {
     plans: Arc<ShardedLock<Plans>>,
     pub(crate) parsed_bodies: Arc<ParseCache<Block>>,
     pub(crate) parsed_statements: Arc<ParseCache<Parsed>>,
-    prepared_texts: Arc<ParseCache<OnceLock<Option<Box<Parsed>>>>>,
-    templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
+    prepared_texts: Arc<RepeatedTexts<Parsed>>,
+    templates: Arc<RepeatedTexts<Template>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
     pub(crate) sequence_call: Arc<txn::leaseholder_call::LeaseholderCall>,
     pub(crate) sequence_reserves: Arc<Reserves>,
@@ -249,35 +249,23 @@ impl SqlEngine {
     /// Returns a simple query without parsing it, if an earlier one differed only in literals.
     pub fn shared_script(&self, text: &str) -> Option<Script> {
         let split = SplitText::new(text)?;
-        let mut is_new = false;
-        let entry = self.templates.get(split.template(), |_| {
-            is_new = true;
-            Ok(OnceLock::new())
-        });
-        // A statement that runs only once does not pay for a template.
-        let entry = entry.ok().filter(|_| !is_new)?;
-        let template = entry.get_or_init(|| split.parse().map(Box::new)).as_ref()?;
-        Some(split.into_script(template))
+        let template = self.templates.get(split.template(), || split.parse())?;
+        Some(split.into_script(Option::as_ref(&template)?))
     }
 
     /// Returns a query that clients keep sending in Parse messages, without parsing it again.
     pub fn shared_query(&self, text: &str) -> Option<Parsed> {
-        const MAX_TEXT_BYTES: usize = 4_096;
-        let start = text.trim_ascii_start().get(..4).filter(|_| text.len() <= MAX_TEXT_BYTES)?;
+        let start =
+            without_blanks(Some(text).filter(|it| it.len() <= MAX_SHARED_BYTES)?)?.get(..4)?;
         // Other statements may contain secrets, and rarely repeat.
         ["sele", "inse", "upda", "dele", "with"]
             .iter()
             .find(|it| it.eq_ignore_ascii_case(start))?;
-        let mut is_new = false;
-        let entry = self.prepared_texts.get(text, |_| {
-            is_new = true;
-            Ok(OnceLock::new())
-        });
         let parse = || {
             let mut script = Script::read(text, &sql_values::memory::Pool::new(usize::MAX)).ok()?;
-            script.next()?.ok().filter(|_| script.is_empty()).map(Box::new)
+            script.next()?.ok().filter(|_| script.is_empty())
         };
-        entry.ok().filter(|_| !is_new)?.get_or_init(parse).as_deref().cloned()
+        Option::clone(&*self.prepared_texts.get(text, parse)?)
     }
 
     /// Counts the cached plans.

@@ -1,4 +1,4 @@
-//! A node's cache of parsed function bodies and their statements. A parse depends only on the text.
+//! A node's caches of parsed statements and function bodies. A parse depends only on the text.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -26,10 +26,14 @@ impl<T> Default for ParseCache<T> {
 }
 
 impl<T> ParseCache<T> {
+    fn cached(&self, text: &str) -> Option<Arc<T>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).trees.get(text).cloned()
+    }
+
     /// Returns the cached tree of `text`, or parses it.
     pub fn get(&self, text: &str, parse: impl FnOnce(&str) -> SqlResult<T>) -> SqlResult<Arc<T>> {
-        if let Some(tree) = self.0.read().unwrap_or_else(PoisonError::into_inner).trees.get(text) {
-            return Ok(tree.clone());
+        if let Some(tree) = self.cached(text) {
+            return Ok(tree);
         }
         let tree = Arc::new(parse(text)?);
         if text.len() <= MAX_ENTRY_BYTES {
@@ -41,5 +45,29 @@ impl<T> ParseCache<T> {
             entries.trees.insert(text.to_owned(), tree.clone());
         }
         Ok(tree)
+    }
+}
+
+/// Syntax trees of the texts that clients repeat. A text that comes only once pays for no tree, and
+/// displaces none.
+pub struct RepeatedTexts<T> {
+    seen: ParseCache<()>,
+    /// `None` marks a text that has no tree to share.
+    trees: ParseCache<Option<T>>,
+}
+
+impl<T> Default for RepeatedTexts<T> {
+    fn default() -> Self {
+        RepeatedTexts { seen: ParseCache::default(), trees: ParseCache::default() }
+    }
+}
+
+impl<T> RepeatedTexts<T> {
+    /// Returns the result of `parse` for a text, unless the text is new.
+    pub fn get(&self, text: &str, parse: impl FnOnce() -> Option<T>) -> Option<Arc<Option<T>>> {
+        self.trees.cached(text).or_else(|| match self.seen.cached(text) {
+            Some(_) => self.trees.get(text, |_| Ok(parse())).ok(),
+            None => self.seen.get(text, |_| Ok(())).ok().and(None),
+        })
     }
 }

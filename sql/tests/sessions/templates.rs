@@ -14,13 +14,17 @@ const SCHEMA: &str = "create type mood as enum ('a', 'b');
 const VALUES: &str = "1|2|3|0|-1|99|40000|-2147483648|2147483648|1.25|2.50|-0.0|1000.5|\
     '1'|'2'|'a'|'b'|'2024-02-29'|'2023-02-29'|'01/02/2024'|''|'é''s'|'ab   '|'long'|1e1|1x";
 
+/// A text with a backslash is not shared.
+fn unshared(text: &str) -> String {
+    format!("{text} -- \\")
+}
+
 #[tokio::test(start_paused = true)]
 async fn shared_statements_have_the_same_results_and_errors() {
     let mut shared = new_session();
     let mut apart = new_session();
     let mut compare = async |text: &str| {
-        // A statement with a comment is not shared.
-        let expected = Box::pin(run(&mut apart, &format!("{text} -- apart"))).await;
+        let expected = Box::pin(run(&mut apart, &unshared(text))).await;
         assert_eq!(Box::pin(run(&mut shared, text)).await, expected, "{text}");
         expected.is_ok()
     };
@@ -33,6 +37,12 @@ async fn shared_statements_have_the_same_results_and_errors() {
         "select id from t where id between ? and 50 and id <> 3 - ? order by 1",
         "select id from t where id in (2, ?) order by 1",
         "select id from t where lower(?) = 'a' and id = any ('{1,2}') order by 1",
+        "select id from t where id = any (array[2, ?]) order by 1",
+        "select x, pg_typeof(x) from (values (array[?, ?])) v (x)",
+        "/* é's ? */ select id -- , '\n from t where id = ? /* ; */ order by 1; -- 'end",
+        "select id from t /*/* */ where id = 1 -- */ where id = ?\n order by 1",
+        "select id from t where id < ? /**/ ^ 2 order by 1",
+        "select x from (values (? --\n '0')) v (x)",
         "select id from t where n = ? order by 1",
         "select id, n from t where id = 1 order by id, ?",
         "select count(*) from t where exists (select from t u where u.id = t.id + ?)",
@@ -48,6 +58,40 @@ async fn shared_statements_have_the_same_results_and_errors() {
     }
 }
 
+/// Drivers that put values into the text give each a cast.
+#[tokio::test(start_paused = true)]
+async fn literals_with_casts_keep_their_meaning() {
+    let (mut shared, mut apart) = (new_session(), new_session());
+    let times =
+        "2024-02-29 10:00:00.126+00|2024-03-01 10:00+02|2024-03-02|01/02/2024|2023-02-29|epoch|";
+    let numbers = "1|2|3| 4 |-1|40000|1.255|NaN|x|";
+    for (types, values) in [
+        ("timestamptz|timestamp|timestamp(1) with time zone|date|time|timetz", times),
+        ("int2|int|pg_catalog.int8|numeric|numeric(3, 1)|float|oid|int::text|json|jsonb", numbers),
+        ("text|varchar|varchar(2)|text collate \"C\"|text::name", "a|b|c|long|é''s|ab  |"),
+        ("int2[]|text[]|int[][]|jsonb", "{}|{1}|{1,2}|{1,NULL}|{{1},{2}}|{a}|{\"a\": 1}|1"),
+        ("inet", "10.0.0.1|10.0.0.2|10.0.0.0/8|::1|10.0.0.256"),
+    ] {
+        for ty in types.split('|') {
+            let mut succeeded = 0;
+            for setting in
+                ["set timezone = 'UTC'", "set timezone = 'Asia/Tokyo'; set datestyle = dmy"]
+            {
+                ok(&mut shared, setting).await;
+                ok(&mut apart, setting).await;
+                for value in values.split('|') {
+                    let text =
+                        format!("select x, pg_typeof(x) from (values ('{value}'::{ty})) v (x)");
+                    let expected = run(&mut apart, &unshared(&text)).await;
+                    assert_eq!(run(&mut shared, &text).await, expected, "{text}");
+                    succeeded += u32::from(expected.is_ok());
+                }
+            }
+            assert!(succeeded >= 4, "{ty}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn only_statements_that_read_by_key_share_their_final_plan() {
     let engine = engine(&LocalCluster::new());
@@ -58,6 +102,10 @@ async fn only_statements_that_read_by_key_share_their_final_plan() {
         ("select v from t where id = ?", 0),
         ("select v from t where id between ? and 1? order by v", 0),
         ("update t set n = n + -? where id = ?;", 0),
+        ("update t set day = '2024-01-0?T12:00:00+00:00'::timestamptz where id = '?'::int8", 0),
+        ("update t set v = '?'::jsonb, i = '1 day'::interval where id = ?", 0),
+        ("select v from t where id = any(array[?, 1?])", 0),
+        ("/* a */ select v -- b\n from t where id = ? /*action='show'*/;", 0),
         ("delete from t where id=?", 0),
         ("select v from t where n = ?", 3),
     ] {
@@ -86,6 +134,28 @@ async fn a_shared_plan_follows_schema_changes_and_privileges() {
             let rows = run(&mut session, "select * from t where id = 1").await;
             let first = rows.as_ref().map(|rows| rows[0].as_str());
             assert_eq!(first.map_err(|error| code_of(error.state)), expected, "{change}");
+        }
+    }
+}
+
+/// A template keeps the bound expressions of its table's indexes.
+#[tokio::test(start_paused = true)]
+async fn a_shared_plan_follows_the_expressions_of_indexes() {
+    let mut session = new_session();
+    let schema = "create table t (id int primary key, n int);
+        insert into t select g, g from generate_series(1, 20) g;
+        create function step() returns int immutable language sql as 'select 1'";
+    ok(&mut session, schema).await;
+    for change in [
+        "create index i on t ((n + 1)) where n > 5",
+        "drop index i; create index i on t ((n + 2)) where n > 9",
+        "drop index i; create index i on t ((n + step())) where n > 5",
+        "create or replace function step() returns int immutable language sql as 'select 3'; reindex index i",
+    ] {
+        ok(&mut session, change).await;
+        for n in 4..12 {
+            let query = format!("select id from t where n + 1 = {} and n > {}", n + 1, n - 1);
+            assert_eq!(ok(&mut session, &query).await[0], n.to_string(), "{change}");
         }
     }
 }

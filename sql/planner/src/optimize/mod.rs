@@ -77,6 +77,7 @@ pub(crate) use custom::with_variants;
 use demand::SlotSet;
 pub use estimate::{Estimate, Estimates, estimates};
 use facts::Facts;
+pub(crate) use facts::IndexedExpressions;
 pub(crate) use few_rows::reads_by_key;
 pub(crate) use partition::note_partitions;
 pub use prune::columns as prune_columns;
@@ -90,6 +91,23 @@ pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlRes
     optimize_with(plan, StatisticsSource::Catalog, &[], environment).map(drop)
 }
 
+/// Like [`optimize`], without binding the `known` expressions of indexes again. Returns those that
+/// hold for other plans over the same table versions.
+pub(crate) fn optimize_knowing(
+    plan: &mut Plan,
+    known: IndexedExpressions,
+    environment: &Environment<'_>,
+) -> SqlResult<IndexedExpressions> {
+    let mut facts =
+        Facts::new(plan, environment.functions, environment.catalog, StatisticsSource::Catalog);
+    facts.indexed = known.into();
+    apply_rules(plan, &mut facts, environment)?;
+    let mut known = facts.indexed.take();
+    // A user's function can change without its table.
+    known.retain(|_, bound| matches!(bound, Some((_, false))));
+    Ok(known)
+}
+
 /// Like [`optimize`], with a choice of statistics, and typical `values` of the parameters. Returns
 /// the questions about those values whose answers could lead to another plan.
 fn optimize_with(
@@ -99,7 +117,17 @@ fn optimize_with(
     environment: &Environment<'_>,
 ) -> SqlResult<Vec<Question>> {
     let mut facts = Facts::new(plan, environment.functions, environment.catalog, source);
-    (facts.values, facts.options) = (values, steering::applicable(plan, environment));
+    facts.values = values;
+    apply_rules(plan, &mut facts, environment)?;
+    Ok(facts.questions.take())
+}
+
+fn apply_rules(
+    plan: &mut Plan,
+    facts: &mut Facts<'_>,
+    environment: &Environment<'_>,
+) -> SqlResult<()> {
+    facts.options = steering::applicable(plan, environment);
     note_partitions(plan);
     with::inline(plan);
     facts.writes = plan.writes;
@@ -111,25 +139,25 @@ fn optimize_with(
         simplify::constants(cte, environment)?;
     }
     simplify::constants(&mut plan.root, environment)?;
-    ctid_operands::translate(plan, &facts);
+    ctid_operands::translate(plan, facts);
     grow_stack(|| {
         for cte in &mut plan.ctes {
-            *cte = whole(take(cte), None, &facts);
-            let rows = estimate::profile(cte, SlotSet::ALL, &facts).cost.rows;
+            *cte = whole(take(cte), None, facts);
+            let rows = estimate::profile(cte, SlotSet::ALL, facts).cost.rows;
             facts.cte_rows.borrow_mut().push(rows);
         }
-        plan.root = whole(take(&mut plan.root), None, &facts);
+        plan.root = whole(take(&mut plan.root), None, facts);
         plan.ctes.iter_mut().chain([&mut plan.root]).for_each(memoize::once);
     });
     if let Some(error) = facts.interruption.take() {
         return Err(error);
     }
     plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)?;
-    computed::ask_about_arguments(plan, &facts);
+    computed::ask_about_arguments(plan, facts);
     plan.ctes.iter_mut().chain([&mut plan.root]).for_each(covering::read_copies);
     plan.unread = unread::columns(plan);
     plan.options.depends_on_tolerance = facts.depends_on_tolerance.get();
-    Ok(facts.questions.take())
+    Ok(())
 }
 
 /// Applies the rewrite rules to one plan tree, of which only the first `rows` may be read.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::system::PostgresVersion;
 use sql_plan::{Expr, Node, Plan, node};
-use sql_statement::parse_cache::{MAX_ENTRY_BYTES, ParseCache};
+use sql_statement::parse_cache::{MAX_ENTRY_BYTES, ParseCache, RepeatedTexts};
 use sql_statement::plan_cache::{MAX_PLANS, MAX_PLANS_BYTES, PlanKey, Plans, Shape};
 use sql_values::types::{DateOrder, Datum, SqlType};
 
@@ -67,4 +67,15 @@ fn a_text_is_parsed_again_only_after_the_cache_overflows() {
         get(&digit.to_string().repeat(MAX_ENTRY_BYTES), 0);
     }
     assert_eq!(get("a", 3), 3);
+}
+
+#[test]
+fn texts_that_come_once_displace_no_tree() {
+    let cache = RepeatedTexts::default();
+    let get = |text: &str, tree: u8| cache.get(text, || Some(tree)).and_then(|found| *found);
+    assert_eq!([get("a", 1), get("a", 2), get("a", 3)], [None, Some(2), Some(2)]);
+    for digit in 0..10 {
+        assert_eq!(get(&digit.to_string().repeat(MAX_ENTRY_BYTES), 0), None);
+    }
+    assert_eq!(get("a", 4), Some(2));
 }
