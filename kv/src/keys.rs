@@ -7,11 +7,12 @@
 
 use std::ops::Range;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use memchr::memchr;
 use smallvec::SmallVec;
 
 use crate::ids::RangeId;
+use crate::transient;
 
 const ESCAPE: u8 = 0x00;
 const ESCAPED_ZERO: u8 = 0xff;
@@ -58,6 +59,13 @@ pub fn engine_key(space: Space, key: &[u8], suffix: &[u8]) -> Bytes {
     let mut out = Vec::with_capacity(key.len() + zeros + suffix.len() + 3);
     write_engine_key(space, key, suffix, |part| out.extend_from_slice(part));
     out.into()
+}
+
+/// Like [`engine_key`], as a [`transient`] string.
+pub fn transient_engine_key(space: Space, key: &[u8], suffix: &[u8]) -> Bytes {
+    transient::build(engine_key_len_max(key.len(), suffix.len()), |out| {
+        write_engine_key(space, key, suffix, |part| out.extend_from_slice(part));
+    })
 }
 
 /// Passes the parts of an engine key to `put`.
@@ -156,13 +164,9 @@ fn has_escape(key: &[u8]) -> bool {
     }
 }
 
-/// Returns the engine key of a range metadata entry.
+/// Returns the engine key of a range metadata entry, as a [`transient`] string.
 pub fn range_id_key(range: RangeId, suffix: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(9 + suffix.len());
-    out.put_u8(Space::RangeId as u8);
-    out.put_u64(range.0);
-    out.put_slice(suffix);
-    out.freeze()
+    transient::concat(&[&[Space::RangeId as u8], &range.0.to_be_bytes(), suffix])
 }
 
 /// Returns the engine span of a range's metadata.
@@ -172,10 +176,7 @@ pub fn range_id_span(range: RangeId) -> Range<Bytes> {
 
 /// The engine key of something that belongs to the store.
 pub fn store_key(suffix: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(1 + suffix.len());
-    out.put_u8(Space::Store as u8);
-    out.put_slice(suffix);
-    out.freeze()
+    [&[Space::Store as u8], suffix].concat().into()
 }
 
 /// The least key greater than `key`.
@@ -230,6 +231,7 @@ mod tests {
                 for suffix in [&b""[..], b"\0\x01"] {
                     let encoded = engine_key(Space::Data, &key, suffix);
                     with_engine_key(Space::Data, &key, suffix, |it| assert_eq!(it, &encoded[..]));
+                    assert_eq!(transient_engine_key(Space::Data, &key, suffix), encoded);
                     let expected = suffix.is_empty().then_some(&key[..]);
                     assert_eq!(user_key(&encoded, &mut vec![9]), expected);
                 }

@@ -3,9 +3,10 @@
 //! It replicates write batches and knows nothing of versions, transactions or SQL.
 //! The modules in reading order, each depending only on earlier ones:
 //!
-//! - Basics: [`ids`], [`keys`], `sync` (locks and atomics), [`pinned`] paths, [`torn`] (repair of
-//!   torn files), [`clock`], cluster [`version`]s, live settings ([`tuning`]), and deliberate bugs
-//!   for testing ([`mutant`]). A large cluster arranges its nodes in a [`tree`].
+//! - Basics: [`transient`] byte strings, [`ids`], [`keys`], `sync` (locks and atomics), [`pinned`]
+//!   paths, [`torn`] (repair of torn files), [`clock`], cluster [`version`]s, live settings
+//!   ([`tuning`]), and deliberate bugs for testing ([`mutant`]). A large cluster arranges its nodes in
+//!   a [`tree`].
 //! - Storage: the [`engine`] holds applied state and the Raft [`log`] holds entries. [`failure`]
 //!   classifies their errors, and [`lineage`] detects outdated copies.
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
@@ -22,6 +23,8 @@
 //! the `log`. The store then runs it through the `range` state machine into the engine, which
 //! releases its latches, and acknowledges it. If that must wait, the acknowledgement can come first
 //! (CORE-5).
+
+pub mod transient;
 
 pub mod ids;
 pub mod keys;

@@ -53,6 +53,7 @@ use kv::engine::{
 };
 use kv::pinned::PinnedPath;
 use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::check::Repairs;
@@ -625,7 +626,7 @@ fn keyspace_options(options: &FjallOptions) -> KeyspaceCreateOptions {
 /// so have no order.
 fn last_of_each_key(ops: Vec<EngineOp>) -> Vec<EngineOp> {
     // Duplicates are rare, and sorting hashes is cheaper than sorting keys.
-    let mut hashes: Vec<u64> = ops.iter().map(|op| xxh3_64(op.key())).collect();
+    let mut hashes: SmallVec<[u64; 32]> = ops.iter().map(|op| xxh3_64(op.key())).collect();
     hashes.sort_unstable();
     if hashes.windows(2).all(|pair| pair[0] != pair[1]) {
         return ops;

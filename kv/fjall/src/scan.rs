@@ -25,24 +25,20 @@ use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use lsm_tree::table::util::load_block;
 use lsm_tree::table::{Block, BlockHandle, IndexBlock, KeyedBlockHandle};
 use lsm_tree::{Error, InternalValue, Memtable, SeqNo, Slice, Table, TreeId};
+use smallvec::SmallVec;
 
 use crate::block::BlockCursor;
 use crate::read_pool::{ReadPool, pooled};
+use crate::state::State;
 use crate::unflushed::UnflushedKeys;
 
-/// Returns the tables of each sorted run that overlap a span, the last one first.
-type Runs = dyn Fn(&Range<Bytes>) -> Vec<Vec<Table>> + Send + Sync;
-
-/// Returns the newest entry of a key in the tables, given the hash for their filters.
-type Lookup = dyn Fn(&[u8], u64) -> Result<Option<InternalValue>, Error> + Send + Sync;
+/// The memtables of a snapshot, newest first.
+pub(crate) type Memtables = SmallVec<[Arc<Memtable>; 2]>;
 
 /// The memtables and the tables of a snapshot.
 pub(crate) struct Sources {
-    /// Newest first.
-    memtables: Vec<Arc<Memtable>>,
-    /// Closures, because lsm-tree does not export the type of a version.
-    runs: Box<Runs>,
-    lookup: Box<Lookup>,
+    memtables: Memtables,
+    state: Arc<State>,
     tree: TreeId,
     files: FileAccessor,
     /// Entries from this sequence number on are newer than the snapshot.
@@ -54,24 +50,13 @@ impl Sources {
     /// flushed since, its entries appear twice, which is harmless (FJALL-SCAN-2).
     pub(crate) fn capture(
         space: &Keyspace,
-        memtables: Vec<Arc<Memtable>>,
+        memtables: Memtables,
+        state: Arc<State>,
         seqno: SeqNo,
     ) -> Option<Self> {
         let tree = &space.tree;
-        let version = tree.current_version();
-        let same = version.clone();
-        let runs = move |span: &Range<Bytes>| -> Vec<Vec<Table>> {
-            let runs = version.iter_levels().flat_map(|level| level.iter());
-            runs.map(|run| overlapping(run, span)).filter(|tables| !tables.is_empty()).collect()
-        };
-        let lookup = move |key: &[u8], hash: u64| {
-            let runs = same.iter_levels().flat_map(|it| it.iter());
-            let mut tables = runs.filter_map(|run| run.get_for_key(key));
-            tables.find_map(|table| table.get(key, seqno, hash).transpose()).transpose()
-        };
         let files = FileAccessor::DescriptorTable(tree.tree_config().descriptor_table.clone()?);
-        let (runs, lookup) = (Box::new(runs), Box::new(lookup));
-        Some(Sources { memtables, runs, lookup, tree: tree.id(), files, seqno })
+        Some(Sources { memtables, state, tree: tree.id(), files, seqno })
     }
 
     /// Returns the entry of a key that counts, which may be a tombstone.
@@ -84,7 +69,7 @@ impl Sources {
         let may_be_in = |id| unflushed.is_none_or(|keys| keys.may_be_in(id, hash));
         let mut memtables = self.memtables.iter().filter(|memtable| may_be_in(memtable.id()));
         match memtables.find_map(|memtable| memtable.get(key, self.seqno)) {
-            None => (self.lookup)(key, hash),
+            None => (self.state.lookup)(key, hash, self.seqno),
             found => Ok(found),
         }
     }
@@ -141,7 +126,7 @@ impl Sources {
 
     /// Returns a cursor at the first entry of each source that has any, in their order.
     fn seek(&self, span: &Range<Bytes>) -> Result<Vec<Cursor<'_>>, Error> {
-        let runs = (self.runs)(span);
+        let runs = (self.state.runs)(span);
         let mut cursors = Vec::with_capacity(runs.len() + self.memtables.len());
         let runs = runs.into_iter().map(|tables| Source::Run(RunCursor { tables, open: None }));
         for source in runs.chain(self.memtables.iter().map(|it| self.memory(it, span))) {
@@ -210,12 +195,6 @@ impl Sources {
 }
 
 const MALFORMED: Error = Error::InvalidHeader("data block");
-
-fn overlapping(run: &[Table], span: &Range<Bytes>) -> Vec<Table> {
-    let run = &run[run.partition_point(|it| it.metadata.key_range.max()[..] < span.start[..])..];
-    let run = &run[..run.partition_point(|it| it.metadata.key_range.min()[..] < span.end[..])];
-    run.iter().rev().cloned().collect()
-}
 
 /// An entry of one source.
 struct Cursor<'s> {

@@ -13,8 +13,9 @@ use std::sync::{Arc, Weak};
 
 use fjall::{AbstractTree, Keyspace};
 use lsm_tree::{Memtable, MemtableId, SeqNo, Slice};
+use smallvec::smallvec;
 
-use crate::scan::Sources;
+use crate::scan::{Memtables, Sources};
 use crate::state::{Entries, LatestState, State};
 use crate::unflushed::UnflushedKeys;
 
@@ -27,7 +28,7 @@ pub(crate) struct KnownMemtables(VecDeque<(MemtableId, Weak<Memtable>)>);
 
 impl KnownMemtables {
     /// Returns the active memtable and the sealed ones, newest first, unless one of those is unknown.
-    fn unflushed(&mut self, space: &Keyspace) -> Option<Vec<Arc<Memtable>>> {
+    fn unflushed(&mut self, space: &Keyspace) -> Option<Memtables> {
         let tree = &space.tree;
         loop {
             let active = tree.active_memtable();
@@ -37,7 +38,7 @@ impl KnownMemtables {
             }
             let sealed = tree.sealed_memtable_count();
             if sealed == 0 {
-                return Some(vec![active]);
+                return Some(smallvec![active]);
             }
             // After a rotation the count would reach a flushed memtable, whose entries an ingestion
             // may have replaced.
@@ -55,7 +56,7 @@ impl KnownMemtables {
 pub(crate) struct View {
     /// `None` while a memtable that no capture has seen awaits its flush, as after a restart.
     pub(crate) sources: Option<Sources>,
-    state: State,
+    state: Arc<State>,
     seqno: SeqNo,
 }
 
@@ -67,8 +68,10 @@ impl View {
         known: &mut KnownMemtables,
         latest: &LatestState,
     ) -> View {
-        let sources = known.unflushed(space).and_then(|it| Sources::capture(space, it, seqno));
-        View { sources, state: latest.get(space), seqno }
+        // The tables are read second, so they have any memtable that a flush has removed meanwhile.
+        let (memtables, state) = (known.unflushed(space), latest.get(space));
+        let sources = memtables.and_then(|it| Sources::capture(space, it, state.clone(), seqno));
+        View { sources, state, seqno }
     }
 
     pub(crate) fn get(
@@ -82,7 +85,7 @@ impl View {
             }
             None => {
                 let only = Bound::Included(Slice::from(key));
-                (self.state)((only.clone(), only), self.seqno).next().transpose()?
+                (self.state.entries)((only.clone(), only), self.seqno).next().transpose()?
             }
         };
         Ok(found.map(|entry| entry.value))
@@ -90,6 +93,6 @@ impl View {
 
     pub(crate) fn range(&self, span: Range<&[u8]>) -> Entries {
         let bounds = (Bound::Included(span.start.into()), Bound::Excluded(span.end.into()));
-        (self.state)(bounds, self.seqno)
+        (self.state.entries)(bounds, self.seqno)
     }
 }

@@ -86,6 +86,9 @@ thread_local! {
 /// A smaller active file is verified within milliseconds.
 const CHECKPOINT_BYTES: u64 = 4 << 20;
 
+/// The largest write whose buffer is used again.
+const SPARE_BYTES_MAX: usize = 256 << 10;
+
 /// Maximum attempts to read entries that a purge may be moving.
 const LOOKS: u32 = 3;
 
@@ -115,12 +118,15 @@ impl RaftEngineOptions {
 }
 
 /// State shared by flushes and purges. Its lock is held during each write to the append queue.
+#[derive(Default)]
 struct Writer {
     /// Something was written and not synced.
     is_unsynced: bool,
     is_purging: bool,
     /// Bytes appended since the log was opened.
     written: u64,
+    /// Empty. It takes the place of the records that are being flushed, and so they share two buffers.
+    spare: Records,
 }
 
 /// Defines the entry type for raft-engine.
@@ -190,7 +196,7 @@ impl RaftEngineLog {
             number,
             states: RwLock::default(),
             appended: Mutex::default(),
-            writer: Mutex::new(Writer { is_unsynced: true, is_purging: false, written: 0 }),
+            writer: Mutex::new(Writer { is_unsynced: true, ..Writer::default() }),
             since_purge: AtomicU64::new(0),
             purge_every: options.file_bytes / 2,
             shrink_policy: Mutex::default(),
@@ -215,21 +221,25 @@ impl RaftEngineLog {
     }
 
     fn flush_now(&self, sync: bool) -> Result<(), LogError> {
-        let mut writer = self.writer();
+        let writer = &mut *self.writer();
         // A failed flush may have taken this caller's records, so even an empty one must fail.
         self.files.check()?;
         let sync = sync || writer.is_purging;
-        let mut appended = self.appended.lock().expect("lock poisoned");
-        let mut records = std::mem::take(&mut *appended);
-        drop(appended);
+        let records = &mut writer.spare;
+        debug_assert!(records.is_empty(), "a write that succeeds takes all records");
+        std::mem::swap(records, &mut self.appended.lock().expect("lock poisoned"));
         if records.is_empty() {
             if !sync || !writer.is_unsynced {
                 return Ok(());
             }
-            records = marker()?;
+            *records = marker()?;
         }
-        let written = self.files.guard(|| self.engine.write(&mut records, sync))?;
+        let written = self.files.guard(|| self.engine.write(records, sync))?;
         let written = written.inspect_err(|error| self.files.stop(error))?;
+        // A bulk load must not leave a large buffer behind.
+        if written > SPARE_BYTES_MAX {
+            *records = Records::default();
+        }
         writer.is_unsynced = !sync;
         writer.written += written as u64;
         self.since_purge.fetch_add(written as u64, Ordering::Relaxed);

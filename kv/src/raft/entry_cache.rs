@@ -53,7 +53,7 @@ impl EntryCache {
     }
 
     /// Appends entries, replacing any at or after the first one's index.
-    pub(super) fn append(&mut self, entries: Vec<Entry>) {
+    pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first().map(|entry| entry.index) else { return };
         while self.entries.back().is_some_and(|last| last.index >= first) {
             let replaced = self.entries.pop_back();
@@ -68,8 +68,8 @@ impl EntryCache {
                 Some((start, term)) if term == entry.term && start < entry.index => {}
                 _ => self.tail = Some((entry.index, entry.term)),
             }
-            self.count(Some(&entry), true);
-            self.entries.push_back(entry);
+            self.count(Some(entry), true);
+            self.entries.push_back(entry.clone());
         }
         if self.all.0.load(Ordering::Relaxed) > RECENT_BYTES_MAX {
             self.shed();
@@ -174,15 +174,15 @@ mod tests {
         let all = Arc::<EntryCacheBytes>::default();
         let mut recent = EntryCache::new(all.clone());
         assert_eq!((recent.read(1, 2, 99), recent.term(1)), (None, None));
-        recent.append(vec![entry(11, 5, 10), entry(12, 5, 10), entry(13, 6, 10)]);
+        recent.append(&[entry(11, 5, 10), entry(12, 5, 10), entry(13, 6, 10)]);
         assert_eq!(indexes(recent.read(12, 14, 999)), Some(vec![(12, 5), (13, 6)]));
         assert_eq!((recent.term(10), recent.term(12), recent.term(13)), (None, Some(5), Some(6)));
         // Another leader's entries in the place of two.
-        recent.append(vec![entry(12, 7, 10)]);
+        recent.append(&[entry(12, 7, 10)]);
         assert_eq!(recent.read(12, 14, 999), None, "the log has no 13 any more");
         assert_eq!(indexes(recent.read(11, 13, 999)), Some(vec![(11, 5), (12, 7)]));
         assert_eq!((recent.term(11), recent.term(12)), (Some(5), Some(7)));
-        recent.append(vec![entry(13, 7, 10)]);
+        recent.append(&[entry(13, 7, 10)]);
         assert_eq!(recent.term(12), Some(7));
         recent.applied(12, 12);
         assert_eq!(recent.read(12, 14, 999), None);
@@ -191,7 +191,7 @@ mod tests {
         recent.applied(13, 12);
         assert_eq!(indexes(recent.read(13, 14, 999)), Some(vec![(13, 7)]), "somebody lacks it");
         // A gap evicts all earlier entries.
-        recent.append(vec![entry(15, 7, 10)]);
+        recent.append(&[entry(15, 7, 10)]);
         assert_eq!((recent.read(13, 14, 999), recent.read(13, 16, 999)), (None, None));
         assert_eq!(indexes(recent.read(15, 16, 999)), Some(vec![(15, 7)]));
         drop(recent);
@@ -202,11 +202,11 @@ mod tests {
     fn reads_return_at_least_one_entry_and_the_cache_is_bounded() {
         let all = Arc::<EntryCacheBytes>::default();
         let mut recent = EntryCache::new(all.clone());
-        recent.append((1..=9).map(|index| entry(index, 5, 1_000)).collect());
+        recent.append(&Vec::from_iter((1..=9).map(|index| entry(index, 5, 1_000))));
         assert_eq!(recent.read(1, 10, 0).unwrap().len(), 1);
         assert_eq!(recent.read(1, 10, 3_000).unwrap().len(), 2, "each has a little more");
         let mut other = EntryCache::new(all.clone());
-        other.append(vec![entry(1, 5, RECENT_BYTES_MAX)]);
+        other.append(&[entry(1, 5, RECENT_BYTES_MAX)]);
         assert_eq!(other.read(1, 2, 1).unwrap().len(), 1, "the log cannot read it yet");
         other.unwritten_from(u64::MAX);
         assert_eq!((other.read(1, 2, 1), other.term(1)), (None, Some(5)));

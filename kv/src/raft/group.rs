@@ -309,7 +309,11 @@ impl<W> Group<W> {
     /// Appends a proposal, or returns the waiter if it was definitely not appended. `at_once`
     /// broadcasts its commit immediately.
     pub fn propose(&mut self, data: Bytes, waiter: W, at_once: bool) -> Result<u64, W> {
-        if !self.is_leader() || self.node.propose(Vec::new(), data.into()).is_err() {
+        // `RawNode::propose` would turn the data into a vector and back.
+        let entries = vec![Entry { data, ..Entry::default() }].into();
+        let (msg_type, from) = (MessageType::MsgPropose, self.node.raft.id);
+        let message = Message { msg_type, from, entries, ..Message::default() };
+        if !self.is_leader() || self.node.raft.step(message).is_err() {
             return Err(waiter);
         }
         let index = self.node.raft.raft_log.last_index();
@@ -622,7 +626,7 @@ impl<W> Group<W> {
         let committed = self.hand_out(ready.take_committed_entries(), room, &mut superseded);
         let number = ready.number();
         let first = write.entries.first().map(|entry| entry.index);
-        self.node.mut_store().note_appended(write.entries.clone());
+        self.node.mut_store().note_appended(&write.entries);
         self.node.advance_append_async(ready);
         let writes = first.is_some() || write.hard_state.is_some();
         // A response may acknowledge what an earlier turn is still writing, so it waits for that

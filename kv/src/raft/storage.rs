@@ -124,11 +124,11 @@ impl GroupStorage {
     }
 
     /// Records appended entries, possibly not yet written: see [`GroupStorage::unwritten_from`].
-    pub(super) fn note_appended(&mut self, entries: Vec<Entry>) {
+    pub(super) fn note_appended(&mut self, entries: &[Entry]) {
         if let Some(last) = entries.last() {
             self.last_index = last.index;
         }
-        self.weight.append(&entries);
+        self.weight.append(entries);
         self.recent.append(entries);
     }
 

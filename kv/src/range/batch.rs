@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message;
+use smallvec::SmallVec;
 
 use crate::engine::{ChangeRunBuilder, CopySource, Run};
 use crate::keys::Space;
@@ -99,7 +100,7 @@ pub struct WriteBatch {
     bytes: usize,
     growth: Size,
     /// Each with its position in `ops`.
-    repeated: Vec<(usize, Repeated)>,
+    repeated: SmallVec<[(usize, Repeated); 2]>,
     prefers_runs: bool,
 }
 

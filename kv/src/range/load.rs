@@ -9,9 +9,13 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 /// Requests in a sample.
 const SAMPLE: u64 = 64;
+
+/// A sampled key. Most need no allocation.
+type Key = SmallVec<[u8; 24]>;
 
 /// The requests to a range of this store.
 #[derive(Debug, Default)]
@@ -38,28 +42,35 @@ pub struct Load {
 /// The half-open span of a request's keys.
 pub type RequestSpan = (Bytes, Bytes);
 
-/// A count of requests, and the spans of some.
+/// A count of requests, and the spans of up to `SIZE` of them.
 #[derive(Debug, Default)]
-pub(crate) struct Sample {
+pub(crate) struct Sample<const SIZE: u64 = SAMPLE> {
     requests: AtomicU64,
     /// The requests that [`Sample::take`] has returned. It changes under the lock of `sample`.
     taken: AtomicU64,
-    sample: Mutex<Vec<RequestSpan>>,
+    sample: Mutex<Vec<[Key; 2]>>,
 }
 
-impl Sample {
+fn spans(sample: &[[Key; 2]]) -> Vec<RequestSpan> {
+    sample
+        .iter()
+        .map(|span| span.each_ref().map(|key| Bytes::copy_from_slice(key)).into())
+        .collect()
+}
+
+impl<const SIZE: u64> Sample<SIZE> {
     /// Records a request for a half-open span. Returns whether it entered the sample.
     pub(crate) fn note(&self, start: &[u8], end: &[u8]) -> bool {
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
-        let place = match number < SAMPLE {
+        let place = match number < SIZE {
             true => number,
             // Pseudorandom but deterministic.
             false => (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % (number + 1),
         };
-        if place >= SAMPLE {
+        if place >= SIZE {
             return false;
         }
-        let asked = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        let asked = [start, end].map(Key::from_slice);
         let mut sample = self.sample.lock().expect("lock poisoned");
         match sample.get_mut(place as usize) {
             Some(other) => *other = asked,
@@ -73,7 +84,7 @@ impl Sample {
         let mut sample = self.sample.lock().expect("lock poisoned");
         let requests = self.requests.swap(0, Ordering::Relaxed);
         self.taken.fetch_add(requests, Ordering::Relaxed);
-        (requests, std::mem::take(&mut *sample))
+        (requests, spans(&std::mem::take(&mut *sample)))
     }
 
     /// Returns the number of requests since the store was opened, which never falls.
@@ -84,7 +95,7 @@ impl Sample {
 
     /// Returns the sample so far.
     pub(crate) fn peek(&self) -> Vec<RequestSpan> {
-        self.sample.lock().expect("lock poisoned").clone()
+        spans(&self.sample.lock().expect("lock poisoned"))
     }
 }
 
@@ -96,12 +107,11 @@ impl Load {
         STATEMENT.with_borrow_mut(|statement| {
             let Some(Statement { sampled }) = statement else { return };
             let range = std::ptr::from_ref(self).addr();
-            if let Some((_, (first, last))) = sampled.take_if(|(own, _)| *own == range) {
+            if let Some((_, [first, last])) = sampled.take_if(|(own, _)| *own == range) {
                 self.steps.note(start.min(&first[..]), end.max(&last[..]));
             }
             if is_sampled {
-                *sampled =
-                    Some((range, (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end))));
+                *sampled = Some((range, [start, end].map(Key::from_slice)));
             }
         });
     }
@@ -185,7 +195,7 @@ pub fn fair_cut(sample: &[RequestSpan]) -> Option<Bytes> {
 
 struct Statement {
     /// Its latest request if that was sampled, with the address of the range's [`Load`].
-    sampled: Option<(usize, RequestSpan)>,
+    sampled: Option<(usize, [Key; 2])>,
 }
 
 thread_local! {
@@ -229,7 +239,7 @@ mod tests {
 
     #[test]
     fn sample_covers_all_requests_since_the_last_scan() {
-        let load = Sample::default();
+        let load: Sample = Sample::default();
         for _ in 0..2 {
             for n in 0..10_000 {
                 load.note(&key(n), &key(n + 1));

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use prost::Message;
 
 use crate::clock::Timestamp;
@@ -354,10 +354,11 @@ impl Segments {
 }
 
 fn encode(message: &impl Message) -> Bytes {
-    let mut out = BytesMut::with_capacity(1 + message.encoded_len());
-    out.put_u8(VERSION);
-    message.encode(&mut out).expect("the buffer grows");
-    out.freeze()
+    crate::transient::build(1 + message.encoded_len(), |out| {
+        out.put_u8(VERSION);
+        // `encode` would first measure the message again.
+        message.encode_raw(out);
+    })
 }
 
 fn decode<M: Message + Default>(bytes: &[u8], range: RangeId) -> Result<M, EngineError> {

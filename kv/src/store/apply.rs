@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{Either, OptionFuture, pending, select};
 use raft::eraftpb::Entry;
+use smallvec::SmallVec;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::Receiver;
 
@@ -115,8 +116,8 @@ enum Next {
 #[derive(Default)]
 struct Pass {
     batch: EngineBatch,
-    /// Ranges whose applied state is written with the batch.
-    touched: BTreeSet<RangeId>,
+    /// Ranges whose applied state is written with the batch. Some may be listed twice.
+    touched: SmallVec<[RangeId; 4]>,
 }
 
 /// Effects to deliver once a task's batch is in the engine.
@@ -127,12 +128,15 @@ struct Done {
     created: Vec<RangeId>,
     reports: Vec<RangeId>,
     truncate: Option<u64>,
-    answers: Vec<(Waiter, ProposalResult)>,
+    answers: SmallVec<[(Waiter, ProposalResult); 4]>,
     /// Subsumed ranges.
     ended: Vec<subsumed::SubsumedReplica>,
     /// It has a new leader's first entry.
     begins_term: bool,
 }
+
+/// The effects of the tasks of a [`Pass`], in order.
+type AllDone = SmallVec<[Done; 1]>;
 
 impl ApplierLock {
     /// Runs the apply loop until the store fails or the consensus loop ends.
@@ -228,7 +232,7 @@ impl Applier {
     }
 
     /// Applies tasks in one engine batch, and answers their proposers.
-    fn apply_now(&mut self, tasks: Vec<ApplyTask>) -> Result<(), EngineError> {
+    fn apply_now(&mut self, tasks: impl IntoIterator<Item = ApplyTask>) -> Result<(), EngineError> {
         let done = self.apply(tasks)?;
         done.iter().for_each(|task| self.deliver_events(task));
         self.publish(done);
@@ -238,7 +242,7 @@ impl Applier {
     /// Executes one work item.
     pub fn work(&mut self, work: Work) -> Result<(), EngineError> {
         match work {
-            Work::Apply(task) => self.apply_now(vec![task]),
+            Work::Apply(task) => self.apply_now([task]),
             Work::Install(staged) => self.install(*staged),
             Work::Discard(range) => self.discard(range),
             Work::Forget(range) => install::forget(&*self.engine, range),
@@ -257,9 +261,11 @@ impl Applier {
     }
 
     /// Applies tasks of any ranges in one engine batch and returns their effects.
-    fn apply(&mut self, tasks: Vec<ApplyTask>) -> Result<Vec<Done>, EngineError> {
-        let mut pass = Pass::default();
-        let mut done = Vec::with_capacity(tasks.len());
+    fn apply(
+        &mut self,
+        tasks: impl IntoIterator<Item = ApplyTask>,
+    ) -> Result<AllDone, EngineError> {
+        let (mut pass, mut done) = (Pass::default(), AllDone::new());
         for task in tasks {
             match self.gone.contains(&task.range) {
                 true => self.skip(task.bytes),
@@ -272,7 +278,9 @@ impl Applier {
 
     /// Writes the accumulated batch with the applied states.
     fn write(&mut self, pass: &mut Pass) -> Result<(), EngineError> {
-        let Pass { mut batch, touched } = std::mem::take(pass);
+        let Pass { mut batch, mut touched } = std::mem::take(pass);
+        touched.sort_unstable();
+        touched.dedup();
         copies::fill(&self.env, &*self.engine, &self.shared, &mut batch)?;
         // The applied index goes into the same batch as the changes, so that a crash replays each
         // entry exactly once.
@@ -291,7 +299,7 @@ impl Applier {
         if !self.states.contains_key(&range) {
             return Err(EngineError::Corrupt(format!("committed entries of unknown {range}")));
         }
-        pass.touched.insert(range);
+        pass.touched.push(range);
         let mut done = Done {
             range,
             bytes: task.bytes,
@@ -299,7 +307,7 @@ impl Applier {
             created: Vec::new(),
             reports: Vec::new(),
             truncate: None,
-            answers: Vec::new(),
+            answers: SmallVec::new(),
             ended: Vec::new(),
             begins_term: task.entries.iter().any(|(entry, _)| entry.data.is_empty()),
         };
@@ -310,7 +318,7 @@ impl Applier {
                 || entry.data.len() >= BYTES_PER_BATCH_MAX && !pass.batch.ops().is_empty();
             if is_apart || pass.batch.copied_bytes() >= copies::COPIED_BYTES_MAX {
                 self.write(pass)?;
-                pass.touched.insert(range);
+                pass.touched.push(range);
             }
             let state = self.states.get_mut(&range).expect("it was just there");
             let before = state.applied.size.versions();
@@ -340,7 +348,7 @@ impl Applier {
             if effects.is_compared {
                 // Take the snapshot at exactly this entry.
                 self.write(pass)?;
-                pass.touched.insert(range);
+                pass.touched.push(range);
                 let (view, now) = (self.engine.snapshot(), self.env.clock.monotonic());
                 self.shared.views().keep(range, entry.index, view, now);
                 continue;
@@ -416,10 +424,8 @@ impl Applier {
     ///
     /// `self.states` holds the result of the whole pass, so the caller must first deliver the
     /// events of every task in it (KV-STORE-2).
-    fn publish(&self, pass: Vec<Done>) {
-        let mut by_range: BTreeMap<RangeId, Vec<&Done>> = BTreeMap::new();
+    fn publish(&self, pass: AllDone) {
         for done in &pass {
-            by_range.entry(done.range).or_default().push(done);
             // The right sides of splits go first, so that every key has a published range.
             for id in &done.created {
                 self.shared.publish(&self.states[id], |notices, state| {
@@ -427,7 +433,10 @@ impl Applier {
                 });
             }
         }
-        for (range, tasks) in by_range {
+        let mut by_range: SmallVec<[&Done; 4]> = pass.iter().collect();
+        by_range.sort_by_key(|done| done.range);
+        for tasks in by_range.chunk_by(|a, b| a.range == b.range) {
+            let range = tasks[0].range;
             match self.states.get(&range) {
                 Some(state) => self.shared.publish(state, |notices, state| {
                     for done in tasks {
@@ -438,6 +447,7 @@ impl Applier {
                 None => tasks.iter().for_each(|done| self.skip(done.bytes)),
             }
         }
+        drop(by_range);
         pass.into_iter().for_each(|done| self.complete(done));
     }
 

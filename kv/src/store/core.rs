@@ -51,6 +51,7 @@ use std::sync::atomic::Ordering;
 
 use prost::Message;
 use raft::eraftpb::Entry;
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use crate::clock::Timestamp;
@@ -70,7 +71,7 @@ use crate::store::StoreConfig;
 use crate::store::apply::{ApplyTask, Work};
 use crate::store::backpressure::{Applying, Reservation};
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
-use crate::store::shared::{LogPosition, Published, SharedRef};
+use crate::store::shared::{Applied, LogPosition, Notices, Published, SharedRef};
 
 /// Maximum undecided proposals per group.
 const PENDING_PROPOSALS_MAX: usize = 4_096;
@@ -95,7 +96,7 @@ pub enum Input {
     /// Messages of other nodes' replicas, and their bytes in the queue.
     Raft(Vec<RaftMessage>, Option<Reservation>),
     /// A command to replicate, if this replica leads.
-    Propose(Box<Proposal>),
+    Propose(Proposal),
     /// Batches of distinct ranges, to append together or not at all.
     ProposeJointly(Vec<Proposal>),
     /// A unit of time has passed.
@@ -116,7 +117,7 @@ pub struct Effects {
     /// The write must be durable before it counts as done.
     pub must_sync: bool,
     /// The argument for [`Core::persisted`] after the write.
-    pub persisting: Vec<Persisting>,
+    pub persisting: Turns,
     /// Messages to send after the write.
     pub after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
     /// Work for the apply loop.
@@ -137,6 +138,9 @@ pub struct Persisting {
     group: u64,
     turn: u64,
 }
+
+/// The turns that one log write completes.
+pub type Turns = SmallVec<[Persisting; 2]>;
 
 /// A replica of this store, as the core sees it.
 struct Replica {
@@ -319,6 +323,8 @@ pub struct Core {
     active: BTreeSet<RangeId>,
     /// Groups whose published leader may be stale.
     turned: BTreeSet<RangeId>,
+    /// Empty. It keeps its memory for later notices.
+    no_notices: BTreeMap<RangeId, Applied>,
     /// Work in flight in the apply loop.
     applying: Applying,
     /// Groups whose committed entries await apply budget.
@@ -375,6 +381,7 @@ impl Core {
             promised_before,
             active: BTreeSet::new(),
             turned: BTreeSet::new(),
+            no_notices: BTreeMap::new(),
             applying: Applying::default(),
             waiting: BTreeSet::new(),
             slow: Vec::new(),
@@ -456,7 +463,7 @@ impl Core {
                 if let Some(kind) = kind.filter(|kind| self.needs_plain_lease(kind)) {
                     self.end_fortification(proposal.range, now, kind.replaces_lease());
                 }
-                self.propose(now, *proposal);
+                self.propose(now, proposal);
             }
             Input::ProposeJointly(parts) => self.propose_jointly(now, parts)?,
             Input::Tick => {
@@ -551,7 +558,7 @@ impl Core {
             }
             _ => {
                 // No limit counts this second copy, so only a short command keeps one.
-                waiter.command = (bytes < SHORT_COMMAND_BYTES).then(|| Box::new(command));
+                waiter.command = (bytes < SHORT_COMMAND_BYTES).then_some(command);
                 replica.group.propose(data, waiter, !is_batch)
             }
         };
@@ -663,7 +670,8 @@ impl Core {
 
     /// Processes notices from the apply and sync loops.
     pub fn notices(&mut self) -> Result<(), LogError> {
-        let notices = self.shared.take_notices();
+        let next = Notices { applied: std::mem::take(&mut self.no_notices), ..Notices::default() };
+        let mut notices = self.shared.take_notices(next);
         self.refills.lost = self.shared.damage.lost();
         let splits = notices.created.iter().map(|(right, (left, _))| (*right, *left));
         self.leaving.unsynced_splits.extend(splits);
@@ -680,7 +688,7 @@ impl Core {
             // Apply budget is available again.
             self.active.append(&mut self.waiting);
         }
-        for (range, applied) in notices.applied {
+        while let Some((range, applied)) = notices.applied.pop_first() {
             self.applying.remove(applied.done);
             if let Some(replica) = self.replicas.get_mut(&range) {
                 replica.applying -= applied.done.bytes;
@@ -719,6 +727,7 @@ impl Core {
                 }
             }
         }
+        self.no_notices = notices.applied;
         for (range, index) in notices.durable {
             self.leaving.unsynced_splits.remove(&range);
             // A removed replica's durable index does not apply to its uninitialised successor.
@@ -763,7 +772,8 @@ impl Core {
         let before = self.promised_before(None);
         let is_promised = self.env.clock.latest() < before && self.env.clock.now() < before;
         let promised_before = if is_promised { before } else { Timestamp::ZERO };
-        for range in std::mem::take(&mut self.active) {
+        let active: SmallVec<[RangeId; 8]> = drain(&mut self.active).collect();
+        for range in active {
             if let Some(write) = self.reset(range)? {
                 effects.log.groups.push((range, write));
                 (effects.must_sync, effects.is_alone) = (true, true);
@@ -894,7 +904,7 @@ impl Core {
     }
 
     /// Records that these turns' log writes are complete, and synced where required.
-    pub fn persisted(&mut self, turns: Vec<Persisting>) {
+    pub fn persisted(&mut self, turns: Turns) {
         for Persisting { range, group, turn } in turns {
             // A write of a replaced group says nothing about its successor's log.
             if let Some(replica) = self.replicas.get_mut(&range)
@@ -916,14 +926,14 @@ impl Core {
         if self.turned.is_empty() {
             return;
         }
-        let turned = std::mem::take(&mut self.turned);
-        let replicas = &self.replicas;
-        self.shared.publish_leaders(
-            turned
-                .into_iter()
-                .filter_map(|range| Some((range, replicas.get(&range)?.group.leader()))),
-        );
+        let leader = |range| Some((range, self.replicas.get(&range)?.group.leader()));
+        self.shared.publish_leaders(drain(&mut self.turned).filter_map(leader));
     }
+}
+
+/// Empties a set in ascending order. Unlike a new set, it keeps the memory for a few members.
+fn drain(set: &mut BTreeSet<RangeId>) -> impl Iterator<Item = RangeId> {
+    std::iter::from_fn(|| set.pop_first())
 }
 
 /// Builds an apply task and charges it to the apply budget.

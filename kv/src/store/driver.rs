@@ -261,9 +261,9 @@ impl Driver {
         }
         // Committed entries are already durable and have waiters. Other work may depend on this
         // write.
-        let (entries, orders): (Vec<_>, Vec<_>) =
-            effects.apply.into_iter().partition(|work| matches!(work, Work::Apply(_)));
-        self.apply.send(entries);
+        let is_order = |work: &mut Work| !matches!(work, Work::Apply(_));
+        let orders: Vec<_> = effects.apply.extract_if(.., is_order).collect();
+        self.apply.send(effects.apply);
         let write = Write {
             must_sync: effects.must_sync,
             persisting: effects.persisting,

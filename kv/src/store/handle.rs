@@ -17,8 +17,8 @@ use tokio::sync::mpsc;
 
 use self::propose::Prepared;
 use crate::api::{
-    Access, DiskShortage, Eval, HeldRange, JointPart, PausedRead, ProposeError, RangeSnapshot,
-    Ranges,
+    Access, DiskShortage, Eval, HeldRange, JointPart, PausedRead, ProposalCallbacks, ProposeError,
+    RangeSnapshot, Ranges, WriteBatch,
 };
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
@@ -543,8 +543,11 @@ impl StoreHandle {
         let Some((lease, slot)) = usable else {
             return Err(ProposeError::Rejected(self.not_holder(range)));
         };
-        let command =
-            Command { lease_sequence: lease.sequence, kind: Some(kind), ..Command::default() };
+        let command = Box::new(Command {
+            lease_sequence: lease.sequence,
+            kind: Some(kind),
+            ..Command::default()
+        });
         self.replicate([Prepared { range, command, slot, callbacks: None, queued: None }].into())
             .await
     }
@@ -790,7 +793,17 @@ impl Ranges for StoreHandle {
         &self,
         parts: Vec<JointPart>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
-        self.propose_batches(parts)
+        self.propose_batches(parts.into())
+    }
+
+    fn propose(
+        &self,
+        eval: Eval,
+        batch: WriteBatch,
+        write_ts: Timestamp,
+        callbacks: Box<dyn ProposalCallbacks>,
+    ) -> BoxFuture<'static, Result<(), ProposeError>> {
+        self.propose_batches([JointPart { eval, batch, write_ts, callbacks }].into())
     }
 
     fn damaged(&self, error: &EngineError) {

@@ -220,7 +220,7 @@ impl StoreHandle {
             let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
             let (waiter, result) = Waiter::new(None);
             let proposal = Proposal::of_store(range, command, waiter);
-            if self.inputs.try_send(Input::Propose(Box::new(proposal))).is_err() {
+            if self.inputs.try_send(Input::Propose(proposal)).is_err() {
                 return Err(TransferError::Refused);
             }
             self.take_turn();

@@ -343,7 +343,7 @@ impl StoreHandle {
         let command = Command { lease_sequence: sequence, kind: Some(kind), ..Command::default() };
         let (waiter, result) = Waiter::new(None);
         let proposal = Proposal::of_store(range, command, waiter);
-        if self.inputs.try_send(Input::Propose(Box::new(proposal))).is_err() {
+        if self.inputs.try_send(Input::Propose(proposal)).is_err() {
             return Err(FreezeError::Never("proposal queue is full"));
         }
         self.take_turn();

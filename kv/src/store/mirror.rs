@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::engine::{EngineBatch, EngineError, EngineOp, EngineSnapshot};
 use crate::keys::Space;
@@ -17,6 +18,9 @@ use crate::store::shared::SpanSet;
 /// The records by engine key. Staged snapshot parts are large, so they have only a checksum.
 #[derive(Default)]
 pub(super) struct Mirror(BTreeMap<Box<[u8]>, Box<[u8]>>);
+
+/// Most batches change only one range's applied state.
+type Changes = SmallVec<[EngineOp; 2]>;
 
 fn is_part(key: &[u8]) -> bool {
     key.strip_prefix(&[Space::Store as u8]).is_some_and(|name| name.starts_with(PART))
@@ -39,15 +43,18 @@ impl Mirror {
     }
 
     /// Returns the operations of a batch that [`Mirror::apply`] needs.
-    pub(super) fn changes(batch: &EngineBatch) -> Vec<EngineOp> {
+    pub(super) fn changes(batch: &EngineBatch) -> Changes {
         let is_mirrored = |op: &&EngineOp| op.key().first() < Some(&(Space::RangeLocal as u8));
         batch.ops().iter().filter(is_mirrored).cloned().collect()
     }
 
-    pub(super) fn apply(&mut self, changes: Vec<EngineOp>) {
+    pub(super) fn apply(&mut self, changes: Changes) {
         for op in changes {
             match op {
                 EngineOp::Put(key, value) => match self.0.get_mut(&key[..]) {
+                    Some(known) if known.len() == value.len() && !is_part(&key) => {
+                        known.copy_from_slice(&value);
+                    }
                     Some(known) => *known = mirrored(&key, &value),
                     None => drop(self.0.insert(key[..].into(), mirrored(&key, &value))),
                 },

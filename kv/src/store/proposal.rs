@@ -108,7 +108,7 @@ pub struct Proposal {
     /// The range.
     pub range: RangeId,
     /// The command to replicate.
-    pub command: Command,
+    pub command: Box<Command>,
     /// The lowest and the highest of the user keys that it is about, if it is about keys.
     pub span: Option<(Bytes, Bytes)>,
     /// Receives the outcome.
@@ -122,6 +122,6 @@ pub struct Proposal {
 impl Proposal {
     /// Creates a store-internal proposal.
     pub fn of_store(range: RangeId, command: Command, waiter: Waiter) -> Self {
-        Proposal { range, command, span: None, waiter, slot: None, queued: None }
+        Proposal { range, command: Box::new(command), span: None, waiter, slot: None, queued: None }
     }
 }

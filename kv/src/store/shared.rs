@@ -53,7 +53,7 @@ pub(crate) use damage::{LossCount, LostSpans, SpanSet};
 pub(crate) use demand::{Demand, TopRequester};
 pub(crate) use disk::{Disk, DiskOperation};
 pub(crate) use health::{PeerHealth, Speed};
-pub(crate) use notices::{Answer, Installed, Notices, Unsynced};
+pub(crate) use notices::{Answer, Applied, Installed, Notices, Unsynced};
 pub use notices::{SnapshotRequest, Staged};
 pub(crate) use store_liveness::{Promise, ReceivedSupport, WithdrawnSupport};
 pub(crate) use table::{Published, Table};
@@ -173,8 +173,9 @@ impl Shared {
         }
     }
 
-    pub(crate) fn take_notices(&self) -> Notices {
-        std::mem::take(&mut *self.notices.lock().expect("lock poisoned"))
+    /// Takes the notices, and leaves the empty `next` in their place.
+    pub(crate) fn take_notices(&self, next: Notices) -> Notices {
+        std::mem::replace(&mut *self.notices.lock().expect("lock poisoned"), next)
     }
 
     pub(crate) fn table(&self) -> ShardedLockReadGuard<'_, Table> {

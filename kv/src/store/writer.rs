@@ -34,7 +34,7 @@ use crate::ids::NodeId;
 use crate::log::{LogBatch, LogError, RaftLog};
 use crate::raft::bytes_of;
 use crate::rpc::RaftMessage;
-use crate::store::core::Persisting;
+use crate::store::core::Turns;
 use crate::store::shared::{Shared, SharedRef, StopOnPanic};
 
 /// Maximum pending writes.
@@ -48,7 +48,7 @@ pub struct Write {
     /// The flush must sync.
     pub must_sync: bool,
     /// The turns that it completes.
-    pub persisting: Vec<Persisting>,
+    pub persisting: Turns,
     /// Messages to send after it.
     pub after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
     /// The size of its entries.
@@ -143,18 +143,18 @@ impl Writes {
     }
 
     /// The next write that ends. Something must be being written.
-    pub(crate) async fn next(&mut self) -> Result<Vec<Persisting>, LogError> {
+    pub(crate) async fn next(&mut self) -> Result<Turns, LogError> {
         let written = self.ended.recv().await.ok_or_else(gone)?;
         Ok(self.count(written))
     }
 
     /// A write that has ended, if there is one.
-    pub(crate) fn try_next(&mut self) -> Option<Vec<Persisting>> {
+    pub(crate) fn try_next(&mut self) -> Option<Turns> {
         let written = self.ended.try_recv().ok()?;
         Some(self.count(written))
     }
 
-    fn count(&mut self, written: Write) -> Vec<Persisting> {
+    fn count(&mut self, written: Write) -> Turns {
         self.under_way -= 1;
         self.bytes -= written.bytes;
         written.persisting

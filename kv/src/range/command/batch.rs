@@ -92,7 +92,7 @@ impl Kind for Batch {
         for op in changes.ops {
             let space = Space::keyed_from(op.space)
                 .ok_or_else(|| damaged("write to an unknown space", state.descriptor.id()))?;
-            let key = keys::engine_key(space, &op.key, &op.suffix);
+            let key = keys::transient_engine_key(space, &op.key, &op.suffix);
             let recorded = state.spans.note(&op);
             recorded.ok_or_else(|| damaged("undecodable span", state.descriptor.id()))?;
             match (op.value, op.copied) {
@@ -101,7 +101,7 @@ impl Kind for Batch {
                     let space = Space::keyed_from(copied.space).ok_or_else(|| {
                         damaged("copy from an unknown space", state.descriptor.id())
                     })?;
-                    let from = keys::engine_key(space, &op.key, &[]);
+                    let from = keys::transient_engine_key(space, &op.key, &[]);
                     let (len, checksum) = (copied.len as usize, copied.checksum);
                     batch.put_copy(key, prefix, CopySource { key: from, len, checksum });
                 }

@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use smallvec::SmallVec;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Mutex, mpsc};
 
@@ -50,7 +51,7 @@ impl Dispatcher {
 
     /// Applies or queues the work of a turn. An error stops the store, which the next turn sees.
     pub(crate) fn send(&mut self, all: Vec<Work>) {
-        let (mut small, mut bytes) = (Vec::new(), 0);
+        let (mut small, mut bytes) = (SmallVec::new(), 0);
         for work in all {
             let is_next = |task: &ApplyTask| self.lazy.iter().all(|it| it.range != task.range);
             match work {
@@ -76,7 +77,7 @@ impl Dispatcher {
     }
 
     /// Applies small tasks on this thread if DISPATCH-1 and DISPATCH-2 allow, or else queues them.
-    fn apply(&mut self, tasks: Vec<ApplyTask>) {
+    fn apply(&mut self, tasks: SmallVec<[ApplyTask; 2]>) {
         if !tasks.is_empty()
             && self.lock.unfinished.load(Ordering::Acquire) == 0
             && let Ok(mut applier) = self.lock.applier.try_lock()

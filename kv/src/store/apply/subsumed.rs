@@ -43,7 +43,7 @@ impl Applier {
         };
         // Unpublish the right range before the next batch deletes its state.
         self.shared.hide(id);
-        pass.touched.remove(&id);
+        pass.touched.retain(|range| *range != id);
         state.absorb(&right, &mut pass.batch);
         let ended = (id, self.end(&right.descriptor, &mut pass.batch));
         let state = &self.states[&range];

@@ -50,7 +50,7 @@ type Parts<T> = SmallVec<[T; 1]>;
 /// A [`Proposal`] that can still be dropped without an unknown outcome.
 pub(super) struct Prepared {
     pub(super) range: RangeId,
-    pub(super) command: Command,
+    pub(super) command: Box<Command>,
     pub(super) slot: Slot,
     pub(super) callbacks: Option<Box<dyn ProposalCallbacks>>,
     pub(super) queued: Option<Reservation>,
@@ -64,7 +64,7 @@ impl StoreHandle {
     /// Implements [`crate::api::Ranges::propose_jointly`].
     pub(super) fn propose_batches(
         &self,
-        parts: Vec<JointPart>,
+        parts: Parts<JointPart>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         let ranges = parts.iter().map(|part| &*part.eval.descriptor);
         let pause = self.shared.write_rate(self.engine.write_rate(), ranges).and_then(|rate| {
@@ -75,7 +75,7 @@ impl StoreHandle {
         for JointPart { eval, batch, write_ts, callbacks } in parts {
             let (range, callbacks) = (eval.descriptor.id(), Some(callbacks));
             let command = match batch_command(&self.env, &eval, batch, write_ts) {
-                Ok(command) => command,
+                Ok(command) => Box::new(command),
                 Err(why) => return Box::pin(std::future::ready(Err(self.rejected(range, why)))),
             };
             writes.push(WriteId::of(range, &command));
@@ -140,7 +140,7 @@ impl StoreHandle {
         // Keep the span to report its new ranges if the command races with a split.
         let (span, mut result) = (proposals[0].span.clone(), results.swap_remove(0));
         place.send(match results.is_empty() {
-            true => Input::Propose(Box::new(proposals.remove(0))),
+            true => Input::Propose(proposals.remove(0)),
             false => Input::ProposeJointly(proposals.into_vec()),
         });
         let _round = self.remote_round(range);

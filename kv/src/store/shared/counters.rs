@@ -1,8 +1,9 @@
 //! Counts a store's work for `store::stats`. No protocol reads these values.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use crate::range::load::Sample;
 
 /// Keys in a sample.
 const SAMPLE_KEYS: u64 = 512;
@@ -30,35 +31,17 @@ impl LogCounters {
 
 /// A reservoir sample of the keys that a store serves, across all its ranges.
 #[derive(Default)]
-pub(crate) struct KeySample {
-    requests: AtomicU64,
-    keys: Mutex<Vec<Vec<u8>>>,
-}
+pub(crate) struct KeySample(Sample<SAMPLE_KEYS>);
 
 impl KeySample {
     /// Records a request by its first key.
     pub(crate) fn note(&self, key: &[u8]) {
-        let number = self.requests.fetch_add(1, Ordering::Relaxed);
-        let slot = match number < SAMPLE_KEYS {
-            true => number,
-            // A hash instead of a random number leaves the simulator's schedules unchanged.
-            false => (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % (number + 1),
-        };
-        if slot >= SAMPLE_KEYS {
-            return;
-        }
-        let key = &key[..key.len().min(KEY_BYTES)];
-        let mut keys = self.keys.lock().expect("lock poisoned");
-        match keys.get_mut(slot as usize) {
-            Some(old) => key.clone_into(old),
-            None if number < SAMPLE_KEYS => keys.push(key.to_vec()),
-            None => {}
-        }
+        self.0.note(&key[..key.len().min(KEY_BYTES)], &[]);
     }
 
     /// Returns and resets the number of requests and their sample.
     pub(crate) fn take(&self) -> (u64, Vec<Vec<u8>>) {
-        let mut keys = self.keys.lock().expect("lock poisoned");
-        (self.requests.swap(0, Ordering::Relaxed), std::mem::take(&mut *keys))
+        let (requests, spans) = self.0.take();
+        (requests, spans.into_iter().map(|(key, _)| key.into()).collect())
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::clock::Timestamp;
 use crate::ids::{RangeId, ReplicaId};
@@ -82,13 +83,13 @@ const ASIDE_MAX: usize = 1_024;
 
 /// A key's zero-padded head, the length of that, and its other bytes. It sorts as the key does.
 /// Every request searches the table, and most comparisons then follow no pointer.
-type EndKey = (u128, usize, Option<Box<[u8]>>);
+type EndKey = (u128, usize, SmallVec<[u8; 24]>);
 
 fn end_key(key: &[u8]) -> EndKey {
     let mut head = [0; size_of::<u128>()];
     let (first, rest) = key.split_at(key.len().min(head.len()));
     head[..first.len()].copy_from_slice(first);
-    (u128::from_be_bytes(head), first.len(), (!rest.is_empty()).then(|| rest.into()))
+    (u128::from_be_bytes(head), first.len(), SmallVec::from_slice(rest))
 }
 
 /// The local replicas. Readers lock only for a lookup and copy no state.

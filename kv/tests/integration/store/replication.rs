@@ -74,7 +74,7 @@ fn propose(store: &mut Store, kind: CommandKind) -> oneshot::Receiver<ProposalRe
     let (waiter, result) = Waiter::new(None);
     let command = Command { kind: Some(kind), ..Command::default() };
     let proposal = Proposal::of_store(FIRST_DATA_RANGE, command, waiter);
-    store.core.step(Timestamp::ZERO, Input::Propose(Box::new(proposal))).unwrap();
+    store.core.step(Timestamp::ZERO, Input::Propose(proposal)).unwrap();
     result
 }
 
@@ -194,7 +194,7 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
             span: Some((key.clone(), key)),
             ..Proposal::of_store(FIRST_DATA_RANGE, command, waiter)
         };
-        store.core.step(Timestamp::ZERO, Input::Propose(Box::new(proposal))).unwrap();
+        store.core.step(Timestamp::ZERO, Input::Propose(proposal)).unwrap();
         result
     };
     let poll_result = |result: &mut oneshot::Receiver<ProposalResult>| result.try_recv().ok();

@@ -581,7 +581,7 @@ impl World {
         let write_ts = if key.is_some() { now.raw() } else { 0 };
         let command = Command { lease_sequence, write_ts, kind: Some(kind), ..Command::default() };
         let (waiter, result) = Waiter::new(None);
-        let mut proposal = Box::new(Proposal::of_store(range, command, waiter));
+        let mut proposal = Proposal::of_store(range, command, waiter);
         proposal.span = key.map(|key| (key.clone(), key));
         node.core.notices().expect("nothing comes into being");
         node.core.step(now, Input::Propose(proposal)).expect("a proposal reads no log");
