@@ -27,7 +27,9 @@ use kv::engine::Run;
 pub use self::amend::Amend;
 pub use self::call::*;
 pub use self::commit::Commit;
-pub use self::leaseholder::{Committed, Leaseholder, LockOn, MustWait, ReadBy, ReadFor, Scanned};
+pub use self::leaseholder::{
+    Committed, Leaseholder, LockOn, MustWait, ReadBy, ReadFor, Scanned, Values,
+};
 pub use self::locks::{
     HeldLock, KeyLocks, LockCondition, LockMode, LockStrength, NumberedLock, WaitPolicy,
 };

@@ -140,7 +140,7 @@ pub struct Persisting {
 }
 
 /// The turns that one log write completes.
-pub type Turns = SmallVec<[Persisting; 2]>;
+pub(crate) type Turns = SmallVec<[Persisting; 2]>;
 
 /// A replica of this store, as the core sees it.
 struct Replica {

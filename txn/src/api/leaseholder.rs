@@ -9,6 +9,7 @@ use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
+use smallvec::SmallVec;
 
 use super::{
     BatchError, Commit, ContendedLock, Draw, Drawn, LockMode, ReadSeries, Scan, Span,
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::rows::Rows;
 
-/// The call has had no effect, because it would have to wait: for a latch, a lock, a later
+/// The call has had no effect on a key, because it would have to wait: for a latch, a lock, a later
 /// timestamp or the lease. A batch does that, and also reports any error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MustWait;
@@ -58,6 +59,9 @@ pub struct Scanned {
     pub covered: Span,
 }
 
+/// The values of some keys, in their order.
+pub type Values = SmallVec<[Option<Bytes>; 2]>;
+
 /// The commit timestamp, or why the leaseholder has not committed.
 pub type Committed = Result<Timestamp, BatchError>;
 
@@ -87,14 +91,17 @@ pub trait Leaseholder: Send + Sync {
     /// not reached its limit.
     fn scan(&self, by: ReadBy<'_>, scan: Scan) -> Result<Scanned, MustWait>;
 
-    /// Reads a key and takes an unreplicated lock on it.
+    /// Reads ascending keys, takes an unreplicated lock on each, and appends their values to `found`.
+    /// It ends with the first key's range, or before a key that must wait. The earlier values in
+    /// `found` count as locks of the same bulk operation.
     fn lock(
         &self,
         txn: &TxnMeta,
-        key: &Bytes,
+        keys: &[Bytes],
         mode: LockMode,
         on: LockOn,
-    ) -> Result<Option<Bytes>, MustWait>;
+        found: &mut Values,
+    ) -> Result<(), MustWait>;
 
     /// Releases a transaction's unreplicated locks on a key.
     fn unlock(&self, txn: &TxnMeta, key: &Bytes) -> Result<(), MustWait>;

@@ -20,12 +20,12 @@
 //! Bulk loads send concurrent requests with thousands of spans each, so conflict checks walk sorted
 //! lists instead of comparing all pairs.
 
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kv::keys::successor;
-use smallvec::SmallVec;
+use smallvec::{Array, SmallVec};
 use tokio::sync::oneshot;
 
 use super::proposed::{Passes, ProposedCommit};
@@ -69,7 +69,8 @@ pub struct Latches(Arc<Table>);
 #[derive(Debug, Default)]
 struct Table {
     shards: Shards<Vec<Arc<Request>>>,
-    /// The bits of the shards that have a request which writes. Each changes under its shard's lock.
+    /// The bits of the shards that have a request which writes. Each changes under its shard's
+    /// lock.
     written: AtomicU32,
     /// See LATCHES-4. The hint is their number.
     scans: Shards<Scans>,
@@ -101,7 +102,7 @@ pub(crate) struct ScanGuard<'l> {
 #[derive(Debug, Default)]
 struct Footprint {
     reads: SmallVec<[LatchSpan; 1]>,
-    writes: SmallVec<[LatchSpan; 1]>,
+    writes: SmallVec<[LatchSpan; 2]>,
 }
 
 #[derive(Debug)]
@@ -115,6 +116,7 @@ struct Request {
     wake: Mutex<Option<oneshot::Sender<()>>>,
     passes: Passes,
     proposed: OnceLock<ProposedCommit>,
+    is_published: AtomicBool,
 }
 
 impl Request {
@@ -126,7 +128,8 @@ impl Request {
     /// Returns whether this request need not wait for an `earlier` one that it conflicts with
     /// (LATCHES-3).
     fn may_pass(&self, earlier: &Request) -> bool {
-        earlier.proposed.get().is_some_and(|commit| self.passes.includes(commit))
+        earlier.is_published.load(Ordering::Acquire)
+            && earlier.proposed.get().is_some_and(|commit| self.passes.includes(commit))
     }
 
     fn writes(&self) -> bool {
@@ -215,7 +218,8 @@ impl Latches {
     }
 
     /// Latches a half-open span for a read, unless a writer holds or awaits a part of it. Unlike
-    /// [`Latches::enter`], it locks only the shards that have writers, and one at a time (LATCHES-4).
+    /// [`Latches::enter`], it locks only the shards that have writers, and one at a time
+    /// (LATCHES-4).
     pub(crate) fn try_scan(&self, start: &Bytes, end: &Bytes) -> Option<ScanGuard<'_>> {
         let (scans, shard) = (&self.0.scans, self.0.scans.number_of(start));
         let guard = {
@@ -230,7 +234,8 @@ impl Latches {
     }
 
     /// Makes a writer that has entered its shards wait for the scans that it overlaps (LATCHES-4).
-    /// Returns their number, and their shards, which must stay locked until the writer has counted them.
+    /// Returns their number, and their shards, which must stay locked until the writer has counted
+    /// them.
     fn meet_scans(&self, writer: &Arc<Request>) -> (usize, Vec<MutexGuard<'_, Scans>>) {
         self.0.written.fetch_or(writer.shards.bits(), Ordering::SeqCst);
         let (mut blockers, mut held) = (0, Vec::new());
@@ -271,6 +276,7 @@ impl Latches {
             wake: Mutex::default(),
             passes,
             proposed: OnceLock::new(),
+            is_published: AtomicBool::new(false),
         });
         // Hold all shard locks until the request has entered every shard. Otherwise two requests
         // could each be first in one shard, and wait for each other (LATCHES-2).
@@ -309,17 +315,30 @@ impl LatchGuard {
         LatchGuard { latches, request, may_have_passed: self.may_have_passed }
     }
 
-    /// Attaches the holder's commit to the latches, and admits the requests that pass it
-    /// (LATCHES-3).
+    /// Attaches the holder's commit to the latches.
     ///
     /// # Panics
     /// When called twice.
-    pub(crate) fn publish(&self, commit: ProposedCommit) {
+    pub(crate) fn attach(&self, commit: ProposedCommit) {
+        self.request.proposed.set(commit).expect("a request has one commit");
+    }
+
+    /// Returns the attached commit.
+    pub(crate) fn commit(&self) -> Option<&ProposedCommit> {
+        self.request.proposed.get()
+    }
+
+    /// Admits the requests that pass the attached commit (LATCHES-3).
+    ///
+    /// # Panics
+    /// When called twice, or without a commit.
+    pub(crate) fn publish(&self) {
         let mut held = [const { None }; SHARDS_MAX];
         for shard in self.request.shards.numbers() {
             held[shard] = Some(self.latches.0.shards.numbered(shard));
         }
-        self.request.proposed.set(commit).expect("a request has one commit");
+        let was_published = self.request.is_published.swap(true, Ordering::AcqRel);
+        assert!(!was_published && self.commit().is_some(), "a commit is published once");
         for (shard, requests) in held.iter().enumerate() {
             let Some(requests) = requests else { continue };
             for later in &requests[self.position_in(requests) + 1..] {
@@ -386,25 +405,24 @@ impl Drop for ScanGuard<'_> {
 
 impl Footprint {
     fn of(spans: &[LatchSpan]) -> Self {
-        let written = spans.iter().filter(|span| span.write).count();
-        let mut reads = SmallVec::<[LatchSpan; 1]>::with_capacity(spans.len() - written);
-        let mut writes = SmallVec::with_capacity(written);
-        for span in spans {
-            let list = if span.write { &mut writes } else { &mut reads };
-            list.push(span.clone());
-        }
-        for list in [&mut reads, &mut writes].into_iter().filter(|list| list.len() > 1) {
-            list.sort_unstable_by(|a, b| (&a.start, &a.end).cmp(&(&b.start, &b.end)));
-            list.dedup_by(|next, last| {
-                let overlaps = !last.is_before(&next.start);
-                // An empty end is the least. A single key that overlaps is covered already.
-                if overlaps && last.end < next.end {
-                    last.end = next.end.clone();
-                }
-                overlaps
-            });
-        }
-        Footprint { reads, writes }
+        Footprint { reads: Self::merged(spans, false), writes: Self::merged(spans, true) }
+    }
+
+    /// Returns the read spans or the `write` spans, sorted and without overlaps.
+    fn merged<A: Array<Item = LatchSpan>>(spans: &[LatchSpan], write: bool) -> SmallVec<A> {
+        let chosen = spans.iter().filter(|span| span.write == write);
+        let mut list = SmallVec::<A>::with_capacity(chosen.clone().count());
+        list.extend(chosen.cloned());
+        list.sort_unstable_by(|a, b| (&a.start, &a.end).cmp(&(&b.start, &b.end)));
+        list.dedup_by(|next, last| {
+            let overlaps = !last.is_before(&next.start);
+            // An empty end is the least. A single key that overlaps is covered already.
+            if overlaps && last.end < next.end {
+                last.end = next.end.clone();
+            }
+            overlaps
+        });
+        list
     }
 
     fn conflicts(&self, other: &Footprint) -> bool {
@@ -529,7 +547,8 @@ mod tests {
             let ((guard, wait), published) = &mut there[chosen];
             if published.is_none() && wait.as_ref().is_none_or(|wait| !wait.is_empty()) {
                 let ts = *published.insert(ts());
-                guard.publish(ProposedCommit { ts, ..Default::default() });
+                guard.attach(ProposedCommit { ts, ..Default::default() });
+                guard.publish();
             }
             for (at, ((guard, wait), _)) in there.iter().enumerate() {
                 let earlier = there[..at].iter();

@@ -1,11 +1,15 @@
-//! What a commit attaches to its latches once it is in the log (`server::provisional`).
+//! What a commit attaches to its latches before it is proposed (`server::provisional`).
+
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use smallvec::SmallVec;
 
-/// The versions of a one-phase commit that is appended but not yet applied.
+use crate::sync::Mutex;
+
+/// The versions of a one-phase commit that is proposed but not yet applied.
 #[derive(Debug, Default)]
 pub(crate) struct ProposedCommit {
     pub(crate) txn_id: Bytes,
@@ -14,8 +18,14 @@ pub(crate) struct ProposedCommit {
     pub(crate) written_by: Timestamp,
     /// Ordered by key.
     pub(crate) writes: Vec<ProposedWrite>,
+    /// The number of ranges that it writes to.
+    pub(crate) parts: usize,
+    /// The number of keys that it has locked and not written. They stay locked until it is durable.
+    pub(crate) kept_locks: usize,
     /// The Raft term in which each range has appended its part.
-    pub(crate) terms: SmallVec<[(RangeId, u64); 1]>,
+    pub(crate) terms: Mutex<SmallVec<[(RangeId, u64); 1]>>,
+    /// The locks of its written keys are released (ONE-PHASE-3).
+    pub(crate) is_unlocked: AtomicBool,
 }
 
 /// One write of a [`ProposedCommit`].
@@ -25,6 +35,8 @@ pub(crate) struct ProposedWrite {
     /// `None` deletes.
     pub(crate) value: Option<Bytes>,
     pub(crate) range: RangeId,
+    /// The key may have a lock of the transaction, which only the lock table keeps.
+    pub(crate) is_locked: bool,
 }
 
 impl ProposedCommit {
@@ -34,7 +46,16 @@ impl ProposedCommit {
     }
 
     pub(crate) fn term_in(&self, range: RangeId) -> Option<u64> {
-        self.terms.iter().find(|(of, _)| *of == range).map(|(_, term)| *term)
+        let terms = self.terms.lock().expect("lock poisoned");
+        terms.iter().find(|(of, _)| *of == range).map(|(_, term)| *term)
+    }
+
+    /// Notes that a range has appended its part. Returns true if that was the last one.
+    pub(crate) fn note_appended(&self, range: RangeId, term: u64) -> bool {
+        let mut terms = self.terms.lock().expect("lock poisoned");
+        debug_assert!(terms.iter().all(|(of, _)| *of != range), "a part is appended once");
+        terms.push((range, term));
+        terms.len() == self.parts
     }
 }
 

@@ -29,6 +29,9 @@ const SLOTS: usize = 1_024;
 /// A longer version is not kept, so a shard has at most 4 MiB of them.
 const MAX_VERSION_BYTES: usize = 4 << 10;
 
+/// The unused lock states that a shard keeps for its next locks.
+const SPARE_LOCKS: usize = 64;
+
 /// A copy of a key. Most need no allocation.
 type InlineKey = SmallVec<[u8; 32]>;
 
@@ -138,6 +141,7 @@ pub(super) struct Records<L> {
     table: HashTable<Record<L>>,
     /// The keys whose records have locks, in order, for requests on spans.
     locked: BTreeSet<InlineKey>,
+    spare_locks: Vec<Box<L>>,
     slots: Slots,
     /// The most records without locks.
     pub(super) capacity: usize,
@@ -153,6 +157,7 @@ impl<L> Default for Records<L> {
         Records {
             table: HashTable::new(),
             locked: BTreeSet::new(),
+            spare_locks: Vec::new(),
             slots: Slots::default(),
             capacity: usize::MAX,
             is_silent: false,
@@ -290,7 +295,7 @@ impl<L: Default> Records<L> {
     pub(super) fn get_or_add(&mut self, key: &[u8]) -> &mut L {
         find_or_add(&mut self.table, key).locks.get_or_insert_with(|| {
             self.locked.insert(key.into());
-            Box::default()
+            self.spare_locks.pop().unwrap_or_default()
         })
     }
 
@@ -298,9 +303,12 @@ impl<L: Default> Records<L> {
     pub(super) fn remove(&mut self, key: &[u8]) {
         let Ok(mut entry) = self.table.find_entry(hash(key), |it| *it.key == *key) else { return };
         let record = entry.get_mut();
-        let had_locks = record.locks.take().is_some();
-        let was_listed = self.locked.remove(key);
-        debug_assert_eq!(had_locks, was_listed, "exactly the keys with locks are listed");
+        let (locks, was_listed) = (record.locks.take(), self.locked.remove(key));
+        debug_assert_eq!(locks.is_some(), was_listed, "exactly the keys with locks are listed");
+        if let Some(mut locks) = locks.filter(|_| self.spare_locks.len() < SPARE_LOCKS) {
+            *locks = L::default();
+            self.spare_locks.push(locks);
+        }
         if record.read.ts <= self.low_water && self.slots.live(record.slot).is_none() {
             entry.remove();
         }

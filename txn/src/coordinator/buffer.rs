@@ -12,7 +12,7 @@
 //! - BUFFER-5. A view keeps overwritten entries as a savepoint does, but outside their stack. It
 //!   lasts until it is dropped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -61,7 +61,7 @@ struct Mark {
 #[derive(Debug)]
 pub(crate) struct WriteBuffer {
     entries: BTreeMap<Bytes, Entry>,
-    undo: Vec<(Bytes, Option<Entry>)>,
+    undo: SmallVec<[(Bytes, Option<Entry>); 1]>,
     marks: SmallVec<[Mark; 2]>,
     /// The sequence numbers of the views, ascending.
     views: Vec<Weak<u32>>,
@@ -87,7 +87,7 @@ impl WriteBuffer {
     pub(crate) fn new(max_keys: usize, max_bytes: usize) -> Self {
         WriteBuffer {
             entries: BTreeMap::new(),
-            undo: Vec::new(),
+            undo: SmallVec::new(),
             marks: SmallVec::new(),
             views: Vec::new(),
             withheld: Vec::new(),
@@ -286,15 +286,17 @@ impl WriteBuffer {
     pub(crate) fn put(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), TxnError> {
         let sequence = self.sequence.checked_add(1).ok_or(TxnError::TooLarge)?;
         let mut entry = Entry { sequence, value, previous: None };
-        let old = self.entries.get(&key);
+        let (last_kept, is_full) = (self.last_kept(), self.entries.len() >= self.max_keys);
+        let place = self.entries.entry(key.clone());
+        let old = if let btree_map::Entry::Occupied(old) = &place { Some(old.get()) } else { None };
         let grown = self.bytes + key.len() + entry.size();
-        if grown > self.max_bytes || (old.is_none() && self.entries.len() >= self.max_keys) {
+        if grown > self.max_bytes || (old.is_none() && is_full) {
             return Err(TxnError::TooLarge);
         }
         self.bytes = grown;
         self.has_deleted |= entry.value.is_none();
         self.sequence = sequence;
-        let must_log = match (self.last_kept(), old) {
+        let must_log = match (last_kept, old) {
             (None, _) => false,
             (Some(_), None) => true,
             // Written after the last savepoint: the log already holds the earlier state.
@@ -302,7 +304,13 @@ impl WriteBuffer {
         };
         entry.previous =
             if must_log { Some(self.undo.len()) } else { old.and_then(|old| old.previous) };
-        let old = self.entries.insert(key.clone(), entry);
+        let old = match place {
+            btree_map::Entry::Occupied(mut old) => Some(old.insert(entry)),
+            btree_map::Entry::Vacant(place) => {
+                place.insert(entry);
+                None
+            }
+        };
         if must_log {
             if old.is_none() {
                 self.bytes += key.len();

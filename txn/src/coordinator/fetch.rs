@@ -62,7 +62,13 @@ impl TxnHandle {
         }
         let rows = server.read_rows(self.read_by(), (&start, &end), &wanted).ok()?;
         let count = wanted.len();
-        self.state.reads.insert_keys(keys.take(count), &self.sender.config);
+        let read = keys.take(count);
+        match self.records_in_read_set_only() {
+            true => self.state.reads.insert_keys(read, &self.sender.config),
+            false => {
+                read.iter().for_each(|it| self.note_key_read(&Bytes::copy_from_slice(it.0), None))
+            }
+        }
         if let Some(log) = &mut self.read_log {
             log.note_batch(range.range_id, &[]);
             rows.iter().for_each(|(key, value)| log.note_row(key, value));

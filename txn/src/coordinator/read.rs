@@ -26,19 +26,19 @@ use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
+use smallvec::{SmallVec, smallvec};
 
 pub use self::concurrent::PageRead;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
-use super::policy::At;
 use super::read_log::ReadLog;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
-use super::{Isolation, Operation, TxnHandle};
+use super::{Operation, TxnHandle};
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockOn, LockStrength, MAX_KEY_BYTES,
-    ReadFor, RequestKind, Response, Scan, Span, WaitPolicy,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES, ReadFor,
+    RequestKind, Response, Scan, Span, Values, WaitPolicy,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -49,14 +49,11 @@ const MAX_FOUND_DELETIONS: usize = 4_096;
 /// Rows that one request asks for at most.
 const PAGE_ROWS: usize = 10_000;
 
-/// A locking read of more keys than this skips the fast path, because a batch is cheaper.
-const FAST_LOCKS: usize = 4;
+/// The most keys of a read that cannot yield.
+const UNYIELDING_KEYS: usize = 256;
 
-/// A plain read of more keys than this skips the fast path, which never yields.
-const FAST_READS: usize = 256;
-
-/// A read of more spans than this skips the fast path, because they can share a batch.
-const FAST_SPANS: usize = 4;
+/// More spans than this share the latches and the snapshot of a batch, even on this node.
+const SEPARATE_SPANS: usize = 4;
 
 /// A multi-span read sends no more requests once it has this many bytes.
 const SPANS_BYTES: usize = 4 << 20;
@@ -106,8 +103,12 @@ impl TxnHandle {
         }
         self.may_lock(lock, std::slice::from_ref(&key));
         let local = match lock {
-            Some(lock) => self.fast_lock(&key, lock),
-            None => self.fast_read(&key, false),
+            Some(lock) => {
+                let mut found = Values::new();
+                self.lock_here(std::slice::from_ref(&key), lock, &mut found);
+                found.pop()
+            }
+            None => self.read_here(&key, ReadFor::Value),
         };
         match local {
             Some(value) => Ok(buffered.unwrap_or(value)),
@@ -173,7 +174,7 @@ impl TxnHandle {
             return Ok(value);
         }
         if is_tracked {
-            self.note_read((key.clone(), successor(key)), lock, std::iter::once(key.clone()));
+            self.note_key_read(key, lock);
         }
         self.note_row_lock(key, lock, value.is_some());
         self.keep_locked_row(key, value.as_deref(), lock);
@@ -184,73 +185,6 @@ impl TxnHandle {
     /// transaction. Answers only once for each read.
     pub fn take_own_deletion(&mut self, key: &Bytes) -> bool {
         self.found_deletions.remove(key) || self.buffer.get(key).is_some()
-    }
-
-    /// Tries the local fast path for a point read. Returns `None` if a request is needed.
-    pub(super) fn fast_read(&mut self, key: &Bytes, to_write: bool) -> Option<Option<Bytes>> {
-        if self.state.is_historical() || self.is_in_flight(key) || self.must_end_uncertainty() {
-            return None;
-        }
-        let purpose = if to_write { ReadFor::Write } else { ReadFor::Value };
-        let read = self.sender.here()?.read(self.read_by(), key, purpose).ok()?;
-        // The transaction may have been aborted and lost its intents. A request can find that out
-        // (TXN-READ-3).
-        if !self.has_its_intents() {
-            return None;
-        }
-        self.note_read((key.clone(), successor(key)), None, std::iter::empty());
-        if let Some(log) = &mut self.read_log {
-            log.note_fast_read(&self.sender, key, read.as_ref());
-        }
-        Some(read)
-    }
-
-    /// Like [`TxnHandle::fast_read`] for as many of the ascending keys as possible, from the first on. A
-    /// transaction with intents needs a request, because only a response identifies its own writes.
-    fn fast_read_many(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
-        if self.flushed || self.state.is_historical() || self.must_end_uncertainty() {
-            return None;
-        }
-        let values = self.sender.here()?.read_many(self.read_by(), keys);
-        let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
-        // Such reads enter only the read set, which sorts them if it is refreshed.
-        let is_unrecorded = !self.policy.validates()
-            && (self.policy.at == At::Snapshot || !self.allows_snapshots());
-        if (self.isolation == Isolation::Serializable || is_unrecorded) && keys.len() > 1 {
-            let read = keys.iter().map(|key| (key, b"")).collect();
-            self.state.reads.insert_keys(read, &self.sender.config);
-        } else {
-            for key in keys {
-                self.note_read((key.clone(), successor(key)), None, std::iter::empty());
-            }
-        }
-        if let Some(log) = &mut self.read_log {
-            log.note_fast_reads(&self.sender, keys.iter().zip(values.iter().map(Option::as_ref)));
-        }
-        Some(values)
-    }
-
-    /// Tries the local fast path for a locking read, after [`TxnHandle::may_lock`]. Returns `None` if a
-    /// request is needed, as it always is once the transaction has intents (TXN-READ-3).
-    fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
-        let replication = self.lock_replication();
-        if self.flushed || replication == Replication::Sync {
-            return None;
-        }
-        let mode = lock.mode(self.locks.number(key, lock.strength), replication);
-        let read = match self.locks.take_early(key, mode, self.state.read_ts()) {
-            Some(value) => value,
-            None => self.sender.here()?.lock(&self.state.meta, key, mode, LockOn::Row).ok()?,
-        };
-        if lock.condition.holds(read.is_some()) {
-            let covered = (key.clone(), successor(key));
-            self.note_read(covered, Some((lock, replication)), std::iter::once(key.clone()));
-            self.note_row_lock(key, Some((lock, replication)), read.is_some());
-        }
-        if let Some(log) = &mut self.read_log {
-            log.note_fast_read(&self.sender, key, read.as_ref());
-        }
-        Some(read)
     }
 
     /// Reads keys given in any order, possibly repeated. Sends locking batches sequentially in
@@ -272,7 +206,8 @@ impl TxnHandle {
             let is_nowhere = key.len() > MAX_KEY_BYTES;
             is_nowhere || is_buffered && lock.is_none_or(|lock| self.locks.has(key, lock.strength))
         };
-        let mut order: Vec<usize> = (0..keys.len()).filter(|at| !is_known(&keys[*at])).collect();
+        let mut order: SmallVec<[usize; 4]> =
+            (0..keys.len()).filter(|at| !is_known(&keys[*at])).collect();
         if let Some(lock) = lock.filter(|_| order.len() < keys.len()) {
             // The leaseholders may have lost their locks.
             let known: Vec<&Bytes> = keys.iter().filter(|key| is_known(key)).collect();
@@ -280,40 +215,40 @@ impl TxnHandle {
         }
         order.sort_by_key(|at| &keys[*at]);
         // The distinct keys in order, and the position of each given key among them.
-        let mut asked: Vec<Bytes> = Vec::with_capacity(order.len());
-        let mut positions: Vec<Option<usize>> = vec![None; keys.len()];
+        let mut asked = SmallVec::<[Bytes; 2]>::with_capacity(order.len());
+        let mut positions: SmallVec<[Option<usize>; 2]> = smallvec![None; keys.len()];
         for &at in &order {
             if asked.last() != Some(&keys[at]) {
                 asked.push(keys[at].clone());
             }
             positions[at] = Some(asked.len() - 1);
         }
-        let may_be_fast = lock.or(look).is_none() && asked.len() <= FAST_READS;
-        let (mut found, mut own) = (Vec::with_capacity(asked.len()), Vec::new());
+        let (mut found, mut own) = (Values::with_capacity(asked.len()), Vec::new());
         let (mut rest, mut skipped) = (&asked[..], Vec::new());
         // Only the responses below report the transaction's own intents.
         let mut may_fan_out = lock.or(look).is_none() && !self.flushed;
-        while let Some(first) = rest.first() {
-            if may_be_fast && let Some(values) = self.fast_read_many(rest) {
-                rest = &rest[values.len()..];
-                found.extend(values);
-                continue;
+        while !rest.is_empty() {
+            let (chunk, done) = (self.chunk(rest), found.len());
+            self.may_lock(lock, chunk);
+            match (lock, look) {
+                (Some(lock), _) => self.lock_here(chunk, lock, &mut found),
+                (None, None) => found.extend(self.read_many_here(chunk).into_iter().flatten()),
+                (None, Some(_)) => {}
             }
+            let chunk = &chunk[found.len() - done..];
+            rest = &rest[found.len() - done..];
+            let Some(first) = chunk.first() else {
+                if !rest.is_empty() {
+                    self.sender.env.tasks.give_way().await;
+                }
+                continue;
+            };
             if std::mem::take(&mut may_fan_out) && self.is_spread(rest) {
                 let reads: Vec<_> = rest.iter().cloned().map(PageRead::Key).collect();
                 for page in self.read_together(&reads).await?.into_iter().map_while(|page| page) {
                     found.push(page.0.into_value(&rest[0]));
                     rest = &rest[1..];
                 }
-                continue;
-            }
-            let chunk = self.chunk(rest);
-            self.may_lock(lock, chunk);
-            if (asked.len() <= FAST_LOCKS || self.locks.has_early(first))
-                && let Some(value) = lock.and_then(|lock| self.fast_lock(first, lock))
-            {
-                found.push(value);
-                rest = &rest[1..];
                 continue;
             }
             let locked = lock.map(|lock| (lock, self.lock_replication()));
@@ -445,7 +380,7 @@ impl TxnHandle {
             // The next iteration makes up for rows hidden by buffered deletions.
             let page = (limit - rows.len()).min(page_rows) as u32;
             let is_plain = lock.or(look).is_none();
-            let local = is_plain.then(|| self.fast_scan((&start, &end), order, page)).flatten();
+            let local = is_plain.then(|| self.scan_here((&start, &end), order, page)).flatten();
             let (found, covered) = match local {
                 Some(read) => (read.rows, read.covered),
                 None => {
@@ -611,9 +546,9 @@ impl TxnHandle {
         let (mut done, mut bytes, mut may_fan_out) = (0, 0, true);
         while done < order.len() && bytes < SPANS_BYTES {
             let (at, span) = (order[done], &spans[order[done]]);
-            if order.len() <= FAST_SPANS
+            if order.len() <= SEPARATE_SPANS
                 && let Some(read) =
-                    self.fast_scan((&span.start, &span.end), Order::Ascending, limit)
+                    self.scan_here((&span.start, &span.end), Order::Ascending, limit)
             {
                 pages[at] = self.page_of(read.rows, read.covered, span, Order::Ascending, limit);
                 (done, bytes) = (done + 1, bytes + pages[at].0.bytes());

@@ -52,13 +52,13 @@ impl ReadLog {
         }
     }
 
-    pub(super) fn note_fast_read(&mut self, sender: &Sender, key: &Bytes, value: Option<&Bytes>) {
-        self.note_fast_reads(sender, [(key, value)].into_iter());
+    pub(super) fn note_read_here(&mut self, sender: &Sender, key: &Bytes, value: Option<&Bytes>) {
+        self.note_reads_here(sender, [(key, value)].into_iter());
     }
 
-    /// Counts one request for each range of the ascending keys. The fast path bypasses routing, so a
+    /// Counts one request for each range of the ascending keys. A local call bypasses routing, so a
     /// range is known only if its route is cached.
-    pub(super) fn note_fast_reads<'r>(
+    pub(super) fn note_reads_here<'r>(
         &mut self,
         sender: &Sender,
         rows: impl Iterator<Item = (&'r Bytes, Option<&'r Bytes>)>,

@@ -22,14 +22,19 @@ const KIND_BYTES: usize = 2;
 /// Number of wide gaps that a read set preserves regardless of its limits.
 const WIDE_GAPS: usize = 64;
 
-/// Disjoint half-open spans, none adjacent to another.
+/// Disjoint half-open spans.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SpanSet {
-    spans: BTreeMap<Bytes, Bytes>,
+    /// The end of each span by its start. A single key needs none.
+    spans: BTreeMap<Bytes, Option<Bytes>>,
     key_bytes: usize,
     /// Keys that are not yet in `spans`. Most read sets are never refreshed, and need no order.
     unsorted: Vec<Rows>,
     unsorted_bytes: usize,
+}
+
+fn end_of(start: &[u8], end: Option<&Bytes>) -> Bytes {
+    end.cloned().unwrap_or_else(|| successor(start))
 }
 
 impl SpanSet {
@@ -49,12 +54,29 @@ impl SpanSet {
     /// Ascending. [`Self::sort_keys`] must have followed any [`Self::insert_keys`].
     pub(crate) fn iter(&self) -> impl Iterator<Item = Span> + '_ {
         assert!(self.unsorted.is_empty(), "the set has unsorted keys");
-        self.spans.iter().map(|(start, end)| Span { start: start.clone(), end: end.clone() })
+        let all = self.spans.iter();
+        all.map(|(start, end)| Span { start: start.clone(), end: end_of(start, end.as_ref()) })
     }
 
     /// Returns the end of the last span that starts before `bound`.
-    pub(crate) fn end_before(&self, bound: Bound<&Bytes>) -> Option<&Bytes> {
-        self.spans.range::<Bytes, _>((Bound::Unbounded, bound)).next_back().map(|(_, end)| end)
+    pub(crate) fn end_before(&self, bound: Bound<&Bytes>) -> Option<Bytes> {
+        let (start, end) = self.spans.range::<Bytes, _>((Bound::Unbounded, bound)).next_back()?;
+        Some(end_of(start, end.as_ref()))
+    }
+
+    /// Adds a span, or only its `start` if it has no end.
+    pub(crate) fn add(&mut self, start: Bytes, end: Option<Bytes>) {
+        if let Some(end) = end {
+            return self.insert(start, end);
+        }
+        // Most keys come in ascending order, and need no search.
+        let last = self.spans.last_key_value().filter(|(low, _)| **low <= start);
+        let before = last.or_else(|| self.spans.range::<Bytes, _>(..=&start).next_back());
+        if !before.is_some_and(|(low, high)| high.as_ref().map_or(*low == start, |it| start < *it))
+        {
+            self.key_bytes += 2 * start.len() + 1;
+            self.spans.insert(start, None);
+        }
     }
 
     /// Adds `[start, end)`; an empty span changes nothing.
@@ -66,25 +88,26 @@ impl SpanSet {
         loop {
             let below = (Bound::Unbounded, Bound::Included(&end));
             let Some((low, high)) = self.spans.range::<Bytes, _>(below).next_back() else { break };
-            if *high < start {
+            if high.as_ref().unwrap_or(low) < &start {
                 break;
             }
-            if *low <= start && *high >= end {
+            let (low, high) = (low.clone(), end_of(low, high.as_ref()));
+            if low <= start && high >= end {
                 return;
             }
-            let (low, high) = (low.clone(), high.clone());
             self.spans.remove(&low);
             self.key_bytes -= low.len() + high.len();
             start = start.min(low);
             end = end.max(high);
         }
         self.key_bytes += start.len() + end.len();
-        self.spans.insert(start, end);
+        self.spans.insert(start, Some(end));
     }
 
     /// Removes a span if it is one of the set's. A wider one stays as it is.
     pub(crate) fn remove(&mut self, span: &Span) {
-        if self.spans.get(&span.start) == Some(&span.end) {
+        let end = self.spans.get(&span.start).map(|end| end_of(&span.start, end.as_ref()));
+        if end.is_some_and(|end| end == span.end) {
             self.spans.remove(&span.start);
             self.key_bytes -= span.start.len() + span.end.len();
         }
@@ -104,7 +127,7 @@ impl SpanSet {
         self.unsorted_bytes = 0;
         for keys in std::mem::take(&mut self.unsorted) {
             for (key, _) in keys.iter() {
-                self.insert(Bytes::copy_from_slice(key), successor(key));
+                self.add(Bytes::copy_from_slice(key), None);
             }
             self.condense_reads(config);
         }
@@ -121,7 +144,9 @@ impl SpanSet {
         if self.spans.len() <= max_spans && self.key_bytes <= max_bytes {
             return;
         }
-        let spans: Vec<(Bytes, Bytes)> = std::mem::take(&mut self.spans).into_iter().collect();
+        let all = std::mem::take(&mut self.spans).into_iter();
+        let spans: Vec<_> =
+            all.map(|(low, high)| (low.clone(), end_of(&low, high.as_ref()))).collect();
         let alike = |a: &Bytes, b: &Bytes| a.iter().zip(b).take_while(|(a, b)| a == b).count();
         // A gap is identified by the span that follows it.
         let gap = |at: usize| (Reverse(alike(&spans[at - 1].1, &spans[at].0)), at);
@@ -143,7 +168,7 @@ impl SpanSet {
                 None => joined.push(span),
             }
         }
-        self.spans = joined.into_iter().collect();
+        self.spans = joined.into_iter().map(|(start, end)| (start, Some(end))).collect();
     }
 }
 
@@ -159,7 +184,7 @@ pub(crate) fn named_or_covered(
     }
     let mut cover = spans.clone();
     for key in keys {
-        cover.insert(key.clone(), successor(key));
+        cover.add(key.clone(), None);
     }
     cover.condense(config.max_read_spans, config.max_record_bytes, 0);
     (Vec::new(), cover.iter().collect())
@@ -207,6 +232,30 @@ mod tests {
         assert_eq!(show(&set(&[("a", "g"), ("b", "c")])), "a-g");
         assert_eq!(show(&set(&[("b", "d"), ("f", "h"), ("c", "g")])), "b-h");
         assert_eq!(show(&set(&[("b", "b"), ("d", "c")])), "");
+    }
+
+    #[test]
+    fn keys_and_spans_in_any_order_cover_exactly_what_was_added() {
+        use kv::env::Rng;
+        let rng = crate::testing::TestRng::new(1);
+        let all = ["a", "a\0", "a\0\0", "b", "b\0", "c", "d", "d\0", "e"].map(Bytes::from);
+        let any = || all[rng.below(all.len() as u64) as usize].clone();
+        for _ in 0..2_000 {
+            let (mut set, mut added) = (SpanSet::default(), Vec::new());
+            for _ in 0..rng.below(6) {
+                let (start, end) = (any(), (rng.below(3) == 0).then(any));
+                added.push(start.clone()..end_of(&start, end.as_ref()));
+                set.add(start, end);
+            }
+            show(&set);
+            let spans: Vec<_> = set.iter().map(|span| span.start..span.end).collect();
+            assert!(spans.is_sorted_by(|a, b| a.end <= b.start), "{spans:?}");
+            for key in all.iter().flat_map(|key| [key.clone(), successor(key)]) {
+                let has =
+                    |spans: &[std::ops::Range<Bytes>]| spans.iter().any(|it| it.contains(&key));
+                assert_eq!(has(&spans), has(&added), "{key:?} {added:?}");
+            }
+        }
     }
 
     #[test]

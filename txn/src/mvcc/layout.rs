@@ -12,24 +12,20 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kv::api::{RangeEntry, RangeSnapshot, Repeated, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::{EngineError, Visit};
 use kv::keys::{self, Space};
 
 use super::range_tombstone::RangeTombstones;
-use super::version::{Times, VERSION_HEADER_BYTES, Version, VersionRef};
+use super::version::{Times, Version, VersionRef};
 
 /// The age up to which a replica probably has a version in memory.
 const RECENT: Duration = Duration::from_secs(300);
 
 pub(super) fn suffix(ts: Timestamp) -> Bytes {
-    Bytes::copy_from_slice(&inverted(ts))
-}
-
-fn inverted(ts: Timestamp) -> [u8; 8] {
-    (!ts.raw()).to_be_bytes()
+    kv::transient::concat(&[&(!ts.raw()).to_be_bytes()])
 }
 
 /// The newest version that is stored under a key.
@@ -279,76 +275,19 @@ pub(crate) fn one<'s, T: 's>(key: &[u8], found: Result<Option<T>, EngineError>) 
 /// Adds a version to a key whose newest stored version is `newest`. Replaces a version with the
 /// same timestamp. The last operation that it adds writes `version`.
 pub(crate) fn put(batch: &mut WriteBatch, key: Bytes, version: &Version, newest: Option<&Version>) {
-    put_with(batch, key, version, newest, &mut Encoder::default());
-}
-
-/// Like [`put`], with an encoder that many versions share.
-pub(crate) fn put_with(
-    batch: &mut WriteBatch,
-    key: Bytes,
-    version: &Version,
-    newest: Option<&Version>,
-    encoder: &mut Encoder,
-) {
-    let stored = encoder.version(version);
+    let stored = version.encode();
     match newest {
         Some(newest) if version.ts < newest.ts => {
-            batch.put(Space::History, key, encoder.suffix(version.ts), stored);
+            batch.put(Space::History, key, suffix(version.ts), stored);
         }
         Some(newest) if version.ts > newest.ts => {
-            let (suffix, old) = (encoder.suffix(newest.ts), newest.stored_len());
-            batch.put(Space::History, key.clone(), suffix, encoder.version(newest));
+            let old = newest.stored_len();
+            batch.put(Space::History, key.clone(), suffix(newest.ts), newest.encode());
             let is_recent = newest.ts >= version.ts.saturating_sub(RECENT);
             batch.note_repeated(Repeated { space: Space::Data, len: old, is_recent });
             batch.replace(Space::Data, key, Bytes::new(), stored, old);
         }
         Some(newest) => batch.replace(Space::Data, key, Bytes::new(), stored, newest.stored_len()),
         None => batch.put(Space::Data, key, Bytes::new(), stored),
-    }
-}
-
-/// Encodes short versions into shared buffers, which saves an allocation or two for each.
-#[derive(Default)]
-pub(crate) struct Encoder {
-    buffer: BytesMut,
-    /// The bytes that are still to be encoded, at most.
-    expected: usize,
-}
-
-impl Encoder {
-    /// A cache that keeps one version also keeps the rest of its buffer.
-    const BUFFER_BYTES: usize = 4 << 10;
-
-    /// Makes room for a call of [`put_with`] with these values.
-    pub(crate) fn expect(&mut self, value: Option<&Bytes>, newest: Option<&Version>) {
-        let replaced = newest.map_or(0, |newest| newest.stored_len() + size_of::<u64>());
-        self.expected += VERSION_HEADER_BYTES + size_of::<u64>() + value.map_or(0, Bytes::len);
-        self.expected += replaced;
-    }
-
-    /// Returns whether the buffer has room for `len` bytes, if necessary as a new one.
-    fn has_room(&mut self, len: usize) -> bool {
-        let next = self.expected.min(Self::BUFFER_BYTES);
-        if self.buffer.capacity() < len && len <= next {
-            self.buffer = BytesMut::with_capacity(next);
-        }
-        self.expected = self.expected.saturating_sub(len);
-        self.buffer.capacity() >= len
-    }
-
-    fn version(&mut self, version: &Version) -> Bytes {
-        if !self.has_room(version.stored_len()) {
-            return version.encode();
-        }
-        version.encode_into(&mut self.buffer);
-        self.buffer.split().freeze()
-    }
-
-    fn suffix(&mut self, ts: Timestamp) -> Bytes {
-        if !self.has_room(size_of::<u64>()) {
-            return suffix(ts);
-        }
-        self.buffer.extend_from_slice(&inverted(ts));
-        self.buffer.split().freeze()
     }
 }

@@ -39,8 +39,8 @@ pub use finished::{Finished, Owners};
 pub use intent::Intent;
 pub use layout::Order;
 pub(crate) use layout::{
-    Encoder, erased_at, has_older, newest, newest_encoded, newest_ts_of_span,
-    put as put_version_over, put_with as put_version_with, versions_above, was_deleted,
+    erased_at, has_older, newest, newest_encoded, newest_ts_of_span, put as put_version_over,
+    versions_above, was_deleted,
 };
 pub(crate) use merge::find_each;
 pub use range_tombstone::RangeTombstone;

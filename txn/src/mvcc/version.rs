@@ -68,12 +68,10 @@ impl Version {
 
     /// Format byte, flags, timestamp, the two other timestamps if they differ from it, payload.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(self.stored_len());
-        self.encode_into(&mut out);
-        out.into()
+        kv::transient::build(self.stored_len(), |out| self.encode_into(out))
     }
 
-    pub(super) fn encode_into(&self, out: &mut impl BufMut) {
+    fn encode_into(&self, out: &mut impl BufMut) {
         let mut flags = 0;
         if self.value.is_none() {
             flags |= FLAG_TOMBSTONE;

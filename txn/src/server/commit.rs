@@ -15,7 +15,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kv::api::{Access, MAX_BATCH_BYTES, ProposeError, Urgency};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
@@ -31,15 +30,14 @@ use super::evaluation::{Effect, Evaluation, Stop, Terms, error};
 use super::joint::{Part, declined};
 use super::markers::Creation;
 use super::plan::{Plan, Times};
-use super::provisional::{self, Release};
 use super::records::{aborted, is_finished};
 use super::view::Leased;
-use super::{Attempt, ServerState, backpressure, command, invalid, refused};
+use super::{Attempt, ServerState, backpressure, command, invalid, prefetch, provisional, refused};
 use crate::api::{
-    BatchError, Commit, Committed, ErrorKind, Receipt, TxnMeta, TxnRecord, TxnStatus,
+    BatchError, Commit, Committed, ErrorKind, Put, Receipt, TxnMeta, TxnRecord, TxnStatus,
 };
-use crate::concurrency::{Guards, Passes, ProposedCommit, ProposedWrite};
-use crate::mvcc::{self, Encoder, Version, record};
+use crate::concurrency::{Epoch, Guards, Newest, Passes, ProposedCommit, ProposedWrite};
+use crate::mvcc::{self, Version, record};
 
 /// The evaluation of one range's part of a commit.
 struct Share<'a> {
@@ -52,6 +50,7 @@ struct Share<'a> {
 /// What a write has found on its key.
 struct Replaced {
     newest: Option<Version>,
+    /// The key may have a lock that need only leave the lock table.
     is_locked: bool,
 }
 
@@ -59,8 +58,8 @@ struct Replaced {
 enum Decision {
     /// An earlier delivery has committed at this timestamp.
     Repeated(Timestamp),
-    /// The batches are ready, with these written keys still to unlock.
-    Written(Timestamp, Vec<Bytes>),
+    /// The batches are ready.
+    Written(Timestamp),
 }
 
 impl ServerState {
@@ -148,12 +147,12 @@ impl ServerState {
         let decided = decide(&mut shares, &mut current, checks).await;
         self.env.preemption().await;
         let result = decided.as_ref().map(|decision| match decision {
-            Decision::Repeated(ts) | Decision::Written(ts, _) => *ts,
+            Decision::Repeated(ts) | Decision::Written(ts) => *ts,
         });
         self.report_commit(&evals[current], commit, times, result);
-        let (ts, written) = match decided {
+        let ts = match decided {
             Ok(Decision::Repeated(ts)) => return Ok(ts),
-            Ok(Decision::Written(ts, written)) => (ts, written),
+            Ok(Decision::Written(ts)) => ts,
             Err(stop) => {
                 drop(shares);
                 attempt.stopped_at = Some(parts[current].place());
@@ -162,8 +161,11 @@ impl ServerState {
         };
         self.env.preemption().await;
 
+        if let Some(proposed) = early_release(commit, &mut shares, ts) {
+            // A small commit has writes, and the latches of their keys come first.
+            guards[0].attach(proposed);
+        }
         let mut proposal = Proposal::new(guards, ts, plan.puts, Urgency::Immediate);
-        proposal.release = release_of(commit, &mut shares, written, ts);
         let batches: SmallVec<[_; 1]> =
             shares.iter_mut().map(|share| proposal.take_from(&mut share.evaluation)).collect();
         drop(shares);
@@ -257,53 +259,57 @@ async fn decide(
     shares[anchor].evaluation.may_commit(found.as_ref(), commit.deadline)?;
     checks.confirm_held(&shares[anchor].evaluation)?;
 
-    let (mut written, mut bytes) = (Vec::new(), 0);
+    let mut bytes = 0;
     for share in shares.iter_mut() {
         debug_assert!(share.evaluation.write_ts <= ts, "a later part only raises the timestamp");
         // SERVER-JOINT-1.
         if !server.env.mutation(Mutant::JointTimestampsDiffer) {
             share.evaluation.write_ts = ts;
         }
-        share.write(commit, &mut written)?;
+        share.write(commit)?;
         bytes += share.evaluation.batch.bytes();
     }
     if bytes > MAX_BATCH_BYTES {
         return Err(declined());
     }
     shares[anchor].evaluation.conclude(commit, found.is_some())?;
-    Ok(Decision::Written(ts, written))
+    Ok(Decision::Written(ts))
 }
 
-/// Prepares the release of a commit's `written` keys at its proposal. If it must keep them until it
-/// is certain, leaves that to its effects and returns `None`.
-fn release_of(
+/// Prepares the release of a commit's written keys at its proposal. If it must keep them until it
+/// is certain, leaves that to its effects and returns `None` (ONE-PHASE-3).
+fn early_release(
     commit: &Commit,
     shares: &mut [Share<'_>],
-    written: Vec<Bytes>,
     ts: Timestamp,
-) -> Option<Arc<Release>> {
+) -> Option<ProposedCommit> {
     let (txn_id, evaluations) = (commit.txn.id.clone(), shares.iter().map(|it| &it.evaluation));
     // A successor's snapshot would still show an intent that this command resolves.
     let resolves = evaluations.clone().flat_map(|it| &it.dependencies).any(|on| on.term.is_none());
     // If the proposal is lost, its fences must still hold (FENCE-4).
     let is_fenced = commit.writes.iter().any(|put| put.lock.is_some_and(|it| it.fenced_at != 0));
+    let written = shares.iter().flat_map(|share| {
+        let each = share.part.writes.iter().zip(&share.replaced);
+        each.map(|(put, replaced)| (put, share.part.range, replaced.is_locked))
+    });
     if resolves || is_fenced || !provisional::is_small(commit) {
-        shares[0].evaluation.effects.push(Effect::Release { id: txn_id, keys: written });
+        let locked = written.filter(|(.., is_locked)| *is_locked);
+        let keys = locked.map(|(put, ..)| put.key.clone()).collect();
+        shares[0].evaluation.effects.push(Effect::Release { id: txn_id, keys });
         return None;
     }
     let mut writes = Vec::with_capacity(commit.writes.len());
-    for Share { part, .. } in shares.iter() {
-        writes.extend(part.writes.iter().map(|put| ProposedWrite {
-            key: put.key.clone(),
-            value: put.value.clone(),
-            range: part.range,
-        }));
-    }
+    writes.extend(written.map(|(Put { key, value, .. }, range, is_locked)| ProposedWrite {
+        key: key.clone(),
+        value: value.clone(),
+        range,
+        is_locked,
+    }));
+    debug_assert_eq!(writes.len(), commit.writes.len(), "each write is in one part");
     writes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-    let written_by = shares[0].evaluation.written_by();
-    let proposed = ProposedCommit { txn_id, ts, written_by, writes, terms: SmallVec::new() };
+    let (written_by, kept_locks) = (shares[0].evaluation.written_by(), commit.locked.len());
     let parts = evaluations.filter(|it| !it.batch.is_empty()).count();
-    Some(Release::new(commit, proposed, parts, written))
+    Some(ProposedCommit { txn_id, ts, written_by, writes, parts, kept_locks, ..Default::default() })
 }
 
 impl Share<'_> {
@@ -318,7 +324,9 @@ impl Share<'_> {
             if number > 0 {
                 evaluation.server.env.tasks.give_way().await;
             }
-            evaluation.look_ahead(slice.iter().map(|put| &put.key))?;
+            if !evaluation.has_versions_of(slice) {
+                evaluation.look_ahead(slice.iter().map(|put| &put.key))?;
+            }
             for put in slice {
                 let found = evaluation.admit_write(put)?;
                 // A one-phase commit leaves no record, so nothing could commit that intent.
@@ -336,35 +344,25 @@ impl Share<'_> {
         Ok(())
     }
 
-    /// Writes the part at the commit timestamp, and arranges the release of its locks. Adds the
-    /// written keys that need only leave the lock table to `written` (ONE-PHASE-3).
-    fn write(&mut self, commit: &Commit, written: &mut Vec<Bytes>) -> Result<(), Stop> {
+    /// Writes the part at the commit timestamp, and arranges the release of its replicated locks and
+    /// of those on unwritten keys (ONE-PHASE-3).
+    fn write(&mut self, commit: &Commit) -> Result<(), Stop> {
         let Share { evaluation, part, replaced } = self;
         let (id, ts, locks) = (&commit.txn.id, evaluation.write_ts, &evaluation.server.locks);
         evaluation.batch.ops.reserve(2 * part.writes.len());
-        let (mut kept, mut encoder) = (Vec::new(), Encoder::default());
-        for (put, replaced) in part.writes.iter().zip(replaced.iter()) {
-            encoder.expect(put.value.as_ref(), replaced.newest.as_ref());
-        }
-        for (put, Replaced { newest, is_locked }) in part.writes.iter().zip(replaced.iter()) {
+        let mut kept = Vec::new();
+        for (put, Replaced { newest, is_locked }) in part.writes.iter().zip(replaced.iter_mut()) {
             let version = Version::new(ts, evaluation.written_by(), put.value.clone());
             let (key, newest) = (&put.key, newest.as_ref());
             debug_assert!(newest.is_none_or(|it| it.ts < ts), "a commit is above its versions");
-            mvcc::put_version_with(
-                &mut evaluation.batch,
-                key.clone(),
-                &version,
-                newest,
-                &mut encoder,
-            );
+            mvcc::put_version_over(&mut evaluation.batch, key.clone(), &version, newest);
             evaluation.batch_ts = evaluation.batch_ts.max(ts);
             // Versions moving to the history may make the command larger than the gateway expected.
             evaluation.fits()?;
             if (*is_locked || evaluation.has_spilled) && evaluation.is_replicated(key, id)? {
                 evaluation.remove_lock(key, id, ts);
                 kept.push(key.clone());
-            } else if *is_locked {
-                written.push(key.clone());
+                *is_locked = false;
             }
         }
         commit.deletions.iter().for_each(|deletion| evaluation.delete_span(&deletion.span));
@@ -387,6 +385,15 @@ impl Share<'_> {
 }
 
 impl Evaluation<'_> {
+    /// Returns true if the records of many keys have all that a prefetch would find, as after their
+    /// locking reads. A record that forgets its version meanwhile costs only a lookup.
+    fn has_versions_of(&self, writes: &[Put]) -> bool {
+        let (locks, epoch) = (&self.server.locks, Epoch::of(self.eval));
+        writes.len() >= prefetch::LEAST
+            && !(self.eval.has_intents || self.has_spilled)
+            && writes.iter().all(|put| matches!(locks.newest(&put.key, epoch).1, Newest::Known(_)))
+    }
+
     /// Returns the record that a heartbeat or a push has created for a one-phase commit.
     fn record_of_commit(&self, txn: &TxnMeta) -> Result<Option<TxnRecord>, Stop> {
         // Few transactions last until their first heartbeat, and no cache holds a missing record

@@ -11,7 +11,7 @@ use super::plan::{after, check_txn};
 use super::{ServerState, invalid};
 use crate::api::{
     BatchRequest, BatchResponse, Commit, Get, Leaseholder, LockOn, MAX_KEY_BYTES, ReadBy, ReadFor,
-    Request, RequestKind, Response, TxnMeta,
+    Request, RequestKind, Response, TxnMeta, Values,
 };
 use crate::concurrency::owned;
 use crate::rows::Rows;
@@ -105,8 +105,9 @@ fn lock(server: &ServerState, txn: &TxnMeta, get: &Get) -> Option<Rows> {
     if mode.withdraws_claim || server.ended.has_number(&txn.id, mode.number) {
         return None;
     }
-    let value = server.lock(&owned(txn), &get.key, mode, LockOn::Row).ok()?;
-    Some(value.iter().map(|value| (&get.key, value)).collect())
+    let (keys, mut found) = (std::slice::from_ref(&get.key), Values::new());
+    server.lock(&owned(txn), keys, mode, LockOn::Row, &mut found).ok()?;
+    Some(found.iter().flatten().map(|value| (&get.key, value)).collect())
 }
 
 fn read(server: &ServerState, txn: &TxnMeta, batch: &BatchRequest) -> Option<Rows> {

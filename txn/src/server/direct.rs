@@ -3,7 +3,7 @@
 //! Most of them meet no conflict, and a batch's overhead (request, queueing, response) would exceed
 //! their cost.
 //!
-//! A scan or a locking read takes the steps of a batch with one request, under the same latch, but
+//! A scan or a locking read takes the steps of its batch, under the same latches, but
 //! builds no request or response. Where the batch would wait, fail or demand a refresh, it returns
 //! [`MustWait`]. The batch then also reports an engine error. A scan needs the latch, because only
 //! its result tells which span enters the timestamp cache. A plain point read needs none:
@@ -30,17 +30,18 @@ use kv::ids::RangeId;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
+use smallvec::SmallVec;
 
 use super::markers::Creation;
 use super::plan::after;
-use super::read::answer;
+use super::read::{FEW_LOCKS, answer};
 use super::view::{Leased, View};
 use super::wait::alone;
 use super::{ServerState, scan_load};
 use crate::api::{
     Commit, Committed, ContendedLock, Draw, Drawn, Get, Leaseholder, LockMode, LockOn,
     LockStrength, MustWait, ReadBy, ReadFor, ReadSeries, RequestKind, Scan, Scanned, Span,
-    StatementHost, TxnMeta,
+    StatementHost, TxnMeta, Values,
 };
 use crate::concurrency::{Epoch, LatchGuard, LatchSpan, Newest, Passes};
 use crate::mvcc::{Order, Outcome, Reader};
@@ -159,45 +160,59 @@ impl Leaseholder for ServerState {
     fn lock(
         &self,
         txn: &TxnMeta,
-        key: &Bytes,
+        keys: &[Bytes],
         mode: LockMode,
         on: LockOn,
-    ) -> Result<Option<Bytes>, MustWait> {
-        require(!mode.replicated && !self.is_served_elsewhere(key, None))?;
-        let (_latch, eval) = self.try_write_latch(txn, key)?;
-        // The batch decides whether the transaction needs a new ID (ASYNC-LOCKS-7).
-        let is_refused = mode.is_async
-            && *key == txn.anchor
-            && self.markers.creation(key, &txn.id, txn.min_ts) == Creation::Refused;
-        require(!is_refused && !self.ended.has(&txn.id) && !self.locks.may_be_spilled(key))?;
-        let strength = mode.strength();
-        let newest = self.locks.prepare_lock(key, Epoch::of(&eval), &txn.id, strength);
-        let newest = newest.ok_or(MustWait)?;
+        found: &mut Values,
+    ) -> Result<(), MustWait> {
+        debug_assert!(keys.is_sorted_by(|a, b| a < b), "locks in key order cannot deadlock");
+        let Some(first) = keys.first() else { return Ok(()) };
+        require(!mode.replicated && !self.is_served_elsewhere(first, None))?;
+        let range = (keys.len() > 1).then(|| self.ranges.local_range(first)).flatten();
+        let count = range.map_or(1, |range| keys.partition_point(|key| *key < range.end).max(1));
+        let (_latch, eval) = self.try_write_latch(txn, &keys[..count])?;
+        require(!self.ended.has(&txn.id))?;
+        // Only a batch can refuse a bulk operation, whose gateway then asks for stored locks.
+        require(
+            found.len() + count <= FEW_LOCKS || !(txn.stores_locks && self.is_storing_locks()),
+        )?;
+        let (strength, epoch) = (mode.strength(), Epoch::of(&eval));
         let reader = Reader { lock: Some(strength), ..self.reader(View::Leased(&eval, None), txn) };
-        let newest = match on {
-            LockOn::Row => self.version(&eval, key, newest)?,
-            LockOn::Name => None,
-        };
-        let (value, mut outcome) = reader.value_over(key, newest)?;
-        // Only a batch's response can name the transaction's own intent.
-        require(outcome.is_final() && outcome.own_sequence == 0)?;
-        if mode.condition().holds(value.is_some()) {
-            // The lease check has just read the clock.
-            let (now, lock) = (self.env.clock.latest(), (mode.number, strength));
-            let (since, is_query) = (Some(reader.read_ts), Some(mode.is_query));
-            self.locks.acquire_since(key, txn, lock, now, since, is_query);
+        found.reserve(count);
+        for key in &keys[..count] {
+            // The batch decides whether the transaction needs a new ID (ASYNC-LOCKS-7).
+            let is_refused = mode.is_async
+                && *key == txn.anchor
+                && self.markers.creation(key, &txn.id, txn.min_ts) == Creation::Refused;
+            require(!is_refused && !self.locks.may_be_spilled(key))?;
+            let is_bulk = found.len() >= FEW_LOCKS;
+            let newest = self.locks.prepare_lock(key, epoch, &txn.id, strength, is_bulk);
+            let newest = match (newest.ok_or(MustWait)?, on) {
+                (newest, LockOn::Row) => self.version(&eval, key, newest)?,
+                (_, LockOn::Name) => None,
+            };
+            let (value, mut outcome) = reader.value_over(key, newest)?;
+            // Only a batch's response can name the transaction's own intent.
+            require(outcome.is_final() && outcome.own_sequence == 0)?;
+            if mode.condition().holds(value.is_some()) {
+                // The lease check has just read the clock.
+                let (now, lock) = (self.env.clock.latest(), (mode.number, strength));
+                let (since, is_query) = (Some(reader.read_ts), Some(mode.is_query));
+                self.locks.acquire_since(key, txn, lock, now, since, is_query);
+            }
+            self.reads.add_key(key, reader.read_ts, Some(&txn.id));
+            if self.env.tasks.observer().is_some() {
+                value.iter().for_each(|value| outcome.rows.push(key, value));
+                let get = Get { key: key.clone(), lock: true, mode: Some(mode) };
+                self.report_read(&eval, txn, RequestKind::Get(get), outcome);
+            }
+            found.push(value);
         }
-        self.reads.add_key(key, reader.read_ts, Some(&txn.id));
-        if self.env.tasks.observer().is_some() {
-            value.iter().for_each(|value| outcome.rows.push(key, value));
-            let get = Get { key: key.clone(), lock: true, mode: Some(mode) };
-            self.report_read(&eval, txn, RequestKind::Get(get), outcome);
-        }
-        Ok(value)
+        Ok(())
     }
 
     fn unlock(&self, txn: &TxnMeta, key: &Bytes) -> Result<(), MustWait> {
-        let _latched = self.try_write_latch(txn, key)?;
+        let _latched = self.try_write_latch(txn, std::slice::from_ref(key))?;
         // A drain stores locks without telling their owners.
         require(!self.locks.is_replicated(key, &txn.id) && !self.locks.may_be_spilled(key))?;
         self.locks.release(key, &txn.id);
@@ -250,14 +265,18 @@ impl Leaseholder for ServerState {
 }
 
 impl ServerState {
+    /// Latches ascending keys of one range, and takes a snapshot.
     fn try_write_latch(
         &self,
         txn: &TxnMeta,
-        key: &Bytes,
+        keys: &[Bytes],
     ) -> Result<(LatchGuard, Leased), MustWait> {
-        let (latch, wait) = self.latches.enter(&[LatchSpan::key(key.clone(), true)]);
+        let (first, last) = keys.first().zip(keys.last()).ok_or(MustWait)?;
+        let spans: SmallVec<[_; 4]> =
+            keys.iter().map(|it| LatchSpan::key(it.clone(), true)).collect();
+        let (latch, wait) = self.latches.enter(&spans);
         require(wait.is_none())?;
-        Ok((latch, self.admit_latched(txn, (key, &after(key)), None)?))
+        Ok((latch, self.admit_latched(txn, (first, &after(last)), None)?))
     }
 
     fn admit_latched(

@@ -15,7 +15,6 @@ use kv::rpc::{RangeError, RangeErrorReason};
 use smallvec::smallvec;
 
 use super::evaluation::Effect;
-use super::provisional::Succession;
 use super::summary::LOCK_BYTES_MAX;
 use super::{ServerState, refusal, refused};
 use crate::concurrency::LatchSpan;
@@ -83,7 +82,7 @@ impl ServerState {
             done += 1;
         }
         if !batch.is_empty() {
-            let order = (Urgency::Immediate, Succession::default());
+            let order = (Urgency::Immediate, None);
             let callbacks = self.callbacks(&eval, &batch, order, effects.into(), smallvec![latch]);
             let ts = ts.max(eval.min_write_ts());
             self.ranges.propose(eval, batch, ts, callbacks).await.map_err(refused)?;

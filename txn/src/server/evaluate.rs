@@ -12,9 +12,8 @@ use smallvec::SmallVec;
 use super::deferred::{Carried, Carrier};
 use super::evaluation::{Effects, Evaluation, Stop, Terms};
 use super::plan::Plan;
-use super::provisional::{self, Release, Succession};
 use super::view::Leased;
-use super::{Attempt, ServerState, propose, refused, watch};
+use super::{Attempt, ServerState, propose, provisional, refused, watch};
 use crate::api::{BatchRequest, RequestKind, Response};
 use crate::concurrency::{Guards, LatchGuard};
 
@@ -26,8 +25,6 @@ pub(super) struct Proposal {
     /// See [`Plan::puts`].
     puts: bool,
     urgency: Urgency,
-    /// Set for a one-phase commit.
-    pub(super) release: Option<Arc<Release>>,
 }
 
 /// One range's writes.
@@ -39,7 +36,7 @@ pub(super) struct Writes {
 
 impl Proposal {
     pub(super) fn new(guards: Guards, write_ts: Timestamp, puts: bool, urgency: Urgency) -> Self {
-        Proposal { guards, effects: Effects::new(), write_ts, puts, urgency, release: None }
+        Proposal { guards, effects: Effects::new(), write_ts, puts, urgency }
     }
 
     /// Takes the results of an evaluation. Its effects precede those of the earlier ones.
@@ -122,7 +119,7 @@ impl ServerState {
         proposal: Proposal,
         parts: impl Iterator<Item = (Leased, Writes)>,
     ) -> Result<(), ProposeError> {
-        let Proposal { mut guards, mut effects, write_ts, puts, urgency, release } = proposal;
+        let Proposal { mut guards, mut effects, write_ts, puts, urgency } = proposal;
         let mut parts: SmallVec<[_; 1]> = parts.collect();
         if parts.iter().all(|(_, writes)| writes.batch.is_empty()) {
             // The evaluations must last, because a lease transfer waits for them.
@@ -150,8 +147,8 @@ impl ServerState {
             let Carrier { batch, batch_ts, effects, guards } = carrier;
             // The commit horizon must cover this write before it can be acknowledged (HORIZON-1).
             self.env.clock.note_write(write_ts.max(batch_ts));
-            let succession = Succession { required_term, release: release.clone() };
-            let callbacks = self.callbacks(&eval, &batch, (urgency, succession), effects, guards);
+            let callbacks =
+                self.callbacks(&eval, &batch, (urgency, required_term), effects, guards);
             proposed.push(JointPart {
                 eval: eval.into_eval(),
                 batch,

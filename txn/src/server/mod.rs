@@ -98,7 +98,7 @@ mod watch;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -206,7 +206,7 @@ struct ServerState {
     finished: FinishedTxns,
     deferred: DeferredCleanup,
     unloaded: UnloadedRanges,
-    /// A direct read has been for a range that this node did not serve.
+    /// Since the last new lease, a direct read has been for a range that this node did not serve.
     has_missed_lease: AtomicBool,
     /// Transactions whose intents are being resolved because readers have met them.
     sweeps: Mutex<BTreeSet<Bytes>>,
@@ -533,6 +533,7 @@ impl RangeObserver for Server {
                 inner.intents.forget(descriptor.id());
                 // Commands of earlier leases can no longer apply (QUARANTINE-1).
                 inner.quarantine.release_range(descriptor.id());
+                inner.has_missed_lease.store(false, Ordering::Relaxed);
             }
             RangeEvent::LeaseLost { descriptor } | RangeEvent::Installed { descriptor } => {
                 inner.dead.forget(&descriptor.start, &descriptor.end);

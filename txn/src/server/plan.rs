@@ -5,6 +5,7 @@ use bytes::Bytes;
 use kv::api::Access;
 use kv::clock::Timestamp;
 use kv::keys::{self, Space};
+use kv::transient;
 use smallvec::SmallVec;
 
 use crate::api::{MAX_KEY_BYTES, Span, TxnMeta};
@@ -59,6 +60,10 @@ pub(super) fn record_key(anchor: &[u8], id: &[u8]) -> ShortKey {
     keys::with_engine_key(Space::RangeLocal, anchor, &[], |prefix| joined(prefix, id))
 }
 
+fn latched_record(anchor: &[u8], id: &[u8]) -> Bytes {
+    keys::transient_engine_key(Space::RangeLocal, anchor, id)
+}
+
 /// Returns the end of the span that has only `key`.
 pub(super) fn after(key: &[u8]) -> ShortKey {
     joined(key, &[0])
@@ -88,7 +93,7 @@ impl Plan {
     /// Ends the declarations.
     pub(super) fn finish(&mut self) {
         if let Some(last) = self.last.take().filter(|last| *last >= self.end) {
-            self.end = keys::successor(&last);
+            self.end = transient::concat(&[&last, &[0]]);
         }
     }
 
@@ -151,7 +156,7 @@ impl Plan {
             return Err("no anchor key".into());
         }
         self.writes |= write;
-        self.records.push(LatchSpan::key(Bytes::from_owner(record_key(anchor, id)), write));
+        self.records.push(LatchSpan::key(latched_record(anchor, id), write));
         self.acts = self.acts.max(Some(Timestamp::from_raw(min_ts)));
         self.cover_key(anchor)
     }
@@ -159,7 +164,7 @@ impl Plan {
     /// Declares the write of a receipt. The gateway orders the writes of a slot, so the latch only
     /// excludes garbage collection. The anchor is left out of the span, which guides load splits.
     pub(super) fn receipt(&mut self, anchor: &Bytes, slot: &Bytes) -> Result<(), String> {
-        self.records.push(LatchSpan::key(Bytes::from_owner(record_key(anchor, slot)), false));
+        self.records.push(LatchSpan::key(latched_record(anchor, slot), false));
         check_id(slot)
     }
 

@@ -22,7 +22,7 @@ use crate::mvcc::intent::Template;
 use crate::mvcc::{Intent, Version, find_each};
 
 /// Fewer writes are looked up one by one.
-const LEAST: usize = 32;
+pub(super) const LEAST: usize = 32;
 /// Limit for a window's version bytes, which the last version may exceed. Including intents, the
 /// limit is twice this.
 const BYTES: usize = 1 << 20;

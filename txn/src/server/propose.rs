@@ -28,10 +28,9 @@ use kv::range::bulk::Bulk;
 use super::ServerState;
 use super::column_cache::Unconfirmed;
 use super::evaluation::{Effect, Effects};
-use super::provisional::Succession;
 use super::quarantine::quarantine_time;
 use crate::api::{BatchRequest, RequestKind};
-use crate::concurrency::{Guards, LatchGuard, Wake};
+use crate::concurrency::{Guards, LatchGuard, ProposedCommit, Wake};
 
 /// The latches and effects attached to a proposal.
 struct PendingProposal {
@@ -51,7 +50,8 @@ struct PendingProposal {
     /// The batch writes intents.
     has_intents: bool,
     urgency: Urgency,
-    succession: Succession,
+    /// The term of its predecessors, if it is a dependent (SERVER-PROVISIONAL-4).
+    required_term: Option<u64>,
     /// See [`ProposalCallbacks::has_successors`].
     has_successors: bool,
 }
@@ -72,19 +72,25 @@ fn refills_stock(effects: &[Effect]) -> bool {
     effects.iter().any(|effect| matches!(effect, Effect::Restock(..)))
 }
 
+impl PendingProposal {
+    /// Returns the commit to release early. The latches of a batch's keys come first.
+    fn commit(&self) -> Option<&ProposedCommit> {
+        self.guards.first()?.commit()
+    }
+}
+
 impl ProposalCallbacks for PendingProposal {
     fn urgency(&self) -> Urgency {
         self.urgency
     }
 
     fn required_term(&self) -> Option<u64> {
-        self.succession.required_term
+        self.required_term
     }
 
     fn appended(&mut self, term: u64) {
-        // The latches of a batch's keys come first.
-        if let (Some(release), Some(keys)) = (&self.succession.release, self.guards.first()) {
-            let sees_locks = release.part_appended(&self.inner, (self.range, term), keys);
+        if let Some(keys) = self.guards.first() {
+            let sees_locks = self.inner.part_appended(keys, self.range, term);
             // The holders of those locks often await the refill, and so cannot share its sync.
             self.has_successors = sees_locks && !refills_stock(&self.effects);
         }
@@ -95,14 +101,14 @@ impl ProposalCallbacks for PendingProposal {
     }
 
     fn is_contended(&self) -> bool {
-        let Succession { required_term, release } = &self.succession;
-        required_term.is_some() || release.as_ref().is_some_and(|it| it.is_awaited(&self.inner))
+        self.required_term.is_some()
+            || self.commit().is_some_and(|it| self.inner.holds_up_waiters(it))
     }
 
     fn certain(&mut self) {
         self.inner.apply(std::mem::take(&mut self.effects));
-        if let Some(release) = self.succession.release.take() {
-            release.unlock(&self.inner);
+        if let Some(commit) = self.commit() {
+            self.inner.unlock_written(commit);
         }
         if self.inner.env.mutation(Mutant::LatchesOffAtCommit) {
             self.guards.clear();
@@ -147,7 +153,7 @@ impl ServerState {
         (batch, batch_ts): (WriteBatch, Timestamp),
         guards: Vec<LatchGuard>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
-        let order = (Urgency::Immediate, Succession::default());
+        let order = (Urgency::Immediate, None);
         let callbacks = self.callbacks(&eval, &batch, order, Effects::new(), guards.into());
         self.ranges.propose(eval, batch, batch_ts, callbacks)
     }
@@ -157,7 +163,7 @@ impl ServerState {
         self: &Arc<Self>,
         eval: &Eval,
         batch: &WriteBatch,
-        (urgency, succession): (Urgency, Succession),
+        (urgency, required_term): (Urgency, Option<u64>),
         effects: Effects,
         guards: Guards,
     ) -> Box<dyn ProposalCallbacks> {
@@ -213,7 +219,7 @@ impl ServerState {
             watchers,
             has_intents,
             urgency,
-            succession,
+            required_term,
             has_successors: false,
         };
         Box::new(hanging)

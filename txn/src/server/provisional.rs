@@ -1,5 +1,5 @@
-//! Release at proposal: the next writer of a row proceeds before the last commit is durable, so that
-//! several commits of the row share a sync.
+//! Release at proposal: the next writer of a row proceeds before the last commit is durable, so
+//! that several commits of the row share a sync.
 //!
 //! ```text
 //!  first    lock ─▶ commit ─▶ appended ───────────────────────────▶ durable ─▶ acknowledged
@@ -26,7 +26,7 @@
 //!   the commit may be acknowledged already, its client expects the row to be free, so the read
 //!   waits until it is applied.
 
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kv::ids::RangeId;
@@ -37,81 +37,10 @@ use super::evaluation::{Conflict, Evaluation, Stop, is_next_writer};
 use super::plan::Plan;
 use crate::api::{BatchRequest, Commit, LockStrength, Request, RequestKind, WaitPolicy};
 use crate::concurrency::{LatchGuard, Passes, Predecessor, ProposedCommit};
-use crate::sync::Mutex;
 
 /// The most keys of a commit that is released or passes latches. The release runs on the
 /// consensus loop.
 const MAX_KEYS: usize = 128;
-
-/// How the proposal for one range is tied to earlier and later commits.
-#[derive(Default)]
-pub(super) struct Succession {
-    /// The term of its predecessors, if it is a dependent (SERVER-PROVISIONAL-4).
-    pub(super) required_term: Option<u64>,
-    /// Shared by the parts of a joint commit.
-    pub(super) release: Option<Arc<Release>>,
-}
-
-/// A commit that is released when all its parts are appended (SERVER-PROVISIONAL-1).
-pub(super) struct Release {
-    txn_id: Bytes,
-    parts: usize,
-    /// The keys that it has locked and not written. They stay locked until it is durable.
-    kept_locks: usize,
-    commit: Mutex<ProposedCommit>,
-    /// The written keys that are still locked.
-    written: Mutex<Vec<Bytes>>,
-}
-
-impl Release {
-    /// Prepares the release of a commit that has `parts` proposals.
-    pub(super) fn new(
-        commit: &Commit,
-        proposed: ProposedCommit,
-        parts: usize,
-        written: Vec<Bytes>,
-    ) -> Arc<Release> {
-        let (txn_id, kept_locks) = (commit.txn.id.clone(), commit.locked.len());
-        let (commit, written) = (Mutex::new(proposed), Mutex::new(written));
-        Arc::new(Release { txn_id, parts, kept_locks, commit, written })
-    }
-
-    /// Notes that a part was appended in `term`. `latches` are those of the commit's keys.
-    /// Returns true if it was the last part, and other transactions hold or await locks here.
-    pub(super) fn part_appended(
-        &self,
-        server: &ServerState,
-        (range, term): (RangeId, u64),
-        latches: &LatchGuard,
-    ) -> bool {
-        let commit = {
-            let mut commit = self.commit.lock().expect("lock poisoned");
-            commit.terms.push((range, term));
-            if commit.terms.len() < self.parts {
-                return false;
-            }
-            std::mem::take(&mut *commit)
-        };
-        // The transaction does not count as ended yet. If the proposal is lost, its gateway may
-        // still commit it, after validating its reads as for any lost lock.
-        latches.publish(commit);
-        self.unlock(server);
-        server.locks.len() > self.kept_locks
-    }
-
-    /// Releases the written keys, unless that is done. A commit can become certain without having
-    /// been reported as appended.
-    pub(super) fn unlock(&self, server: &ServerState) {
-        let written = std::mem::take(&mut *self.written.lock().expect("lock poisoned"));
-        written.iter().for_each(|key| server.locks.release(key, &self.txn_id));
-    }
-
-    /// Returns whether a request waits for a written key.
-    pub(super) fn is_awaited(&self, server: &ServerState) -> bool {
-        let written = self.written.lock().expect("lock poisoned");
-        written.iter().any(|key| server.locks.has_waiters(key))
-    }
-}
 
 /// Returns whether a commit may be released, and may pass others (SERVER-PROVISIONAL-2).
 pub(super) fn is_small(commit: &Commit) -> bool {
@@ -138,6 +67,34 @@ pub(super) fn predecessors(guards: &[LatchGuard]) -> Vec<Predecessor> {
 }
 
 impl ServerState {
+    /// Notes that a part of the commit on these `latches` was appended in `term`, and releases the
+    /// commit after its last part (SERVER-PROVISIONAL-1). Returns true if it has, and other
+    /// transactions hold or await locks here.
+    pub(super) fn part_appended(&self, latches: &LatchGuard, range: RangeId, term: u64) -> bool {
+        let Some(commit) = latches.commit().filter(|it| it.note_appended(range, term)) else {
+            return false;
+        };
+        // The transaction does not count as ended yet. If the proposal is lost, its gateway may
+        // still commit it, after validating its reads as for any lost lock.
+        latches.publish();
+        self.unlock_written(commit);
+        self.locks.len() > commit.kept_locks
+    }
+
+    /// Releases the written keys, unless that is done. A commit can become certain without having
+    /// been reported as appended.
+    pub(super) fn unlock_written(&self, commit: &ProposedCommit) {
+        if !commit.is_unlocked.swap(true, Ordering::AcqRel) {
+            let locked = commit.writes.iter().filter(|write| write.is_locked);
+            locked.for_each(|write| self.locks.release(&write.key, &commit.txn_id));
+        }
+    }
+
+    /// Returns whether a request waits for a written key.
+    pub(super) fn holds_up_waiters(&self, commit: &ProposedCommit) -> bool {
+        commit.writes.iter().any(|write| write.is_locked && self.locks.has_waiters(&write.key))
+    }
+
     /// Returns which released commits a batch need not wait for (SERVER-PROVISIONAL-2).
     pub(super) fn passes(&self, request: &BatchRequest, plan: &Plan) -> Passes {
         let is_refresh = |one: &Request| matches!(one.kind, Some(RequestKind::Refresh(_)));

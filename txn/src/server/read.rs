@@ -24,7 +24,7 @@ use crate::concurrency::{DeadSpan, Holder, Predecessor, owned, without};
 use crate::mvcc::{Intent, Order, Outcome, Reader, Uncertainty};
 
 /// A batch's locks beyond this number may not use the lock table's reserve.
-const FEW_LOCKS: usize = 16;
+pub(super) const FEW_LOCKS: usize = 16;
 
 impl ServerState {
     /// Scans a latched span, skipping the known dead spans and recording new ones. Also returns the

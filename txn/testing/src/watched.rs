@@ -13,7 +13,7 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RangeError, RangeErrorReason};
 use txn::api::{
     Commit, Committed, ContendedLock, Draw, Drawn, Leaseholder, LockMode, LockOn, MustWait, ReadBy,
-    ReadFor, Scan, Scanned, StatementHost, TxnMeta,
+    ReadFor, Scan, Scanned, StatementHost, TxnMeta, Values,
 };
 use txn::rows::Rows;
 
@@ -85,11 +85,12 @@ impl Leaseholder for LocalCluster {
     fn lock(
         &self,
         txn: &TxnMeta,
-        key: &Bytes,
+        keys: &[Bytes],
         mode: LockMode,
         on: LockOn,
-    ) -> Result<Option<Bytes>, MustWait> {
-        self.leaseholder().lock(txn, key, mode, on)
+        found: &mut Values,
+    ) -> Result<(), MustWait> {
+        self.leaseholder().lock(txn, keys, mode, on, found)
     }
 
     fn unlock(&self, txn: &TxnMeta, key: &Bytes) -> Result<(), MustWait> {

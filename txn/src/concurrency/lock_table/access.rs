@@ -39,16 +39,18 @@ impl LockTable {
     }
 
     /// Prepares the lock of a latched key that has no write in flight. Returns `None` if the lock
-    /// must wait, or if the table has no room for it.
+    /// must wait, or if the table has no room for it ([`LockTable::has_room`]).
     pub(crate) fn prepare_lock(
         &self,
         key: &[u8],
         epoch: Epoch,
         txn_id: &[u8],
         strength: LockStrength,
+        is_bulk: bool,
     ) -> Option<Newest> {
+        let limit = if is_bulk { self.bulk_keys() } else { self.0.shard_keys };
         self.with(key, |state| {
-            let has_room = state.make_room(self.0.shard_keys);
+            let has_room = state.make_room(limit);
             let locks = state.keys.get(key);
             let is_admitted = (has_room || locks.is_some_and(KeyState::must_stay))
                 && locks.is_none_or(|locks| locks.admits(txn_id, strength, None));

@@ -14,7 +14,7 @@ use kv::api::Leaseholders;
 use kv::keys::successor;
 use kv::mutant::Mutant;
 
-use super::{FAST_READS, SPANS_BYTES, SpanPage, covered, rows_of};
+use super::{SPANS_BYTES, SpanPage, UNYIELDING_KEYS, covered, rows_of};
 use crate::api::{BatchRequest, Get, LockMode, RequestKind, Response, Scan, Span};
 use crate::coordinator::TxnHandle;
 use crate::coordinator::error::TxnError;
@@ -272,10 +272,10 @@ impl TxnHandle {
                 && !self.is_on_single_node()
                 && matches!(self.sender.routing().leaseholders(&spans[places[0]]),
                     Leaseholders::One(node) if node != self.sender.env.node_id);
-            let leading = places.iter().take(if is_elsewhere { 0 } else { FAST_READS });
+            let leading = places.iter().take(if is_elsewhere { 0 } else { UNYIELDING_KEYS });
             let leading = leading.take_while(|at| matches!(reads[**at], PageRead::Key(_)));
             let keys: Vec<Bytes> = leading.map(|at| spans[*at].start.clone()).collect();
-            let values = self.fast_read_many(&keys).unwrap_or_default();
+            let values = self.read_many_here(&keys).unwrap_or_default();
             for (at, value) in places.drain(..values.len()).zip(values) {
                 found[at] = Some(page_of_key(&spans[at].start, value));
             }

@@ -22,8 +22,10 @@ fn append(cluster: &LocalCluster, at: &str, value: Option<&str>) -> LatchGuard {
     let latch = LatchSpan { start: key(at), end: successor(at.as_bytes()), write: true };
     let (guard, _) = cluster.server().0.latches.enter(&[latch]);
     let range = cluster.range_of(b"k").id();
-    let writes = vec![ProposedWrite { key: key(at), value: value.map(key), range }];
-    guard.publish(ProposedCommit { txn_id: key(at), writes, ..ProposedCommit::default() });
+    let writes =
+        vec![ProposedWrite { key: key(at), value: value.map(key), range, is_locked: false }];
+    guard.attach(ProposedCommit { txn_id: key(at), writes, ..ProposedCommit::default() });
+    guard.publish();
     guard
 }
 

@@ -1,4 +1,5 @@
-//! Tests of fast-path scans of a local leaseholder (`server::fast_scan`).
+//! Tests of the scans that a local leaseholder answers without a batch
+//! (`server::direct`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -82,6 +82,47 @@ async fn a_reference_needs_no_request_and_no_second_lookup_of_its_parent() {
     assert_eq!((cluster.sent().len(), cluster.server().locked_keys()), (sent, 0));
 }
 
+fn numbered(count: usize) -> Vec<Bytes> {
+    (0..count).map(|n| format!("row {n:04}").into()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_rows_are_locked_written_and_read_without_a_request_or_a_second_lookup() {
+    let ((cluster, here), keys) = (node().await, numbered(1_200));
+    let sent = cluster.sent().len();
+    for round in 0..2 {
+        let mut txn = here.begin(TxnOptions::default());
+        cluster.take_work();
+        let values = txn.get_many_for_update(&keys).await.unwrap();
+        assert_eq!(values, vec![(round > 0).then(|| bytes(0)); keys.len()]);
+        assert_eq!(cluster.server().locked_keys(), keys.len());
+        keys.iter().for_each(|key| txn.put(key.clone(), bytes(round)).unwrap());
+        txn.commit().await.unwrap();
+        let work = cluster.take_work();
+        assert_eq!((work.lookups, work.scanned), (keys.len(), 0));
+    }
+    let values = here.begin(TxnOptions::default()).get_many(&keys).await.unwrap();
+    assert_eq!(values, vec![Some(bytes(1)); keys.len()]);
+    assert_eq!((cluster.sent().len(), cluster.server().locked_keys()), (sent, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_of_many_rows_keeps_the_free_ones_and_waits_for_the_holder_of_the_next() {
+    let ((cluster, here), keys) = (node().await, numbered(40));
+    let (mut holder, mut txn) =
+        (here.begin(TxnOptions::default()), here.begin(TxnOptions::default()));
+    holder.get_for_update(keys[25].clone()).await.unwrap();
+    let (values, ()) = tokio::join!(txn.get_many_for_update(&keys), async {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert_eq!(cluster.server().locked_keys(), 26);
+        holder.rollback();
+    });
+    assert_eq!((values, cluster.server().locked_keys()), (Ok(vec![None; 40]), 40));
+    txn.rollback();
+    txn.released().await;
+    assert_eq!(cluster.server().locked_keys(), 0);
+}
+
 /// CHECKED-COMMIT-3.
 #[tokio::test(start_paused = true)]
 async fn a_removal_of_the_parent_commits_above_a_reference_that_kept_its_lock() {
