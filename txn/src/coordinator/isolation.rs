@@ -43,7 +43,6 @@
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
-use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::buffer::Savepoint;
@@ -97,9 +96,9 @@ impl TxnHandle {
     /// Makes the commit validate a key at every isolation level, as if the statement had read it.
     pub fn rely_on(&mut self, key: &Bytes) {
         self.deselect_snapshot();
-        self.state.reads.insert(key.clone(), successor(key));
+        self.state.reads.add(key.clone(), None);
         if self.isolation != Isolation::Serializable {
-            self.validated_reads.insert(key.clone(), successor(key));
+            self.validated_reads.add(key.clone(), None);
         }
     }
 
@@ -169,6 +168,20 @@ impl TxnHandle {
         lock: Option<(RowLock, Replication)>,
         found: impl Iterator<Item = Bytes>,
     ) {
+        self.note_covered((start, Some(end)), lock, found);
+    }
+
+    /// Records the read of one key, which a lock covers even if it has no row.
+    pub(super) fn note_key_read(&mut self, key: &Bytes, lock: Option<(RowLock, Replication)>) {
+        self.note_covered((key.clone(), None), lock, std::iter::once_with(|| key.clone()));
+    }
+
+    fn note_covered(
+        &mut self,
+        (start, end): (Bytes, Option<Bytes>),
+        lock: Option<(RowLock, Replication)>,
+        found: impl Iterator<Item = Bytes>,
+    ) {
         if let Some(lock) = lock.filter(|_| self.operation == Operation::Tentative) {
             return self.note_tentative(start, lock);
         }
@@ -195,27 +208,26 @@ impl TxnHandle {
                 if keeps {
                     self.locks.kept.insert(key.clone());
                 }
-                let next = successor(&key);
                 // At READ COMMITTED, a replicated lock replaces the refresh of its row
                 // (ISOLATION-2).
                 if by_rows && !(is_replicated && level == Isolation::ReadCommitted) {
-                    self.state.reads.insert(key.clone(), next.clone());
+                    self.state.reads.add(key.clone(), None);
                 }
                 if is_validated && !self.env_loses_updates() {
-                    self.validated_reads.insert(key, next);
+                    self.validated_reads.add(key, None);
                 }
             }
         }
         // A locking read protects only its rows, not the rest of the span.
         if self.policy.validates() && lock.is_none() && level != Isolation::Serializable {
-            self.validated_reads.insert(start.clone(), end.clone());
+            self.validated_reads.add(start.clone(), end.clone());
         }
         if lock.is_none() && self.allows_snapshots() && self.policy.at != At::Snapshot {
-            self.snapshots.unprotected.insert(start.clone(), end.clone());
+            self.snapshots.unprotected.add(start.clone(), end.clone());
             self.snapshots.unprotected.condense_reads(config);
         }
         if !by_rows {
-            self.state.reads.insert(start, end);
+            self.state.reads.add(start, end);
         }
         self.state.reads.condense_reads(config);
         self.validated_reads.condense_reads(config);

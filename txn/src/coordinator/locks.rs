@@ -8,6 +8,7 @@ use futures::future::{FutureExt, Shared};
 use kv::clock::{Clock, Timestamp};
 use kv::mutant::Mutant;
 use kv::regions::trips::Background;
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use super::async_locks::AsyncLocks;
@@ -404,7 +405,7 @@ pub(super) struct LockNumbering {
     current: u32,
     /// Something was locked with the current number.
     used: bool,
-    marks: Vec<Mark>,
+    marks: SmallVec<[Mark; 1]>,
 }
 
 #[derive(Debug)]
@@ -418,7 +419,7 @@ struct Mark {
 
 impl LockNumbering {
     pub(super) fn new() -> Self {
-        LockNumbering { current: 1, used: false, marks: Vec::new() }
+        LockNumbering { current: 1, used: false, marks: SmallVec::new() }
     }
 
     pub(super) fn current(&self) -> u32 {

@@ -64,7 +64,6 @@ pub(crate) mod config;
 mod deadline;
 mod delete_span;
 mod error;
-mod fast_scan;
 mod fence;
 mod fetch;
 mod flush;
@@ -146,7 +145,7 @@ pub(crate) use wait::report_wait;
 pub use wait::{LockWaitObserver, SuspendedWait};
 pub use written::change_tag;
 
-use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadSeries, Row, Span, TxnMeta};
+use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadFor, ReadSeries, Row, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
 use crate::mvcc::Order;
 use crate::observer::{self, TxnEvent};
@@ -438,13 +437,13 @@ impl TxnHandle {
         self.ensure_writes()?;
         self.ready(key)?;
         let is_allowed = self.isolation == Isolation::Serializable || self.locks.are_optional;
-        // The fast path does not see buffered writes.
+        // The leaseholder does not see buffered writes.
         if !is_allowed || self.buffer.get(key).is_some() {
             return Ok(None);
         }
         self.set_visible_sequence(self.policy.own_writes.until);
         // The commit validates the read in place of a lock, at every level (ISOLATION-1).
-        let read = self.with(Validate::AtCommit).fast_read(key, true);
+        let read = self.with(Validate::AtCommit).read_here(key, ReadFor::Write);
         self.note_turn();
         Ok(read)
     }

@@ -250,7 +250,12 @@ impl SessionLocks {
         let since = self.sender.env.clock.now();
         let txn = TxnMeta { read_ts: since.raw(), write_ts: since.raw(), ..self.owner() };
         let mode = lock.mode(number, Replication::Async);
-        if self.sender.here().is_none_or(|here| here.lock(&txn, key, mode, LockOn::Name).is_err()) {
+        let (keys, found) = (std::slice::from_ref(key), &mut Default::default());
+        if self
+            .sender
+            .here()
+            .is_none_or(|it| it.lock(&txn, keys, mode, LockOn::Name, found).is_err())
+        {
             return false;
         }
         self.note_pending(key, lock, number, since);

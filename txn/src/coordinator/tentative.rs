@@ -77,7 +77,7 @@ impl TxnHandle {
         self.refresh_tentative(&locks).await?;
         self.undecided_locks = None;
         for Read { key, lock, .. } in locks.reads {
-            self.note_read((key.clone(), successor(&key)), Some(lock), std::iter::once(key));
+            self.note_key_read(&key, Some(lock));
         }
         self.release(locks.savepoint)
     }

@@ -71,7 +71,7 @@ impl TxnHandle {
         // Only the gateway knows where the intents are (TXN-7).
         self.flushed
             && (self.is_borrowed()
-                || self.sent_spans.end_before(last).is_some_and(|end| end > first))
+                || self.sent_spans.end_before(last).is_some_and(|end| end > *first))
     }
 
     /// Returns the result of [`TxnHandle::own_writes`] for a key, unless that needs a request.
