@@ -515,6 +515,9 @@ pub trait Ranges: Send + Sync {
     fn note_read(&self, _range: RangeId, _bytes: u64) {}
     /// Notes that an evaluation continued a request, so that placement counts that request once.
     fn note_continued(&self, _range: RangeId) {}
+    /// Notes that a request begins to wait for a latch or a lock. Its holder may be a commit that
+    /// waits for other commits, which then stops doing so (GATHERING-4).
+    fn note_blocked(&self) {}
     /// Returns true while bulk writers should wait for this node's compactions.
     fn is_congested(&self) -> bool {
         false

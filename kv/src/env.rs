@@ -118,6 +118,12 @@ pub trait TaskScope: Send + Sync {
         Duration::ZERO
     }
 
+    /// Returns whether the node's cores were busy since the last call, with its own work or with
+    /// that of other processes. Simulated cores always were.
+    fn is_saturated(&self) -> bool {
+        true
+    }
+
     /// Returns a delay that simulates thread preemption. Only the single-threaded simulator needs
     /// it.
     fn preemption(&self) -> Option<BoxFuture<'static, ()>> {

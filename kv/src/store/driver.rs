@@ -133,7 +133,7 @@ impl DriverLock {
                 // A stall counts as one tick: a node that slept must listen before it campaigns.
                 next_tick = now + tick;
                 timer = env.clock.pace(tick);
-                shared.gathering.tick(now, window, cores);
+                shared.gathering.tick(now, window, cores, || env.tasks.is_saturated());
             }
             let gathers = !shared.gathering.advance(now, window);
             match driver.run_turns(is_tick, gathers).await {

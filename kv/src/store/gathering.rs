@@ -12,10 +12,11 @@
 //! - GATHERING-1. A window closes when it has its target of commits, or when it has lasted
 //!   [`StoreConfig::commit_window`](super::StoreConfig). The loop keeps a timer for each open one.
 //! - GATHERING-2. The target leaves the cores busy. It is at most half of the recent proposers, and
-//!   leaves two of them for each core. A few clients, or idle cores, therefore get no window.
+//!   leaves two of them for each core. A window saves only CPU time, so none opens after a tick in
+//!   which the cores had time to spare.
 //! - GATHERING-3. The target is no more than the commits that recently arrived in a window's time.
-//! - GATHERING-4. A contended commit closes the window, because other transactions wait for it.
-//!   While such commits are frequent, no window opens.
+//! - GATHERING-4. No request waits for a window. A contended commit closes it, and so does a request
+//!   that blocks on a latch or a lock. While these are frequent, no window opens.
 
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ struct State {
     arrived: usize,
     /// The most proposers at once in this tick, and in the earlier ones.
     peaks: [usize; REMEMBERED_TICKS],
-    /// Commits in this tick, and the contended ones among them.
+    /// Commits in this tick, and the contended commits and blocked requests.
     commits: usize,
     contended: usize,
     tick_began: Duration,
@@ -79,6 +80,14 @@ impl Gathering {
         if state.target > 1 { Arrival::Last } else { Arrival::Alone }
     }
 
+    /// Counts a blocked request, and closes the window. Returns true if the caller must wake the
+    /// loop, because commits have been gathered.
+    pub(super) fn interrupt(&self) -> bool {
+        let mut state = self.state();
+        state.contended += 1;
+        state.deadline.take().is_some() && state.arrived > 0
+    }
+
     /// Returns the end of the open window, until which turns must leave batches waiting.
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.state().deadline
@@ -97,18 +106,33 @@ impl Gathering {
     }
 
     /// Sets the target from the load since the last call (GATHERING-2 to GATHERING-4).
-    pub(super) fn tick(&self, now: Duration, window: Duration, cores: usize) {
+    pub(super) fn tick(
+        &self,
+        now: Duration,
+        window: Duration,
+        cores: usize,
+        is_saturated: impl FnOnce() -> bool,
+    ) {
+        let target = self.end_tick(now, window, cores);
+        // The measurement reads files, so it runs only for a crowd, and without the lock.
+        let target = if target > 1 && is_saturated() { target } else { 0 };
+        self.state().target = target;
+    }
+
+    /// Resets the counts of a tick, and returns the target that its commits allow.
+    fn end_tick(&self, now: Duration, window: Duration, cores: usize) -> usize {
         let state = &mut *self.state();
         // An earlier crowd counts only while half of it still shows up.
         let crowd = state.peaks.into_iter().max().unwrap_or(0).min(2 * state.peaks[0]);
         let elapsed = now.saturating_sub(state.tick_began).max(window).max(Duration::from_nanos(1));
         let expected = (state.commits as f64 * window.div_duration_f64(elapsed)) as usize;
-        state.target = match state.contended * CONTENDED_ONE_IN > state.commits {
+        let target = match state.contended * CONTENDED_ONE_IN > state.commits {
             true => 0,
             false => (crowd / 2).min(crowd.saturating_sub(2 * cores)).min(expected).min(TARGET_MAX),
         };
         state.peaks.rotate_right(1);
         (state.peaks[0], state.commits, state.contended, state.tick_began) = (0, 0, 0, now);
+        target
     }
 }
 
@@ -125,7 +149,7 @@ mod tests {
         for commit in 0..commits {
             assert_eq!(gathering.arrive(proposers, commit < contended), Arrival::Alone);
         }
-        gathering.tick(TICK, WINDOW, cores);
+        gathering.tick(TICK, WINDOW, cores, || true);
         gathering
     }
 
@@ -137,7 +161,7 @@ mod tests {
         assert_eq!((loads.map(target), others.map(target)), ([4, 8, 3, 0], [0, 0, 0, 4]));
         let left = after(9, 400, 0, 2);
         (0..400).for_each(|_| _ = left.arrive(1, false));
-        left.tick(2 * TICK, WINDOW, 2);
+        left.tick(2 * TICK, WINDOW, 2, || panic!("a lone client needs no measurement"));
         assert_eq!(left.state().target, 0, "one client remains");
     }
 
@@ -156,5 +180,15 @@ mod tests {
         assert!(gathering.advance(TICK + WINDOW, WINDOW));
         assert!(gathering.advance(TICK + 2 * WINDOW, WINDOW));
         assert_eq!((gathering.deadline(), gathering.arrive(9, false)), (None, Last));
+    }
+
+    #[test]
+    fn a_blocked_request_closes_the_window_even_before_its_commit_has_arrived() {
+        let gathering = after(9, 400, 0, 2);
+        assert!(gathering.advance(TICK, WINDOW));
+        assert_eq!(gathering.arrive(9, false), Arrival::Gathered);
+        assert_eq!([gathering.interrupt(), gathering.interrupt()], [true, false]);
+        assert!(gathering.advance(TICK, WINDOW) && gathering.deadline().is_some());
+        assert_eq!((gathering.interrupt(), gathering.arrive(9, false)), (false, Arrival::Last));
     }
 }

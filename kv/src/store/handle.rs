@@ -777,6 +777,12 @@ impl Ranges for StoreHandle {
         }
     }
 
+    fn note_blocked(&self) {
+        if self.shared.gathering.interrupt() {
+            self.shared.wake.notify_one();
+        }
+    }
+
     fn is_congested(&self) -> bool {
         self.engine.is_congested()
     }

@@ -52,6 +52,8 @@ struct Inner {
     /// The scope's original runtime, which drives the timers of dedicated threads.
     runtime: Option<Handle>,
     pacer: Arc<Pacer>,
+    /// The CPU times at the last call of [`TaskScope::is_saturated`].
+    cpu_times: Mutex<cpu::Times>,
     state: Mutex<State>,
     paused: AtomicBool,
     /// Lock-free copy of `State::aborted`.
@@ -85,6 +87,7 @@ impl ScopeHandle {
         };
         let inner = Inner {
             pacer: Arc::new(Pacer::new(cores)),
+            cpu_times: Mutex::default(),
             runtime: runtime.clone(),
             state: Mutex::default(),
             paused: AtomicBool::new(false),
@@ -280,6 +283,15 @@ impl TaskScope for ScopeHandle {
         // A simulation must not depend on the machine that runs it.
         let seconds = self.inner.runtime.as_ref().and_then(|_| cpu::cpu_seconds());
         Duration::from_secs_f64(seconds.unwrap_or(0.0) / self.inner.pacer.cores() as f64)
+    }
+
+    fn is_saturated(&self) -> bool {
+        // A simulation must not depend on the machine that runs it.
+        self.inner.runtime.is_none()
+            || cpu::Times::read(self.inner.pacer.cores()).is_some_and(|now| {
+                let mut last = self.inner.cpu_times.lock().expect("lock poisoned");
+                now.is_saturated_since(&std::mem::replace(&mut last, now))
+            })
     }
 
     fn hand_over(&self) {

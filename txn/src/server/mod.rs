@@ -788,9 +788,9 @@ impl ServerState {
         &self,
         (guard, wait): (LatchGuard, Option<oneshot::Receiver<()>>),
     ) -> Result<LatchGuard, RangeError> {
-        if let Some(wait) = wait
-            && self.env.clock.timeout(MAX_LATCH_WAIT, wait).await.is_none()
-        {
+        let Some(wait) = wait else { return Ok(guard) };
+        self.ranges.note_blocked();
+        if self.env.clock.timeout(MAX_LATCH_WAIT, wait).await.is_none() {
             return Err(refusal(RangeErrorReason::Unavailable, "latch wait timed out"));
         }
         Ok(guard)

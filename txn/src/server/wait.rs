@@ -212,6 +212,7 @@ impl ServerState {
             return self.ask(range, txn, blocker, mode, attempt).await;
         }
         attempt.begin_waiting(blocker.key, self.env.clock.monotonic());
+        self.ranges.note_blocked();
         let mut pause = FIRST_ROUND;
         let mut entered: Option<RegisteredWait> = None;
         let (mut has_pushed, yields) = (false, attempt.yields);

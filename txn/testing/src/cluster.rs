@@ -268,6 +268,8 @@ pub struct LocalCluster {
     pub env: Env,
     /// The storage engine.
     pub engine: Arc<TestEngine>,
+    /// The calls of [`Ranges::note_blocked`].
+    pub blocked: AtomicUsize,
     /// The range tombstones of all ranges.
     spans: Arc<Mutex<Arc<SpanEntries>>>,
     ranges: Mutex<Vec<(RangeDescriptor, Lease)>>,
@@ -414,6 +416,7 @@ impl LocalCluster {
             fates: Mutex::default(),
             lose_answers: AtomicU64::new(0),
             deliver_twice: AtomicBool::new(false),
+            blocked: AtomicUsize::new(0),
             meetings: Mutex::default(),
             sent: Mutex::default(),
         });
@@ -695,6 +698,10 @@ impl Ranges for LocalCluster {
             HeldRange { descriptor, gc_threshold, size, spans: spans.clone(), applied_index }
         };
         ranges.iter().map(held).collect()
+    }
+
+    fn note_blocked(&self) {
+        add(&self.blocked, 1);
     }
 
     fn zone_configs(&self) -> Option<Arc<ZoneConfigMap>> {

@@ -23,8 +23,8 @@ use super::copies::Unobserved;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Tokio's paused time, and a store's tasks by name.
-struct World(Instant, Mutex<BTreeMap<&'static str, BoxFuture<'static, ()>>>);
+/// Tokio's paused time, a store's tasks by name, and whether its cores are busy.
+struct World(Instant, Mutex<BTreeMap<&'static str, BoxFuture<'static, ()>>>, bool);
 
 impl TimeSource for World {
     fn wall_ms(&self) -> u64 {
@@ -42,11 +42,15 @@ impl TaskScope for World {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         self.1.lock().unwrap().insert(name, task);
     }
+    fn is_saturated(&self) -> bool {
+        self.2
+    }
 }
 
 /// Runs `test` beside the loops of a store that has its leases.
-async fn with_store(test: impl AsyncFnOnce(&StoreHandle, &SimDisk)) {
-    let (world, disk) = (Arc::new(World(Instant::now(), Mutex::default())), SimDisk::new());
+async fn with_store(is_saturated: bool, test: impl AsyncFnOnce(&StoreHandle, &SimDisk)) {
+    let world = Arc::new(World(Instant::now(), Mutex::default(), is_saturated));
+    let disk = SimDisk::new();
     let engine = SimEngine::open(disk.clone()).unwrap();
     bootstrap(&engine, &StoreIdent::first(1, NodeId(1)), &[NodeId(1)]).await.unwrap();
     let env =
@@ -99,7 +103,7 @@ async fn commit(store: &StoreHandle, bytes: usize, has_successors: bool) -> (&'s
 
 #[tokio::test(start_paused = true)]
 async fn a_commit_is_applied_before_its_acknowledgement_unless_that_would_wait() {
-    with_store(async |store, disk| {
+    with_store(true, async |store, disk| {
         assert_eq!(commit(store, 100, false).await, ("applied", true));
         assert_eq!(commit(store, 100, true).await, ("applied", false), "STORE-WRITER-3");
         assert_eq!(commit(store, 10_000, false).await, ("certain", true));
@@ -120,7 +124,7 @@ async fn a_commit_is_applied_before_its_acknowledgement_unless_that_would_wait()
 
 #[tokio::test(start_paused = true)]
 async fn a_crowd_shares_its_syncs_and_a_lone_client_never_waits() {
-    with_store(async |store, disk| {
+    with_store(true, async |store, disk| {
         // Each client is elsewhere for 9 ms. The store learns their number from a short stall.
         let client = async |number: u32| {
             for round in 0..60 {
@@ -149,4 +153,39 @@ async fn a_crowd_shares_its_syncs_and_a_lone_client_never_waits() {
         }
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowd_waits_only_on_busy_cores_and_while_no_request_is_blocked() {
+    for (is_saturated, blocks, waits) in
+        [(true, false, true), (false, false, false), (true, true, false)]
+    {
+        with_store(is_saturated, async |store, disk| {
+            // Returns the time that its commits have taken after the stall.
+            let client = async |number: u32| {
+                let mut waited = Duration::ZERO;
+                for round in 0..40 {
+                    let begun = Instant::now();
+                    futures::join!(commit(store, 100, false), async {
+                        if blocks {
+                            store.note_blocked();
+                        }
+                    });
+                    waited += begun.elapsed() * u32::from(round > 0);
+                    sleep(MS * (5 + number)).await;
+                }
+                waited
+            };
+            // The store learns the number of clients from a stall in the middle of a tick.
+            sleep(20 * MS).await;
+            disk.set_stalled(Some(Stall::All));
+            let resume = async {
+                sleep(10 * MS).await;
+                disk.set_stalled(None);
+            };
+            let (waited, ()) = futures::join!(join_all((0..9).map(client)), resume);
+            assert_eq!(waited.iter().any(|time| !time.is_zero()), waits, "{waited:?}");
+        })
+        .await;
+    }
 }

@@ -1,5 +1,6 @@
 //! SKIP LOCKED beside other workers and their commits (SERVER-PROVISIONAL-6).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv::keys::successor;
@@ -48,6 +49,24 @@ async fn a_worker_passes_locks_and_commits_in_one_request() {
         let _commits = [append(&cluster, "k2", None), append(&cluster, "k4", Some("new"))];
         assert_eq!(take(&cluster, 2).await, Some(key(job)));
     }
+}
+
+/// A commit is appended only after its window, which a blocked request closes (GATHERING-4).
+#[tokio::test(start_paused = true)]
+async fn a_worker_tells_the_store_when_it_waits_for_a_latch_or_a_lock() {
+    let cluster = queue(None).await;
+    let blocked = || cluster.blocked.load(Ordering::Relaxed);
+    let _appended = append(&cluster, "k4", Some("new"));
+    assert_eq!((take(&cluster, 1).await, blocked()), (Some(key("k1")), 0));
+    let gathered = cluster.server().0.latches.enter(&[LatchSpan::key(key("k2"), true)]);
+    assert_eq!((take(&cluster, 2).await, blocked()), (None, 1));
+    drop(gathered);
+    let mut txn = TestTxn::new(&cluster, 3);
+    txn.anchor("k");
+    let mode = Some(LockMode::default());
+    let scan = Scan { span: span("k", "k2"), limit: 1, lock: true, mode, reverse: false };
+    let found = cluster.env.clock.timeout(Duration::from_millis(1), txn.scan_as(scan)).await;
+    assert_eq!((found.is_none(), blocked()), (true, 2));
 }
 
 #[tokio::test(start_paused = true)]
