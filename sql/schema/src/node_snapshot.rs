@@ -93,7 +93,8 @@ impl Source {
     /// Applies the changes up to the present.
     async fn follow(&self, version: &mut Version) -> SqlResult<()> {
         let records = Records::of(self.database);
-        let to = self.env.clock.now();
+        // A scan may have passed this node's clock.
+        let to = self.env.clock.reach(version.began).await;
         let mut feed =
             self.db.subscribe_spans(records.spans(), version.as_of, FeedOptions::default());
         if self.is_nearby() {
@@ -137,7 +138,13 @@ impl Source {
         }
     }
 
-    async fn read(&self, earlier: Option<Arc<Version>>, room: usize) -> SqlResult<Version> {
+    /// Makes the next version. It tries to remember the changes after `wanted_from`.
+    async fn read(
+        &self,
+        earlier: Option<Arc<Version>>,
+        room: usize,
+        wanted_from: Option<Timestamp>,
+    ) -> SqlResult<Version> {
         let began = self.env.clock.now();
         let mut next = earlier.as_deref().cloned();
         next.take_if(|it| it.as_of.saturating_add(MAX_FEED_AGE) < began);
@@ -147,13 +154,25 @@ impl Source {
             // Garbage collection may have removed the changes.
             next = None;
         }
-        let reads_again = self.db.has_peers() && (next.is_some() || !self.is_nearby());
+        let mut reads_again = self.db.has_peers() && (next.is_some() || !self.is_nearby());
         let mut version = match next {
             Some(version) => version,
             None => {
                 self.scan(earlier.map(|it| it.snapshot.clone()).unwrap_or_default(), room).await?
             }
         };
+        // A new scan knows no earlier changes, so the transaction that waits for it would scan too. The
+        // changes since then lead to the same records if they are applied once more.
+        let is_missing = |from: &Timestamp| {
+            *from < version.complete_from
+                && version.complete_from == version.as_of
+                && began <= from.saturating_add(MAX_FEED_AGE)
+        };
+        if let Some(from) = wanted_from.filter(is_missing) {
+            version.as_of = from;
+            version.complete_from = from;
+            reads_again = true;
+        }
         // A commit can lie ahead of this node's clock. The answers above have moved the clock past
         // those of the leaseholders, so a second read includes it (NODE-SNAPSHOT-2). A scan includes
         // it anyway, and a region's cold statements should not wait for more.
@@ -182,6 +201,8 @@ struct State {
     paused_until: Duration,
     /// The snapshot may exceed the share before this monotonic time.
     queried_until: Duration,
+    /// The timestamp of the last catalog query, until a refresh begins.
+    wanted_from: Option<Timestamp>,
     /// The pause follows a refresh that had only the share.
     lacked_excess: bool,
     /// A task will drop the snapshot if it still exceeds the share after `queried_until`.
@@ -219,9 +240,10 @@ impl NodeSnapshot {
         self.state().latest.clone()
     }
 
-    /// Notes that a catalog query needs all descriptors (NODE-SNAPSHOT-4).
-    pub(crate) fn note_query(&self, source: &Source) {
+    /// Notes that a catalog query needs all descriptors as of `from` (NODE-SNAPSHOT-4).
+    pub(crate) fn note_query(&self, source: &Source, from: Timestamp) {
         let mut state = self.state();
+        state.wanted_from = Some(from);
         state.queried_until = source.env.clock.monotonic() + KEEP_EXCESS;
         if std::mem::take(&mut state.lacked_excess) {
             state.paused_until = Duration::ZERO;
@@ -271,7 +293,8 @@ impl NodeSnapshot {
         let others = self.node_bytes.load(Ordering::Relaxed).saturating_sub(own);
         let is_queried = source.env.clock.monotonic() < self.state().queried_until;
         let limit = source.share + if is_queried { source.excess } else { 0 };
-        let read = source.read(self.latest(), limit.saturating_sub(others)).await;
+        let wanted_from = self.state().wanted_from.take();
+        let read = source.read(self.latest(), limit.saturating_sub(others), wanted_from).await;
         let (now, mut state) = (source.env.clock.monotonic(), self.state());
         let replaced = match read {
             Ok(version) => state.latest.replace(Arc::new(version)),

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use kv::api::Ranges;
+use kv::ids::NodeId;
 use sql::object_store::MemoryStore;
 use sql::session::{Session, SqlEngine};
 use txn::db::TxnOptions;
@@ -179,4 +181,35 @@ async fn the_forms_of_a_dump_restore_in_any_order() {
     ok(&mut new, &format!("security label for meridian_regions on database new is '{label}'"))
         .await;
     assert_eq!(zone(&mut new, "users_eu").await, zone(&mut app, "users_eu").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_catalog_query_in_a_database_with_regions_reads_only_the_changes() {
+    let cluster = LocalCluster::new();
+    let zones = ["us", "eu", "ap"].map(|r| ["a", "b", "c"].map(|z| format!("region={r},zone={z}")));
+    cluster.set_localities(zones.as_flattened());
+    let regions = [(NodeId(1), "us".into()), (NodeId(4), "eu".into())];
+    cluster.env.regions.set(NodeId(1), regions.into());
+    let node = engine(&cluster);
+    ok(&mut session(&node), APP).await;
+    // This cluster has no task that follows the rules.
+    let all = system_span().start..vec![u8::MAX].into();
+    let rules = node.db.begin(TxnOptions::default()).zone_configs(all).await;
+    cluster.reload_zone_configs(rules.expect("the read succeeds"));
+    let mut app = session_in(&node, "app").await;
+    ok(&mut app, &String::from_iter((0..100).map(|n| format!("create table t{n} ();")))).await;
+    ok(&mut app, "select count(*) from pg_class").await;
+    for (change, name) in [("select 1", "t7"), ("create table late ()", "late")] {
+        ok(&mut app, change).await;
+        let before = cluster.sent().len();
+        cluster.take_work();
+        let query = format!("select relname from pg_class where relname = '{name}'");
+        assert_eq!(first(&mut app, &query).await, name);
+        let work = cluster.take_work();
+        assert!(work.lookups + work.scanned < 50, "{work:?}");
+        let mut sent = cluster.sent().into_iter().skip(before);
+        assert!(
+            sent.any(|it| !it.leased_spans.is_empty() && format!("{it:?}").contains("Changes"))
+        );
+    }
 }

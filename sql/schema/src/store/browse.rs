@@ -50,6 +50,11 @@ fn start_of(txn: &TxnHandle) -> Timestamp {
     txn.read_ts().max(txn.began())
 }
 
+/// Returns the earliest time at which the running statement reads.
+fn oldest_ts(txn: &TxnHandle) -> Timestamp {
+    txn.snapshot_ts().map_or(txn.read_ts(), |ts| ts.min(txn.read_ts()))
+}
+
 impl TxnCatalog {
     /// Makes a browse reserve `memory` for the descriptors beyond the first `free`, and lets the
     /// transaction refresh the node's snapshot.
@@ -290,7 +295,7 @@ impl TxnCatalog {
         let refreshable = self.refreshable(txn);
         let mut derived = None;
         if let Some((node, source)) = &refreshable {
-            node.note_query(source);
+            node.note_query(source, oldest_ts(txn));
             if let Some(version) = node.refreshed(source, start_of(txn), BROWSE_PATIENCE).await {
                 derived = self.derive(txn, &records, &version).await?;
             }
@@ -326,8 +331,7 @@ impl TxnCatalog {
         records: &Records,
         version: &Version,
     ) -> SqlResult<Option<Snapshot>> {
-        let oldest = txn.snapshot_ts().map_or(txn.read_ts(), |ts| ts.min(txn.read_ts()));
-        let Some(mut differing) = version.changed_after(oldest) else { return Ok(None) };
+        let Some(mut differing) = version.changed_after(oldest_ts(txn)) else { return Ok(None) };
         let own = self.changing.iter().filter(|id| **id != ROLES);
         differing.extend(own.map(|id| keys::descriptor(self.database, *id)));
         let (differing, mut snapshot) = (Vec::from_iter(differing), version.snapshot.clone());

@@ -334,5 +334,5 @@ async fn a_catalog_above_its_share_of_memory_is_kept_while_queries_use_it() {
     assert_eq!(whole_reads(&cluster), before);
     tokio::time::sleep(Duration::from_secs(80)).await;
     assert_eq!(first(&mut one, query).await, "t7");
-    assert!(whole_reads(&cluster) > before);
+    assert_eq!(whole_reads(&cluster), before + 1);
 }

@@ -19,6 +19,7 @@ use kv_sim::disk::SyncLatency;
 use node::node::Node;
 use tokio::time::{Instant, sleep};
 use txn::db::{Txn, TxnOptions};
+use txn::feed::FeedOptions;
 
 use crate::sim::costs::plain_seed;
 use crate::sim::in_the_world;
@@ -150,6 +151,34 @@ async fn a_write_revokes_the_lease() {
         world.acquire().await;
         world.write(world.grantor, "new").await;
         world.reads("new").await
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_lists_changes_unless_it_has_later_ones() {
+    check(None, async |world| {
+        // Returns the number of changes, and whether the holder has answered.
+        let changes = async |from, to| {
+            let feed =
+                world.node(world.holder).db().subscribe(START..END, from, FeedOptions::default());
+            let (mut feed, start) = (feed.through_read_leases(vec![START..END]), Instant::now());
+            (feed.catch_up(to).await.unwrap().changes.len(), start.elapsed().is_zero())
+        };
+        let now = || world.node(world.holder).env().clock.now();
+        world.slow_down();
+        world.acquire().await;
+        let from = now();
+        world.write(world.grantor, "new").await;
+        sleep(ms(10)).await;
+        let between = now();
+        assert_eq!(changes(from, between).await, (1, false));
+        world.write(world.grantor, "newer").await;
+        sleep(ms(1_500)).await;
+        world.acquire().await;
+        assert_eq!(changes(from, now()).await, (2, true));
+        assert_eq!(changes(now(), now()).await, (0, true));
+        changes(from, between).await == (1, false)
     })
     .await;
 }
