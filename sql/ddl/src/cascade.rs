@@ -5,16 +5,11 @@
 //!   under CASCADE.
 //! - CASCADE-2. Objects named in the same statement never block each other.
 
-use sql_catalog::descriptor::definition::{ObjectRef, providers, references};
-use sql_catalog::descriptor::extension::{
-    Provider, holds_member, installed_by, records_home, types_in,
-};
+use sql_catalog::descriptor::definition::references;
+use sql_catalog::descriptor::extension::{installed_by, records_home};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
 use sql_catalog::descriptor::text_search::search_objects_in;
-use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
-use sql_catalog::function::Callable;
 use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_parse::AlterAction;
@@ -22,21 +17,25 @@ use sql_planner::bind;
 use sql_schema::level::Level;
 use sql_schema::{comments, links};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
-use sql_system::operator_classes::extensions_of;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::extension::Extension;
-use sql_values::types::{CollationDef, UserType};
+use sql_values::types::UserType;
 
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
+use crate::checks::Objects;
+use crate::checks::dependents::{
+    Dependent, among_linked, callers, check_not_required, indexes_using, of_index, of_table,
+    of_trigger, parts_defined_by, parts_using_extension, policy_parts, referring,
+    users_of_collation,
+};
 use crate::columns::{column_name, columns_in, trigger_uses};
 use crate::dropped_fields::RowUsers;
 use crate::errors::notice;
-use crate::object_address::{ObjectAddress, Part, defined_at, foreign_key, trigger};
+use crate::object_address::{ObjectAddress, Part, defined_at};
 use crate::objects::composite;
 use crate::recursion::Cascade;
-use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
+use crate::table::{foreign_key, index, inherit, propagate, statistics_object};
 use crate::{
     bodies, definition, field_users, lost_fields, object_locks, publications, rights, rows,
     type_users,
@@ -44,9 +43,6 @@ use crate::{
 
 /// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
-
-/// A dependent object and whether to report it.
-type Dependent = (ObjectAddress, bool);
 
 impl Cascade for DataEditor<'_> {
     async fn drop_all(
@@ -57,7 +53,9 @@ impl Cascade for DataEditor<'_> {
         let path = self.session.settings.present().search_path.clone();
         for address in &named {
             self.check_may_drop(address).await?;
-            check_not_required(self, address, &named).await?;
+            Catalog::of(self)
+                .check(|objects| check_not_required(objects, address, &named, &path))
+                .await?;
         }
         let mut gone: Vec<ObjectAddress> = named.clone();
         let mut reported: Vec<(ObjectAddress, String)> = Vec::new();
@@ -260,7 +258,8 @@ async fn dependents(cx: &mut DataEditor<'_>, address: &ObjectAddress) -> SqlResu
             found
         }
         ObjectAddress::Object(table) if let Some(collation) = table.collation() => {
-            let users = users_of_collation(cx, &collation.def).await?;
+            Catalog::of(cx).search_dependents().await?;
+            let users = users_of_collation(cx.open.catalog.known(), &collation.def);
             users.into_iter().map(|user| (user, true)).collect()
         }
         ObjectAddress::Object(table) if records_home(table) => Vec::new(),
@@ -288,37 +287,19 @@ async fn dependents(cx: &mut DataEditor<'_>, address: &ObjectAddress) -> SqlResu
             dependents_of_column(cx, table, *id).await?
         }
         ObjectAddress::Part(table, Part::Index(id)) => {
-            let oid = table.index(*id).map(|index| index.oid);
-            let mut keys = referring(&mut Catalog::of(cx), table, |_| true).await?;
-            keys.retain(|(address, _)| match address {
-                ObjectAddress::Part(from, Part::ForeignKey(key)) => {
-                    foreign_key(from, *key).map(|key| key.target_index) == oid
-                }
-                _ => false,
-            });
-            if table.index(*id).is_some_and(|index| index.primary) {
-                for view in links::views(&mut cx.open.txn, table.place()).await? {
-                    let Some(view) = Catalog::of(cx).table_by_id(view).await? else { continue };
-                    let mut names = view.view().into_iter().flat_map(|view| &view.names);
-                    if names.any(|name| name.table == table.id && name.needs_primary_key) {
-                        keys.push((ObjectAddress::Object(view.into()), true));
-                    }
-                }
-            }
-            keys
+            // Only a primary key lets a view leave columns out of its GROUP BY.
+            let linked = match table.index(*id).is_some_and(|index| index.primary) {
+                true => links::views(&mut cx.open.txn, table.place()).await?,
+                false => Vec::new(),
+            };
+            Catalog::of(cx).check(|objects| Ok(of_index(objects, table, *id, &linked))).await?
         }
-        ObjectAddress::Routine(group, oid) => callers(cx, group, *oid).await?,
+        ObjectAddress::Routine(group, oid) => {
+            Catalog::of(cx).search_dependents().await?;
+            callers(cx.open.catalog.known(), group, *oid)
+        }
         ObjectAddress::Part(table, Part::Trigger(oid)) => {
-            let mut parts = Vec::new();
-            for child in &table.family.children {
-                let Some(child) = Catalog::of(cx).table_by_id(child.table).await? else { continue };
-                let is_part = |part: &&TriggerDescriptor| part.parent == Some(*oid);
-                if let Some(part) = child.triggers.iter().find(is_part) {
-                    parts
-                        .push((ObjectAddress::Part(child.clone(), Part::Trigger(part.oid)), false));
-                }
-            }
-            parts
+            Catalog::of(cx).check(|objects| Ok(of_trigger(objects, table, *oid))).await?
         }
         ObjectAddress::Attribute(ty, name) => {
             let users = Box::pin(composite::readers(cx, ty, name)).await?;
@@ -338,69 +319,13 @@ async fn dependents(cx: &mut DataEditor<'_>, address: &ObjectAddress) -> SqlResu
     Ok(found)
 }
 
-/// Returns the foreign keys whose referenced columns match `wanted`.
-async fn referring(
-    catalog: &mut Catalog<'_>,
-    table: &Table,
-    wanted: impl Fn(&[ColumnId]) -> bool,
-) -> SqlResult<Vec<Dependent>> {
-    let mut found = Vec::new();
-    for reference in table.references.iter().filter(|one| wanted(&one.columns)) {
-        let from = catalog.table_by_id(reference.table).await?;
-        // On a partition, the key may reference the parent table.
-        let is_own = |from: &Table| {
-            foreign_key(from, reference.oid).is_none_or(|key| key.target == table.id)
-        };
-        let from = from.filter(is_own);
-        let key = |from| (ObjectAddress::Part(from, Part::ForeignKey(reference.oid)), true);
-        found.extend(from.map(key));
-    }
-    Ok(found)
-}
-
-/// Returns the definitions that call a function. String bodies resolve calls at run time and
-/// are not included.
-async fn callers(
-    cx: &mut DataEditor<'_>,
-    group: &Descriptor,
-    oid: u32,
-) -> SqlResult<Vec<Dependent>> {
-    Catalog::of(cx).search_dependents().await?;
-    let own = Callable { group: group.id.0, oid };
-    let mut found = Vec::new();
-    for user in cx.open.catalog.known() {
-        if let Some(table) = user.relation() {
-            let own = table.triggers.iter().filter(|it| it.parent.is_none() && it.function == own);
-            found.extend(
-                own.map(|it| (ObjectAddress::Part(table.clone(), Part::Trigger(it.oid)), true)),
-            );
-        }
-        if user.own_function() == Some(own) {
-            found.push((ObjectAddress::Object(user.clone()), true));
-        }
-        for routine in user.routines() {
-            if routine.support_functions().any(|function| function == own) {
-                found.push((ObjectAddress::Routine(user.clone(), routine.oid), true));
-            }
-        }
-        found.extend(parts_using(user, ObjectRef { descriptor: group.id, routine: Some(oid) }));
-    }
-    Ok(found)
-}
-
 async fn dependents_of_relation(
     catalog: &mut Catalog<'_>,
     table: &Descriptor,
 ) -> SqlResult<Vec<Dependent>> {
     let mut found = Vec::new();
     if let Some(table) = table.relation() {
-        found = referring(catalog, table, |_| true).await?;
-        for child in &table.family.children {
-            // Partitions are parts; inheritance children are dependents.
-            let is_reported = !table.is_partitioned();
-            let child = catalog.table_by_id(child.table).await?;
-            found.extend(child.map(|child| (ObjectAddress::Object(child.into()), is_reported)));
-        }
+        found = catalog.check(|objects| Ok(of_table(objects, table))).await?;
     }
     for (_, id) in links::owned(catalog.txn, table.place()).await? {
         found.extend(
@@ -410,29 +335,8 @@ async fn dependents_of_relation(
                 .map(|sequence| (ObjectAddress::Object(sequence), false)),
         );
     }
-    for view in links::views(catalog.txn, table.place()).await? {
-        let Some(view) = catalog.descriptor_by_id(view).await? else { continue };
-        let rows = system::row_type(table);
-        found.extend(parts_using(&view, ObjectRef::to(table.id)));
-        found.extend(policies_reading(&view, table.id, None));
-        if view.statistics_object().is_some_and(|(_, object)| object.table == table.id) {
-            found.push((ObjectAddress::Object(view), false));
-            continue;
-        }
-        if let Some(view) = view.relation().filter(|it| it.is_stored() && it.view().is_none()) {
-            let own = view.columns.iter().filter(|column| column.ty.holds(rows));
-            let column = |id| (ObjectAddress::Part(view.clone(), Part::Column(id)), true);
-            found.extend(own.map(|own| column(own.id)));
-            continue;
-        }
-        if view.view().into_iter().flat_map(|view| &view.names).any(|name| name.table == table.id) {
-            found.push((ObjectAddress::Object(view), true));
-            continue;
-        }
-        let takes = |routine: &&RoutineDescriptor| routine.types().any(|ty| ty.holds(rows));
-        let part = |oid| (ObjectAddress::Routine(view.clone(), oid), true);
-        found.extend(view.routines().iter().filter(takes).map(|routine| part(routine.oid)));
-    }
+    let linked = links::views(catalog.txn, table.place()).await?;
+    found.extend(catalog.check(|objects| Ok(among_linked(objects, table, &linked))).await?);
     for (user, column) in links::users(catalog.txn, table.place()).await? {
         let default = |user| (ObjectAddress::Part(user, Part::Default(column)), true);
         found.extend(catalog.table_by_id(user).await?.map(default));
@@ -493,7 +397,9 @@ async fn dependents_of_column(
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<Vec<Dependent>> {
-    let mut found = referring(&mut Catalog::of(cx), table, |columns| columns.contains(&id)).await?;
+    let keys =
+        |objects: &dyn Objects| Ok(referring(objects, table, |columns| columns.contains(&id)));
+    let mut found = Catalog::of(cx).check(keys).await?;
     for (owner, sequence) in links::owned(&mut cx.open.txn, table.place()).await? {
         if owner == id {
             let sequence = Catalog::of(cx).descriptor_by_id(sequence).await?;
@@ -506,7 +412,7 @@ async fn dependents_of_column(
             names.any(|name| name.table == table.id && name.used.contains(&id))
         };
         let view = Catalog::of(cx).descriptor_by_id(view).await?;
-        found.extend(view.iter().flat_map(|user| policies_reading(user, table.id, Some(id))));
+        found.extend(view.iter().flat_map(|user| policy_parts(user, table.id, Some(id))));
         found.extend(view.filter(reads).map(|view| (ObjectAddress::Object(view), true)));
     }
     for object in statistics_object::on_column(&mut Catalog::of(cx), table, id).await? {
@@ -663,148 +569,4 @@ async fn remove_domain_check(cx: &mut CatalogEditor<'_>, id: TableId, name: &str
     definition::put_type(cx, &old, UserType::Domain(domain.kept()?)).await?;
     cx.open.catalog.set_change_level(outer);
     Ok(())
-}
-
-/// Fails with 2BP01 for a surviving identity column's sequence or a partition's inherited
-/// trigger.
-async fn check_not_required(
-    cx: &mut CatalogEditor<'_>,
-    address: &ObjectAddress,
-    named: &[ObjectAddress],
-) -> SqlResult<()> {
-    if let ObjectAddress::Part(table, Part::Trigger(oid)) = address
-        && let Some(part) = trigger(table, *oid)
-        && let Some((whole, above)) = trigger::above(&mut Catalog::of(cx), table, part).await?
-    {
-        let (part, table) = (&part.name, &table.name);
-        let whole = format!("trigger {whole} on table {above}");
-        let text =
-            format!("cannot drop trigger {part} on table {table} because {whole} requires it");
-        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
-            .hint(format!("You can drop {whole} instead.")));
-    }
-    let ObjectAddress::Object(sequence) = address else { return Ok(()) };
-    let owner = sequence.sequence().and_then(|sequence| sequence.owner);
-    let Some(SequenceOwner { table, column, identity: true }) = owner else { return Ok(()) };
-    let table = Catalog::of(cx).table_by_id(table).await?;
-    let table = table.ok_or_else(|| SqlError::internal("sequence owner not found"))?;
-    let column = ObjectAddress::Part(table, Part::Column(column));
-    if named.iter().any(|other| column.is_within(other)) {
-        return Ok(());
-    }
-    let column = column.noun(&cx.session.settings.present().search_path);
-    let text = format!("cannot drop sequence {} because {column} requires it", sequence.name);
-    let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text);
-    Err(error.hint(format!("You can drop {column} instead.")))
-}
-
-/// Lists the parts of `user` whose definitions refer to an object.
-fn parts_using(user: &Descriptor, object: ObjectRef) -> Vec<Dependent> {
-    parts_defined_by(user, &|text| {
-        references(text).contains(&object) || relations_in(text).contains(&object.descriptor.0)
-    })
-}
-
-/// Lists the indexes of `user` that have an operator class of an extension.
-fn indexes_using(user: &Descriptor, extension: Extension) -> Vec<Dependent> {
-    let Some(user) = user.relation() else { return Vec::new() };
-    let all = user.maintained().filter(|index| index.parent.is_none());
-    all.filter(|index| extensions_of(user, index).iter().any(|used| used.2 == extension))
-        .map(|index| (ObjectAddress::Part(user.clone(), Part::Index(index.id)), true))
-        .collect()
-}
-
-/// Lists the parts of `user` that need a member of an extension.
-fn parts_using_extension(user: &Descriptor, extension: Extension) -> Vec<Dependent> {
-    let is_member = |ty| holds_member(ty, extension);
-    if (user.is_type() || user.view().is_some()) && types_in(user).any(is_member)
-        || installed_by(user).and_then(Extension::required) == Some(extension)
-    {
-        return vec![(ObjectAddress::Object(user.clone()), true)];
-    }
-    let columns = user.relation().into_iter().flat_map(|table| {
-        let columns = table.columns.iter().filter(|column| !column.hidden && is_member(column.ty));
-        columns.map(|column| ObjectAddress::Part(table.clone(), Part::Column(column.id)))
-    });
-    let routines = user.routines().iter().filter(|routine| routine.types().any(is_member));
-    let triggers = user.relation().into_iter().flat_map(|table| {
-        let own = table.triggers.iter().filter(|it| it.parent.is_none() && it.is_of(extension));
-        own.map(|trigger| ObjectAddress::Part(table.clone(), Part::Trigger(trigger.oid)))
-    });
-    let routines = routines.map(|routine| ObjectAddress::Routine(user.clone(), routine.oid));
-    let parts = columns.chain(routines).chain(triggers);
-    let is_named = |text: &str| providers(text).contains(&Provider::Extension(extension));
-    let typed = parts.map(|part| (part, true));
-    typed.chain(parts_defined_by(user, &is_named)).collect()
-}
-
-/// Lists the parts of `user` whose definitions satisfy `uses`.
-fn parts_defined_by(user: &Descriptor, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent> {
-    let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
-    sites.map(|(site, _)| (defined_at(user, site), true)).collect()
-}
-
-/// Returns the objects that use a collation in a type, expression or query.
-async fn users_of_collation(
-    cx: &mut DataEditor<'_>,
-    def: &CollationDef,
-) -> SqlResult<Vec<ObjectAddress>> {
-    Catalog::of(cx).search_dependents().await?;
-    let names =
-        |text: &String| references(text).iter().any(|object| object.descriptor.0 == def.oid);
-    let mut found = Vec::new();
-    for user in cx.open.catalog.known() {
-        let has_column = user.columns().iter().any(|column| column.ty.holds(def.oid));
-        if user.statistics_object().is_some_and(|(_, it)| it.expressions.iter().any(names)) {
-            found.push(ObjectAddress::Object(user.clone()));
-        }
-        if let Some(view) = user.view() {
-            found.extend(
-                (has_column || names(&view.query)).then(|| ObjectAddress::Object(user.clone())),
-            );
-            continue;
-        }
-        found.extend(
-            user.user_type()
-                .filter(|ty| ty.ty().holds(def.oid))
-                .map(|_| ObjectAddress::Object(user.clone())),
-        );
-        let Some(user) = user.relation() else { continue };
-        let part = |part: Part| ObjectAddress::Part(Table::clone(user), part);
-        found.extend(
-            user.checks
-                .iter()
-                .filter(|check| names(&check.expr))
-                .map(|check| part(Part::Check(check.name.clone()))),
-        );
-        for policy in &user.row_security.policies {
-            if policy.clauses().any(|(_, condition)| names(&condition.query)) {
-                found.push(part(Part::Policy(policy.oid)));
-            }
-        }
-        for column in &user.columns {
-            let has = column.ty.holds(def.oid) || column.generated.iter().any(names);
-            match user
-                .maintained()
-                .find(|index| column.hidden && index.key.iter().any(|(id, _)| *id == column.id))
-            {
-                Some(index) if has => found.push(part(Part::Index(index.id))),
-                _ if has => found.push(part(Part::Column(column.id))),
-                _ if column.default.iter().any(names) => found.push(part(Part::Default(column.id))),
-                _ => {}
-            }
-        }
-    }
-    Ok(found)
-}
-
-/// Lists the policies of `user` that read a relation or one of its columns.
-fn policies_reading(
-    user: &Descriptor,
-    relation: TableId,
-    column: Option<ColumnId>,
-) -> Vec<Dependent> {
-    let Some(user) = user.relation() else { return Vec::new() };
-    let policies = policy::reading(user, relation, column);
-    policies.map(|it| (ObjectAddress::Part(user.clone(), Part::Policy(it.oid)), true)).collect()
 }

@@ -3,23 +3,50 @@
 use sql_catalog::descriptor::routine::group_name;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor, TableId};
 use sql_schema::comments;
-use sql_schema::store::TxnCatalog;
+use sql_schema::store::{Binding, Confirmation, Definitions, TxnCatalog, concurrent_change};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Interrupt;
 use txn::db::TxnHandle;
 
 use crate::change::Table;
+use crate::checks::Objects;
 use crate::errors::taken;
+
+/// How often a check runs again because other transactions keep changing its objects.
+const MAX_UNSETTLED: usize = 16;
 
 /// A transaction with its view of the catalog. It takes no schema lock and checks no privilege.
 pub(crate) struct Catalog<'a> {
     pub(crate) store: &'a mut TxnCatalog,
     pub(crate) txn: &'a mut TxnHandle,
+    interrupt: &'a Interrupt,
 }
 
 impl<'a> Catalog<'a> {
     pub(crate) fn of(cx: &'a mut CatalogEditor<'_>) -> Self {
-        Catalog { store: &mut cx.open.catalog, txn: &mut cx.open.txn }
+        let interrupt = cx.session.interrupt;
+        Catalog { store: &mut cx.open.catalog, txn: &mut cx.open.txn, interrupt }
+    }
+
+    /// Runs one of the [`crate::checks`] on the node's snapshot, below the transaction's own descriptors.
+    /// Its result counts once the objects that it has looked up are acquired (DEFINITIONS-1).
+    pub(crate) async fn check<T>(
+        &mut self,
+        check: impl Fn(&dyn Objects) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let (mut binding, mut unsettled) = (Binding::for_check(self.store), 0);
+        loop {
+            let result = check(&Definitions::new(self.store, Some(&binding)));
+            match self.store.confirm(self.txn, &mut binding, self.interrupt).await? {
+                Confirmation::Confirmed => return result,
+                Confirmation::Corrected => {}
+                Confirmation::Unsettled if unsettled < MAX_UNSETTLED => unsettled += 1,
+                Confirmation::Unsettled => return Err(concurrent_change()),
+            }
+            binding.forget_snapshot();
+            binding.begin_attempt();
+        }
     }
 
     pub(crate) async fn descriptor(
@@ -59,29 +86,14 @@ impl<'a> Catalog<'a> {
         Ok(tables)
     }
 
+    /// See [`Objects::parents`].
     pub(crate) async fn parents(&mut self, table: &TableDescriptor) -> SqlResult<Vec<Table>> {
-        let mut found = Vec::new();
-        for id in &table.family.parents {
-            found.extend(self.table_by_id(*id).await?);
-        }
-        Ok(found)
+        self.check(|objects| Ok(objects.parents(table))).await
     }
 
-    /// Returns a table's distinct descendants, breadth-first.
+    /// See [`Objects::tables_below`].
     pub(crate) async fn tables_below(&mut self, table: TableId) -> SqlResult<Vec<TableId>> {
-        let mut all = vec![table];
-        let mut at = 0;
-        while let Some(id) = all.get(at).copied() {
-            at += 1;
-            let found = self.table_by_id(id).await?;
-            for child in found.iter().flat_map(|table| &table.family.children) {
-                if !all.contains(&child.table) {
-                    all.push(child.table);
-                }
-            }
-        }
-        all.remove(0);
-        Ok(all)
+        self.check(|objects| Ok(objects.tables_below(table))).await
     }
 
     /// Loads all descriptors without leases.

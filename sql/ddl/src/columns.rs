@@ -14,6 +14,9 @@ use crate::change::Table;
 /// Maximum columns per table.
 pub(crate) const MAX_COLUMNS: usize = 1_600;
 
+/// Maximum key columns per index.
+pub(crate) const MAX_KEY: usize = 32;
+
 /// The names that no column of a table can have.
 pub(crate) const SYSTEM_COLUMNS: [&str; 6] = ["cmax", "cmin", "ctid", "tableoid", "xmax", "xmin"];
 

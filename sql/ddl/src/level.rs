@@ -10,7 +10,7 @@ use sql_statement::context::monitoring;
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
-use crate::change::Table;
+use crate::checks::partition::has_complete_indexes;
 
 /// Prefixes of the storage parameters that no statement depends on.
 const PASSIVE_OPTIONS: [&str; 6] =
@@ -132,8 +132,12 @@ async fn of_new_index(cx: &mut CatalogEditor<'_>, create: &CreateIndex) -> SqlRe
     let Some(table) = cx.find_table(&create.table).await? else {
         return Ok(Level::Structure);
     };
-    if table.is_partitioned() && !Box::pin(has_complete_indexes(cx, &table)).await? {
-        return Ok(Level::Structure);
+    if table.is_partitioned() {
+        // A statement that is about to be denied must not lease the partitions.
+        cx.current_role.check_owns(&table)?;
+        if !Catalog::of(cx).check(|objects| Ok(has_complete_indexes(objects, &table))).await? {
+            return Ok(Level::Structure);
+        }
     }
     let rewrites = !is_on_columns(create) && table.is_temporary();
     Ok(if rewrites { Level::Structure } else { Level::Writes })
@@ -141,27 +145,6 @@ async fn of_new_index(cx: &mut CatalogEditor<'_>, create: &CreateIndex) -> SqlRe
 
 fn is_on_columns(create: &CreateIndex) -> bool {
     create.predicate.is_none() && create.parts.iter().all(|part| part.column.is_some())
-}
-
-/// Returns whether all partitions have their parents' indexes. A new index adds the missing ones,
-/// which may rewrite rows.
-async fn has_complete_indexes(cx: &mut CatalogEditor<'_>, root: &Table) -> SqlResult<bool> {
-    // A statement that is about to be denied must not lease the partitions.
-    cx.current_role.check_owns(root)?;
-    let (mut catalog, mut pending) = (Catalog::of(cx), vec![root.clone()]);
-    while let Some(parent) = pending.pop() {
-        for child in &parent.family.children {
-            let Some(child) = catalog.table_by_id(child.table).await? else {
-                return Ok(false);
-            };
-            let has_part = |oid| child.indexes.iter().any(|part| part.parent == Some(oid));
-            if !parent.indexes.iter().all(|whole| whole.name.is_empty() || has_part(whole.oid)) {
-                return Ok(false);
-            }
-            pending.push(child);
-        }
-    }
-    Ok(true)
 }
 
 /// `partition::attach` locks the new partition and a default one at their own levels.

@@ -16,14 +16,18 @@
 //!   may backfill or validate rows has a `DataEditor`, and only one that contains a query or fires
 //!   triggers has a `QueryEditor` (`sql_statement::context::editor`).
 //!
-//! The modules are listed in reading order: catalog access and shared steps, then the statements in
-//! `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a trait
-//! in `recursion`.
+//! The modules are listed in reading order: the rules that are functions of the catalog (`checks`),
+//! catalog access and shared steps, then the statements in `access`, `table`, `objects` and `jobs`. A
+//! statement reaches a later module only through a trait in `recursion`.
 
 mod virtual_column;
 
 mod change;
+mod columns;
 mod errors;
+mod object_address;
+
+mod checks;
 
 mod catalog;
 mod level;
@@ -31,7 +35,6 @@ mod object_locks;
 mod type_users;
 mod unpublishing;
 
-mod columns;
 mod computed;
 mod dispatch;
 mod do_block;
@@ -39,7 +42,6 @@ mod xmin;
 
 mod lookup;
 mod names;
-mod object_address;
 mod publications;
 mod rights;
 mod rows;

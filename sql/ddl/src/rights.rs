@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use sql_catalog::descriptor::database::Database;
-use sql_catalog::descriptor::rights::{Privileges, Rights, Securable};
+use sql_catalog::descriptor::rights::{Rights, Securable};
 use sql_catalog::descriptor::roles::{RoleOptions, Roles};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_parse::RoleSpec;
@@ -15,8 +15,14 @@ use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
 use crate::change::{Table, as_relation};
+use crate::checks::roles::Actor;
 use crate::errors::undefined_object;
 use crate::level;
+
+/// Returns the current role, with the roles as the statement sees them now.
+pub(crate) async fn actor(cx: &mut CatalogEditor<'_>) -> SqlResult<Actor> {
+    Ok(Actor { stored: cx.roles().await?, role: cx.current_role.clone() })
+}
 
 /// Returns a database's owner and ACL.
 async fn rights_of_database(cx: &mut CatalogEditor<'_>, database: &Database) -> SqlResult<Rights> {
@@ -160,23 +166,12 @@ pub(crate) async fn has_option(
     cx: &mut CatalogEditor<'_>,
     option: impl Fn(&RoleOptions) -> bool,
 ) -> SqlResult<bool> {
-    let (role, is_bound) = (cx.current_role.role, cx.current_role.bound.is_some());
-    let table = cx.roles().await?;
-    let roles = table.as_ref().and_then(|table| table.roles());
-    let own = roles.and_then(|roles| roles.role(role));
-    Ok(!is_bound || own.is_some_and(|own| option(&own.options)))
+    Ok(actor(cx).await?.has_option(option))
 }
 
 /// Fails with 42501 unless the current role may create schemas.
 pub(crate) async fn check_may_create_schemas(cx: &mut CatalogEditor<'_>) -> SqlResult<()> {
-    let Some(bound) = cx.current_role.bound.clone() else { return Ok(()) };
-    let table = cx.roles().await?;
-    let roles = table.as_ref().and_then(|table| table.roles());
-    let rights = roles.map(|roles| roles.database.clone()).unwrap_or_default();
-    if bound.privileges(&rights, Securable::Database).has(Privileges::CREATE) {
-        return Ok(());
-    }
-    Err(denied(format!("permission denied for database {}", cx.session.database)))
+    actor(cx).await?.check_may_create_schemas(cx.session.database)
 }
 
 /// Fails with 42501 unless a role owns a relation or has the MAINTAIN privilege on it.

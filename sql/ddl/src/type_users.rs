@@ -12,6 +12,7 @@ use txn::db::Isolation;
 
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::checks::dependents;
 use crate::errors::{invalid_table, not_supported};
 
 /// Fails with 0A000 if an index key contains the composite type, as a new field would change the
@@ -271,17 +272,7 @@ pub(crate) async fn users_of_type(
     ty: UserType,
 ) -> SqlResult<Vec<(Descriptor, Vec<ColumnId>)>> {
     catalog.search_dependents().await?;
-    let oid = ty.oid();
-    let tables = catalog.store.known().filter_map(|table| {
-        let columns = table.columns().iter().filter(|column| column.ty.holds(oid));
-        let columns: Vec<_> = columns.map(|column| column.id).collect();
-        let made = table.user_type().filter(|made| made.oid() != oid);
-        let is_made_of = made.is_some_and(|made| made.ty().holds(oid));
-        let mut routines = table.routines().iter();
-        let is_taken = routines.any(|routine| routine.types().any(|ty| ty.holds(oid)));
-        (!columns.is_empty() || is_made_of || is_taken).then(|| (table.clone(), columns))
-    });
-    Ok(tables.collect())
+    Ok(dependents::users_of_type(catalog.store.known(), ty))
 }
 
 /// Like [`users_of_type`], but returns only relations.

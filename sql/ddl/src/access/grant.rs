@@ -20,6 +20,7 @@ use txn::version::Gate;
 use super::role;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
+use crate::checks::roles::MemberChange;
 use crate::columns::column;
 use crate::errors::{no_schema, not_supported, syntax_error, undefined_object, wrong_type};
 use crate::{lookup, rights};
@@ -297,7 +298,7 @@ async fn apply_grant(
                 members.push(rights::role_of(cx, spec).await?);
             }
             let (option, inherit) = (granting.option, granting.inherit);
-            let change = role::MemberChange { revokes, option, inherit, grantor };
+            let change = MemberChange { revokes, option, inherit, grantor };
             let notices = role::change_members(cx, &of, &members, change).await?;
             let tag = if revokes { "REVOKE ROLE" } else { "GRANT ROLE" };
             return Ok((tag.into(), notices));

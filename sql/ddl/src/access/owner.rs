@@ -1,6 +1,6 @@
 //! OWNER TO, REASSIGN OWNED, DROP OWNED and schema privileges.
 
-use sql_catalog::descriptor::rights::{Privileges, Securable, TableRights};
+use sql_catalog::descriptor::rights::TableRights;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{Descriptor, TableId, publication};
 use sql_catalog::system;
@@ -228,17 +228,7 @@ pub(crate) async fn new_owner(
 ) -> SqlResult<u32> {
     let role = rights::role_of(cx, to).await?;
     rights::check_may_become(&cx.current_role, role, to)?;
-    if cx.current_role.bound.is_some() {
-        let table = cx.roles().await?;
-        let roles = table.as_ref().and_then(|table| table.roles());
-        let may = roles.is_none_or(|roles| {
-            let known = roles.authority(role).privileges(&roles.schema(schema), Securable::Schema);
-            known.has(Privileges::CREATE)
-        });
-        if !may {
-            return Err(denied(format!("permission denied for schema {schema}")));
-        }
-    }
+    rights::actor(cx).await?.check_may_give(role, schema)?;
     Ok(role)
 }
 

@@ -3,18 +3,19 @@
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights};
 use sql_catalog::descriptor::roles::{
-    DATABASE_OWNER, Membership, ROLES, Role, RoleOptions, Roles, predefined_name,
+    Membership, ROLES, Role, RoleOptions, Roles, predefined_name,
 };
 use sql_catalog::descriptor::{Descriptor, Header};
 use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
 use sql_schema::store::MAX_ROLES;
-use sql_statement::context::authority::{denied, name_in_errors, noun};
+use sql_statement::context::authority::{name_in_errors, noun};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::login::set_role_login;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
+use crate::checks::roles::MemberChange;
 use crate::errors::{duplicate_object, invalid_value, not_supported, notice};
 use crate::object_address::shown;
 use crate::rights;
@@ -36,7 +37,7 @@ impl Run for CreateRole {
             bypass_rls: false,
         };
         set_options(&mut options, &self.options.options);
-        check_may_make_roles(cx, &options, "create").await?;
+        rights::actor(cx).await?.check_may_make(&options, "create")?;
         check_name(&self.name)?;
         let spec = RoleSpec::Named(self.name.clone());
         if rights::role_of(cx, &spec).await.is_ok() {
@@ -46,7 +47,7 @@ impl Run for CreateRole {
         let mut members = Vec::new();
         for role in &self.options.within {
             let role = rights::role_of(cx, role).await?;
-            check_may_join(cx, role).await?;
+            rights::actor(cx).await?.check_may_join(role)?;
             members.push((role, oid, false));
         }
         for (member, admin) in &self.options.members {
@@ -98,12 +99,13 @@ impl Run for AlterRole {
         if let AlterRoleAction::Options(attributes, _) = &self.action {
             set_options(&mut options, attributes);
         }
-        check_may_make_roles(cx, &options, "alter").await?;
+        let actor = rights::actor(cx).await?;
+        actor.check_may_make(&options, "alter")?;
         if known.options.superuser {
             cx.current_role
                 .check_superuser("alter superuser roles or change superuser attribute")?;
         }
-        check_may_alter_replication(cx, role).await?;
+        actor.check_may_alter_replication(role)?;
         let mut notices = Vec::new();
         match &self.action {
             AlterRoleAction::Options(_, login) => {
@@ -152,7 +154,7 @@ impl Run for DropRole {
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let (mut notices, mut dropped) = (Vec::new(), Vec::new());
-        check_may_drop_roles(cx).await?;
+        rights::actor(cx).await?.check_may_drop()?;
         for spec in &self.roles {
             let RoleSpec::Named(name) = spec else {
                 return Err(invalid_value("cannot use special role specifier in DROP ROLE"));
@@ -244,64 +246,6 @@ fn check_name(name: &str) -> SqlResult<()> {
     Ok(())
 }
 
-async fn check_may_make_roles(
-    cx: &mut CatalogEditor<'_>,
-    options: &RoleOptions,
-    how: &str,
-) -> SqlResult<()> {
-    if options.superuser {
-        cx.current_role.check_superuser(match how {
-            "create" => "create superusers",
-            _ => "alter superuser roles or change superuser attribute",
-        })?;
-    }
-    if options.replication || options.bypass_rls {
-        cx.current_role.check_superuser(&format!("{how} replication or bypassrls users"))?;
-    }
-    match rights::has_option(cx, |own| own.create_role).await? {
-        true => Ok(()),
-        false if how == "create" => Err(denied("permission denied to create role")),
-        false => Err(denied("permission denied")),
-    }
-}
-
-/// Returns whether a role has REPLICATION, or can get it by SET ROLE.
-fn reaches_replication(roles: &Roles, role: u32) -> bool {
-    let authority = roles.authority(role);
-    roles.roles.iter().any(|it| it.options.replication && authority.is_member_of(it.oid))
-}
-
-/// Fails with 42501 if a role that is no superuser could gain REPLICATION by controlling `role`.
-pub(super) async fn check_may_alter_replication(
-    cx: &mut CatalogEditor<'_>,
-    role: u32,
-) -> SqlResult<()> {
-    let table = cx.roles().await?;
-    match table.as_ref().and_then(Descriptor::roles) {
-        Some(roles) if reaches_replication(roles, role) => cx
-            .current_role
-            .check_superuser("alter replication roles or change replication attribute"),
-        _ => Ok(()),
-    }
-}
-
-/// Checks IN ROLE, through which CREATEROLE must not gain a superuser's rights or REPLICATION.
-async fn check_may_join(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<()> {
-    let table = cx.roles().await?;
-    let roles = table.as_ref().and_then(Descriptor::roles);
-    if roles.is_some_and(|roles| roles.authority(role).is_superuser) {
-        cx.current_role.check_superuser("alter superusers")?;
-    }
-    check_may_alter_replication(cx, role).await
-}
-
-async fn check_may_drop_roles(cx: &mut CatalogEditor<'_>) -> SqlResult<()> {
-    match rights::has_option(cx, |own| own.create_role).await? {
-        true => Ok(()),
-        false => Err(denied("permission denied to drop role")),
-    }
-}
-
 /// Lists the dependencies that block DROP ROLE, in PostgreSQL's wording. All descriptors of the
 /// session's database must be loaded.
 async fn uses_of_role(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<String>> {
@@ -379,16 +323,6 @@ async fn uses_of_role(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<St
     Ok(lines)
 }
 
-/// A grant or revocation of memberships.
-pub(super) struct MemberChange {
-    pub(super) revokes: bool,
-    /// The ADMIN option.
-    pub(super) option: bool,
-    /// The INHERIT option, if the statement has one.
-    pub(super) inherit: Option<bool>,
-    pub(super) grantor: u32,
-}
-
 /// Grants or revokes role memberships.
 pub(super) async fn change_members(
     cx: &mut CatalogEditor<'_>,
@@ -396,78 +330,9 @@ pub(super) async fn change_members(
     members: &[u32],
     change: MemberChange,
 ) -> SqlResult<Vec<SqlError>> {
-    let MemberChange { revokes, option, inherit, grantor } = change;
-    let may_any = rights::has_option(cx, |own| own.create_role).await?;
-    let (current_role, who) = (cx.current_role.clone(), cx.session.identity);
-    let bootstrap = who.connected.bootstrap_name();
-    let name_of = |roles: &Roles, role: u32| {
-        let name = sql_catalog::descriptor::roles::name_of_role(Some(roles), bootstrap, role);
-        name.unwrap_or_default()
-    };
-    cx.change_roles(|roles| {
-        let mut notices = Vec::new();
-        for role in of {
-            let name = name_of(roles, *role);
-            if *role == DATABASE_OWNER {
-                let text = format!("role \"{name}\" cannot have explicit members");
-                return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
-            }
-            let is_superuser = roles.authority(*role).is_superuser;
-            let admins = |known: &&Membership| {
-                let has = current_role.bound.as_ref().is_some_and(|b| b.has_role(known.member));
-                known.role == *role && known.admin && has
-            };
-            let is_admin = roles.members.iter().any(|known| admins(&known));
-            if current_role.bound.is_some() && is_superuser {
-                return Err(denied("must be superuser to alter superusers"));
-            }
-            // A member can SET ROLE, so CREATEROLE alone must not suffice for a replication role.
-            let may_any = may_any && !reaches_replication(roles, *role);
-            if current_role.bound.is_some() && !may_any && !is_admin {
-                let text = format!("must have admin option on role \"{name}\"");
-                return Err(denied(text));
-            }
-            for member in members {
-                let other = name_of(roles, *member);
-                let stored = roles.roles.iter().find(|known| known.oid == *member);
-                let inherits = stored.is_none_or(|known| known.options.inherit);
-                if inherit.is_some_and(|inherit| inherit != inherits) {
-                    let text = format!("an INHERIT option that differs from role \"{other}\"'s");
-                    return Err(SqlError::unsupported(text).hint(
-                        "ALTER ROLE ... INHERIT or NOINHERIT applies to all its memberships.",
-                    ));
-                }
-                let is_it = |known: &Membership| (known.role, known.member) == (*role, *member);
-                let known = roles.members.iter().position(is_it);
-                match (known, revokes) {
-                    (Some(at), true) if option => roles.members[at].admin = false,
-                    (Some(at), true) => drop(roles.members.remove(at)),
-                    (None, true) => {
-                        let text = format!("role \"{other}\" is not a member of role \"{name}\"");
-                        notices.push(SqlError::new(SqlState::WARNING, text));
-                    }
-                    (Some(at), false) if roles.members[at].admin || !option => {
-                        let text =
-                            format!("role \"{other}\" is already a member of role \"{name}\"");
-                        notices.push(notice(text));
-                    }
-                    (Some(at), false) => roles.members[at].admin = true,
-                    (None, false) if roles.authority(*role).is_member_of(*member) => {
-                        let text = format!("role \"{name}\" is a member of role \"{other}\"");
-                        return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
-                    }
-                    (None, false) => roles.members.push(Membership {
-                        role: *role,
-                        member: *member,
-                        grantor,
-                        admin: option,
-                    }),
-                }
-            }
-        }
-        Ok(notices)
-    })
-    .await
+    let actor = rights::actor(cx).await?;
+    let bootstrap = cx.session.identity.connected.bootstrap_name();
+    cx.change_roles(|roles| actor.change_members(roles, bootstrap, of, members, &change)).await
 }
 
 /// Lists a role's dependencies on databases and within other databases, in PostgreSQL's

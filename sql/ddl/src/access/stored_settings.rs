@@ -2,12 +2,11 @@
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_catalog::descriptor::roles::{Roles, StoredSetting, predefined_name};
+use sql_catalog::descriptor::roles::{Roles, StoredSetting};
 use sql_parse::{
     AlterDatabaseSettings, AlterRoleSettings, Reset, RoleSpec, SetValue, SettingClause,
 };
 use sql_schema::databases;
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
 use sql_system::settings::is_for_superusers;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -181,19 +180,6 @@ async fn reset_all(
 /// non-superuser.
 async fn alterable_role(cx: &mut CatalogEditor<'_>, spec: &RoleSpec) -> SqlResult<u32> {
     let role = rights::role_of(cx, spec).await?;
-    if let Some(name) = predefined_name(role) {
-        let text = format!("role name \"{name}\" is reserved");
-        return Err(SqlError::new(SqlState::RESERVED_NAME, text));
-    }
-    let table = cx.roles().await?;
-    let roles = table.as_ref().and_then(|table| table.roles());
-    if roles.is_none_or(|roles| roles.authority(role).is_superuser) {
-        cx.current_role.check_superuser("alter superusers")?;
-    } else if role != cx.current_role.role && !rights::has_option(cx, |own| own.create_role).await?
-    {
-        return Err(denied("permission denied"));
-    } else if role != cx.current_role.role {
-        super::role::check_may_alter_replication(cx, role).await?;
-    }
+    rights::actor(cx).await?.check_may_set_defaults(role)?;
     Ok(role)
 }

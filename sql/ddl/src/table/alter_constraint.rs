@@ -13,6 +13,7 @@ use super::online::{self, of_check};
 use super::{exclusion, foreign_key, index};
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::checks::partition::check_replaceable;
 use crate::columns::{column_name, plain_constraint};
 use crate::errors::{check_conflict, duplicate_constraint, notice, undefined_object};
 use crate::ingestion;
@@ -187,7 +188,7 @@ pub(super) async fn adopt_index(
         if old.primary_key().is_some() {
             return Err(several_primary_keys(old));
         }
-        global_key::check_replaceable(&mut Catalog::of(cx), old, found).await?;
+        Catalog::of(cx).check(|objects| check_replaceable(objects, old, found)).await?;
         index::remove_index(cx, old, found.id).await?;
         let old = cx.begin_change(old.id).await?;
         let constraint = ConstraintSpec {

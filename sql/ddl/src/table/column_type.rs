@@ -19,6 +19,7 @@ use super::generated::{check_identity_type, sequence_in};
 use super::{foreign_key, index_method, online, sequence};
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
+use crate::checks::dependents::reading_policies;
 use crate::columns::{column, column_name, columns_in, trigger_uses};
 use crate::errors::{invalid_object, not_supported, type_mismatch};
 use crate::object_address::shown;
@@ -463,7 +464,7 @@ async fn check_type_unviewed(
     for view in links::views(&mut cx.open.txn, table.place()).await? {
         let view = Catalog::of(cx).table_by_id(view).await?;
         if let Some(user) = &view
-            && let Some(policy) = super::policy::reading(user, table.id, Some(id)).next()
+            && let Some(policy) = reading_policies(user, table.id, Some(id)).next()
         {
             let (policy, user) = (&policy.name, &user.name);
             let text = "cannot alter type of a column used in a policy definition";

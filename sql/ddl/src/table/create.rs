@@ -14,6 +14,7 @@ use super::{
 };
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
+use crate::checks::partition::check_same_persistence;
 use crate::columns::{
     MAX_COLUMNS, SYSTEM_COLUMNS, is_pseudo, of_column, separate_hidden_ids, too_many_columns,
 };
@@ -59,7 +60,7 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
         let (parent, columns) = partition::columns_of_partition(cx, create, of).await?;
         let bound = partition::bound_for(cx, &parent, name, &of.bound).await?;
         inherited = inherited.below(&parent, columns);
-        partition::check_same_persistence(&table, &parent, "create")?;
+        check_same_persistence(&table, &parent, "create")?;
         locality::inherit(&mut table, &parent);
         colocation::inherit(&mut table, &parent, &bound);
         partition = Some((parent.id, bound));

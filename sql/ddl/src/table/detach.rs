@@ -10,10 +10,10 @@ use sql_schema::level::Level;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::partition::check_none_leaving;
 use super::{constraint, online, propagate, trigger};
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::checks::partition::check_none_leaving;
 use crate::columns::plain_constraint;
 use crate::level;
 use crate::recursion::Propagate;
@@ -83,7 +83,7 @@ pub(crate) async fn hide(cx: &mut DataEditor<'_>, alter: &AlterTable) -> SqlResu
     if parent.family.leaving() == Some(child.id) {
         return Ok(());
     }
-    check_none_leaving(cx, &parent).await?;
+    Catalog::of(cx).check(|objects| check_none_leaving(objects, &parent)).await?;
     check_not_referred(cx, &parent, &child).await?;
     let mut table = (*parent).clone();
     table.family.children.iter_mut().for_each(|it| it.is_leaving = it.table == child.id);
@@ -108,7 +108,7 @@ pub(super) async fn lock_when_unused(
     check_mode(parent, &child, *mode)?;
     let is_visible = parent.family.leaving() != Some(child.id);
     if is_visible {
-        check_none_leaving(cx, parent).await?;
+        Catalog::of(cx).check(|objects| check_none_leaving(objects, parent)).await?;
     }
     let mut ids = Vec::from_iter(is_visible.then_some(parent.id));
     ids.push(child.id);

@@ -13,9 +13,10 @@ use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult};
 
 use super::propagate::check_only;
-use super::{foreign_key, sequence};
+use super::sequence;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
+use crate::checks::foreign_key::referring_tables;
 use crate::errors::{not_supported, notice};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
@@ -102,7 +103,7 @@ async fn truncate(cx: &mut QueryEditor<'_>, truncate: &Truncate) -> SqlResult<Do
         }
     }
     let mut notices = Vec::new();
-    let referring = foreign_key::referring_tables(&mut Catalog::of(cx), &tables).await?;
+    let referring = Catalog::of(cx).check(|objects| Ok(referring_tables(objects, &tables))).await?;
     if truncate.cascade {
         let cascades =
             |table: &Table| notice(format!("truncate cascades to table \"{}\"", table.name));

@@ -1,34 +1,27 @@
 //! Creates, validates and drops foreign keys, updating both tables.
 
-use std::sync::Arc;
-
 use sql_catalog::descriptor::foreign_key::{
     ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
 };
 use sql_catalog::descriptor::rights::Privileges;
-use sql_catalog::descriptor::{
-    ColumnId, Deferral, ObjectKind, Persistence, TableDescriptor, TableId,
-};
-use sql_catalog::function::CastContext;
+use sql_catalog::descriptor::{ColumnId, Deferral, ObjectKind, TableDescriptor, TableId};
 use sql_parse::{ConstraintSpec, DeferrableInitial, ForeignKeySpec, Name};
 use sql_schema::jobs::Task;
 use sql_schema::level::Level;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::SqlType;
 use txn::db::{Isolation, Validate, WithPolicy};
 
-use super::key::MAX_KEY;
 use super::online::{self, of_check};
 use super::violation;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
-use crate::columns::{column, column_name};
-use crate::errors::{
-    about, duplicate_constraint, invalid_table, no_constraint, shown_key, type_mismatch,
-    undefined_object, wrong_type,
+use crate::checks::foreign_key::{
+    check_persistence, check_types, columns_named, invalid, keys_with, referred, set_columns,
 };
+use crate::columns::column_name;
+use crate::errors::{about, duplicate_constraint, no_constraint, shown_key, wrong_type};
 use crate::recursion::Propagate;
 use crate::{names, rows};
 
@@ -49,132 +42,6 @@ fn action_of(spec: sql_parse::ReferentialAction) -> ReferentialAction {
         sql_parse::ReferentialAction::SetNull => ReferentialAction::SetNull,
         sql_parse::ReferentialAction::SetDefault => ReferentialAction::SetDefault,
     }
-}
-
-fn columns_named(table: &TableDescriptor, names: &[String]) -> SqlResult<Vec<ColumnId>> {
-    let column = |name: &String| {
-        let found = table.columns.iter().find(|column| column.name == *name && !column.hidden);
-        found.map(|column| column.id).ok_or_else(|| {
-            let text =
-                format!("column \"{name}\" referenced in foreign key constraint does not exist");
-            SqlError::new(SqlState::UNDEFINED_COLUMN, text)
-        })
-    };
-    if names.len() > MAX_KEY {
-        let text = format!("cannot have more than {MAX_KEY} keys in a foreign key");
-        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
-    }
-    names.iter().map(column).collect()
-}
-
-fn invalid(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_FOREIGN_KEY, text)
-}
-
-/// Returns the referenced columns and the OID of their unique index.
-fn referred(target: &TableDescriptor, names: &[String]) -> SqlResult<(Vec<ColumnId>, u32)> {
-    let name = &target.name;
-    let deferrable = |what: &str| {
-        let text = format!("cannot use a deferrable {what} for referenced table \"{name}\"");
-        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
-    };
-    if names.is_empty() {
-        let primary = target.primary_key().ok_or_else(|| {
-            undefined_object(format!("there is no primary key for referenced table \"{name}\""))
-        })?;
-        if primary.deferral != Deferral::Never {
-            return Err(deferrable("primary key"));
-        }
-        return Ok((primary.key.iter().map(|(id, _)| *id).collect(), primary.oid));
-    }
-    let columns = columns_named(target, names)?;
-    let mut wanted = columns.clone();
-    wanted.sort_unstable();
-    if wanted.windows(2).any(|pair| pair[0] == pair[1]) {
-        return Err(invalid("foreign key referenced-columns list must not contain duplicates"));
-    }
-    let mut fitting = target.indexes.iter().filter(|index| {
-        let mut key: Vec<_> = index.key.iter().map(|(id, _)| *id).collect();
-        key.sort_unstable();
-        index.demands_unique() && key == wanted
-    });
-    let first = fitting.clone().next();
-    match fitting.find(|index| index.unique) {
-        Some(index) => Ok((columns, index.oid)),
-        None if first.is_some() => Err(deferrable("unique constraint")),
-        None => Err(invalid(format!(
-            "there is no unique constraint matching given keys for referenced table \"{name}\""
-        ))),
-    }
-}
-
-/// Fails with 42P16 if the two tables have incompatible persistence.
-fn check_persistence(table: &TableDescriptor, target: &TableDescriptor) -> SqlResult<()> {
-    let text = match (table.persistence, target.persistence) {
-        (Persistence::Temporary(_), Persistence::Temporary(_))
-        | (Persistence::Permanent, Persistence::Permanent)
-        | (Persistence::Unlogged, Persistence::Permanent | Persistence::Unlogged) => return Ok(()),
-        (Persistence::Temporary(_), _) => {
-            "constraints on temporary tables may reference only temporary tables"
-        }
-        (Persistence::Permanent, _) => {
-            "constraints on permanent tables may reference only permanent tables"
-        }
-        (Persistence::Unlogged, _) => {
-            "constraints on unlogged tables may reference only permanent or unlogged tables"
-        }
-    };
-    Err(invalid_table(text))
-}
-
-/// Returns the type's cross-type operator family, or zero.
-fn family(ty: SqlType) -> u8 {
-    match ty {
-        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => 1,
-        SqlType::Float4 | SqlType::Float8 => 2,
-        SqlType::Date | SqlType::Timestamp(_) | SqlType::TimestampTz(_) => 3,
-        _ => 0,
-    }
-}
-
-/// Returns whether the index operators of `to` can compare it with `from`.
-fn may_refer(from: SqlType, to: SqlType) -> bool {
-    let is_implicit = || {
-        let cast = sql_functions::registry().cast(from.base(), to.base());
-        cast.is_some_and(|cast| cast.context == CastContext::Implicit)
-    };
-    from.base() == to.base() || family(from) != 0 && family(from) == family(to) || is_implicit()
-}
-
-/// 42804 unless the columns of a foreign key can be compared with those that they refer to.
-fn check_types(
-    name: &str,
-    (table, columns): (&TableDescriptor, &[ColumnId]),
-    (target, target_columns): (&TableDescriptor, &[ColumnId]),
-) -> SqlResult<()> {
-    let type_of = |table: &TableDescriptor, id| {
-        table.position(id).map_or(SqlType::Unknown, |at| table.columns[at].ty)
-    };
-    for (from, to) in columns.iter().zip(target_columns) {
-        let (one, other) = (type_of(table, *from), type_of(target, *to));
-        let is_loose = |ty: SqlType| ty.text_order().is_some_and(|order| !order.is_deterministic);
-        if (is_loose(one) || is_loose(other)) && !one.orders_like(other) {
-            return Err(SqlError::unsupported(
-                "a foreign key between a nondeterministic collation and another",
-            ));
-        }
-        if !may_refer(one, other) {
-            let text = format!("foreign key constraint \"{name}\" cannot be implemented");
-            return Err(type_mismatch(text).detail(format!(
-                "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-                column_name(table, *from),
-                column_name(target, *to),
-                one.base().name(),
-                other.base().name()
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Adds a foreign key and validates existing rows, unless the table is new.
@@ -218,21 +85,7 @@ pub(super) async fn add_foreign_key(
         }
     };
     check_types(&name, (&old, &columns), (&target, &target_columns))?;
-    let mut set_columns = Vec::new();
-    for name in &spec.set_columns {
-        let Some(found) = columns_named(&old, std::slice::from_ref(name))?.pop() else {
-            continue;
-        };
-        if !columns.contains(&found) {
-            let text = format!(
-                "column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"
-            );
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text));
-        }
-        if !set_columns.contains(&found) {
-            set_columns.push(found);
-        }
-    }
+    let set_columns = set_columns(&old, &columns, &spec.set_columns)?;
     let target_id = target.id;
     let is_left =
         !constraint.not_valid && !is_new && is_validated_by_a_job(cx, &old, &target).await?;
@@ -387,18 +240,9 @@ pub(super) async fn check_keys_with(
     table: TableId,
     name: &str,
 ) -> SqlResult<()> {
-    for table in with_tables_below(&mut Catalog::of(cx), table).await? {
-        let Ok(id) = column(&table, name).map(|column| column.id) else { continue };
-        for key in table.foreign_keys.iter().filter(|key| key.columns.contains(&id)) {
-            check_again(cx, &table, key).await?;
-        }
-        for reference in table.references.iter().filter(|known| known.columns.contains(&id)) {
-            for user in with_tables_below(&mut Catalog::of(cx), reference.table).await? {
-                for key in user.foreign_keys.iter().filter(|key| key.target == table.id) {
-                    check_again(cx, &user, key).await?;
-                }
-            }
-        }
+    for (table, key) in Catalog::of(cx).check(|objects| Ok(keys_with(objects, table, name))).await?
+    {
+        check_again(cx, &table, &key).await?;
     }
     Ok(())
 }
@@ -412,15 +256,6 @@ async fn check_again(
         true => check_foreign_key(cx, table, key).await,
         false => online::check_no_validation(cx, table.id).await,
     }
-}
-
-async fn with_tables_below(catalog: &mut Catalog<'_>, table: TableId) -> SqlResult<Vec<Table>> {
-    let below = catalog.tables_below(table).await?;
-    let mut tables = Vec::new();
-    for id in [table].into_iter().chain(below) {
-        tables.extend(catalog.table_by_id(id).await?);
-    }
-    Ok(tables)
 }
 
 /// Removes a foreign key from those of its tables that are not being dropped.
@@ -516,27 +351,4 @@ async fn validate(cx: &mut DataEditor<'_>, old: &Table, name: &str) -> SqlResult
         return Err(wrong_type(text));
     }
     Err(no_constraint(old, name))
-}
-
-/// Returns the tables that transitively reference `tables`, with their partitions, in discovery
-/// order.
-pub(super) async fn referring_tables(
-    catalog: &mut Catalog<'_>,
-    tables: &[Table],
-) -> SqlResult<Vec<Table>> {
-    let mut all: Vec<Table> = tables.to_vec();
-    let mut at = 0;
-    while let Some(table) = all.get(at).map(Arc::clone) {
-        let parts = table.family.children.iter().map(|child| child.table);
-        let parts = parts.filter(|_| at >= tables.len() && table.is_partitioned());
-        let referring = table.references.iter().map(|reference| reference.table);
-        for id in parts.chain(referring) {
-            if all.iter().any(|known| known.id == id) {
-                continue;
-            }
-            all.extend(catalog.table_by_id(id).await?);
-        }
-        at += 1;
-    }
-    Ok(all.split_off(tables.len()))
 }

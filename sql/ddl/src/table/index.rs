@@ -15,11 +15,11 @@ use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::key::{MAX_KEY, global_key};
+use super::key::global_key;
 use super::{column_type, constraint, index_method, online, storage_parameters};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::columns::{column, of_column, separate_hidden_ids};
+use crate::columns::{MAX_KEY, column, of_column, separate_hidden_ids};
 use crate::errors::{
     about, not_supported, not_supported_for, notice, taken, type_mismatch, undefined_object,
 };

@@ -15,13 +15,15 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::{key, only};
+use super::key;
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::columns::{column, plain_constraint, plain_spec};
-use crate::errors::{
-    duplicate_object, invalid_table, not_supported, notice, syntax_error, type_mismatch, wrong_type,
+use crate::checks::Objects;
+use crate::checks::family::{
+    self, check_may_change, check_may_inherit, other_kind, twice, visible,
 };
+use crate::columns::{column, plain_constraint, plain_spec};
+use crate::errors::{duplicate_object, invalid_table, notice, syntax_error, type_mismatch};
 use crate::level;
 use crate::recursion::{Alter, Propagate};
 use crate::{definition, lookup, nested_rows};
@@ -54,21 +56,6 @@ impl Inherited {
     }
 }
 
-/// Returns the circular inheritance error (42P07).
-pub(super) fn circular(parent: &str, child: &str) -> SqlError {
-    SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
-        .detail(format!("\"{parent}\" is already a child of \"{child}\"."))
-}
-
-fn twice(name: &str) -> SqlError {
-    let text = format!("relation \"{name}\" would be inherited from more than once");
-    SqlError::new(SqlState::DUPLICATE_TABLE, text)
-}
-
-fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDescriptor> {
-    table.columns.iter().filter(|column| !column.hidden)
-}
-
 /// Returns a column's definition for a child. Identity is not inherited.
 fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
     ColumnSpec {
@@ -93,58 +80,6 @@ pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = Constra
         let kind = ConstraintKind::Check { column: None, expr: check.expr.clone() };
         ConstraintSpec { not_valid: !check.validated, ..plain_constraint(Some(&check.name), kind) }
     })
-}
-
-/// Fails with 42804 unless `child` has the columns and checks of `parent` (INHERIT-1).
-pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> SqlResult<()> {
-    if let Some(trigger) =
-        child.triggers.iter().find(|trigger| trigger.is_row && trigger.has_tables())
-    {
-        let what = if parent.is_partitioned() { "a partition" } else { "an inheritance child" };
-        let (name, table) = (&trigger.name, &child.name);
-        let text = format!("trigger \"{name}\" prevents table \"{table}\" from becoming {what}");
-        return Err(not_supported(text)
-            .detail("ROW triggers with transition tables are not supported on child tables."));
-    }
-    for above in visible(parent) {
-        let own = visible(child).find(|own| own.name == above.name);
-        let name = &above.name;
-        let own =
-            own.ok_or_else(|| type_mismatch(format!("child table is missing column \"{name}\"")))?;
-        if own.ty != above.ty {
-            let text =
-                format!("child table \"{}\" has different type for column \"{name}\"", child.name);
-            return Err(type_mismatch(text));
-        }
-        if above.not_null && !own.not_null {
-            let text = format!("column \"{name}\" in child table must be marked NOT NULL");
-            return Err(type_mismatch(text));
-        }
-        // A generated column may inherit from a plain one, but not the reverse.
-        if above.generated.is_some() && own.generated.is_none() {
-            let text = format!("column \"{name}\" in child table must be a generated column");
-            return Err(type_mismatch(text));
-        }
-        if above.generated.is_some() && above.is_computed_on_read != own.is_computed_on_read {
-            return Err(type_mismatch(other_kind(name)));
-        }
-    }
-    crate::virtual_column::check_child(parent, child)?;
-    for check in parent.checks.iter().filter(|check| !check.no_inherit) {
-        let Some(own) = child.checks.iter().find(|own| own.name == check.name) else {
-            return Err(type_mismatch(format!(
-                "child table is missing constraint \"{}\"",
-                check.name
-            )));
-        };
-        if own.expr != check.expr {
-            return Err(type_mismatch(format!(
-                "child table \"{}\" has different definition for check constraint \"{}\"",
-                child.name, check.name
-            )));
-        }
-    }
-    Ok(())
 }
 
 fn expr_of(constraint: &ConstraintSpec) -> Option<&str> {
@@ -354,14 +289,7 @@ pub(super) async fn inherit(cx: &mut DataEditor<'_>, child: &Table, name: &Name)
     check_may_change(child)?;
     let parent = cx.stored_table(name).await?;
     let parent = begin_change_of_parent(cx, &parent).await?;
-    check_may_inherit(&parent, child.is_temporary())?;
-    if child.family.parents.contains(&parent.id) {
-        return Err(twice(&parent.name));
-    }
-    if parent.id == child.id || Catalog::of(cx).tables_below(child.id).await?.contains(&parent.id) {
-        return Err(circular(&parent.name, &child.name));
-    }
-    check_fits(&parent, child)?;
+    Catalog::of(cx).check(|objects| family::check_new_parent(objects, &parent, child)).await?;
     Box::pin(validate_checks(cx, &parent, child)).await?;
     enter_child(cx, parent.id, child.id).await
 }
@@ -433,126 +361,25 @@ pub(super) async fn check_family(
     action: &AlterAction,
     only: bool,
 ) -> SqlResult<()> {
-    let family = &table.family;
-    let is_only = only && !family.children.is_empty();
-    if is_only {
-        Box::pin(only::check(cx, table, action)).await?;
-    }
     let key = key::columns_of_key(cx, table).await?;
-    let in_key = |name: &str| column(table, name).is_ok_and(|column| key.contains(&column.id));
-    let parents = Catalog::of(cx).parents(table).await?;
-    let is_inherited =
-        |name: &str| parents.iter().any(|p| visible(p).any(|column| column.name == name));
-    let refused = match action {
-        AlterAction::AddColumn { .. } if family.is_partition => {
-            return Err(wrong_type("cannot add column to a partition"));
-        }
-        AlterAction::AddColumn { .. } if is_only => {
-            "column must be added to child tables too".to_owned()
-        }
-        AlterAction::DropColumn { name, .. } if is_inherited(name) => {
-            format!("cannot drop inherited column \"{name}\"")
-        }
-        AlterAction::DropColumn { name, .. } if in_key(name) => format!(
-            "cannot drop column \"{name}\" because it is part of the partition key of relation \"{}\"",
-            table.name
-        ),
-        AlterAction::DropColumn { .. } if is_only && table.is_partitioned() => {
-            let text = "cannot drop column from only the partitioned table when partitions exist";
-            return Err(invalid_table(text).hint("Do not specify the ONLY keyword."));
-        }
-        AlterAction::DropExpression { column: name, .. }
-            if parents.iter().any(|it| column(it, name).is_ok_and(|it| it.generated.is_some())) =>
-        {
-            "cannot drop generation expression from inherited column".to_owned()
-        }
-        AlterAction::RenameColumn { from, .. } if is_inherited(from) => {
-            format!("cannot rename inherited column \"{from}\"")
-        }
-        AlterAction::RenameColumn { from, .. } if is_only => {
-            format!("inherited column \"{from}\" must be renamed in child tables too")
-        }
-        AlterAction::SetType { column, .. } if is_inherited(column) => {
-            format!("cannot alter inherited column \"{column}\"")
-        }
-        AlterAction::SetType { column, .. } if in_key(column) => format!(
-            "cannot alter column \"{column}\" because it is part of the partition key of relation \"{}\"",
-            table.name
-        ),
-        AlterAction::SetType { column, .. } if is_only => {
-            format!("type of inherited column \"{column}\" must be changed in child tables too")
-        }
-        AlterAction::SetType { column: name, .. }
-        | AlterAction::RenameColumn { from: name, .. } => {
-            if !is_inherited_from_outside(cx, table, name).await? {
-                return Ok(());
-            }
-            let verb =
-                if matches!(action, AlterAction::SetType { .. }) { "alter" } else { "rename" };
-            format!("cannot {verb} inherited column \"{name}\"")
-        }
-        AlterAction::AddConstraint(ConstraintSpec {
-            kind: ConstraintKind::Check { .. },
-            no_inherit: false,
-            ..
-        }) if is_only => "constraint must be added to child tables too".to_owned(),
-        AlterAction::RenameConstraint { from, .. }
-            if is_only && checks_of(table).any(|check| check.name.as_ref() == Some(from)) =>
-        {
-            format!("inherited constraint \"{from}\" must be renamed in child tables too")
-        }
-        AlterAction::SetNotNull { column: name, not_null: false, .. } if family.is_partition => {
-            let is_demanded = |parent: &Table| {
-                visible(parent).any(|column| column.name == *name && column.not_null)
-            };
-            if !parents.iter().any(is_demanded) {
-                return Ok(());
-            }
-            format!("column \"{name}\" is marked NOT NULL in parent table")
-        }
-        AlterAction::DropConstraint { name, .. } => {
-            let has = |parent: &Table| {
-                parent.checks.iter().any(|check| check.name == *name && !check.no_inherit)
-            };
-            let is_part = table.indexes.iter().any(|i| i.name == *name && i.parent.is_some())
-                || table.foreign_keys.iter().any(|k| k.name == *name && k.parent.is_some());
-            let is_check = table.checks.iter().any(|check| check.name == *name);
-            if !(is_part || is_check && parents.iter().any(has)) {
-                return Ok(());
-            }
-            format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)
-        }
-        AlterAction::RenameConstraint { from, .. }
-            if parents.iter().any(|p| p.checks.iter().any(|check| check.name == *from)) =>
-        {
-            format!("cannot rename inherited constraint \"{from}\"")
-        }
+    Catalog::of(cx)
+        .check(|objects| family::check_action(objects, table, action, only, &key))
+        .await?;
+    let (verb, name) = match action {
+        AlterAction::SetType { column, .. } => ("alter", column),
+        AlterAction::RenameColumn { from, .. } => ("rename", from),
         _ => return Ok(()),
     };
-    Err(invalid_table(refused))
-}
-
-/// True if a descendant also inherits a column from a table that is not below `table`.
-async fn is_inherited_from_outside(
-    cx: &mut CatalogEditor<'_>,
-    table: &Table,
-    name: &str,
-) -> SqlResult<bool> {
-    let below = Catalog::of(cx).tables_below(table.id).await?;
-    for id in &below {
-        let child = cx.begin_change(*id).await?;
-        let is_outside = |parent: &&Table| parent.id != table.id && !below.contains(&parent.id);
-        if Catalog::of(cx)
-            .parents(&child)
-            .await?
-            .iter()
-            .filter(is_outside)
-            .any(|parent| column(parent, name).is_ok())
-        {
-            return Ok(true);
-        }
+    // The locks keep the descendants from gaining another parent.
+    for id in Catalog::of(cx).tables_below(table.id).await? {
+        cx.begin_change(id).await?;
     }
-    Ok(false)
+    let is_shared =
+        |objects: &dyn Objects| Ok(family::is_inherited_from_outside(objects, table.id, name));
+    match Catalog::of(cx).check(is_shared).await? {
+        true => Err(invalid_table(format!("cannot {verb} inherited column \"{name}\""))),
+        false => Ok(()),
+    }
 }
 
 /// Propagates an action to all descendants. `old` is the table before the action.
@@ -628,7 +455,9 @@ async fn change_below(
             }
             let mut spec = spec_of(added);
             // The existing rows take values from the sequence, although identity is not inherited.
-            let identity = identity_default(&mut Catalog::of(cx), &now, &spec.name).await?;
+            let identity = Catalog::of(cx)
+                .check(|objects| Ok(family::identity_default(objects, &now, &spec.name)))
+                .await?;
             spec.default = identity.clone().or(spec.default);
             Box::pin(definition::convert_rows(cx, &old, action)).await?;
             cx.alter_add_column(&old, &spec, &[]).await?;
@@ -734,54 +563,6 @@ async fn change_below(
     Ok(Some(old))
 }
 
-/// Returns the default of the identity column `name` of a table or one of its ancestors.
-async fn identity_default(
-    catalog: &mut Catalog<'_>,
-    table: &Table,
-    name: &str,
-) -> SqlResult<Option<String>> {
-    let mut pending = vec![table.clone()];
-    while let Some(table) = pending.pop() {
-        match column(&table, name) {
-            Ok(found) if found.identity.is_some() => return Ok(found.default.clone()),
-            Ok(_) => pending = catalog.parents(&table).await?,
-            Err(_) => {}
-        }
-    }
-    Ok(None)
-}
-
-fn other_kind(name: &str) -> String {
-    format!("column \"{name}\" inherits from generated column of different kind")
-}
-
 fn versus(one: SqlType, other: SqlType) -> String {
     format!("{} versus {}", one.name(), other.name())
-}
-
-fn check_may_inherit(parent: &TableDescriptor, is_temporary: bool) -> SqlResult<()> {
-    let name = &parent.name;
-    let text = match () {
-        () if parent.is_partitioned() => {
-            format!("cannot inherit from partitioned table \"{name}\"")
-        }
-        () if parent.family.is_partition => format!("cannot inherit from partition \"{name}\""),
-        () if parent.is_temporary() && !is_temporary => {
-            format!("cannot inherit from temporary relation \"{name}\"")
-        }
-        () => return Ok(()),
-    };
-    Err(wrong_type(text))
-}
-
-fn check_may_change(child: &TableDescriptor) -> SqlResult<()> {
-    match () {
-        () if child.is_partitioned() => {
-            Err(wrong_type("cannot change inheritance of partitioned table"))
-        }
-        () if child.family.is_partition => {
-            Err(wrong_type("cannot change inheritance of a partition"))
-        }
-        () => Ok(()),
-    }
 }

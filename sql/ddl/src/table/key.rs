@@ -14,11 +14,8 @@ use txn::db::TxnHandle;
 use txn::version::Gate;
 
 use crate::change::Table;
-use crate::columns::{column_name, columns_in};
+use crate::columns::{MAX_KEY, column_name, columns_in};
 use crate::errors::{not_supported, undefined_object};
-
-/// Maximum key columns per index.
-pub(super) const MAX_KEY: usize = 32;
 
 /// Fails with 42704 for an unordered type, which cannot be indexed.
 pub(super) fn check_ordered(ty: SqlType) -> SqlResult<()> {

@@ -23,7 +23,6 @@ mod like;
 mod locality;
 mod not_null_names;
 pub(crate) mod online;
-mod only;
 mod partition;
 pub(crate) mod policy;
 pub(crate) mod propagate;

@@ -26,11 +26,12 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Derivation};
 use txn::Mutant;
 
-use super::key::{MAX_KEY, check_ordered, global_key};
+use super::key::{check_ordered, global_key};
 use super::online;
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::columns::{column_name, columns_in};
+use crate::checks::partition::{check_apart, check_attachable};
+use crate::columns::{MAX_KEY, column_name, columns_in};
 use crate::definition;
 use crate::errors::{
     about, invalid_object, invalid_table, invalid_value, not_supported, type_mismatch,
@@ -38,57 +39,6 @@ use crate::errors::{
 };
 use crate::recursion::Propagate;
 use crate::rows;
-
-/// Returns the name of a partition, for an error.
-async fn name_of(cx: &mut DataEditor<'_>, id: TableId) -> SqlResult<String> {
-    let partition = Catalog::of(cx).table_by_id(id).await?;
-    Ok(partition.map(|partition| partition.name.clone()).unwrap_or_default())
-}
-
-/// Fails with 42P17 if a bound conflicts with another partition.
-async fn check_apart(
-    cx: &mut DataEditor<'_>,
-    table: &TableDescriptor,
-    name: &str,
-    bound: &Bound,
-) -> SqlResult<()> {
-    if *bound == Bound::Default {
-        return match table.family.default_partition() {
-            Some(other) => {
-                let other = name_of(cx, other).await?;
-                Err(invalid_object(format!(
-                    "partition \"{name}\" conflicts with existing default partition \"{other}\""
-                )))
-            }
-            None => Ok(()),
-        };
-    }
-    if let Bound::Hash { modulus, .. } = *bound
-        && let Some((other, id)) = unfitting_modulus(table, modulus)
-    {
-        let relation = if other < modulus { "divisible by" } else { "a factor of" };
-        let partition = name_of(cx, id).await?;
-        let text = "every hash partition modulus must be a factor of the next larger modulus";
-        return Err(invalid_object(text).detail(format!(
-            "The new modulus {modulus} is not {relation} {other}, the modulus of existing partition \"{partition}\"."
-        )));
-    }
-    let Some(other) = table.family.overlapping(bound) else { return Ok(()) };
-    let other = name_of(cx, other).await?;
-    Err(invalid_object(format!("partition \"{name}\" would overlap partition \"{other}\"")))
-}
-
-/// Returns the next smaller or larger modulus, with its partition, if it and `modulus` do not divide.
-fn unfitting_modulus(table: &TableDescriptor, modulus: u32) -> Option<(u32, TableId)> {
-    let others = table.family.children.iter().filter_map(|child| match child.bound {
-        Some(Bound::Hash { modulus, .. }) => Some((modulus, child.table)),
-        _ => None,
-    });
-    let below = others.clone().filter(|(other, _)| *other <= modulus).max_by_key(|o| o.0);
-    let above = others.filter(|(other, _)| *other > modulus).min_by_key(|o| o.0);
-    let below = below.filter(|(other, _)| !modulus.is_multiple_of(*other));
-    below.or(above.filter(|(other, _)| !other.is_multiple_of(modulus)))
-}
 
 /// Binds a PARTITION BY clause.
 pub(super) async fn partitioning_of(
@@ -350,25 +300,8 @@ pub(super) async fn bound_for(
             Bound::Hash { modulus, remainder }
         }
     };
-    check_apart(cx, table, name, &bound).await?;
+    Catalog::of(cx).check(|objects| check_apart(objects, table, name, &bound)).await?;
     Ok(bound)
-}
-
-/// Fails with 42809 unless a partition would live as long as its parent.
-pub(super) fn check_same_persistence(
-    child: &TableDescriptor,
-    parent: &TableDescriptor,
-    verb: &str,
-) -> SqlResult<()> {
-    let [own, above] =
-        [child, parent].map(|it| if it.is_temporary() { "temporary" } else { "permanent" });
-    if own == above {
-        return Ok(());
-    }
-    let name = &parent.name;
-    Err(wrong_type(format!(
-        "cannot {verb} a {own} relation as partition of {above} relation \"{name}\""
-    )))
 }
 
 /// Merges the parent's columns with a new partition's column options.
@@ -436,24 +369,6 @@ pub(super) async fn enter_partition(
     table.family.is_partition = true;
     Catalog::of(cx).update(&old, table)?;
     cx.propagate_to_child(parent, child, &mut Vec::new()).await
-}
-
-/// Fails with 55000 if a concurrent detach of one of the table's partitions is pending.
-pub(super) async fn check_none_leaving(
-    cx: &mut CatalogEditor<'_>,
-    parent: &Table,
-) -> SqlResult<()> {
-    let Some(leaving) = parent.family.leaving() else { return Ok(()) };
-    let leaving = Catalog::of(cx).table_by_id(leaving).await?;
-    let text = format!(
-        "partition \"{}\" already pending detach in partitioned table \"{}.{}\"",
-        leaving.as_ref().map_or("", |table| table.name.as_str()),
-        parent.schema,
-        parent.name
-    );
-    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text).hint(
-        "Use ALTER TABLE ... DETACH PARTITION ... FINALIZE to complete the pending detach operation.",
-    ))
 }
 
 /// Keeps writers from a default partition that is about to become narrower, and from its own
@@ -552,31 +467,7 @@ pub(super) async fn attach(
     rows::check_no_index_build(&child)?;
     online::check_no_validation(cx, child.id).await?;
     let name = &child.name;
-    if child.family.is_partition {
-        return Err(wrong_type(format!("\"{name}\" is already a partition")));
-    }
-    if !child.family.parents.is_empty() {
-        return Err(wrong_type("cannot attach inheritance child as partition"));
-    }
-    if !child.family.children.is_empty() && !child.is_partitioned() {
-        return Err(wrong_type("cannot attach inheritance parent as partition"));
-    }
-    let below = Catalog::of(cx).tables_below(child.id).await?;
-    if child.id == parent.id || below.contains(&parent.id) {
-        return Err(super::inherit::circular(&parent.name, name));
-    }
-    check_same_persistence(&child, parent, "attach")?;
-    for column in child.columns.iter().filter(|column| !column.hidden) {
-        if parent.counterpart(column).is_none() {
-            let text = format!(
-                "table \"{name}\" contains column \"{}\" not found in parent \"{}\"",
-                column.name, parent.name
-            );
-            return Err(type_mismatch(text)
-                .detail("The new partition may contain only the columns present in parent."));
-        }
-    }
-    super::inherit::check_fits(parent, &child)?;
+    Catalog::of(cx).check(|objects| check_attachable(objects, parent, &child)).await?;
     let bound = bound_for(cx, parent, name, spec).await?;
     check_rows_fit(cx, parent, &child, &bound).await?;
     let mut table = (*child).clone();

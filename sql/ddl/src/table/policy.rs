@@ -1,9 +1,9 @@
 //! CREATE, ALTER and DROP POLICY.
 
+use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::policy::{Policy, PolicyCommand};
 use sql_catalog::descriptor::rights::EVERYBODY;
 use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
-use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterPolicy, CreatePolicy, DropPolicy, Name, PolicySpec, RoleSpec};
 use sql_planner::bind::condition_as_view;
@@ -90,18 +90,6 @@ pub(crate) fn find<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t 
     table.row_security.position(name).map(|at| &table.row_security.policies[at]).ok_or_else(|| {
         undefined_object(format!("policy \"{name}\" for table \"{}\" does not exist", table.name))
     })
-}
-
-/// Returns the policies of `user` that read a relation or, if one is given, a column of it.
-pub(crate) fn reading(
-    user: &TableDescriptor,
-    relation: TableId,
-    column: Option<ColumnId>,
-) -> impl Iterator<Item = &Policy> {
-    let is_read = move |name: &ViewName| {
-        name.table == relation && column.is_none_or(|column| name.used.contains(&column))
-    };
-    user.row_security.policies.iter().filter(move |policy| policy.relations().any(is_read))
 }
 
 fn check_name_is_free(table: &TableDescriptor, name: &str) -> SqlResult<()> {

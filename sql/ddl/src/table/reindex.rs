@@ -19,6 +19,7 @@ use txn::db::{Validate, WithPolicy};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
+use crate::checks::Objects;
 use crate::errors::{no_schema, not_supported, wrong_type};
 use crate::{ingestion, lookup, rights, rows};
 
@@ -138,7 +139,9 @@ async fn select(cx: &mut CatalogEditor<'_>, target: &ReindexTarget) -> SqlResult
                 found => found,
             }?;
             rights::check_may_maintain(&cx.current_role, &table)?;
-            return with_partitions(&mut Catalog::of(cx), &table, index.oid).await;
+            return Catalog::of(cx)
+                .check(|objects| Ok(with_partitions(objects, &table, index.oid)))
+                .await;
         }
         ReindexTarget::Table(name) => {
             let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
@@ -182,25 +185,6 @@ async fn select(cx: &mut CatalogEditor<'_>, target: &ReindexTarget) -> SqlResult
     tables.retain(|table| table.is_stored() && !table.indexes.is_empty());
     let all = |table: &Table| (table.id, table.indexes.iter().map(|index| index.oid).collect());
     Ok(tables.iter().map(all).collect())
-}
-
-/// Lists an index and those that stand for it in the table's partitions.
-async fn with_partitions(
-    catalog: &mut Catalog<'_>,
-    table: &Table,
-    index: u32,
-) -> SqlResult<Vec<Selection>> {
-    let mut found = vec![(table.id, vec![index])];
-    // Parents precede their partitions.
-    for id in catalog.tables_below(table.id).await? {
-        let Some(below) = catalog.table_by_id(id).await? else { continue };
-        let is_part = |own: &&IndexDescriptor| {
-            own.parent.is_some_and(|parent| found.iter().any(|(_, oids)| oids.contains(&parent)))
-        };
-        let parts: Vec<u32> = below.indexes.iter().filter(is_part).map(|own| own.oid).collect();
-        found.extend((!parts.is_empty()).then_some((id, parts)));
-    }
-    Ok(found)
 }
 
 pub(crate) async fn reindex(
@@ -377,4 +361,19 @@ async fn has_its_entries(
         }
     }
     Ok(stored == expected)
+}
+
+/// Lists an index and those that stand for it in the table's partitions.
+fn with_partitions(objects: &dyn Objects, table: &Table, index: u32) -> Vec<Selection> {
+    let mut found = vec![(table.id, vec![index])];
+    // Parents precede their partitions.
+    for id in objects.tables_below(table.id) {
+        let Some(below) = objects.table(id) else { continue };
+        let is_part = |own: &&IndexDescriptor| {
+            own.parent.is_some_and(|parent| found.iter().any(|(_, oids)| oids.contains(&parent)))
+        };
+        let parts: Vec<u32> = below.indexes.iter().filter(is_part).map(|own| own.oid).collect();
+        found.extend((!parts.is_empty()).then_some((id, parts)));
+    }
+    found
 }

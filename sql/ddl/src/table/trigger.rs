@@ -20,6 +20,7 @@ use sql_values::types::SqlType;
 use super::foreign_key::deferral_of;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
+use crate::checks::partition::trigger_above;
 use crate::columns::column;
 use crate::errors::{
     duplicate_object, invalid_object, not_supported, not_supported_for, notice, undefined_object,
@@ -45,7 +46,9 @@ impl Run for AlterTrigger {
         let table = triggered(cx, &self.table, false).await?;
         let trigger = table.trigger(&self.name).ok_or_else(|| no_trigger(&table, &self.name))?;
 
-        if let Some((_, above)) = above(&mut Catalog::of(cx), &table, trigger).await? {
+        let above =
+            Catalog::of(cx).check(|objects| Ok(trigger_above(objects, &table, trigger))).await?;
+        if let Some((_, above)) = above {
             let text =
                 format!("cannot rename trigger \"{}\" on table \"{}\"", self.name, table.name);
             return Err(not_supported(text).hint(format!(
@@ -435,24 +438,6 @@ pub(super) async fn propagate_triggers(
         Catalog::of(cx).update(&old, table)?;
     }
     Ok(())
-}
-
-/// Returns the names of the parent trigger and its table.
-pub(crate) async fn above(
-    catalog: &mut Catalog<'_>,
-    table: &TableDescriptor,
-    trigger: &TriggerDescriptor,
-) -> SqlResult<Option<(String, String)>> {
-    let Some(parent) = trigger.parent else { return Ok(None) };
-    for id in &table.family.parents {
-        let above = catalog.table_by_id(*id).await?;
-        if let Some(above) = above
-            && let Some(whole) = above.triggers.iter().find(|whole| whole.oid == parent)
-        {
-            return Ok(Some((whole.name.clone(), above.name.clone())));
-        }
-    }
-    Ok(None)
 }
 
 async fn rename_trigger(

@@ -53,6 +53,8 @@ pub struct Binding {
     /// The lookups that have been confirmed, and whether each found an object.
     confirmed: BTreeMap<Lookup, bool>,
     is_outdated: bool,
+    /// See [`Binding::for_check`].
+    acquires_all: bool,
 }
 
 /// The outcome of [`TxnCatalog::confirm`].
@@ -74,7 +76,20 @@ impl Binding {
             attempt: Mutex::default(),
             confirmed: BTreeMap::new(),
             is_outdated: false,
+            acquires_all: false,
         }
+    }
+
+    /// Like [`Binding::new`], for a check of a schema change. A confirmation then acquires even the
+    /// objects that the transaction knows: an earlier query has not kept their rules from changing.
+    pub fn for_check(catalog: &TxnCatalog) -> Self {
+        Binding { acquires_all: true, ..Binding::new(catalog) }
+    }
+
+    /// Continues with only the transaction's descriptors. A confirmation ends at the first outdated
+    /// answer (DEFINITIONS-2), but acquires all unknown objects at once.
+    pub fn forget_snapshot(&mut self) {
+        self.snapshot = Snapshot::default();
     }
 
     /// Continues with the node's latest snapshot, and returns whether it has other descriptors.
@@ -276,6 +291,9 @@ impl<'a> Definitions<'a> {
 impl TxnCatalog {
     /// Returns whether an answer is one that the transaction needs no further step to use.
     fn is_settled(&self, binding: &Binding, lookup: &Lookup, answer: Option<&Descriptor>) -> bool {
+        if binding.acquires_all && !binding.confirmed.contains_key(lookup) {
+            return false;
+        }
         match answer {
             Some(object) => {
                 are_alike(answer, self.known_by_id(object.id))
@@ -310,7 +328,8 @@ impl TxnCatalog {
                 (Some(object), _) => self.descriptor_by_id(txn, object.id).await?,
                 (None, Lookup::Name((schema, name))) => self.descriptor(txn, schema, name).await?,
                 (None, Lookup::Id(id)) => {
-                    is_glance = relatives.get_or_insert_with(|| self.relatives()).contains(id);
+                    is_glance = !binding.acquires_all
+                        && relatives.get_or_insert_with(|| self.relatives()).contains(id);
                     match is_glance {
                         // Only the finished plan shows whether it accesses the table.
                         true => self.glance(txn, *id).await?,

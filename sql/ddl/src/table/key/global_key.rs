@@ -8,21 +8,17 @@ use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableI
 use sql_schema::store::concurrent_change;
 use sql_statement::context::editor::DataEditor;
 use sql_statement::context::{quote, quoted};
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::SqlResult;
 
 use super::check_covers;
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::checks::partition::cannot;
 use crate::columns::column_name;
-use crate::errors::not_supported;
 use crate::rows::duplicated_key;
 use crate::table::violation;
 
 const SEVERAL_LEVELS: &str = "span several levels of partitions";
-
-fn cannot(what: &str) -> SqlError {
-    not_supported(format!("a unique key without the partition key cannot {what}"))
-}
 
 /// Fails with 0A000 unless a new unique index covers the partition key, or can be a global key.
 ///
@@ -61,20 +57,6 @@ fn check_columns(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResult<
     };
     match index.key.iter().any(is_computed) {
         true => Err(cannot("have an expression, a predicate or a generated column")),
-        false => Ok(()),
-    }
-}
-
-/// Fails with 0A000 if an index that is about to be replaced is a part of a global key.
-pub(crate) async fn check_replaceable(
-    catalog: &mut Catalog<'_>,
-    table: &TableDescriptor,
-    index: &IndexDescriptor,
-) -> SqlResult<()> {
-    let Some(whole) = index.parent else { return Ok(()) };
-    let parents = catalog.parents(table).await?;
-    match parents.iter().any(|parent| parent.global_keys().any(|key| key.oid == whole)) {
-        true => Err(cannot("become the primary key of one partition")),
         false => Ok(()),
     }
 }
