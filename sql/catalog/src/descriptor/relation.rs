@@ -182,6 +182,11 @@ impl TableDescriptor {
 
     /// The position of a column in `columns`.
     pub fn position(&self, id: ColumnId) -> Option<usize> {
+        // IDs count from one, until a column is dropped or replaced.
+        let usual = usize::from(id.0).wrapping_sub(1);
+        if self.columns.get(usual).is_some_and(|column| column.id == id) {
+            return Some(usual);
+        }
         self.columns.iter().position(|column| column.id == id)
     }
 
