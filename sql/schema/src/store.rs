@@ -229,6 +229,7 @@ impl TxnCatalog {
     }
 
     fn with_holder(holder: Arc<Holder>, leases: Arc<Leases>, database: DatabaseId) -> Self {
+        holder.holdings().set_database(database);
         TxnCatalog {
             holder,
             staged: Staged::default(),

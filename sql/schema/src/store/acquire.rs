@@ -372,7 +372,13 @@ impl TxnCatalog {
             txn.require_gateway(txn::api::Decline::Schema).or_sql()?;
         }
         if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
-            schema_lock::pass(&self.leases, id, Level::Structure, self.wait_options(txn)).await?;
+            schema_lock::pass(
+                &self.leases,
+                self.place(id).cluster_id(),
+                Level::Structure,
+                self.wait_options(txn),
+            )
+            .await?;
             if !self.is_dump() {
                 self.leases.want(self.place(id));
             }
@@ -507,7 +513,9 @@ impl TxnCatalog {
                 break;
             }
             let options = WaitOptions { needs_lease, ..self.wait_options(txn) };
-            match schema_lock::pass(&self.leases, id, level, options).await? {
+            match schema_lock::pass(&self.leases, self.place(id).cluster_id(), level, options)
+                .await?
+            {
                 WaitOutcome::Open => {}
                 WaitOutcome::Waited => has_waited = true,
                 WaitOutcome::Awaited => {
@@ -700,7 +708,9 @@ impl TxnCatalog {
             && (self.leases_together(txn) || txn.is_borrowed() && self.leases.db().has_peers())
         {
             self.leases.want_together(self.database, &[id]);
-        } else if table.is_some() && held_lock(&mut beside, id).await == Ok(None) {
+        } else if table.is_some()
+            && held_lock(&mut beside, self.place(id).cluster_id()).await == Ok(None)
+        {
             self.leases.want(self.place(id));
         }
         Ok(table)
@@ -763,6 +773,7 @@ impl TxnCatalog {
             if is_written && self.read_with_other_domains(id).next().is_some() {
                 Box::pin(self.check_domains(txn, id)).await?;
             }
+            let fenced = self.place(id).cluster_id();
             let Some(used) = self.used.get_mut(&id) else { continue };
             used.is_in_use = true;
             if self.changing.contains(&id) {
@@ -775,13 +786,13 @@ impl TxnCatalog {
             if !is_written || used.write_lease.is_some() || self.locked.contains(&id) {
                 continue;
             }
-            if !used.is_unfenced && Box::pin(schema_lock::is_fenced(txn, id)).await.or_sql()? {
+            if !used.is_unfenced && Box::pin(schema_lock::is_fenced(txn, fenced)).await.or_sql()? {
                 let text =
                     format!("could not serialize access: \"{}\" has been locked", used.table.name);
                 return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
             }
             used.is_unfenced = true;
-            txn.rely_on(&keys::fence(id));
+            txn.rely_on(&keys::fence(fenced));
         }
         Ok(())
     }

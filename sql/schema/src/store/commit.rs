@@ -112,10 +112,10 @@ impl TxnCatalog {
         }
         self.leave_shares();
         while let Some((table, _)) = self.entered.pop_first() {
-            schema_lock::release_in(txn, table)?;
+            schema_lock::release_in(txn, self.place(table).cluster_id())?;
         }
         while let Some(table) = self.fenced.pop_first() {
-            txn.delete(keys::fence(table)).or_sql()?;
+            txn.delete(keys::fence(self.place(table).cluster_id())).or_sql()?;
         }
         let mut read_at: Option<Timestamp> = None;
         for used in self.used.values_mut() {

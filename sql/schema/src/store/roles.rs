@@ -302,11 +302,18 @@ impl TxnCatalog {
         }
         txn.write_through([]).await.or_sql()?;
         let options = self.wait_options(txn);
-        let lock = SchemaLockGuard::close(&self.leases, id, level, options, Vec::new()).await?;
+        let lock = SchemaLockGuard::close(
+            &self.leases,
+            self.place(id).cluster_id(),
+            level,
+            options,
+            Vec::new(),
+        )
+        .await?;
         // The transaction keeps its snapshot, so it cannot order itself by reading the lock.
         txn.commit_after(self.leases.env().clock.now());
         txn.commit_before(lock.deadline());
-        schema_lock::release_in(txn, id)?;
+        schema_lock::release_in(txn, self.place(id).cluster_id())?;
         self.commit_locks.push(lock);
         Ok(level)
     }
