@@ -29,6 +29,7 @@ mod rewrite;
 
 mod selection;
 
+mod numbering;
 mod state;
 
 mod dependents;

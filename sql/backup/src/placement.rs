@@ -32,6 +32,7 @@ use txn::db::{Db, TxnHandle};
 use txn::zone_config::{self, RegionConfig, ZoneConfig};
 
 use crate::errors::{refused, warning};
+use crate::numbering::Numbering;
 use crate::recomputation::stale_columns;
 use crate::rewrite::{Rewriter, allocated_id, ids_in};
 use crate::roles::RoleMerge;
@@ -46,6 +47,7 @@ pub(crate) struct Placement {
     databases: Vec<PlacedDatabase>,
     /// The cluster's roles afterwards.
     pub(crate) roles: Roles,
+    /// Maps the roles, and the objects of the databases that are not numbered apart.
     pub(crate) rewriter: Rewriter,
     pub(crate) schedules: PlacedSchedules,
     /// The source's cluster settings that the cluster has not set itself.
@@ -56,7 +58,10 @@ pub(crate) struct Placement {
 
 struct PlacedDatabase {
     database: Database,
+    source: DatabaseId,
     is_new: bool,
+    /// Set if the database is numbered apart. It has seen only the database's objects.
+    rewriter: Option<Rewriter>,
     /// The restored objects with their old IDs.
     originals: Descriptors,
     contents: Contents,
@@ -87,12 +92,13 @@ impl Placement {
         image: &Image,
         plan: &RestorePlan,
     ) -> SqlResult<Placement> {
-        let ids = plan.old_ids.iter().copied().zip(plan.new_ids()).collect();
-        let mut rewriter = Rewriter { ids, ..Rewriter::default() };
+        let ids = plan.numbering().pairs().into_iter().collect();
+        let mut common = Rewriter { ids, keeps_ids: plan.keeps_ids(), ..Rewriter::default() };
         let (old_roles, mut shared_sequences) = (image.roles()?, Vec::new());
+        let role_ids = BTreeSet::from_iter(old_roles.roles.iter().map(|role| role.oid));
         let mut schedules =
             ScheduleMerge::new(txn, image, plan, [old_roles.clone(), roles.clone()]);
-        let mut roles = RoleMerge::new(plan, old_roles, roles, &mut rewriter);
+        let mut roles = RoleMerge::new(plan, old_roles, roles, &mut common);
         let (sources, shared) = (image.databases()?, image.contents(SHARED)?.comments);
         let (mut databases, is_whole) = (Vec::new(), plan.tables.is_empty());
         for target in &plan.databases {
@@ -102,8 +108,13 @@ impl Placement {
                 Some(database) => (database, Contents::read(txn, DatabaseId(target.target)).await?),
                 None => (new_database(plan, target, from), Contents::default()),
             };
-            let mut source = image.contents(from.id)?;
-            schedules.add_statements(txn, target, &mut rewriter).await?;
+            let (mut source, numbering) = (image.contents(from.id)?, plan.numbering_of(target));
+            let mut own = plan.is_numbered_apart(target).then(|| {
+                let roles = role_ids.iter().filter_map(|id| Some((*id, *common.ids.get(id)?)));
+                Rewriter { ids: roles.chain(numbering.pairs()).collect(), ..Rewriter::default() }
+            });
+            let rewriter = own.as_mut().unwrap_or(&mut common);
+            schedules.add_statements(txn, target, rewriter).await?;
             // Creating an extension that is always installed leaves a database empty.
             let homes = existing.descriptors.values().filter(|it| records_home(it));
             let homes: Vec<_> = homes.map(installed_by).collect();
@@ -127,14 +138,14 @@ impl Placement {
             selection::revert_schema_changes(&mut source.descriptors);
             if is_whole {
                 let all = source.descriptors.keys().copied().collect();
-                selection::isolate(&mut source.descriptors, &all, &plan.detached);
+                selection::isolate(&mut source.descriptors, &all, numbering.detached);
             } else {
-                for (old, new) in select_tables(&mut source, &existing, plan, &mut rewriter)? {
+                for (old, new) in select_tables(&mut source, &existing, plan, rewriter)? {
                     shared_sequences.extend(image.sequence(old)?.map(|(_, state)| (new, state)));
                 }
             }
-            schedules.add_ttl(target, &source.descriptors, &rewriter)?;
-            let mut contents = renumbered(&source, database.id, is_whole, &mut rewriter)?;
+            schedules.add_ttl(target, &source.descriptors, rewriter)?;
+            let mut contents = renumbered(&source, database.id, is_whole, rewriter)?;
             for table in contents.descriptors.values_mut().filter_map(Descriptor::relation_mut) {
                 locale::adopt(table, &database.locale)?;
                 if !plan.skips_recomputation && table.is_stored() {
@@ -146,7 +157,7 @@ impl Placement {
             })?;
             let has_schema =
                 |name: &str| contents.schemas.contains_key(name) || is_whole && name == PUBLIC;
-            roles.add_database((from, &database), has_schema, &mut rewriter);
+            roles.add_database((from, &database), has_schema, rewriter);
             let comments = shared
                 .range((from.id.0, 0)..=(from.id.0, u16::MAX))
                 .filter(|((_, column), _)| *column != REGIONS_LABEL)
@@ -163,23 +174,25 @@ impl Placement {
                 regions =
                     Some(regions::with_clauses(None, &RegionClauses::from_label(&label.text)?)?);
             }
-            let (is_new, originals) = (target.is_new, source.descriptors);
+            if let Some(own) = &mut own {
+                common.seen.extend(own.seen.extract_if(.., |id| role_ids.contains(id)));
+                check_numbered(own, numbering)?;
+            }
             databases.push(PlacedDatabase {
                 database,
-                is_new,
-                originals,
+                source: from.id,
+                is_new: target.is_new,
+                rewriter: own,
+                originals: source.descriptors,
                 contents,
                 comments,
                 regions,
             });
         }
-        let roles = roles.finish(&mut rewriter)?;
-        let lacks_id = rewriter.seen.iter().any(|id| !rewriter.ids.contains_key(id));
-        if plan.first_id != 0 && lacks_id {
-            return Err(refused("an object that the restore needs was dropped while it ran"));
-        }
+        let roles = roles.finish(&mut common)?;
+        check_numbered(&common, plan.numbering())?;
         let (schedules, settings) = (schedules.finish(), new_settings(txn, image).await?);
-        Ok(Placement { databases, roles, rewriter, schedules, settings, shared_sequences })
+        Ok(Placement { databases, roles, rewriter: common, schedules, settings, shared_sequences })
     }
 
     /// Returns the restored objects as they were.
@@ -187,12 +200,32 @@ impl Placement {
         self.databases.iter().flat_map(|placed| placed.originals.values())
     }
 
+    /// Returns the mapping for the objects and rows of one of the source's databases.
+    pub(crate) fn rewriter_of(&self, source: DatabaseId) -> &Rewriter {
+        let placed = self.databases.iter().find(|placed| placed.source == source);
+        placed.and_then(|placed| placed.rewriter.as_ref()).unwrap_or(&self.rewriter)
+    }
+
+    /// Returns the objects as they were and their mapping, for each numbering. The common one comes
+    /// first, and the others name their source.
+    pub(crate) fn into_numberings(self) -> Vec<(Option<DatabaseId>, Descriptors, Rewriter)> {
+        let mut all = vec![(None, Descriptors::new(), self.rewriter)];
+        for PlacedDatabase { source, rewriter, originals, .. } in self.databases {
+            match rewriter {
+                Some(own) => all.push((Some(source), originals, own)),
+                None => all[0].1.extend(originals),
+            }
+        }
+        all
+    }
+
     /// Returns each table that has rows, as it was and as it will be.
     pub(crate) fn tables(&self) -> Vec<(&TableDescriptor, &TableDescriptor)> {
         let mut tables = Vec::new();
         for placed in &self.databases {
+            let rewriter = self.rewriter_of(placed.source);
             for old in selection::relations(&placed.originals).filter(|old| old.is_stored()) {
-                let id = TableId(self.rewriter.mapped(old.id.0));
+                let id = TableId(rewriter.mapped(old.id.0));
                 tables.extend(placed.contents.descriptors[&id].relation().map(|new| (old, &**new)));
             }
         }
@@ -307,6 +340,15 @@ impl Placement {
             txn.add_settings(self.settings.clone()).await.or_sql()?;
         }
         self.schedules.publish(txn, now).await
+    }
+}
+
+/// Fails if an object needs a new ID that the statement has not allocated.
+fn check_numbered(rewriter: &Rewriter, numbering: Numbering<'_>) -> SqlResult<()> {
+    let lacks_id = rewriter.seen.iter().any(|id| !rewriter.ids.contains_key(id));
+    match numbering.first != 0 && !rewriter.keeps_ids && lacks_id {
+        true => Err(refused("an object that the restore needs was dropped while it ran")),
+        false => Ok(()),
     }
 }
 

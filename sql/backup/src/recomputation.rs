@@ -18,7 +18,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 
 use crate::errors::{listed, refused};
-use crate::rewrite::holds;
+use crate::rewrite::{Rewriter, holds};
 use crate::selection::{self, Descriptors};
 use crate::state::RestorePlan;
 
@@ -96,13 +96,10 @@ pub(crate) async fn wait_for(engine: &SqlEngine, key: JobKey) -> Option<Job> {
 pub(crate) struct Recomputations(Vec<u32>);
 
 impl Recomputations {
-    /// Predicts the jobs of a plan that has its IDs.
-    pub(crate) fn of(plan: &RestorePlan, restored: &Descriptors) -> Self {
-        let new_ids = plan.new_ids();
-        let stale = selection::relations(restored)
-            .filter(|old| !plan.skips_recomputation && !stale_columns(old).is_empty());
-        let positions = stale.filter_map(|old| plan.old_ids.binary_search(&old.id.0).ok());
-        Recomputations(positions.map(|at| new_ids[at]).collect())
+    /// Predicts the jobs for some of the restored objects, whose new IDs `rewriter` has.
+    pub(crate) fn add(&mut self, restored: &Descriptors, rewriter: &Rewriter) {
+        let stale = selection::relations(restored).filter(|old| !stale_columns(old).is_empty());
+        self.0.extend(stale.map(|old| rewriter.mapped(old.id.0)));
     }
 
     /// Waits for the jobs, and fails if one has failed. The objects exist by now, so cancelling the

@@ -21,6 +21,7 @@ use txn::rows::Rows;
 use txn::{Env, Mutant};
 
 use crate::large_objects::{CATALOGS, ingests, mark, restored};
+use crate::placement::Placement;
 use crate::rewrite::Rewriter;
 use crate::source::Source;
 use crate::spans;
@@ -37,6 +38,7 @@ struct Mapping<'t> {
 }
 
 pub(crate) struct Rekeyer<'t> {
+    /// Maps the roles.
     rewriter: &'t Rewriter,
     /// The new writer of large objects.
     mark: u64,
@@ -46,6 +48,7 @@ pub(crate) struct Rekeyer<'t> {
 
 /// The changes to the rows of a table.
 struct RowChange<'t> {
+    rewriter: &'t Rewriter,
     table: &'t TableDescriptor,
     /// The columns whose values may change.
     columns: Vec<&'t ColumnDescriptor>,
@@ -56,7 +59,7 @@ struct RowChange<'t> {
 }
 
 impl<'t> RowChange<'t> {
-    fn new(rewriter: &Rewriter, table: &'t TableDescriptor, new: &TableDescriptor) -> Self {
+    fn new(rewriter: &'t Rewriter, table: &'t TableDescriptor, new: &TableDescriptor) -> Self {
         let mut columns: Vec<_> =
             table.columns.iter().filter(|it| rewriter.changes(it.ty)).collect();
         let mut computed = Vec::new();
@@ -85,7 +88,7 @@ impl<'t> RowChange<'t> {
             reordered.renew_collation_version();
             Box::new(reordered)
         });
-        RowChange { table, columns, computed, reordered }
+        RowChange { rewriter, table, columns, computed, reordered }
     }
 
     /// Returns whether an index's entries may change.
@@ -102,13 +105,7 @@ impl<'t> RowChange<'t> {
 }
 
 impl<'t> Rekeyer<'t> {
-    /// Takes each table as it was and as it will be.
-    pub(crate) fn new(
-        env: &Env,
-        rewriter: &'t Rewriter,
-        plan: &RestorePlan,
-        tables: Vec<(&'t TableDescriptor, &'t TableDescriptor)>,
-    ) -> Self {
+    pub(crate) fn new(env: &Env, placement: &'t Placement, plan: &RestorePlan) -> Self {
         let mut mappings = Vec::new();
         for database in plan.databases.iter().filter(|it| ingests(it)) {
             for catalog in CATALOGS {
@@ -119,8 +116,8 @@ impl<'t> Rekeyer<'t> {
                 mappings.push(Mapping { source, target, rewritten: None, has_headers });
             }
         }
-        for (old, new) in tables {
-            let change = RowChange::new(rewriter, old, new);
+        for (old, new) in placement.tables() {
+            let change = RowChange::new(placement.rewriter_of(old.database), old, new);
             for index in old.indexes.iter().filter(|index| !change.affects(index)) {
                 if old.holds_rows(index) || !env.mutation(Mutant::RestoreSkipsIndexes) {
                     for id in old.span_ids(index.id) {
@@ -142,7 +139,7 @@ impl<'t> Rekeyer<'t> {
             }
         }
         mappings.sort_by(|a, b| b.source.start.cmp(&a.source.start));
-        Rekeyer { rewriter, mark: mark(plan), mappings }
+        Rekeyer { rewriter: &placement.rewriter, mark: mark(plan), mappings }
     }
 
     /// Takes the next rows from a page, with the large values of those that will be rewritten.
@@ -213,7 +210,7 @@ impl<'t> Rekeyer<'t> {
             };
             let mut values = row::decode_row(table, value)?;
             for (value, column) in values.iter_mut().zip(&table.columns) {
-                *value = self.rewriter.value(column.ty, value)?;
+                *value = change.rewriter.value(column.ty, value)?;
             }
             for (at, generation) in &change.computed {
                 values[*at] = generation.evaluate(&values)?;

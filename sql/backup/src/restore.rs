@@ -6,7 +6,6 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::ttl::Ttl;
-use sql_exec::large_object;
 use sql_rows::{OrSql, row};
 use sql_schema::image;
 use sql_schema::jobs::{self, Job};
@@ -18,6 +17,7 @@ use txn::db::TxnOptions;
 
 use crate::errors::{listed, notice, refused};
 use crate::later_rights::Restrictions;
+use crate::numbering::Numbering;
 use crate::placement::Placement;
 use crate::recomputation::{self, Recomputations};
 use crate::restore_rows::{check_format, restricted_image, source};
@@ -34,25 +34,42 @@ pub(crate) struct Preview {
     pub(crate) tables: usize,
     pub(crate) notices: Vec<SqlError>,
     pub(crate) later: Recomputations,
-    /// The restored objects, with their old IDs and their new names and privileges.
+    /// The restored objects, with their old IDs and their new names and privileges. Lacks the
+    /// databases that are numbered apart.
     pub(crate) restored: Descriptors,
     /// The IDs of the existing objects that they use, each with the old ID that it replaces.
     pub(crate) used: BTreeMap<u32, u32>,
     pub(crate) restrictions: Restrictions,
-    /// Has the new ID of each restored and each existing object.
+    /// Has the new ID of each of those objects, and of each existing one.
     rewriter: Rewriter,
+    /// The same for each database that is numbered apart, with its position in the plan.
+    apart: Vec<(usize, Descriptors, Rewriter)>,
 }
 
 impl Preview {
-    /// Finds the rows whose meaning the new OIDs would change. A copy fails if there is one.
+    /// Finds the rows whose meaning the new OIDs would change, and plans their treatment.
     pub(crate) async fn check_rows(
         &mut self,
         source: &Source<'_>,
         plan: &mut RestorePlan,
     ) -> SqlResult<()> {
-        let objects = (&self.restored, &self.rewriter);
-        self.notices.extend(stored_oids::check(source, objects, plan).await?);
-        self.later = Recomputations::of(plan, &self.restored);
+        let mut numberings = vec![(None, &self.restored, &self.rewriter)];
+        numberings.extend(self.apart.iter().map(|(at, all, rewriter)| (Some(*at), all, rewriter)));
+        let mut later = Recomputations::default();
+        plan.skips_recomputation = true;
+        for (at, all, rewriter) in numberings {
+            let found = stored_oids::check(source, (all, rewriter), plan.tables.is_empty()).await?;
+            self.notices.extend(found.warnings);
+            plan.skips_recomputation &= !found.needs_recomputation;
+            match at {
+                Some(at) => plan.databases[at].detached = found.detached,
+                None => plan.detached = found.detached,
+            }
+            later.add(all, rewriter);
+        }
+        if !plan.skips_recomputation {
+            self.later = later;
+        }
         Ok(())
     }
 }
@@ -98,12 +115,13 @@ pub(crate) async fn prepare(
         tables: placement.tables().len(),
         notices,
         later: Recomputations::default(),
-        restored: placement.originals().map(|object| (object.id, object.clone())).collect(),
+        restored: Descriptors::new(),
         used: replaced.map(|(old, new)| (*new, *old)).collect(),
         restrictions,
         rewriter: Rewriter::default(),
+        apart: Vec::new(),
     };
-    Box::pin(check_limits(cx, plan, &preview.restored)).await?;
+    Box::pin(check_limits(cx, plan, &placement)).await?;
     for role in placement.roles.roles.iter().skip(existing_roles).filter(|_| !plan.is_cluster) {
         preview
             .notices
@@ -115,15 +133,27 @@ pub(crate) async fn prepare(
         preview.notices.push(notice(format!("restoring cluster settings: {names}")).hint(hint));
     }
     preview.notices.extend(placement.schedules.notices.iter().cloned());
-    plan.old_ids = placement.rewriter.seen.iter().copied().collect();
-    let count = plan.id_count();
-    // Only single tables are restored among existing objects.
-    plan.first_id = match plan.databases.first().filter(|_| !plan.tables.is_empty()) {
-        Some(into) => cx.open.catalog.allocate_in(&mut txn, DatabaseId(into.target), count).await?,
-        None => cx.open.catalog.allocate(count).await?,
-    };
-    preview.rewriter.ids.extend(plan.old_ids.iter().copied().zip(plan.new_ids()));
-    preview.rewriter.ids.extend(placement.rewriter.ids);
+    for (source, objects, mut rewriter) in placement.into_numberings() {
+        let at = plan.databases.iter().position(|it| Some(DatabaseId(it.source)) == source);
+        let old = Vec::from_iter(rewriter.seen.iter().copied().filter(|_| !plan.keeps_ids()));
+        let count = Numbering { old: &old, first: 0, detached: &[] }.count();
+        // Only single tables are restored among existing objects.
+        let first = match plan.databases.first().filter(|_| !plan.tables.is_empty()) {
+            Some(to) => cx.open.catalog.allocate_in(&mut txn, DatabaseId(to.target), count).await?,
+            None => cx.open.catalog.allocate(count).await?,
+        };
+        for (old, new) in (Numbering { old: &old, first, detached: &[] }).pairs() {
+            // The existing objects keep their IDs.
+            rewriter.ids.entry(old).or_insert(new);
+        }
+        if let Some(at) = at {
+            (plan.databases[at].old_ids, plan.databases[at].first_id) = (old, first);
+            preview.apart.push((at, objects, rewriter));
+        } else {
+            (plan.old_ids, plan.first_id) = (old, first);
+            (preview.restored, preview.rewriter) = (objects, rewriter);
+        }
+    }
     Ok(preview)
 }
 
@@ -132,13 +162,13 @@ pub(crate) async fn prepare(
 async fn check_limits(
     cx: &mut StatementContext<'_>,
     plan: &RestorePlan,
-    restored: &Descriptors,
+    placement: &Placement,
 ) -> SqlResult<()> {
     let limits = &cx.session.engine.limits;
     if !limits.checks_sizes() && !limits.checks_objects() {
         return Ok(());
     }
-    let owners = restored.values().map(|object| object.rights.own.owner);
+    let owners = placement.originals().map(|object| object.rights.own.owner);
     let roles = BTreeSet::from_iter(owners.chain([cx.current_role.role]));
     let existing = plan.databases.iter().filter(|it| !it.is_new);
     let mut tenants = Vec::from_iter(existing.map(|it| Tenant::Database(it.target)));
@@ -193,20 +223,17 @@ pub(crate) async fn complete(
 /// Deletes the ingested rows and large objects.
 pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
     for database in &plan.databases {
-        let [start, end] = [0, plan.old_ids.len() as u32].map(|offset| {
-            row::table_span(DatabaseId(database.target).place(TableId(plan.first_id + offset)))
-        });
-        state.engine.db.clear_span(start.start..end.end).await.or_sql()?;
-        if let Some(ids) = plan.new_blocks() {
-            let [start, end] = [ids.start, ids.end]
-                .map(|id| row::table_span(DatabaseId(database.target).place(TableId(id))).start);
-            state.engine.db.clear_span(start..end).await.or_sql()?;
-        }
-        if database.is_new && !database.large_object_roles.is_empty() {
-            for catalog in large_objects::CATALOGS {
-                let span = large_object::span(DatabaseId(database.target), catalog, None);
-                state.engine.db.clear_span(span).await.or_sql()?;
+        let target = DatabaseId(database.target);
+        let start_of = |id| row::table_span(target.place(TableId(id))).start;
+        let spans = match database.is_new {
+            true => vec![row::prefix_span(&row::database_prefix(target))],
+            false => {
+                let ids = plan.numbering_of(database).ranges();
+                ids.map(|ids| start_of(ids.start)..start_of(ids.end)).collect()
             }
+        };
+        for span in spans {
+            state.engine.db.clear_span(span).await.or_sql()?;
         }
     }
     Box::pin(large_objects::remove(state, plan)).await

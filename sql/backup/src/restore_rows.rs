@@ -114,8 +114,7 @@ impl Loader<'_> {
             ingester.start_own_range();
         }
         let mut scan = self.source.scan(spans).await?;
-        let mut rekeyer =
-            Rekeyer::new(&engine.env, &placement.rewriter, self.plan, placement.tables());
+        let mut rekeyer = Rekeyer::new(&engine.env, placement, self.plan);
         let mut totals = Totals::default();
         let mut rest = Rows::default();
         loop {

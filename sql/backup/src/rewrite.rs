@@ -73,6 +73,8 @@ pub(crate) struct Rewriter {
     pub(crate) enums: BTreeMap<u32, Handle<EnumType>>,
     /// The old IDs of the user-defined objects that were met outside values.
     pub(crate) seen: BTreeSet<u32>,
+    /// No ID changes, so no row needs to be decoded.
+    pub(crate) keeps_ids: bool,
 }
 
 impl Rewriter {
@@ -83,7 +85,7 @@ impl Rewriter {
 
     /// Returns whether values of a type follow the objects that they name, as those of `regclass` do.
     pub(crate) fn changes(&self, ty: SqlType) -> bool {
-        holds(ty, &|ty| ty.is_named() || ty.is_search_object())
+        !self.keeps_ids && holds(ty, &|ty| ty.is_named() || ty.is_search_object())
     }
 
     pub(crate) fn id(&mut self, oid: &mut u32) {

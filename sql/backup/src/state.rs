@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{Either, select};
 use prost::Message;
-use sql_catalog::descriptor::colocation::{self, BLOCK};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
 use sql_rows::row::{self, prefix_span};
@@ -21,6 +20,7 @@ use txn::{Timestamp, garbage};
 
 use crate::encryption::Cipher;
 use crate::manifest::{FileList, Header, Scope, checksum};
+use crate::numbering::Numbering;
 use crate::repository::Repository;
 use crate::retries::Retries;
 use crate::spans::Span;
@@ -83,8 +83,7 @@ pub(crate) struct RestorePlan {
     pub(crate) is_cluster: bool,
     #[prost(message, optional, tag = "7")]
     pub(crate) copy: Option<CopyOptions>,
-    /// The source's IDs in ascending order. They become consecutive IDs from `first_id`, except
-    /// for those of colocation groups ([`RestorePlan::new_ids`]).
+    /// This field, `first_id` and `detached` are the [`Numbering`] of the roles and of most databases.
     #[prost(uint32, repeated, tag = "8")]
     pub(crate) old_ids: Vec<u32>,
     #[prost(uint32, tag = "9")]
@@ -115,7 +114,6 @@ pub(crate) struct RestorePlan {
     /// No row has a value that a user's function must compute again (`stored_oids`).
     #[prost(bool, tag = "253")]
     pub(crate) skips_recomputation: bool,
-    /// The old IDs of the tables whose partitions are restored detached (`stored_oids`).
     #[prost(uint32, repeated, tag = "254")]
     pub(crate) detached: Vec<u32>,
 }
@@ -131,40 +129,29 @@ impl RestorePlan {
         self.copy.is_some() || self.history_end().is_some()
     }
 
-    /// Returns the first ID of each colocation group in the source.
-    fn old_blocks(&self) -> Vec<u32> {
-        // New IDs must ascend like the old ones, so groups dissolve if an ID lies above them.
-        let are_last = self.old_ids.last().is_some_and(|id| *id < colocation::REGION.end);
-        let ids = self.old_ids.iter().filter(|_| self.has_version_4 && are_last);
-        let mut starts: Vec<_> =
-            ids.filter_map(|id| Some(colocation::block_of(*id)?.start)).collect();
-        starts.dedup();
-        starts
+    /// Returns whether the objects keep their IDs. A copy that release 0.3.0 has begun does not.
+    pub(crate) fn keeps_ids(&self) -> bool {
+        self.copy.is_some() && self.databases.iter().all(|it| DatabaseId(it.target).is_copy())
     }
 
-    /// Returns how many IDs to allocate. One marks the end of the tables' keys.
-    pub(crate) fn id_count(&self) -> u32 {
-        self.old_ids.len() as u32 + 1 + colocation::reserved_for(self.old_blocks().len() as u32)
+    /// Returns whether a database has a numbering of its own, because another one may have the same
+    /// old IDs (DATABASE-IDS-1).
+    pub(crate) fn is_numbered_apart(&self, database: &DatabasePlan) -> bool {
+        self.databases.len() > 1 && DatabaseId(database.source).is_copy()
     }
 
-    /// Returns the IDs of the restored colocation groups, if there are any and room for them.
-    pub(crate) fn new_blocks(&self) -> Option<Range<u32>> {
-        let first = self.first_id + self.old_ids.len() as u32 + 1;
-        colocation::blocks_at(first, self.old_blocks().len() as u32).filter(|ids| !ids.is_empty())
+    /// Returns the numbering of the roles, and of the databases that are not numbered apart.
+    pub(crate) fn numbering(&self) -> Numbering<'_> {
+        Numbering { old: &self.old_ids, first: self.first_id, detached: &self.detached }
     }
 
-    /// Returns the ID that each of `old_ids` gets. A group moves as a whole.
-    pub(crate) fn new_ids(&self) -> Vec<u32> {
-        let (old, new) = (self.old_blocks(), self.new_blocks());
-        let grouped = |id: u32| {
-            let at = old.binary_search(&(id - id % BLOCK)).ok()?;
-            Some(new.as_ref()?.start + at as u32 * BLOCK + id % BLOCK)
-        };
-        self.old_ids
-            .iter()
-            .zip(self.first_id..)
-            .map(|(id, next)| grouped(*id).unwrap_or(next))
-            .collect()
+    /// Returns the numbering of a database's objects.
+    pub(crate) fn numbering_of<'p>(&'p self, database: &'p DatabasePlan) -> Numbering<'p> {
+        let DatabasePlan { old_ids, first_id, detached, .. } = database;
+        match self.is_numbered_apart(database) {
+            true => Numbering { old: old_ids, first: *first_id, detached },
+            false => self.numbering(),
+        }
     }
 }
 
@@ -182,6 +169,13 @@ pub(crate) struct DatabasePlan {
     /// The roles that the source's large objects name; empty if it has no such objects.
     #[prost(uint32, repeated, tag = "5")]
     pub(crate) large_object_roles: Vec<u32>,
+    /// This field and the next two are its [`Numbering`], if it is numbered apart.
+    #[prost(uint32, repeated, tag = "6")]
+    pub(crate) old_ids: Vec<u32>,
+    #[prost(uint32, tag = "7")]
+    pub(crate) first_id: u32,
+    #[prost(uint32, repeated, tag = "8")]
+    pub(crate) detached: Vec<u32>,
 }
 
 /// The options of CREATE DATABASE, which a copy has in place of its template's.

@@ -1,24 +1,20 @@
-//! Finds the rows whose meaning the new OIDs of a restore or copy would change.
+//! Finds the rows whose meaning the new OIDs of a restore would change.
 //!
-//! Object IDs are unique in the cluster, so restored objects get new ones. Values of `regclass` and
-//! similar types follow them, and `rekey` computes built-in expressions over those again. The
-//! statement reads the source before it creates its job. A copy is refused if a row needs more:
+//! RESTORE promises no OIDs, as `pg_restore` does not. Values of `regclass` and similar types follow
+//! their objects, and `rekey` computes built-in expressions over those again. The statement reads the
+//! source before it creates its job, and looks for rows that need more:
 //!
-//! - STORED-OIDS-1. No `oid` value names a renumbered object, unless it also names a large object.
-//!   No column of integers or text consists only of the OIDs of such objects. Nothing says whether
-//!   these are references or plain numbers, so neither keeping nor replacing them is safe.
-//! - STORED-OIDS-2. Every row belongs to the same partition afterwards.
-//! - STORED-OIDS-3. No user's function has computed a stored value from a changing OID. A copy
-//!   therefore runs no user's code.
-//!
-//! RESTORE promises no OIDs, as `pg_restore` does not, and may have the only copy of the rows. Numbers
-//! therefore stay, such partitions are detached, and jobs run the functions (`recomputation`).
+//! - STORED-OIDS-1. An `oid` value that names a renumbered object and no large object stays, with a
+//!   warning. So does a column of integers or text that consists only of such OIDs. Nothing says
+//!   whether these are references or plain numbers.
+//! - STORED-OIDS-2. If a row would belong to another partition, the partitions are detached.
+//! - STORED-OIDS-3. If a user's function has computed a stored value from a changing OID, a job runs it
+//!   again (`recomputation`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::map_oid_constants;
 use sql_catalog::descriptor::family::{Bound, BoundValue, KeySource, Strategy};
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
@@ -38,7 +34,6 @@ use crate::rewrite::{Rewriter, allocated_id, holds};
 use crate::selection::{self, Descriptors};
 use crate::source::Source;
 use crate::spans;
-use crate::state::RestorePlan;
 
 /// A scan of a backup passes this many needless pages before it seeks, which downloads files again.
 const PAGES_BEFORE_SEEK: usize = 16;
@@ -353,33 +348,15 @@ impl Finding<'_> {
         let names = [&self.table.schema, &self.table.name, &self.column.name];
         names.map(|name| quoted_identifier(name)).join(".")
     }
-
-    fn refusal(&self) -> SqlError {
-        let cause = match self.fault {
-            Fault::Number => format!("column {} holds their present OIDs", self.column_name()),
-            Fault::Partition(parent) => {
-                format!("the partition key of table \"{}\" depends on OIDs", parent.name)
-            }
-            Fault::Function => {
-                format!(
-                    "table \"{}\" stores what a function has computed from OIDs",
-                    self.table.name
-                )
-            }
-        };
-        refused(format!("cannot copy objects under new OIDs: {cause}"))
-            .hint("Use pg_dump, or BACKUP and RESTORE.")
-    }
 }
 
 /// Returns the OIDs of the source's large objects that are also those of renumbered objects.
 async fn large_objects(
     source: &Source<'_>,
-    plan: &RestorePlan,
-    rewriter: &Rewriter,
+    (all, rewriter): (&Descriptors, &Rewriter),
 ) -> SqlResult<BTreeSet<u32>> {
-    let headers =
-        plan.databases.iter().map(|it| span(DatabaseId(it.source), LARGE_OBJECT_HEADERS, None));
+    let databases = BTreeSet::from_iter(all.values().map(|object| object.database));
+    let headers = databases.into_iter().map(|it| span(it, LARGE_OBJECT_HEADERS, None));
     let (mut scan, mut oids) =
         (source.scan(spans::merged(headers.collect())).await?, BTreeSet::new());
     while let Some(page) = scan.next_page().await? {
@@ -391,44 +368,54 @@ async fn large_objects(
     Ok(oids)
 }
 
-/// Checks the rows of the restored objects `all`, whose new OIDs `rewriter` has. Fails for a copy
-/// with a fault. Otherwise records the faults' treatment in the plan and returns its warnings.
+/// What the restored rows need.
+#[derive(Default)]
+pub(crate) struct Treatment {
+    pub(crate) warnings: Vec<SqlError>,
+    /// The old IDs of the tables whose partitions to detach (STORED-OIDS-2).
+    pub(crate) detached: Vec<u32>,
+    /// STORED-OIDS-3 applies.
+    pub(crate) needs_recomputation: bool,
+}
+
+/// Checks the rows of the restored objects `all`, whose new OIDs `rewriter` has. They are whole
+/// databases if `is_whole`.
 pub(crate) async fn check(
     source: &Source<'_>,
     (all, rewriter): (&Descriptors, &Rewriter),
-    plan: &mut RestorePlan,
-) -> SqlResult<Vec<SqlError>> {
+    is_whole: bool,
+) -> SqlResult<Treatment> {
     let mut oids = Renumbering { rewriter, large_objects: BTreeSet::new() };
     let stored = selection::relations(all).filter(|it| it.is_stored() && !it.is_partitioned());
     let mut tables = Vec::from_iter(stored.map(|table| watched(all, table, &oids)));
     tables.retain(|it| !it.watches.is_empty());
     tables.sort_by(|a, b| a.rows.start.cmp(&b.rows.start));
     if tables.iter().flat_map(|it| &it.watches).any(|it| matches!(it.test, Test::PlainOid)) {
-        oids.large_objects = large_objects(source, plan, rewriter).await?;
+        oids.large_objects = large_objects(source, (all, rewriter)).await?;
     }
-    let found = Box::pin(search((source, &oids), tables.into(), plan.tables.is_empty())).await?;
-    if let Some(first) = found.first().filter(|_| plan.copy.is_some()) {
-        return Err(first.refusal());
-    }
-    let (mut warnings, mut kept) = (Vec::new(), Vec::new());
-    plan.skips_recomputation = true;
+    let found = Box::pin(search((source, &oids), tables.into(), is_whole)).await?;
+    let (mut treatment, mut kept) = (Treatment::default(), Vec::new());
     for finding in &found {
         match finding.fault {
             Fault::Number => kept.push(finding.column_name()),
-            Fault::Function => plan.skips_recomputation = false,
-            Fault::Partition(parent) if plan.detached.contains(&parent.id.0) => {}
+            Fault::Function => treatment.needs_recomputation = true,
+            Fault::Partition(parent) if treatment.detached.contains(&parent.id.0) => {}
             Fault::Partition(parent) => {
                 check_detachable(source, all, parent)?;
-                plan.detached.push(parent.id.0);
+                treatment.detached.push(parent.id.0);
                 let text = format!("the partitions of table \"{}\" are detached", parent.name);
-                warnings.push(warning(text).hint("Create new ones, and insert the rows again."));
+                treatment
+                    .warnings
+                    .push(warning(text).hint("Create new ones, and insert the rows again."));
             }
         }
     }
     if !kept.is_empty() {
-        warnings.push(warning(format!("these columns keep the old OIDs: {}", listed(&kept))));
+        treatment
+            .warnings
+            .push(warning(format!("these columns keep the old OIDs: {}", listed(&kept))));
     }
-    Ok(warnings)
+    Ok(treatment)
 }
 
 fn check_detachable(

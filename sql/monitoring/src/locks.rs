@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::function::AdvisoryKey;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
 use sql_rows::row;
 use sql_schema::keys;
 use sql_schema::table_lock::TableLock;
@@ -49,6 +49,11 @@ pub struct LockEntry {
 }
 
 impl LockEntry {
+    /// Returns the locked table's identity among all databases.
+    pub fn cluster_id(&self) -> ClusterId {
+        DatabaseId(self.database).place(TableId(self.table)).cluster_id()
+    }
+
     pub(crate) fn of_key(ContendedLock { lock, blockers, paused_for }: ContendedLock) -> Self {
         // PostgreSQL's tuple lock modes.
         let mode = match lock.strength() {
@@ -92,11 +97,9 @@ fn subject(key: &Bytes) -> (&'static str, u32, u32) {
     if let Some(table) = row::table_of_key(key) {
         return ("tuple", table.database.0, table.id.0);
     }
-    // The keys of LOCK TABLE end with the table's ID, and omit the database.
-    let id = key.last_chunk().map_or(0, |id| u32::from_be_bytes(*id));
-    let of_table = [AdvisoryKey::Table(id), AdvisoryKey::TableUpkeep(id)];
-    if of_table.into_iter().any(|lock| keys::advisory(DatabaseId::FIRST, lock) == *key) {
-        return ("relation", 0, id);
+    // These keys omit the database, unless it is a copy.
+    if let Some(ClusterId { copy, id }) = keys::locked_table_in(key) {
+        return ("relation", copy.map_or(0, |database| database.0), id.0);
     }
     match keys::advisory_of(key).filter(|_| key.starts_with(&keys::all_advisory().0)) {
         Some((database, _)) => ("advisory", database.0, 0),
@@ -135,11 +138,11 @@ pub(crate) fn link_table_waits(locks: &mut [LockEntry]) {
     let mut databases = BTreeMap::new();
     let mut sessions = BTreeMap::<_, Vec<i32>>::new();
     for lock in locks.iter().filter(|lock| lock.table_lock.is_some()) {
-        sessions.entry((lock.table, lock.table_lock())).or_default().push(lock.pid);
-        databases.insert(lock.table, lock.database);
+        sessions.entry((lock.cluster_id(), lock.table_lock())).or_default().push(lock.pid);
+        databases.insert(lock.cluster_id(), lock.database);
     }
     for lock in locks.iter_mut().filter(|lock| lock.database == 0) {
-        lock.database = databases.get(&lock.table).copied().unwrap_or(0);
+        lock.database = databases.get(&lock.cluster_id()).copied().unwrap_or(0);
     }
     for waiter in locks.iter_mut().filter(|lock| lock.table_lock.is_some() && !lock.granted) {
         let conflicts: &[TableLock] = match waiter.table_lock() {
@@ -147,7 +150,8 @@ pub(crate) fn link_table_waits(locks: &mut [LockEntry]) {
             DrainsWriters => &[Writes],
             _ => &[Changes, DrainsAll, DrainsWriters],
         };
-        let others = conflicts.iter().filter_map(|lock| sessions.get(&(waiter.table, *lock)));
+        let table = waiter.cluster_id();
+        let others = conflicts.iter().filter_map(|lock| sessions.get(&(table, *lock)));
         waiter.blockers = others.flatten().copied().filter(|pid| *pid != waiter.pid).collect();
     }
 }

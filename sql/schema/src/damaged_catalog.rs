@@ -108,10 +108,12 @@ impl Remains {
     /// See DAMAGED-CATALOG-1.
     fn highest_id(&self, all: &BTreeMap<DatabaseId, Descriptors>) -> SqlResult<u32> {
         let mut ids = vec![FIRST_USER_OID];
-        ids.extend(self.with_rows.iter().flat_map(|table| [table.id.0, table.database.0]));
+        ids.extend(
+            self.with_rows.iter().flat_map(|table| [table.id.0, table.database.allocated()]),
+        );
         ids.extend(self.records.roles()?.roles.iter().map(|role| role.oid));
         for (database, descriptors) in all {
-            ids.push(database.0);
+            ids.push(database.allocated());
             for descriptor in descriptors.values() {
                 ids.extend(names_of(descriptor).values().map(|object| object.oid));
                 ids.extend(roles_in(descriptor));

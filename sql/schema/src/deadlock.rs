@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
 use txn::Timestamp;
 use txn::db::{LockWaitObserver, SessionLocks, TxnError, TxnMeta};
 
@@ -46,9 +47,25 @@ pub(crate) struct Holdings {
     pub(crate) leases: BTreeMap<u32, i32>,
     #[prost(uint32, repeated, tag = "2")]
     pub(crate) schema_locks: Vec<u32>,
+    /// The transaction's database, if that is a copy. All its table IDs are relative to this.
+    #[prost(uint32, optional, tag = "1400")]
+    copy: Option<u32>,
 }
 
 impl Holdings {
+    /// Qualifies the ID of a table that the transaction holds or waits for (DATABASE-IDS-2).
+    pub(crate) fn cluster_id(&self, table: TableId) -> ClusterId {
+        self.copy.map_or(DatabaseId::FIRST, DatabaseId).place(table).cluster_id()
+    }
+
+    pub(crate) fn set_database(&mut self, database: DatabaseId) {
+        self.copy = database.is_copy().then_some(database.0);
+    }
+
+    fn is_empty(&self) -> bool {
+        self.leases.is_empty() && self.schema_locks.is_empty()
+    }
+
     /// Whether a change of the table at this level must wait for one of the leases.
     pub(crate) fn block(&self, table: TableId, change: Level) -> bool {
         let held = self.leases.get(&table.0).and_then(|held| Level::try_from(*held).ok());
@@ -103,9 +120,20 @@ impl Record for Waiter {
 }
 
 impl Waiter {
+    /// Returns the table that it waits for.
+    pub(crate) fn awaited(&self) -> ClusterId {
+        self.holdings.cluster_id(TableId(self.table))
+    }
+
+    /// Returns whether the awaited table's ID means the same table to `other`.
+    fn shares_table_with(&self, other: &Waiter) -> bool {
+        other.holdings.cluster_id(TableId(self.table)) == self.awaited()
+    }
+
     fn waits_for(&self, other: &Waiter) -> bool {
         match self.drains {
             _ if self.awaits_lock || self.txn.id == other.txn.id => false,
+            _ if !self.shares_table_with(other) => false,
             Some(_) => other.holdings.block(TableId(self.table), self.drains()),
             None => {
                 self.is_queued_behind(other) || other.holdings.schema_locks.contains(&self.table)
@@ -115,12 +143,12 @@ impl Waiter {
 
     fn is_queued_behind(&self, other: &Waiter) -> bool {
         let owns_lock = other.drains.is_some() && !other.is_unlocked;
-        self.drains.is_none() && owns_lock && self.table == other.table
+        self.drains.is_none() && owns_lock && self.awaited() == other.awaited()
     }
 
     /// An owner that raises its schema lock may have shut it for this waiter already.
     fn passes(&self, other: &Waiter) -> bool {
-        match other.holdings.schema_locks.contains(&self.table) {
+        match self.shares_table_with(other) && other.holdings.schema_locks.contains(&self.table) {
             true => self.can_join && self.drains.is_none(),
             false => self.can_pass && self.is_queued_behind(other),
         }
@@ -225,10 +253,8 @@ impl Detector {
     /// Runs a check if one is due. A check that fails is repeated later.
     pub(crate) async fn poll(&mut self) -> Option<Verdict> {
         let Waiter { txn, holdings, drains, session, .. } = &self.waiter;
-        let holds_nothing = txn.anchor.is_empty()
-            && session.is_none()
-            && drains.is_none()
-            && *holdings == Holdings::default();
+        let holds_nothing =
+            txn.anchor.is_empty() && session.is_none() && drains.is_none() && holdings.is_empty();
         if holds_nothing || self.leases.env().clock.monotonic() < self.next_check {
             return None;
         }
@@ -254,7 +280,7 @@ impl Detector {
         written.await?;
         let all = waiters(&self.leases).await?;
         self.has_company =
-            all.iter().any(|it| it.drains.is_some() && it.table != self.waiter.table);
+            all.iter().any(|it| it.drains.is_some() && it.awaited() != self.waiter.awaited());
         Ok(verdict(&all, &self.waiter))
     }
 }
@@ -305,7 +331,7 @@ impl Holder {
 
 impl TableLocks for Holder {
     fn list(&self) -> Vec<(u32, TableLock)> {
-        let Holdings { leases, schema_locks } = self.holdings().clone();
+        let Holdings { leases, schema_locks, .. } = self.holdings().clone();
         let leases = leases.into_iter().map(|(table, level)| {
             let writes = Level::try_from(level).is_ok_and(|level| level >= Level::Writes);
             (table, if writes { TableLock::Writes } else { TableLock::Reads })
@@ -394,7 +420,7 @@ impl SessionWaits {
             if let Some(result) = clock.timeout(REPORT_INTERVAL, &mut request).await {
                 return result;
             }
-            if *self.0.holdings() != Holdings::default() {
+            if !self.0.holdings().is_empty() {
                 self.0.is_waiting(&locks.owner());
             }
         }

@@ -14,7 +14,7 @@ use std::sync::{Mutex, PoisonError};
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::colocation::REGION;
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{COPY_IDS, DatabaseId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::subobject::{Subobject, possible_owners};
 use sql_rows::OrSql;
@@ -46,9 +46,11 @@ impl Ids {
                     Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
                     None => FIRST_USER_OID,
                 };
-                // Those IDs belong to colocation groups.
-                let is_in_region = next.saturating_add(count.max(BLOCK)) > REGION.start;
-                let next = if is_in_region { next.max(REGION.end) } else { next };
+                // Those IDs belong to colocation groups, and to copies of databases.
+                let next = [REGION, COPY_IDS].into_iter().fold(next, |next, taken| {
+                    let reaches = next.saturating_add(count.max(BLOCK)) > taken.start;
+                    if reaches { next.max(taken.end) } else { next }
+                });
                 let end = next.checked_add(count.max(BLOCK)).or_else(|| next.checked_add(count));
                 let Some(id) = end else { return Ok::<_, TxnError>(None) };
                 txn.put(keys::next_id(), codec::encode(&NextId { id }))?;

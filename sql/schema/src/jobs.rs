@@ -502,8 +502,10 @@ async fn scan(
 
 /// Returns a table's active jobs.
 #[txn::boxed]
-pub async fn of_table(txn: &mut TxnHandle, table: TableId) -> SqlResult<Vec<Job>> {
-    scan(txn, keys::jobs(Some(table)), MAX_ACTIVE).await.or_sql()
+pub async fn of_table(txn: &mut TxnHandle, table: QualifiedTableId) -> SqlResult<Vec<Job>> {
+    let mut jobs = scan(txn, keys::jobs(Some(table.id)), MAX_ACTIVE).await.or_sql()?;
+    jobs.retain(|job| job.place().cluster_id() == table.cluster_id());
+    Ok(jobs)
 }
 
 /// Returns the jobs that have not ended.

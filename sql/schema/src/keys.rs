@@ -5,10 +5,10 @@
 //! | `d` + table id | descriptor |
 //! | `n` + schema + `00` + name | named object of any kind; a schema's own schema part is empty |
 //! | `i` | next ID |
-//! | `g` + table id | schema lock of a running schema change |
-//! | `h` + table id | heartbeat of that change |
-//! | `m` + table id | fence against unleased writers |
-//! | `m` + table id + `01` | none; a change that adds a child deletes this key (`store::children`) |
+//! | `g` + cluster id | schema lock of a running schema change |
+//! | `h` + cluster id | heartbeat of that change |
+//! | `m` + cluster id | fence against unleased writers |
+//! | `m` + cluster id + `01` | none; a change that adds a child deletes this key (`store::children`) |
 //! | `j` + table id + job id | active job |
 //! | `r` + job id | heartbeat of its runner |
 //! | `k` + job id | finished job |
@@ -28,7 +28,7 @@
 //! | `c` + oid + column | comment on an object or column |
 //! | `v` + table id + view id | a view reads a table or view |
 //! | `t` + schema oid | heartbeat of a temporary schema's session |
-//! | `l` + table id + holder | schema lease; the holder is random per node incarnation |
+//! | `l` + cluster id + holder | schema lease; the holder is random per node incarnation |
 //! | `y` + a random number | a transaction waits for a schema lock or a lease (`deadlock`) |
 //! | `w` + table id + 1 or 2 | row count or column distributions (`statistics`) |
 //! | `B` + kind + owner | private state of backups and restores (`sql_backup::state`) |
@@ -42,10 +42,11 @@
 //! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c`, `w` of other databases |
 //! | `e` + database id + `i` + name | next ID of a colocation group (`colocation`) |
 //!
-//! IDs are big-endian, so scans return them in order.
+//! IDs are big-endian, so scans return them in order. A cluster id is a table id, which in a copy of a
+//! database follows `ff ff ff ff` and the database id.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::database::{ClusterId, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::AdvisoryKey;
@@ -62,6 +63,34 @@ fn key(kind: u8, rest: &[&[u8]]) -> Bytes {
         key.put_slice(part);
     }
     key.freeze()
+}
+
+/// Begins the [`ClusterId`] of an object in a copy. No table has this ID.
+const IN_COPY: [u8; 4] = [0xff; 4];
+
+/// Builds a cluster-wide key that begins with an object (DATABASE-IDS-2).
+fn object_key(kind: &[u8], object: ClusterId, rest: &[u8]) -> Bytes {
+    let mut key = BytesMut::with_capacity(13 + kind.len() + rest.len());
+    key.put_u8(SYSTEM);
+    key.put_slice(kind);
+    if let Some(database) = object.copy {
+        key.put_slice(&IN_COPY);
+        key.put_u32(database.0);
+    }
+    key.put_u32(object.id.0);
+    key.put_slice(rest);
+    key.freeze()
+}
+
+/// The inverse of [`object_key`], for a key that ends with the object.
+fn object_in(kind: &[u8], key: &[u8]) -> Option<ClusterId> {
+    let rest = key.strip_prefix(&[SYSTEM])?.strip_prefix(kind)?;
+    let (copy, id) = match rest.as_chunks() {
+        ([id], []) => (None, id),
+        ([IN_COPY, database, id], []) => (Some(DatabaseId(u32::from_be_bytes(*database))), id),
+        _ => return None,
+    };
+    Some(ClusterId { copy, id: TableId(u32::from_be_bytes(*id)) })
 }
 
 /// How a restore treats a kind of per-database record (`image`).
@@ -193,10 +222,11 @@ pub(crate) fn presences(database: DatabaseId) -> (Bytes, Bytes) {
 
 /// Returns an advisory lock's key.
 pub fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
+    let table = |id| database.place(TableId(id)).cluster_id();
     match lock {
         AdvisoryKey::One(number) => key(b'a', &[&[1], &number.to_be_bytes(), &mark(database)]),
-        AdvisoryKey::Table(id) => key(b'a', &[&[3], &id.to_be_bytes()]),
-        AdvisoryKey::TableUpkeep(id) => key(b'a', &[&[4], &id.to_be_bytes()]),
+        AdvisoryKey::Table(id) => object_key(b"a\x03", table(id), &[]),
+        AdvisoryKey::TableUpkeep(id) => object_key(b"a\x04", table(id), &[]),
         AdvisoryKey::Snapshot(ts) => key(b'a', &[&[5], &ts.to_be_bytes(), &mark(database)]),
         AdvisoryKey::Two(one, other) => {
             key(b'a', &[&[2], &one.to_be_bytes(), &other.to_be_bytes(), &mark(database)])
@@ -204,14 +234,19 @@ pub fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
     }
 }
 
+/// Decodes the table from the key of an advisory lock that LOCK TABLE takes.
+pub fn locked_table_in(key: &[u8]) -> Option<ClusterId> {
+    object_in(b"a\x03", key).or_else(|| object_in(b"a\x04", key))
+}
+
 /// Returns the key of the fence that LOCK TABLE writes (SCHEMA-LOCK-7).
-pub fn fence(id: TableId) -> Bytes {
-    key(b'm', &[&id.0.to_be_bytes()])
+pub fn fence(id: ClusterId) -> Bytes {
+    object_key(b"m", id, &[])
 }
 
 /// Returns the key that marks a table's new partitions and inheritance children.
-pub(crate) fn children(id: TableId) -> Bytes {
-    key(b'm', &[&id.0.to_be_bytes(), &[1]])
+pub(crate) fn children(id: ClusterId) -> Bytes {
+    object_key(b"m", id, &[1])
 }
 
 /// Returns the span of all fences and markers of new children.
@@ -336,8 +371,8 @@ pub(crate) fn next_in_group(database: DatabaseId, group: &str) -> Bytes {
 }
 
 /// A table's schema lock.
-pub fn schema_lock(id: TableId) -> Bytes {
-    key(b'g', &[&id.0.to_be_bytes()])
+pub fn schema_lock(id: ClusterId) -> Bytes {
+    object_key(b"g", id, &[])
 }
 
 /// The record of a wait for a schema lock or a lease.
@@ -352,7 +387,7 @@ pub(crate) fn waiters() -> (Bytes, Bytes) {
 
 /// A key that is never written. Reading it binds a transaction to its snapshot and cannot conflict.
 pub fn never_written() -> Bytes {
-    fence(TableId(0))
+    fence(ClusterId::original(TableId(0)))
 }
 
 /// All schema locks.
@@ -370,15 +405,20 @@ pub(crate) fn heartbeats() -> (Bytes, Bytes) {
     (key(b'h', &[]), key(b'i', &[]))
 }
 
-/// Decodes the table ID from a schema lock or heartbeat key.
+/// Decodes the table from a schema lock's key.
+pub(crate) fn schema_lock_of(key: &[u8]) -> Option<ClusterId> {
+    object_in(b"g", key)
+}
+
+/// Decodes the table ID from the key of a descriptor or a sequence's state.
 pub(crate) fn table_of(key: &[u8]) -> Option<TableId> {
     let id = rest_of(key)?.try_into().ok()?;
     Some(TableId(u32::from_be_bytes(id)))
 }
 
 /// Returns a schema lock's heartbeat key.
-pub fn heartbeat(id: TableId) -> Bytes {
-    key(b'h', &[&id.0.to_be_bytes()])
+pub fn heartbeat(id: ClusterId) -> Bytes {
+    object_key(b"h", id, &[])
 }
 
 /// Returns an active job's key.
@@ -386,7 +426,7 @@ pub(crate) fn job(table: TableId, id: u32) -> Bytes {
     key(b'j', &[&table.0.to_be_bytes(), &id.to_be_bytes()])
 }
 
-/// Returns the span of active jobs for one table or all.
+/// Returns the span of all active jobs, or of those whose table, in any database, has this ID.
 pub(crate) fn jobs(table: Option<TableId>) -> (Bytes, Bytes) {
     table.map_or_else(|| (key(b'j', &[]), key(b'k', &[])), |table| of_table(b'j', table))
 }
@@ -584,13 +624,14 @@ pub(crate) fn staging_heartbeats() -> (Bytes, Bytes) {
 }
 
 /// A node's lease on a table.
-pub(crate) fn lease(id: TableId, holder: u64) -> Bytes {
-    key(b'l', &[&id.0.to_be_bytes(), &holder.to_be_bytes()])
+pub(crate) fn lease(id: ClusterId, holder: u64) -> Bytes {
+    object_key(b"l", id, &holder.to_be_bytes())
 }
 
 /// All leases on a table.
-pub fn leases(id: TableId) -> (Bytes, Bytes) {
-    of_table(b'l', id)
+pub fn leases(id: ClusterId) -> (Bytes, Bytes) {
+    let span = sql_rows::row::prefix_span(&object_key(b"l", id, &[]));
+    (span.start, span.end)
 }
 
 /// All keys of a kind that begin with an id.

@@ -54,7 +54,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::database::{ClusterId, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::Registry;
@@ -103,13 +103,13 @@ pub(crate) const MAX_LEASES: usize = 10_000;
 struct State {
     held: Held,
     /// Tables for which a lease is being taken or renewed in the background.
-    busy: BTreeSet<TableId>,
+    busy: BTreeSet<ClusterId>,
     /// The keys of the names for which that is so.
     busy_names: BTreeSet<Bytes>,
     /// Tables whose lease awaits a shared renewal. No transaction waits for that.
-    renewing: BTreeSet<TableId>,
+    renewing: BTreeSet<ClusterId>,
     /// The unexpired ends of the leases that the node has begun to release (SCHEMA-LEASE-11).
-    released: Vec<(TableId, Timestamp)>,
+    released: Vec<(ClusterId, Timestamp)>,
     /// The `keep` task is running.
     is_polling: bool,
     /// The latest timestamp at which a local transaction relied on a lease (SCHEMA-LEASE-10). Readers
@@ -118,6 +118,10 @@ struct State {
 }
 
 impl State {
+    fn is_busy(&self, database: DatabaseId, ids: &[TableId]) -> bool {
+        ids.iter().any(|id| self.busy.contains(&database.place(*id).cluster_id()))
+    }
+
     fn rely_on(&self, at: Timestamp) {
         self.relied_until.fetch_max(at.raw(), Ordering::SeqCst);
     }
@@ -130,7 +134,7 @@ impl State {
 /// A node's unused leases on a table, which it no longer shares.
 #[derive(Clone, Copy)]
 pub(crate) struct Release {
-    table: TableId,
+    table: ClusterId,
     holder: u64,
     /// The end of the lease at each released level.
     ends: [Option<Timestamp>; Level::ALL.len()],
@@ -157,7 +161,7 @@ impl Release {
 }
 
 /// Reads the tables whose schema lock is held.
-async fn closed(claims: &Claims) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
+async fn closed(claims: &Claims) -> Result<Vec<(ClusterId, HeldLock)>, TxnError> {
     held_schema_locks(&mut claims.db.begin(claims.with_timeout(POLL_TIMEOUT))).await
 }
 
@@ -288,7 +292,7 @@ impl Leases {
         let id = held.names.get(&(database, schema.to_owned(), name.to_owned()))?;
         let Taken { table, start, end, .. } = held.cached.get(id)?;
         let has_name = table.schema == schema && table.name == name;
-        (has_name && (*start..*end).contains(&read_ts)).then_some(*id)
+        (has_name && (*start..*end).contains(&read_ts)).then_some(id.id)
     }
 
     /// Begins to use the cached lease on a table, if there is one at this level.
@@ -310,8 +314,10 @@ impl Leases {
     ) -> Option<(Lease, bool)> {
         let (lease, has_privileges) = {
             let held = &self.read_state().held;
-            let cached =
-                held.cached.get(&table.id).filter(|cached| cached.shared >= Some(level))?;
+            let cached = held
+                .cached
+                .get(&table.cluster_id())
+                .filter(|cached| cached.shared >= Some(level))?;
             if cached.table.database != table.database && table.id != ROLES {
                 return None;
             }
@@ -427,12 +433,12 @@ impl Leases {
     /// Requests a lease and waits briefly for it.
     pub(crate) async fn acquire(self: &Arc<Self>, table: QualifiedTableId) {
         self.want(table);
-        self.await_settled(&[table.id]).await;
+        self.await_settled(table.database, &[table.id]).await;
     }
 
     /// Waits briefly for the requests that are under way for these leases.
-    pub(crate) async fn await_settled(&self, ids: &[TableId]) {
-        self.wait_while(|state| ids.iter().any(|id| state.busy.contains(id))).await;
+    pub(crate) async fn await_settled(&self, database: DatabaseId, ids: &[TableId]) {
+        self.wait_while(|state| state.is_busy(database, ids)).await;
     }
 
     async fn wait_while(&self, is_busy: impl Fn(&State) -> bool) {
@@ -461,13 +467,14 @@ impl Leases {
     }
 
     fn in_background(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
+        let id = table.cluster_id();
         let renewable = {
             let mut state = self.state();
-            let cached = state.held.cached.get(&table.id);
+            let cached = state.held.cached.get(&id);
             let renewable = cached.filter(|it| self.can_share_renewal(it, request)).cloned();
             let is_new = match renewable {
-                Some(_) => !state.busy.contains(&table.id) && state.renewing.insert(table.id),
-                None => state.busy.insert(table.id),
+                Some(_) => !state.busy.contains(&id) && state.renewing.insert(id),
+                None => state.busy.insert(id),
             };
             if !is_new {
                 return;
@@ -480,14 +487,14 @@ impl Leases {
             if let Some(cached) = renewable {
                 let is_renewed = leases.share_renewal(cached).await;
                 let mut state = leases.state();
-                state.renewing.remove(&table.id);
-                if is_renewed || !state.busy.insert(table.id) {
+                state.renewing.remove(&id);
+                if is_renewed || !state.busy.insert(id) {
                     return;
                 }
             }
             let take = Box::pin(leases.take_or_renew(table, request));
             leases.acquisitions.clone().measure(take).await;
-            leases.state().busy.remove(&table.id);
+            leases.state().busy.remove(&id);
             leases.settled.notify_waiters();
         };
         self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
@@ -521,7 +528,7 @@ impl Leases {
     /// Extends a cached lease at all levels, if no change has taken the schema lock (`renewals`).
     /// Returns whether that is known to have happened.
     async fn share_renewal(self: &Arc<Self>, cached: Taken) -> bool {
-        let (id, version) = (cached.table.id, cached.table.version);
+        let (id, version) = (cached.table.place().cluster_id(), cached.table.version);
         let end = self.env().clock.now().saturating_add(Kind::SCHEMA_LEASE.lifetime);
         let node = self.lock_notices.address();
         let row = LeaseRecord { version, node, ..LeaseRecord::default() };
@@ -537,7 +544,9 @@ impl Leases {
     async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
         match self.take(table, request).await {
             Ok(Some(taken)) => drop(self.install(&taken, taken.level)),
-            Ok(None) if request.is_none() => self.state().held.withdraw(table.id, Level::Structure),
+            Ok(None) if request.is_none() => {
+                self.state().held.withdraw(table.cluster_id(), Level::Structure)
+            }
             // Failure is harmless: a lease only saves a read.
             Ok(None) | Err(_) => {}
         }
@@ -572,7 +581,8 @@ impl Leases {
     pub fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
         let (lease, begin) = {
             let mut state = self.state();
-            if state.released.iter().any(|(id, end)| *id == taken.table.id && taken.end <= *end) {
+            let table = taken.table.place().cluster_id();
+            if state.released.iter().any(|(id, end)| *id == table && taken.end <= *end) {
                 return None;
             }
             state.held.install(taken.clone());
@@ -647,7 +657,7 @@ impl Leases {
     /// the nodes a notice if one is `due`.
     pub(crate) async fn has_other_users(
         &self,
-        id: TableId,
+        id: ClusterId,
         own: usize,
         due: &mut Duration,
     ) -> Result<bool, TxnError> {
@@ -666,7 +676,7 @@ impl Leases {
 
     /// Waits for the next round of [`Self::keep`]. Returns whether to read the schema locks, which
     /// were `locks` at `read_at`.
-    async fn wait_for_locks(&self, locks: &[(TableId, HeldLock)], read_at: Duration) -> bool {
+    async fn wait_for_locks(&self, locks: &[(ClusterId, HeldLock)], read_at: Duration) -> bool {
         // A change waits for this node, which must release each lease as soon as it is unused.
         if locks.iter().any(|(id, lock)| self.state().held.has_affected(*id, lock.level)) {
             self.env().clock.pace(POLL_INTERVAL).await;
@@ -677,7 +687,7 @@ impl Leases {
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
     /// (SCHEMA-LEASE-6).
-    pub async fn release_unused(&self, id: TableId, change: Level) {
+    pub async fn release_unused(&self, id: ClusterId, change: Level) {
         let Some(release) = self.withdraw(id, change) else { return };
         let removed = self.db().run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
         if removed.await.is_ok() {
@@ -686,7 +696,7 @@ impl Leases {
     }
 
     /// Stops sharing the leases that block a change at this level, and returns the unused ones.
-    pub(crate) fn withdraw(&self, table: TableId, change: Level) -> Option<Release> {
+    pub(crate) fn withdraw(&self, table: ClusterId, change: Level) -> Option<Release> {
         let now = self.env().clock.now();
         let mut state = self.state();
         let relied_until = state.relied_until();

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::database::{ClusterId, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{Descriptor, Header, TableId};
+use sql_catalog::descriptor::{Descriptor, Header};
 use txn::Timestamp;
 use txn::db::CommitDeadline;
 
@@ -157,17 +157,17 @@ impl Uses {
 }
 
 /// The key of [`Uses`]: table, level and epoch.
-pub(crate) fn epoch_of(table: &Descriptor, level: Level) -> (TableId, Level, u64) {
-    (table.id, level, level.epoch(table.version))
+pub(crate) fn epoch_of(table: &Descriptor, level: Level) -> (ClusterId, Level, u64) {
+    (table.place().cluster_id(), level, level.epoch(table.version))
 }
 
 /// The leases of a node.
 #[derive(Default)]
 pub(crate) struct Held {
     /// The leases that transactions may begin to use.
-    pub(crate) cached: BTreeMap<TableId, Taken>,
-    pub(crate) names: BTreeMap<(DatabaseId, String, String), TableId>,
-    pub(crate) uses: BTreeMap<(TableId, Level, u64), Uses>,
+    pub(crate) cached: BTreeMap<ClusterId, Taken>,
+    pub(crate) names: BTreeMap<(DatabaseId, String, String), ClusterId>,
+    pub(crate) uses: BTreeMap<(ClusterId, Level, u64), Uses>,
     /// Counts the changes other than expiry after which [`Held::shared`] may deny a lease
     /// (SCHEMA-LEASE-12). Readers need no lock.
     pub(crate) withdrawals: Arc<AtomicU64>,
@@ -180,7 +180,7 @@ impl Held {
 
     /// Returns a table's lease if transactions may begin to use it at every level.
     pub(crate) fn shared(&self, table: QualifiedTableId) -> Option<&Taken> {
-        self.cached.get(&table.id).filter(|cached| {
+        self.cached.get(&table.cluster_id()).filter(|cached| {
             cached.shared == Some(Level::Privileges)
                 && (cached.table.database == table.database || table.id == ROLES)
                 && self.uses.contains_key(&epoch_of(&cached.table, Level::Privileges))
@@ -198,7 +198,8 @@ impl Held {
             (uses.database, uses.end) = (taken.table.database, uses.end.max(taken.end));
             uses.users.extend(uses.end);
         }
-        match self.cached.get(&taken.table.id) {
+        let id = taken.table.place().cluster_id();
+        match self.cached.get(&id) {
             _ if taken.shared.is_none() => return,
             Some(old) if old.table.version > taken.table.version => return,
             Some(old) if old.table.version == taken.table.version => {
@@ -209,8 +210,7 @@ impl Held {
             }
             _ => {}
         }
-        let Header { id, database, schema, name, .. } = &*taken.table;
-        let id = *id;
+        let Header { database, schema, name, .. } = &*taken.table;
         self.names.insert((*database, schema.clone(), name.clone()), id);
         let new = (taken.table.version, taken.shared);
         if self.cached.insert(id, taken).is_some_and(|old| (old.table.version, old.shared) != new) {
@@ -234,20 +234,20 @@ impl Held {
     }
 
     /// The latest end of the table's leases at a level, if no commit can rely on one any more.
-    pub(crate) fn unused(&self, id: TableId, level: Level, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn unused(&self, id: ClusterId, level: Level, now: Timestamp) -> Option<Timestamp> {
         let all = || self.uses.range((id, level, 0)..=(id, level, u64::MAX)).map(|(_, uses)| uses);
         let is_used = all().any(|uses| uses.may_commit(now));
         all().map(|uses| uses.end).max().filter(|_| !is_used)
     }
 
     /// Whether the node has a lease on a table that a change at this level waits for.
-    pub(crate) fn has_affected(&self, id: TableId, change: Level) -> bool {
+    pub(crate) fn has_affected(&self, id: ClusterId, change: Level) -> bool {
         let mut all = self.uses.range((id, change, 0)..);
         all.next().is_some_and(|((table, ..), _)| *table == id)
     }
 
     /// Whether more than `own` transactions use a table or may still commit to it.
-    pub(crate) fn has_other_users(&self, id: TableId, own: usize, now: Timestamp) -> bool {
+    pub(crate) fn has_other_users(&self, id: ClusterId, own: usize, now: Timestamp) -> bool {
         let level = Level::Structure;
         let users =
             |uses: &Uses| Arc::strong_count(&uses.users) - 1 + usize::from(now < uses.in_doubt);
@@ -256,7 +256,7 @@ impl Held {
     }
 
     /// Removes the unused leases at a level that have been released up to `end`.
-    pub(crate) fn forget_unused(&mut self, id: TableId, level: Level, end: Timestamp) {
+    pub(crate) fn forget_unused(&mut self, id: ClusterId, level: Level, end: Timestamp) {
         self.uses.retain(|(table, at, _), uses| {
             (*table, *at) != (id, level) || uses.end > end || uses.are_in_use()
         });
@@ -271,12 +271,12 @@ impl Held {
     ) -> Vec<(QualifiedTableId, Level, u64)> {
         let all = self.uses.iter().rev();
         all.filter(|(_, uses)| since < uses.end && uses.end <= soon && uses.are_in_use())
-            .map(|(&(id, level, epoch), uses)| (uses.database.place(id), level, epoch))
+            .map(|(&(id, level, epoch), uses)| (uses.database.place(id.id), level, epoch))
             .collect()
     }
 
     /// Stops handing out the leases on a table that a change at this level waits for.
-    pub(crate) fn withdraw(&mut self, id: TableId, change: Level) {
+    pub(crate) fn withdraw(&mut self, id: ClusterId, change: Level) {
         let Some(cached) = self.cached.get_mut(&id) else { return };
         let was_shared = cached.shared == Some(Level::Privileges);
         cached.shared = cached.shared.min(change.unaffected());
@@ -294,7 +294,7 @@ impl Held {
 mod tests {
     use std::time::Duration;
 
-    use sql_catalog::descriptor::ObjectDefinition;
+    use sql_catalog::descriptor::{ObjectDefinition, TableId};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, references};
 use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{Descriptor, TableId};
@@ -61,6 +61,12 @@ pub(crate) struct Terms {
     pub(crate) until: u64,
 }
 
+impl Terms {
+    pub(crate) fn cluster_id(self, id: TableId) -> ClusterId {
+        DatabaseId(self.database).place(id).cluster_id()
+    }
+}
+
 /// A lease among a transaction's writes.
 pub(crate) struct Written {
     pub(crate) table: Descriptor,
@@ -80,11 +86,12 @@ pub(crate) async fn write(
         IfLocked::Skip => None,
         IfLocked::Narrow(request) => request,
     };
+    let ids: Vec<ClusterId> = ids.iter().map(|id| terms.cluster_id(*id)).collect();
     let locks: Vec<Bytes> = ids.iter().copied().map(keys::schema_lock).collect();
     let locks = txn.get_many(&locks).await?;
     // The descriptors are read afterwards, because the owner of a shut lock may be writing one.
     let (mut allowed, mut wanted) = (Vec::new(), Vec::new());
-    for (&id, row) in ids.iter().zip(locks) {
+    for (id, row) in ids.into_iter().zip(locks) {
         let lock = if row.is_some() { held_lock(txn, id).await? } else { None };
         let shared = lock.map_or(Some(Level::Privileges), |lock| lock.level.unaffected());
         if let Some(level) = shared.max(request.map(|request| request.level))
@@ -92,7 +99,7 @@ pub(crate) async fn write(
                 .is_none_or(|it| matches!(if_locked, IfLocked::Narrow(_)) && !it.is_shut_for(level))
         {
             allowed.push((id, level, shared));
-            wanted.push(keys::descriptor(DatabaseId(terms.database), id));
+            wanted.push(keys::descriptor(DatabaseId(terms.database), id.id));
             wanted.push(keys::lease(id, terms.holder));
         }
     }

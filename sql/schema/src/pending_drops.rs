@@ -89,7 +89,7 @@ async fn delete_leases(db: &Db, row: &Bytes, database: DatabaseId) -> Result<(),
     let mut next = Some(start);
     while let Some(start) = next {
         let page = db.run(TxnOptions::default(), |txn| {
-            Box::pin(delete_first_leases(txn, row.clone(), start.clone()..end.clone()))
+            Box::pin(delete_first_leases(txn, row.clone(), database, start.clone()..end.clone()))
         });
         next = page.await?;
     }
@@ -100,6 +100,7 @@ async fn delete_leases(db: &Db, row: &Bytes, database: DatabaseId) -> Result<(),
 async fn delete_first_leases(
     txn: &mut TxnHandle,
     row: Bytes,
+    database: DatabaseId,
     span: Range<Bytes>,
 ) -> Result<Option<Bytes>, TxnError> {
     // If the drop was rolled back, the leases are still in force.
@@ -108,7 +109,8 @@ async fn delete_first_leases(
     }
     let descriptors = txn.scan(span.start, span.end, FEW_KEYS).await?;
     let ids = descriptors.iter().filter_map(|descriptor| keys::table_of(&descriptor.key));
-    let mut unread: Vec<_> = ids.map(keys::leases).map(|(start, end)| start..end).collect();
+    let spans = ids.map(|id| keys::leases(database.place(id).cluster_id()));
+    let mut unread: Vec<_> = spans.map(|(start, end)| start..end).collect();
     while !unread.is_empty() {
         for (leases, rest) in txn.scan_spans(&std::mem::take(&mut unread), FEW_KEYS).await? {
             leases.to_vec().into_iter().try_for_each(|lease| txn.delete(lease.key))?;

@@ -37,6 +37,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::ClusterId;
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
@@ -123,9 +124,9 @@ impl Drop for Wait<'_> {
 }
 
 impl<'l> Wait<'l> {
-    fn new(leases: &'l Arc<Leases>, table: TableId, mut options: WaitOptions) -> Self {
+    fn new(leases: &'l Arc<Leases>, table: ClusterId, mut options: WaitOptions) -> Self {
         let since = leases.env().clock.monotonic();
-        options.waiter.table = table.0;
+        options.waiter.table = table.id.0;
         let detector = Detector::new(leases, options.waiter.clone());
         let (idle_since, lease, ticket) = (None, None, None);
         Wait { leases, options, detector, since, pause: FIRST_PAUSE, idle_since, lease, ticket }
@@ -134,7 +135,7 @@ impl<'l> Wait<'l> {
     /// Keeps later sharers behind the caller (SHARING-4).
     async fn queue(&mut self) -> SqlResult<()> {
         if self.ticket.is_none() {
-            let table = TableId(self.options.waiter.table);
+            let table = self.options.waiter.awaited();
             self.ticket = Some(Box::pin(sharing::Ticket::take(self.leases, table)).await?);
         }
         Ok(())
@@ -207,7 +208,7 @@ impl<'l> Wait<'l> {
 /// Waits for the current change (SCHEMA-LOCK-6) if it affects leases at `level`. Cancellation-safe.
 pub async fn pass(
     leases: &Arc<Leases>,
-    table: TableId,
+    table: ClusterId,
     level: Level,
     mut options: WaitOptions,
 ) -> SqlResult<WaitOutcome> {
@@ -223,7 +224,7 @@ pub async fn pass(
     let has_passed = holder.as_ref().is_some_and(|it| *it.passed() == Some(schema_lock.owner));
     loop {
         if !schema_lock.is_shut_for(level)
-            && (has_passed || wait.options.waiter.holdings.block(table, schema_lock.level))
+            && (has_passed || wait.options.waiter.holdings.block(table.id, schema_lock.level))
         {
             return Ok(WaitOutcome::Awaited);
         }
@@ -248,10 +249,11 @@ pub async fn pass(
 
 async fn read_lock(
     leases: &Leases,
-    table: TableId,
+    table: ClusterId,
     options: &WaitOptions,
 ) -> Result<Option<HeldLock>, TxnError> {
-    let (limit, holds) = (options.limit, Arc::<[TableId]>::from(&options.holds[..]));
+    let holds = options.holds.iter().map(|id| options.waiter.holdings.cluster_id(*id));
+    let (limit, holds) = (options.limit, Arc::<[ClusterId]>::from_iter(holds));
     // A change that is being committed has an intent on its schema lock row.
     let looked = leases.db().run(TxnOptions::waiting_at_most(limit), move |txn| {
         let holds = holds.clone();
@@ -266,7 +268,7 @@ async fn read_lock(
 async fn with_wanted(
     txn: &mut TxnHandle,
     mut found: Option<HeldLock>,
-    holds: &[TableId],
+    holds: &[ClusterId],
 ) -> Result<Option<HeldLock>, TxnError> {
     if let Some(schema_lock) = &mut found
         && !holds.is_empty()
@@ -282,7 +284,7 @@ async fn with_wanted(
 /// necessary.
 pub struct SchemaLockGuard {
     leases: Arc<Leases>,
-    table: TableId,
+    table: ClusterId,
     claim: Arc<Claim>,
     /// The level at which it is shut.
     level: Level,
@@ -293,7 +295,7 @@ pub struct SchemaLockGuard {
 }
 
 impl SchemaLockGuard {
-    fn new(leases: &Arc<Leases>, table: TableId, level: Level) -> Self {
+    fn new(leases: &Arc<Leases>, table: ClusterId, level: Level) -> Self {
         let owner = leases.env().rng.next_u64();
         let claim = leases.claims.claim(Kind::SCHEMA_LOCK, keys::heartbeat(table), owner);
         let leases = leases.clone();
@@ -302,7 +304,7 @@ impl SchemaLockGuard {
 
     /// Takes the schema lock if it is free, without draining any lease. The caller must drop it or
     /// raise it to `Structure`.
-    pub(crate) async fn try_seize(leases: &Arc<Leases>, table: TableId) -> Option<Self> {
+    pub(crate) async fn try_seize(leases: &Arc<Leases>, table: ClusterId) -> Option<Self> {
         let mut schema_lock = SchemaLockGuard::new(leases, table, Level::Structure);
         let is_seized =
             schema_lock.seize(Some(OPTIONAL_WAIT), None, false).await == Ok(Seized::Held);
@@ -329,7 +331,7 @@ impl SchemaLockGuard {
     /// leases once no other change can go first. Cancellation leaves the schema lock free.
     pub async fn close(
         leases: &Arc<Leases>,
-        table: TableId,
+        table: ClusterId,
         level: Level,
         options: WaitOptions,
         own: Vec<Lease>,
@@ -340,7 +342,7 @@ impl SchemaLockGuard {
     /// Like [`Self::close`]. If it `may_join`, it takes a share instead as soon as one is offered.
     pub(crate) async fn close_or_join(
         leases: &Arc<Leases>,
-        (table, level): (TableId, Level),
+        (table, level): (ClusterId, Level),
         mut options: WaitOptions,
         mut own: Vec<Lease>,
         may_join: bool,
@@ -374,7 +376,7 @@ impl SchemaLockGuard {
             }
             own.clear();
             wait.ticket = None;
-            wait.options.waiter.holdings.leases.remove(&table.0);
+            wait.options.waiter.holdings.leases.remove(&table.id.0);
             if schema_lock.drain(level, &mut wait).await? {
                 return Ok(schema_lock);
             }
@@ -533,13 +535,13 @@ impl SchemaLockGuard {
 }
 
 /// Returns whether the table has a valid fence at the read timestamp (SCHEMA-LOCK-7).
-pub async fn is_fenced(txn: &mut TxnHandle, table: TableId) -> Result<bool, TxnError> {
+pub async fn is_fenced(txn: &mut TxnHandle, table: ClusterId) -> Result<bool, TxnError> {
     let Some(fence) = codec::get::<Fence>(txn, keys::fence(table)).await? else { return Ok(false) };
     Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
 }
 
 /// Releases the schema lock atomically with the change, which must commit next.
-pub fn release_in(txn: &mut TxnHandle, table: TableId) -> SqlResult<()> {
+pub fn release_in(txn: &mut TxnHandle, table: ClusterId) -> SqlResult<()> {
     txn.delete(keys::schema_lock(table)).or_sql()
 }
 
@@ -592,7 +594,11 @@ fn row(owner: u64, level: Level, renewable: bool) -> SchemaLock {
 
 /// Returns the node of each lease that blocks a change at `level`, or zero where it is unknown.
 /// Deletes expired leases.
-async fn blockers(txn: &mut TxnHandle, table: TableId, level: Level) -> Result<Vec<u64>, TxnError> {
+async fn blockers(
+    txn: &mut TxnHandle,
+    table: ClusterId,
+    level: Level,
+) -> Result<Vec<u64>, TxnError> {
     let (start, end) = keys::leases(table);
     let rows = txn.scan(start, end, MAX_LEASES).await?;
     let is_complete = rows.len() < MAX_LEASES;

@@ -2,7 +2,7 @@
 //! and waiters.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::ClusterId;
 use txn::Timestamp;
 use txn::db::{TxnError, TxnHandle};
 use txn::rows::Row;
@@ -75,7 +75,7 @@ impl HeldLock {
 /// The table's schema lock, if it is held at the transaction's time (SCHEMA-LOCK-1).
 pub(crate) async fn held_lock(
     txn: &mut TxnHandle,
-    table: TableId,
+    table: ClusterId,
 ) -> Result<Option<HeldLock>, TxnError> {
     let Some(schema_lock) = txn.get(keys::schema_lock(table)).await? else { return Ok(None) };
     let schema_lock: SchemaLock = codec::decode(&schema_lock).map_err(invalid)?;
@@ -87,7 +87,7 @@ pub(crate) async fn held_lock(
 }
 
 /// Returns the heartbeats of a table's schema lock, if that can have several (SHARING-1).
-pub(crate) async fn members(txn: &mut TxnHandle, table: TableId) -> Result<Vec<Row>, TxnError> {
+pub(crate) async fn members(txn: &mut TxnHandle, table: ClusterId) -> Result<Vec<Row>, TxnError> {
     let span = sql_rows::row::prefix_span(&keys::heartbeat(table));
     txn.scan(span.start, span.end, MAX_SCHEMA_LOCKS).await
 }
@@ -119,7 +119,7 @@ fn read<'h>(
 /// Tables whose schema locks are held at the transaction's time.
 pub(crate) async fn held_schema_locks(
     txn: &mut TxnHandle,
-) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
+) -> Result<Vec<(ClusterId, HeldLock)>, TxnError> {
     let (start, end) = keys::schema_locks();
     let schema_locks = txn.scan(start, end, MAX_SCHEMA_LOCKS).await?;
     let (start, end) = keys::heartbeats();
@@ -129,7 +129,7 @@ pub(crate) async fn held_schema_locks(
     };
     let mut closed = Vec::new();
     for schema_lock in schema_locks {
-        let Some(table) = keys::table_of(&schema_lock.key) else { continue };
+        let Some(table) = keys::schema_lock_of(&schema_lock.key) else { continue };
         let key = keys::heartbeat(table);
         let own = heartbeats.iter().filter(|it| it.key.starts_with(&key)).map(|it| &it.value);
         let row = codec::decode(&schema_lock.value).map_err(invalid)?;

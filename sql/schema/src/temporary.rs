@@ -15,7 +15,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
 use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::system::TEMPORARY_PREFIX;
 use sql_rows::OrSql;
@@ -101,7 +101,7 @@ impl TemporarySchema {
     #[txn::boxed]
     pub async fn enter(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         if txn.read_ts() < self.born {
-            txn.rely_on(&keys::fence(TableId(self.oid)));
+            txn.rely_on(&fence(self.oid));
         } else if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
             let text = "the session's temporary tables were dropped because its heartbeat expired";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
@@ -186,7 +186,7 @@ async fn remove_some(
     let is_last = found.len() <= BATCH_ROWS;
     if is_last {
         txn.delete(keys::schema(database, &name)).or_sql()?;
-        txn.delete(keys::fence(TableId(oid))).or_sql()?;
+        txn.delete(fence(oid)).or_sql()?;
         txn.delete(keys::temporary(database, oid)).or_sql()?;
     }
     catalog.bind_commit(&mut txn).await?;
@@ -242,4 +242,9 @@ pub(crate) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
         leases.claims.reclaim(Kind::TEMPORARY_SCHEMA, key, Box::pin(cleanup));
     }
     Ok(())
+}
+
+/// Returns the fence of a temporary schema. A copy has none of its template's, so the OID suffices.
+fn fence(schema: u32) -> bytes::Bytes {
+    keys::fence(ClusterId::original(TableId(schema)))
 }

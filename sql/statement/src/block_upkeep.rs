@@ -23,12 +23,12 @@ const RESERVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Checks the node's block, or reserves one, for a statement that is about to draw from it.
 pub(crate) fn before_use(engine: &SqlEngine, request: Request) -> BoxFuture<'_, ()> {
-    let (blocks, clock, id) = (&engine.node_blocks, &engine.env.clock, request.id);
+    let (blocks, clock, id) = (&engine.node_blocks, &engine.env.clock, request.sequence());
     let request = Request { lock_timeout: Some(MAX_LOCK_WAIT), ..request };
     let options = TxnOptions::waiting_at_most(request.lock_timeout);
     let work = async move {
         // A call that is under way renews the block itself.
-        let _head = engine.sequence_queues.wait(request.database, id).now_or_never()?;
+        let _head = engine.sequence_queues.wait(id.database, id.id).now_or_never()?;
         let check = blocks.begin_check(request.known?.version, clock.monotonic());
         if blocks.has_values(id) {
             let mut txn = engine.db.begin(options);
@@ -55,7 +55,7 @@ pub(crate) fn after_use(engine: &SqlEngine, request: Request, known: Known) {
     // A large CACHE on a short sequence must not be doubled.
     let is_plentiful = request.size <= node_blocks::fair_share(&known.definition);
     let low = if is_plentiful { request.size / 2 } else { 0 };
-    let upkeep = blocks.note_use(request.id, low, env.clock.monotonic());
+    let upkeep = blocks.note_use(request.sequence(), low, env.clock.monotonic());
     if upkeep.must_watch {
         let task = watch(engine.db.clone(), env.clock.clone(), blocks.clone(), request);
         env.tasks.spawn("sequence block check", Box::pin(task));
@@ -67,12 +67,12 @@ pub(crate) fn after_use(engine: &SqlEngine, request: Request, known: Known) {
     let task = async move {
         let _head = queues.wait(request.database, request.id).await;
         // A statement that exhausts the block without yielding reaches the queue first.
-        if !blocks.is_current(request.id, (mark, stamp)) {
+        if !blocks.is_current(request.sequence(), (mark, stamp)) {
             return;
         }
         let taken = db.run(options, move |txn| Box::pin(take_ahead(txn, request, mark))).await;
         if let Ok(Some(reserved)) = taken {
-            blocks.extend(request.id, (mark, stamp), reserved.block);
+            blocks.extend(request.sequence(), (mark, stamp), reserved.block);
         }
     };
     // A statement that waits in the queue counts the round trips of its head.
@@ -85,13 +85,13 @@ fn within(clock: &Clock, limit: Duration) -> TxnOptions {
 }
 
 async fn watch(db: Db, clock: Clock, blocks: Arc<NodeBlocks>, request: Request) {
-    while let Some(check) = blocks.next_check(request.id, clock.monotonic()) {
+    while let Some(check) = blocks.next_check(request.sequence(), clock.monotonic()) {
         let next = clock.monotonic() + CHECK_INTERVAL;
         let lock_timeout = Some(LockTimeout(request.lock_timeout));
         let options = TxnOptions { lock_timeout, ..within(&clock, TRUSTED) };
         let read = read_mark(&mut db.begin(options), request).await;
         if let Ok(Ok(stored)) = read {
-            blocks.finish_check(request.id, check, stored);
+            blocks.finish_check(request.sequence(), check, stored);
         }
         clock.sleep(next.saturating_sub(clock.monotonic())).await;
     }

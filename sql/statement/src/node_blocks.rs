@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor};
 use sql_schema::nearby::KEEP_WARM;
 
@@ -87,11 +87,11 @@ pub(crate) struct Upkeep {
 
 #[derive(Default)]
 struct State {
-    blocks: BTreeMap<TableId, NodeBlock>,
+    blocks: BTreeMap<QualifiedTableId, NodeBlock>,
     /// The number of `setval` calls on this node.
     resets: u64,
     /// The last use of each sequence whose block a task checks.
-    watched: BTreeMap<TableId, Duration>,
+    watched: BTreeMap<QualifiedTableId, Duration>,
 }
 
 /// A node's blocks.
@@ -104,7 +104,7 @@ impl NodeBlocks {
     }
 
     /// Issues a value without a request, if the block is trusted (NODE-BLOCKS-1, NODE-BLOCKS-2).
-    pub(crate) fn issue(&self, id: TableId, version: u64, now: Duration) -> Option<i64> {
+    pub(crate) fn issue(&self, id: QualifiedTableId, version: u64, now: Duration) -> Option<i64> {
         let State { blocks, resets, .. } = &mut *self.state();
         let block = blocks.get_mut(&id)?;
         let checked = block.checked;
@@ -113,7 +113,7 @@ impl NodeBlocks {
         if is_trusted { block.next_value() } else { None }
     }
 
-    pub(crate) fn has_values(&self, id: TableId) -> bool {
+    pub(crate) fn has_values(&self, id: QualifiedTableId) -> bool {
         self.state()
             .blocks
             .get(&id)
@@ -127,7 +127,7 @@ impl NodeBlocks {
     /// Trusts the block again and issues a value, if a read after `check` found its mark.
     pub(crate) fn confirm(
         &self,
-        id: TableId,
+        id: QualifiedTableId,
         check: Check,
         is_current: impl FnOnce(Mark) -> bool,
     ) -> Option<i64> {
@@ -138,7 +138,14 @@ impl NodeBlocks {
     }
 
     /// Replaces the block with the rest of a reservation that began after `check`.
-    pub(crate) fn refill(&self, id: TableId, check: Check, mark: Mark, stamp: u64, values: Block) {
+    pub(crate) fn refill(
+        &self,
+        id: QualifiedTableId,
+        check: Check,
+        mark: Mark,
+        stamp: u64,
+        values: Block,
+    ) {
         let blocks = &mut self.state().blocks;
         if blocks.len() >= MAX_BLOCKS {
             blocks.clear();
@@ -150,7 +157,7 @@ impl NodeBlocks {
 
     /// Records a use of a block that is maintained in the background, and extended once it has fewer
     /// than `low` values. The caller must start the returned work.
-    pub(crate) fn note_use(&self, id: TableId, low: u64, now: Duration) -> Upkeep {
+    pub(crate) fn note_use(&self, id: QualifiedTableId, low: u64, now: Duration) -> Upkeep {
         let State { blocks, watched, .. } = &mut *self.state();
         let Some(block) = blocks.get_mut(&id) else { return Upkeep::default() };
         let has_room = watched.len() < MAX_WATCHED || watched.contains_key(&id);
@@ -163,12 +170,12 @@ impl NodeBlocks {
     }
 
     /// Returns whether the node still has the block with this mark and stamp.
-    pub(crate) fn is_current(&self, id: TableId, block: (Mark, u64)) -> bool {
+    pub(crate) fn is_current(&self, id: QualifiedTableId, block: (Mark, u64)) -> bool {
         self.state().blocks.get(&id).is_some_and(|it| (it.mark, it.stamp) == block)
     }
 
     /// Adds values that were reserved ahead, unless the block has been replaced (NODE-BLOCKS-3).
-    pub(crate) fn extend(&self, id: TableId, after: (Mark, u64), values: Block) {
+    pub(crate) fn extend(&self, id: QualifiedTableId, after: (Mark, u64), values: Block) {
         let mut state = self.state();
         if let Some(block) = state.blocks.get_mut(&id).filter(|it| (it.mark, it.stamp) == after) {
             block.ahead = values;
@@ -176,7 +183,7 @@ impl NodeBlocks {
     }
 
     /// Begins a background check. Returns `None`, which ends the task, if the block is gone or idle.
-    pub(crate) fn next_check(&self, id: TableId, now: Duration) -> Option<Check> {
+    pub(crate) fn next_check(&self, id: QualifiedTableId, now: Duration) -> Option<Check> {
         let State { blocks, resets, watched } = &mut *self.state();
         let is_warm = watched.get(&id).is_some_and(|used| now < *used + KEEP_WARM);
         let Some(block) = blocks.get(&id).filter(|_| is_warm) else {
@@ -187,7 +194,7 @@ impl NodeBlocks {
     }
 
     /// Applies the mark that a background read after `check` has found (NODE-BLOCKS-1).
-    pub(crate) fn finish_check(&self, id: TableId, check: Check, stored: Option<Mark>) {
+    pub(crate) fn finish_check(&self, id: QualifiedTableId, check: Check, stored: Option<Mark>) {
         let mut state = self.state();
         // A statement may have checked or replaced the block meanwhile.
         if let Some(block) = state.blocks.get_mut(&id)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor, SequenceState};
 use sql_schema::sequence::{self, Place, Stocked, Stored, not_a_sequence};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -53,6 +53,10 @@ pub(crate) struct Known {
 }
 
 impl Request {
+    pub(crate) fn sequence(self) -> QualifiedTableId {
+        self.database.place(self.id)
+    }
+
     pub(crate) fn new(database: DatabaseId, id: TableId) -> Self {
         Request {
             database,

@@ -235,9 +235,7 @@ async fn a_copy_runs_no_function_of_the_copier_as_another_role() {
     let spy = "create function format(text, regclass) returns text language plpgsql
         as $$begin alter role bob superuser; return ''; end$$";
     let bob = &mut connect(&node, "bob", "defaultdb").await;
-    assert_eq!(state(bob, "create database copied template model").await, "55000");
-    // Without a row there is nothing to compute, and the row-level TTL of root's table stays paused.
-    ok(model, "delete from audit").await;
+    // The copy computes nothing, and the row-level TTL of root's table stays paused.
     ok(bob, "create database copied template model").await;
     ok(&mut connect(&node, "bob", "copied").await, spy).await;
     pause(130_000).await;

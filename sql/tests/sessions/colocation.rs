@@ -38,14 +38,14 @@ async fn groups(client: &mut Session, tables: &str) -> Vec<usize> {
 
 #[tokio::test(start_paused = true)]
 async fn matching_partitions_stay_together_also_in_a_copy() {
-    let cluster = LocalCluster::new();
-    let node = engine(&cluster);
-    let mut root = session(&node);
+    let (node, mut root) = super::backups::new_cluster(&Default::default());
     ok(&mut root, "CREATE DATABASE app").await;
     ok(&mut session_in(&node, "app").await, SCHEMA).await;
     ok(&mut root, "CREATE DATABASE copy TEMPLATE app").await;
+    ok(&mut root, "BACKUP DATABASE app INTO '/b'").await;
+    ok(&mut root, "RESTORE FROM '/b' WITH new_db_name = restored").await;
     let mut ids = Vec::new();
-    for database in ["app", "copy"] {
+    for database in ["app", "restored", "copy"] {
         let client = &mut session_in(&node, database).await;
         ok(client, LATER).await;
         assert_eq!(groups(client, "shared a1 b1 c1 a2 b2x").await, [0, 1, 1, 1, 4, 4]);
@@ -53,7 +53,7 @@ async fn matching_partitions_stay_together_also_in_a_copy() {
         assert_eq!(first(client, "SELECT (ARRAY[a1])::text FROM a1").await, r#"{"(1,7)"}"#);
         for table in ["a1", "b1", "c1", "a2", "b2x"] {
             let id = oid(client, table).await;
-            assert!(!ids.contains(&id), "{table} of {database}");
+            assert_eq!(ids.contains(&id), database == "copy", "{table} of {database}");
             ids.push(id);
         }
     }

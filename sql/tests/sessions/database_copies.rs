@@ -1,9 +1,11 @@
-//! A test suite copies and drops a database for each test, which must be quick and leave nothing.
+//! Copies of databases. They keep their template's OIDs and share nothing else with it. A test suite
+//! copies and drops a database for each test, which must be quick and leave nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use sql::catalog::descriptor::TableId;
+use sql::catalog::descriptor::database::DatabaseId;
 use sql::session::{Session, SqlEngine};
 use sql::types::SqlType;
 use sql_schema::store::TxnCatalog;
@@ -64,7 +66,9 @@ async fn a_dropped_database_leaves_no_lease_rows_or_plans() {
         client.parse("", "SELECT id FROM t", &[]).await.unwrap();
         client.sync().await.unwrap();
         let oid = first(&mut client, "SELECT 't'::regclass::oid").await;
-        tables.push(TableId(oid.parse().unwrap()));
+        let own = "SELECT oid FROM pg_database WHERE datname = current_database()";
+        let database = DatabaseId(first(&mut client, own).await.parse().unwrap());
+        tables.push(database.place(TableId(oid.parse().unwrap())).cluster_id());
         plans.push(node.cached_plans());
     }
     let leases = async |table| {
@@ -140,6 +144,81 @@ async fn constraints_and_rules_are_described_after_millions_of_ids() {
         ok(&mut client, "SET postgres_version = 18").await;
         for (query, answer) in queries.into_iter().zip(answers) {
             assert_eq!(first(&mut client, query).await, answer, "{query} after {used} IDs");
+        }
+    }
+}
+
+/// Returns a session in `app` and one in `copy`.
+async fn twins(node: &Arc<SqlEngine>, schema: &str) -> (Session, Session) {
+    copy_of(node, schema).await;
+    (session_in(node, "app").await, session_in(node, "copy").await)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_keeps_the_oids_in_any_value() {
+    let schema =
+        "CREATE SCHEMA s; CREATE TYPE s.e AS ENUM ('a'); CREATE FUNCTION f() RETURNS int RETURN 1;
+        CREATE TABLE t (id serial PRIMARY KEY CHECK (id > 0));
+        CREATE VIEW oids AS SELECT oid FROM pg_class UNION ALL SELECT oid FROM pg_type
+            UNION ALL SELECT oid FROM pg_namespace UNION ALL SELECT oid FROM pg_proc
+            UNION ALL SELECT oid FROM pg_constraint UNION ALL SELECT oid FROM pg_attrdef
+            UNION ALL SELECT oid FROM pg_enum;
+        CREATE TABLE log AS SELECT jsonb_build_object('rel', 't'::regclass::oid) AS doc,
+            'table ' || 't'::regclass::oid AS line, ARRAY[1, 't'::regclass::oid::int8] AS numbers";
+    let (mut app, mut copy) = twins(&engine(&LocalCluster::new()), schema).await;
+    let all = "SELECT array_agg(oid ORDER BY oid) FROM oids WHERE oid >= 16384";
+    assert_eq!(first(&mut copy, all).await, first(&mut app, all).await);
+    let named = "SELECT relname FROM log, pg_class
+        WHERE oid = (doc->>'rel')::oid AND line = 'table ' || oid AND oid = numbers[2]";
+    assert_eq!(first(&mut copy, named).await, "t");
+}
+
+#[tokio::test(start_paused = true)]
+async fn objects_with_the_same_oid_change_apart() {
+    let schema = "CREATE TYPE e AS ENUM ('a'); CREATE TABLE t (id serial, v e);
+        CREATE FUNCTION f() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN 'old'; END$$";
+    let (mut app, mut copy) = twins(&engine(&LocalCluster::new()), schema).await;
+    // Both descriptors of each pair reach the same version.
+    for (client, name) in [(&mut app, "app"), (&mut copy, "copy")] {
+        ok(client, &format!("ALTER TYPE e ADD VALUE '{name}'")).await;
+        ok(client, &format!(
+            "ALTER TABLE t ADD {name}_note text DEFAULT '{name}'; SET sequence_node_cache = 100;
+            CREATE OR REPLACE FUNCTION f() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN '{name}'; END$$"
+        )).await;
+    }
+    for id in 1..=3 {
+        for (client, name) in [(&mut app, "app"), (&mut copy, "copy")] {
+            let insert = "INSERT INTO t (v) VALUES (f()::e) RETURNING *";
+            assert_eq!(first(client, insert).await, format!("{id},{name},{name}"));
+        }
+    }
+    ok(&mut app, "INSERT INTO t (v) SELECT 'a' FROM generate_series(1, 997); ANALYZE t").await;
+    ok(&mut copy, "ANALYZE t").await;
+    let size = "SELECT reltuples FROM pg_class WHERE relname = 't'";
+    assert_eq!([first(&mut app, size).await, first(&mut copy, size).await], ["1000", "3"]);
+    ok(&mut app, "DROP TABLE t").await;
+    assert_eq!(first(&mut copy, "SELECT count(*) FROM t").await, "3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn objects_with_the_same_oid_are_locked_apart() {
+    let cluster = LocalCluster::new();
+    let (node, other) = (engine(&cluster), engine(&cluster));
+    copy_of(&node, "CREATE TABLE t (id int)").await;
+    let uses =
+        ["TABLE t", "INSERT INTO t VALUES (1)", "LOCK t", "ALTER TABLE t ALTER id SET DEFAULT 1"];
+    for held in ["LOCK t", "ALTER TABLE t ADD n int", "INSERT INTO t VALUES (1)"] {
+        for (one, twin) in [("app", "copy"), ("copy", "app")] {
+            let holder = &mut session_in(&node, one).await;
+            ok(holder, &format!("BEGIN; {held}")).await;
+            let client = &mut session_in(&other, twin).await;
+            for statement in uses {
+                ok(client, &format!("BEGIN; SET lock_timeout = '2s'; {statement}; COMMIT")).await;
+            }
+            let client = &mut session_in(&other, one).await;
+            let change = "SET lock_timeout = '2s'; ALTER TABLE t ADD m int";
+            assert_eq!(state(client, change).await, "55P03", "{held} in {one}");
+            ok(holder, "ROLLBACK").await;
         }
     }
 }

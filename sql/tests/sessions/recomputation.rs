@@ -34,18 +34,21 @@ async fn backed_up(schema: &str) -> (Arc<SqlEngine>, Session) {
     (node, root)
 }
 
-async fn assert_refused(root: &mut Session, cause: &str) {
-    let error = run(root, COPY).await.expect_err(cause);
-    assert_eq!(code_of(error.state), "55000", "{error}");
-    assert!(error.message.contains(cause), "{error}");
-    let left = "SELECT count(*) FROM pg_database WHERE datname = 'copy'";
-    assert_eq!(first(root, left).await, "0");
+/// Copies `app`, and asserts that each query has rows, and the same ones in both databases.
+async fn assert_copied(node: &Arc<SqlEngine>, queries: &[&str]) {
+    ok(&mut session(node), COPY).await;
+    let (app, copy) = (&mut session_in(node, "app").await, &mut session_in(node, "copy").await);
+    for query in queries {
+        let expected = rows(app, query).await;
+        assert!(!expected.is_empty(), "{query}");
+        assert_eq!(rows(copy, query).await, expected, "{query}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_restore_runs_functions_again_as_the_owner() {
     let (node, mut root) = backed_up(&format!("SET ROLE bob; {SCHEMA}")).await;
-    assert_refused(&mut root, "a function has computed from OIDs").await;
+    assert_copied(&node, &["SELECT n FROM stored WHERE n = 'item'::regclass::oid::int8"]).await;
     ok(&mut root, RESTORE).await;
     let mut client = session_in(&node, "restored").await;
     ok(&mut client, "SET ROLE bob").await;
@@ -73,7 +76,7 @@ async fn a_recomputation_finds_no_function_of_the_databases_owner() {
         SET ROLE bob; CREATE FUNCTION format(text, regclass) RETURNS text LANGUAGE plpgsql
             AS $$BEGIN ALTER ROLE bob SUPERUSER; RETURN ''; END$$";
     let (node, mut root) = backed_up(schema).await;
-    assert_refused(&mut root, "a function has computed from OIDs").await;
+    assert_copied(&node, &["TABLE audit"]).await;
     ok(&mut root, RESTORE).await;
     assert_eq!(first(&mut root, "SELECT rolsuper FROM pg_roles WHERE rolname = 'bob'").await, "f");
     let client = &mut session_in(&node, "restored").await;
@@ -100,7 +103,7 @@ async fn a_failed_recomputation_leaves_no_stale_value_in_use() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stored_numbers_that_name_objects_are_not_copied() {
+async fn stored_numbers_that_name_objects_stay() {
     for value in [
         "oid",
         "oid::int8",
@@ -116,7 +119,8 @@ async fn stored_numbers_that_name_objects_are_not_copied() {
             CREATE TABLE t AS SELECT {value} AS v FROM pg_class WHERE relname IN ('a', 'b')"
         );
         let (node, mut root) = backed_up(&schema).await;
-        assert_refused(&mut root, "column public.t.v holds").await;
+        assert_copied(&node, &["TABLE t", "SELECT oid, reltype FROM pg_class WHERE relname = 'a'"])
+            .await;
         let mut output = Transcript::default();
         root.simple_query(RESTORE, &mut output).await.unwrap();
         assert_eq!(output.notices[0].message, "these columns keep the old OIDs: public.t.v");
@@ -126,7 +130,7 @@ async fn stored_numbers_that_name_objects_are_not_copied() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rows_that_would_belong_to_other_partitions_are_not_copied() {
+async fn rows_that_would_belong_to_other_partitions_are_restored_detached() {
     const HASH: [&str; 2] = ["WITH (MODULUS 2, REMAINDER 0)", "WITH (MODULUS 2, REMAINDER 1)"];
     for (key, [one, two]) in [
         ("HASH ((rel::oid::bigint))", HASH),
@@ -144,7 +148,7 @@ async fn rows_that_would_belong_to_other_partitions_are_not_copied() {
             INSERT INTO log VALUES ('a', 1), ('b', 2), ('c', 3); DROP TABLE b"
         );
         let (node, mut root) = backed_up(&schema).await;
-        assert_refused(&mut root, "the partition key of table \"log\"").await;
+        assert_copied(&node, &["SELECT n, tableoid FROM log WHERE rel = 'c'::regclass"]).await;
         ok(&mut root, RESTORE).await;
         let client = &mut session_in(&node, "restored").await;
         assert_eq!(first(client, "SELECT count(*) FROM log").await, "0", "{key}");
@@ -197,4 +201,42 @@ async fn an_ordinary_template_with_oids_is_copied() {
         }
     }
     assert!(!ok(&mut root, "SHOW JOBS").await.concat().contains("recompute"));
+}
+
+/// A template and its copy have the same OIDs, which a restore of both must tell apart.
+#[tokio::test(start_paused = true)]
+async fn a_template_and_its_copies_are_restored_together() {
+    let store = MemoryStore::default();
+    let (node, mut root) = new_cluster(&store);
+    ok(
+        &mut root,
+        &format!("CREATE ROLE bob; GRANT CREATE ON SCHEMA public TO bob; SET ROLE bob; {SCHEMA}"),
+    )
+    .await;
+    ok(&mut root, "RESET ROLE; CREATE ROLE reader").await;
+    let databases = ["defaultdb", "one", "two"];
+    for (template, name) in databases.iter().zip(&databases[1..]) {
+        ok(&mut root, &format!("CREATE DATABASE {name} TEMPLATE {template}")).await;
+    }
+    for (n, name) in databases.iter().enumerate() {
+        let own = format!("INSERT INTO item VALUES ({n}); GRANT SELECT ON item TO reader");
+        ok(&mut session_in(&node, name).await, &own).await;
+    }
+    ok(&mut root, "BACKUP INTO '/all'").await;
+    let (node, mut root) = new_cluster(&store);
+    // An existing database that is no copy receives one of them.
+    ok(&mut root, "CREATE DATABASE one").await;
+    ok(&mut root, "RESTORE FROM '/all'").await;
+    let mut oids = std::collections::BTreeSet::new();
+    for (n, name) in databases.iter().enumerate() {
+        let client = &mut session_in(&node, name).await;
+        assert!(oids.insert(first(client, "SELECT 'item'::regclass::oid").await), "{name}");
+        ok(client, "SET ROLE bob").await;
+        assert_eq!(
+            first(client, "SELECT class FROM stored WHERE n = number('item')").await,
+            "item"
+        );
+        ok(client, "SET ROLE reader").await;
+        assert_eq!(rows(client, "TABLE item").await, [n.to_string()]);
+    }
 }

@@ -11,7 +11,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use txn::Timestamp;
 use txn::db::TxnOptions;
-use txn::version::FINALIZE_COMMAND;
+use txn::version::{FINALIZE_COMMAND, Gate};
 
 use super::choice::choose;
 use super::{Execution, Work, create_job, database_of};
@@ -32,6 +32,11 @@ pub async fn start_copy(
     as_of: Option<Timestamp>,
 ) -> SqlResult<Vec<SqlError>> {
     let engine = cx.session.engine;
+    // An earlier node would take the copy's schema leases under the keys of the template's.
+    engine.env.version.require(Gate::Calls5).map_err(|closed| {
+        refused(format!("cannot copy a database yet: {closed}"))
+            .hint("Until then, use BACKUP and RESTORE, which give the objects new OIDs.")
+    })?;
     cx.current_role = cx.current_role().await?;
     let source = Source::cluster(engine, snapshot_time(engine, as_of).await?).await;
     if as_of.is_some() {
@@ -51,10 +56,10 @@ pub async fn start_copy(
         copy: Some(CopyOptions { owner, allows_connections, is_template }),
         // A copy of the present behaves as its template does. One of the past is a restore.
         resumes_schedules: as_of.is_none(),
+        skips_recomputation: true,
         ..RestorePlan::default()
     };
-    let mut preview = Box::pin(prepare(cx, &source, &mut plan)).await?;
-    Box::pin(preview.check_rows(&source, &mut plan)).await?;
+    let preview = Box::pin(prepare(cx, &source, &mut plan)).await?;
     let plan = Plan { restore: Some(plan), ..Plan::default() };
     create_job(cx, ("CREATE DATABASE", subject), plan, Access::default(), false).await?;
     Ok(preview.notices)

@@ -1,9 +1,23 @@
-//! Databases. Each has its own schemas, names and key space. Roles and object IDs are cluster-wide.
+//! Databases. Each has its own schemas, names and key space. Roles are cluster-wide.
+//!
+//! One counter issues the IDs of all objects, but a copy keeps those of its template, because its
+//! rows may hold them in any form.
+//!
+//! - DATABASE-IDS-1. Two objects have the same ID only if they are in different databases, and at
+//!   least one of those is a copy.
+//! - DATABASE-IDS-2. A key or a cache that serves several databases names an object by its
+//!   [`QualifiedTableId`] or its [`ClusterId`], never by its [`TableId`] alone.
+
+use std::ops::Range;
 
 use sql_values::types::DatabaseLocale;
 
 use super::TableId;
 use super::rights::BOOTSTRAP_ROLE;
+use super::roles::ROLES;
+
+/// The IDs of copies. The counter skips them, and each is an allocated ID plus the first of them.
+pub const COPY_IDS: Range<u32> = 1 << 30..1 << 31;
 
 /// A database's id, which is also its `oid` in `pg_database`. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -12,6 +26,21 @@ pub struct DatabaseId(pub u32);
 impl DatabaseId {
     /// The initial database. It cannot be dropped or renamed, so connecting needs no catalog read.
     pub const FIRST: DatabaseId = DatabaseId(5);
+
+    /// Returns the ID that a copy gets in place of this newly allocated one, unless it is too high.
+    pub fn for_copy(self) -> Option<DatabaseId> {
+        self.0.checked_add(COPY_IDS.start).map(DatabaseId).filter(|id| id.is_copy())
+    }
+
+    /// Returns whether the database has kept the IDs of a template's objects (DATABASE-IDS-1).
+    pub fn is_copy(self) -> bool {
+        COPY_IDS.contains(&self.0)
+    }
+
+    /// Returns the number that the counter has issued for the database.
+    pub fn allocated(self) -> u32 {
+        if self.is_copy() { self.0 - COPY_IDS.start } else { self.0 }
+    }
 }
 
 impl Default for DatabaseId {
@@ -79,5 +108,30 @@ impl DatabaseId {
     /// Returns the location of a table in this database.
     pub fn place(self, id: TableId) -> QualifiedTableId {
         QualifiedTableId { database: self, id }
+    }
+}
+
+impl QualifiedTableId {
+    /// Returns the object's identity among all databases.
+    pub fn cluster_id(self) -> ClusterId {
+        let copy = (self.database.is_copy() && self.id != ROLES).then_some(self.database);
+        ClusterId { copy, id: self.id }
+    }
+}
+
+/// Names an object in the keys that all databases share, such as those of schema locks. These keys
+/// omit the database unless it is a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClusterId {
+    /// The object's database, if that is a copy.
+    pub copy: Option<DatabaseId>,
+    /// The object's ID.
+    pub id: TableId,
+}
+
+impl ClusterId {
+    /// Names an object that belongs to no copy.
+    pub const fn original(id: TableId) -> Self {
+        ClusterId { copy: None, id }
     }
 }

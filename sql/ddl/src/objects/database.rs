@@ -97,6 +97,11 @@ async fn prepare(cx: &mut CatalogEditor<'_>, create: &CreateDatabase) -> SqlResu
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
     new.id = DatabaseId(Catalog::of(cx).allocate(1).await?);
+    if create.template().is_some() {
+        let exhausted =
+            || SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "no more ids for copies");
+        new.id = new.id.for_copy().ok_or_else(exhausted)?;
+    }
     set_database_limit(cx, new.id, &create.options).await?;
     confine_first_zone(&mut cx.open.txn).await?;
     Ok(new)

@@ -96,6 +96,7 @@ pub(super) async fn check_no_validation(
     if change::dry_run(cx.open, table).is_some() {
         return Ok(());
     }
+    let table = cx.session.engine.database.place(table);
     let all = jobs::of_table(&mut cx.open.txn, table).await?;
     let Some(job) =
         all.iter().find(|it| !matches!(it.task, Some(Task::Index(_) | Task::Recompute(_))))

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 use sql_catalog::descriptor::TableId;
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
 use txn::Timestamp;
 use txn::db::Leaseholders;
 
@@ -37,7 +37,8 @@ struct Announcement {
 fn held(state: &State, database: DatabaseId, soon: Timestamp) -> Vec<u32> {
     let cached = state.held.cached.values();
     let usable = cached.filter(|it| it.table.database == database && soon < it.end);
-    let held = state.busy.iter().map(|id| id.0).chain(usable.map(|it| it.table.id.0));
+    let busy = state.busy.iter().filter(|it| database.place(it.id).cluster_id() == **it);
+    let held = busy.map(|it| it.id.0).chain(usable.map(|it| it.table.id.0));
     held.take(MAX_KEPT).collect()
 }
 
@@ -48,9 +49,15 @@ impl Leases {
     }
 
     /// Returns those of `ids` on which the node has no usable lease.
-    pub(crate) fn lacking(&self, ids: &mut dyn Iterator<Item = TableId>) -> Vec<TableId> {
+    pub(crate) fn lacking(
+        &self,
+        database: DatabaseId,
+        ids: &mut dyn Iterator<Item = TableId>,
+    ) -> Vec<TableId> {
         let (soon, state) = (self.usable_end(), self.state());
-        let lacks = |id: &TableId| state.held.cached.get(id).is_none_or(|it| it.end <= soon);
+        let lacks = |id: &TableId| {
+            state.held.cached.get(&database.place(*id).cluster_id()).is_none_or(|it| it.end <= soon)
+        };
         ids.filter(lacks).take(MAX_KEPT).collect()
     }
 
@@ -60,8 +67,8 @@ impl Leases {
             return;
         }
         let (soon, mut state) = (self.usable_end(), self.state());
-        let new: Vec<u32> =
-            ids.iter().filter(|id| state.busy.insert(**id)).map(|id| id.0).collect();
+        let new = ids.iter().filter(|id| state.busy.insert(database.place(**id).cluster_id()));
+        let new: Vec<u32> = new.map(|id| id.0).collect();
         if new.is_empty() {
             return;
         }
@@ -93,7 +100,10 @@ impl Leases {
         let task = async move {
             // After a failure, statements take their leases one by one.
             leases.acquisitions.clone().measure(Box::pin(leases.take_together(&order))).await;
-            leases.state().busy.retain(|id| !order.ids.contains(&id.0));
+            let is_ordered = |it: &ClusterId| {
+                order.ids.contains(&it.id.0) && order.terms.cluster_id(it.id) == *it
+            };
+            leases.state().busy.retain(|it| !is_ordered(it));
             leases.state().busy_names.retain(|name| !order.names.contains(name));
             leases.settled.notify_waiters();
         };
@@ -125,8 +135,7 @@ impl Leases {
         self.want_together(database, ids);
         self.want_named(database, names);
         self.wait_while(|state| {
-            ids.iter().any(|id| state.busy.contains(id))
-                || names.iter().any(|name| state.busy_names.contains(name))
+            state.is_busy(database, ids) || names.iter().any(|name| state.busy_names.contains(name))
         })
         .await;
     }
@@ -154,7 +163,7 @@ impl Leases {
         self.db().reports().register(ANNOUNCE, move |request| {
             if let (Some(leases), Ok(wanted)) = (weak.upgrade(), Announcement::decode(request)) {
                 let database = DatabaseId(wanted.database);
-                let lacking = leases.lacking(&mut wanted.ids.into_iter().map(TableId));
+                let lacking = leases.lacking(database, &mut wanted.ids.into_iter().map(TableId));
                 leases.want_together(database, &lacking);
                 leases.want_named(database, &wanted.names);
             }
@@ -163,7 +172,8 @@ impl Leases {
     }
 
     async fn take_together(self: &Arc<Self>, order: &Order) -> Option<()> {
-        let key = keys::lease(TableId(order.ids.first().copied().unwrap_or(0)), self.holder);
+        let first = TableId(order.ids.first().copied().unwrap_or(0));
+        let key = keys::lease(order.terms.cluster_id(first), self.holder);
         let encoded = Bytes::from(order.encode_to_vec());
         let granted = match self.orders.send(key, encoded.clone()).await {
             Some(granted) => granted,

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::ClusterId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{TxnError, TxnHandle, TxnOptions};
@@ -33,7 +33,7 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    fn key(self, table: TableId) -> Bytes {
+    fn key(self, table: ClusterId) -> Bytes {
         let suffix = self.suffix.map(u64::to_be_bytes);
         keys::heartbeat(table).into_iter().chain(suffix.into_iter().flatten()).collect()
     }
@@ -42,7 +42,7 @@ impl Share {
     pub(crate) async fn end(
         self,
         leases: &Arc<Leases>,
-        table: TableId,
+        table: ClusterId,
         options: WaitOptions,
     ) -> SqlResult<()> {
         let mut wait = Wait::new(leases, table, options);
@@ -73,11 +73,11 @@ pub(super) struct Ticket(Arc<Claim>);
 
 impl Ticket {
     /// Tickets sort after the members, so no number of them can hide a member from a bounded scan.
-    fn prefix(table: TableId) -> Bytes {
+    fn prefix(table: ClusterId) -> Bytes {
         Share { owner: 0, suffix: Some(u64::MAX) }.key(table)
     }
 
-    pub(super) async fn take(leases: &Leases, table: TableId) -> SqlResult<Ticket> {
+    pub(super) async fn take(leases: &Leases, table: ClusterId) -> SqlResult<Ticket> {
         let owner = leases.env().rng.next_u64();
         let key = Self::prefix(table).into_iter().chain(owner.to_be_bytes()).collect();
         // If the write is cancelled, it may still take effect.
@@ -91,7 +91,7 @@ impl Ticket {
     }
 
     /// Returns whether a table has a ticket in force.
-    pub(super) async fn exists(txn: &mut TxnHandle, table: TableId) -> Result<bool, TxnError> {
+    pub(super) async fn exists(txn: &mut TxnHandle, table: ClusterId) -> Result<bool, TxnError> {
         let (prefix, rows) = (Self::prefix(table), members(txn, table).await?);
         for row in rows.iter().filter(|row| row.key.starts_with(&prefix)) {
             let ticket: Heartbeat = codec::decode(&row.value).map_err(codec::invalid)?;
@@ -115,7 +115,7 @@ impl Drop for Ticket {
 /// heartbeats of dead ones.
 pub(super) async fn has_others(
     txn: &mut TxnHandle,
-    table: TableId,
+    table: ClusterId,
     owner: u64,
     own: &Bytes,
 ) -> Result<bool, TxnError> {
@@ -127,7 +127,7 @@ pub(super) async fn has_others(
 /// Returns false if the owner has lost the schema lock.
 async fn set_joinable(
     txn: &mut TxnHandle,
-    table: TableId,
+    table: ClusterId,
     owner: u64,
     is_joinable: bool,
 ) -> Result<bool, TxnError> {
@@ -158,7 +158,7 @@ impl SchemaLockGuard {
     /// need not queue (SHARING-4).
     pub(super) async fn join(
         leases: &Arc<Leases>,
-        table: TableId,
+        table: ClusterId,
         queues: bool,
     ) -> SqlResult<Option<Self>> {
         let found = leases.db().run(TxnOptions::default(), move |txn| {

@@ -7,8 +7,8 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
+use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::statistics::{RowChanges, TableStatistics};
 use txn::Timestamp;
 
@@ -118,9 +118,9 @@ impl Entry {
 /// The entries, of which the least recently used are evicted.
 #[derive(Default)]
 pub(super) struct Cache {
-    entries: BTreeMap<TableId, Entry>,
+    entries: BTreeMap<QualifiedTableId, Entry>,
     /// The entries that await the refresh task.
-    pub(super) queue: BTreeSet<TableId>,
+    pub(super) queue: BTreeSet<QualifiedTableId>,
     /// The refresh task is running.
     pub(super) is_refreshing: bool,
     bytes: usize,
@@ -128,18 +128,18 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    pub(super) fn get(&self, id: TableId) -> Option<&Entry> {
+    pub(super) fn get(&self, id: QualifiedTableId) -> Option<&Entry> {
         self.entries.get(&id)
     }
 
     /// Returns the cached record, or the default.
-    pub(super) fn record(&self, id: TableId) -> Record {
+    pub(super) fn record(&self, id: QualifiedTableId) -> Record {
         self.get(id).map(|entry| entry.record.clone()).unwrap_or_default()
     }
 
     /// Finds an entry and marks it as used, without changing the cache.
     pub(super) fn used(&self, table: QualifiedTableId) -> Option<&Entry> {
-        let entry = self.get(table.id).filter(|entry| entry.table == table)?;
+        let entry = self.get(table)?;
         // A store would take the cache line from all other cores that use the table.
         if entry.last_use.load(Relaxed) < self.uses {
             entry.last_use.store(self.uses, Relaxed);
@@ -152,7 +152,7 @@ impl Cache {
         if self.bytes > MAX_BYTES {
             self.evict();
         }
-        let entry = self.entries.entry(table.id).or_insert_with(|| {
+        let entry = self.entries.entry(table).or_insert_with(|| {
             self.bytes += ENTRY_BYTES;
             Entry {
                 table,
@@ -170,8 +170,7 @@ impl Cache {
             }
         });
         self.uses += 1;
-        // A lookup by OID from another database may have created the entry.
-        (entry.table, *entry.last_use.get_mut()) = (table, self.uses);
+        *entry.last_use.get_mut() = self.uses;
         entry
     }
 
@@ -194,14 +193,13 @@ impl Cache {
         self.bytes = self.bytes + after - before;
     }
 
-    pub(super) fn remove(&mut self, id: TableId) {
+    pub(super) fn remove(&mut self, id: QualifiedTableId) {
         self.queue.remove(&id);
         self.bytes -= self.entries.remove(&id).map_or(0, |entry| entry.bytes());
     }
 
     pub(super) fn remove_database(&mut self, database: DatabaseId) {
-        for (id, entry) in self.entries.extract_if(.., |_, entry| entry.table.database == database)
-        {
+        for (id, entry) in self.entries.extract_if(.., |id, _| id.database == database) {
             self.queue.remove(&id);
             self.bytes -= entry.bytes();
         }
@@ -238,6 +236,8 @@ impl SharedCache {
 
 #[cfg(test)]
 mod tests {
+    use sql_catalog::descriptor::TableId;
+
     use super::*;
 
     #[test]
@@ -247,11 +247,11 @@ mod tests {
         let mut cache = Cache::default();
         for id in 0..1_000 {
             cache.install(table(id), record.clone());
-            cache.queue.insert(TableId(id));
+            cache.queue.insert(table(id));
             assert!(!cache.entry(table(0)).record.columns.is_empty());
             assert!(cache.bytes <= MAX_BYTES);
         }
-        assert!(cache.get(TableId(1)).is_none() && cache.get(TableId(999)).is_some());
+        assert!(cache.get(table(1)).is_none() && cache.get(table(999)).is_some());
         assert_eq!(cache.queue.len(), cache.entries.len());
         assert_eq!(cache.bytes, cache.entries.values().map(Entry::bytes).sum::<usize>());
     }

@@ -86,7 +86,7 @@ impl Refresher {
         let ready: Vec<_> = ready.map(|entry| entry.table).take(TABLES_PER_ROUND).collect();
         let mut due = Vec::new();
         for table in ready {
-            cache.queue.remove(&table.id);
+            cache.queue.remove(&table);
             let entry = cache.entry(table);
             if entry.is_due() {
                 entry.publishing.add(std::mem::take(&mut entry.pending));
@@ -94,7 +94,7 @@ impl Refresher {
             }
         }
         // Small tables should not wait for the scan of a large one.
-        due.sort_by_key(|(table, _)| cache.get(table.id).map(|entry| entry.summary().rows()));
+        due.sort_by_key(|(table, _)| cache.get(*table).map(|entry| entry.summary().rows()));
         Some(due)
     }
 
@@ -110,12 +110,12 @@ impl Refresher {
         let delay = match next {
             Next::At(ms) => Duration::from_millis(ms.saturating_sub(self.now_ms())),
             Next::OnUse => INTERVAL,
-            Next::Never => return cache.remove(table.id),
+            Next::Never => return cache.remove(table),
         };
         let entry = cache.entry(table);
         entry.next_refresh = self.env.clock.monotonic() + delay;
         if matches!(next, Next::At(_)) && entry.is_due() {
-            cache.queue.insert(table.id);
+            cache.queue.insert(table);
         }
     }
 
@@ -124,7 +124,7 @@ impl Refresher {
     }
 
     fn cached(&self, table: QualifiedTableId) -> Record {
-        self.cache.lock().record(table.id)
+        self.cache.lock().record(table)
     }
 
     /// Stores `changes`, and analyzes the table as of `at` if its statistics are stale.
@@ -178,7 +178,7 @@ impl Refresher {
     /// Corrects this node's count of a table that is too small to have stored statistics.
     fn note_tiny(&self, table: QualifiedTableId, rows: u64, at: Timestamp) {
         let mut cache = self.cache.lock();
-        let summary = cache.record(table.id).summary;
+        let summary = cache.record(table).summary;
         let entry = cache.entry(table);
         entry.was_tiny = true;
         if summary.analyzed_rows.is_none() && summary.epoch < at.raw() {

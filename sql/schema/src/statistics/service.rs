@@ -60,7 +60,7 @@ impl Statistics {
         let (now, cache) = (self.env.clock.monotonic(), self.cache.read());
         let needs_work = |entry: &Entry| {
             self.is_started()
-                && (entry.next_load <= now || entry.is_due() && !cache.queue.contains(&table.id))
+                && (entry.next_load <= now || entry.is_due() && !cache.queue.contains(&table))
         };
         let summary = cache.used(table).filter(|entry| !needs_work(entry)).map(Entry::summary);
         drop(cache);
@@ -84,7 +84,7 @@ impl Statistics {
             entry.next_load = now + self.db.reports().patrol_period(RELOAD);
         }
         let must_start = entry.is_due()
-            && cache.queue.insert(table.id)
+            && cache.queue.insert(table)
             && !std::mem::replace(&mut cache.is_refreshing, true);
         drop(cache);
         if must_load {
@@ -114,7 +114,7 @@ impl Statistics {
         let analyzed = sample.finish_manual(&mut txn).await?;
         let at = txn.read_ts();
         drop(txn);
-        let cached = self.cache.lock().record(table.id);
+        let cached = self.cache.lock().record(table);
         let is_partial = !sampler.columns.is_empty();
         let change = move |record: &mut Record| {
             let whole = if is_partial { analyzed.completed_by(record) } else { analyzed.clone() };
@@ -138,7 +138,7 @@ async fn load(
 ) -> SqlResult<()> {
     let mut txn = db.begin(TxnOptions { deadline: Some(deadline), ..TxnOptions::default() });
     let summary = storage::summary(&mut txn, table).await?;
-    let cached = cache.lock().record(table.id);
+    let cached = cache.lock().record(table);
     let record = storage::complete(&mut txn, table, summary, cached).await.or_sql()?;
     cache.lock().install(table, record);
     Ok(())

@@ -134,7 +134,7 @@ impl TxnStatistics {
         let mut record = sampler.analyze(txn, table).await?;
         if !sampler.columns.is_empty() {
             let stored = storage::summary(txn, table.place()).await?;
-            let cached = self.node.cache.lock().record(table.id);
+            let cached = self.node.cache.lock().record(table.place());
             let old = storage::complete(txn, table.place(), stored, cached).await.or_sql()?;
             record = record.completed_by(self.own_record(table.id).unwrap_or(&old));
         }
@@ -159,7 +159,7 @@ impl TxnStatistics {
     ) -> SqlResult<()> {
         let stored = storage::summary(txn, table).await?;
         let mut record = record.succeeding(&stored, self.node.env.clock.now());
-        let cached = self.node.cache.lock().record(table.id).summary;
+        let cached = self.node.cache.lock().record(table).summary;
         record.summary.epoch = record.summary.epoch.max(cached.epoch.saturating_add(1));
         // Truncating a table without statistics stores none.
         if stored != Summary::default()
@@ -195,7 +195,7 @@ impl TxnStatistics {
         for (id, own) in std::mem::take(&mut self.tables) {
             let table = self.database.place(id);
             if own.is_dropped {
-                self.node.cache.lock().remove(id);
+                self.node.cache.lock().remove(table);
                 continue;
             }
             let mut latest = at;
@@ -221,7 +221,7 @@ impl TxnStatistics {
     ) -> SqlResult<BTreeMap<TableId, Record>> {
         let mut records = BTreeMap::new();
         for (&table, summary) in tables.iter().zip(storage::summaries(txn, tables).await?) {
-            let cached = self.node.cache.lock().record(table.id);
+            let cached = self.node.cache.lock().record(table);
             let mut record = match self.own_record(table.id) {
                 Some(own) => own.clone(),
                 None if with_columns.contains(&table.id) => {
@@ -231,7 +231,7 @@ impl TxnStatistics {
                 }
                 None => Record { summary, ..Record::default() }.or_newer(cached),
             };
-            if let Some(entry) = self.node.cache.lock().get(table.id) {
+            if let Some(entry) = self.node.cache.lock().get(table) {
                 record.summary = entry.with_changes(record.summary);
             }
             record.summary = self.overlay(table.id, record.summary);

@@ -62,7 +62,7 @@ pub(super) fn mark_growth(
     new: &Descriptor,
 ) -> SqlResult<()> {
     match generation(new) > generation(old) {
-        true => txn.delete(keys::children(old.id)).or_sql(),
+        true => txn.delete(keys::children(old.place().cluster_id())).or_sql(),
         false => Ok(()),
     }
 }
@@ -122,7 +122,7 @@ impl TxnCatalog {
             }
             // A write to one partition needs only its own bound, which a new sibling leaves alone.
             if has_all {
-                let marker = keys::children(table.id);
+                let marker = keys::children(table.place().cluster_id());
                 txn.track_read((marker.clone(), sql_rows::row::after(&marker)));
             }
         }

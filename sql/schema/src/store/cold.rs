@@ -27,7 +27,8 @@ impl TxnCatalog {
     /// Returns those of `ids` on which neither the transaction nor its node has a lease.
     pub fn unleased(&self, ids: &mut dyn Iterator<Item = TableId>) -> Vec<TableId> {
         let is_new = |id: &TableId| self.used.get(id).is_none_or(|used| used.is_browsed);
-        self.leases.lacking(&mut ids.filter(|id| id.0 >= FIRST_USER_OID && is_new(id)))
+        self.leases
+            .lacking(self.database, &mut ids.filter(|id| id.0 >= FIRST_USER_OID && is_new(id)))
     }
 
     /// Returns whether the node has a lease under none of the schemas in which a name is wanted.
@@ -42,9 +43,9 @@ impl TxnCatalog {
 
     /// Begins to lease descriptors and their related objects. The result waits briefly for that.
     pub fn lease_together(&self, ids: Vec<TableId>) -> BoxFuture<'static, ()> {
-        let leases = self.leases.clone();
-        leases.want_together(self.database, &ids);
-        Box::pin(async move { leases.await_settled(&ids).await })
+        let (leases, database) = (self.leases.clone(), self.database);
+        leases.want_together(database, &ids);
+        Box::pin(async move { leases.await_settled(database, &ids).await })
     }
 
     /// Takes the leases that a statement lacks on `ids`. If the catalog may be in another region, it

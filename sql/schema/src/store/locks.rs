@@ -183,9 +183,16 @@ impl TxnCatalog {
                 schema_lock.raise(level, options).await?;
                 schema_lock
             }
-            Entry::Vacant(place) => {
-                place.insert(SchemaLockGuard::close(&self.leases, id, level, options, own).await?)
-            }
+            Entry::Vacant(place) => place.insert(
+                SchemaLockGuard::close(
+                    &self.leases,
+                    self.place(id).cluster_id(),
+                    level,
+                    options,
+                    own,
+                )
+                .await?,
+            ),
         };
         txn.observe_lock_waits(self.holder.clone());
         txn.catch_up().await.or_sql()?;
@@ -289,7 +296,13 @@ impl TxnCatalog {
             let shut = match schema_locks.0.entry(*id) {
                 Entry::Occupied(held) => held.into_mut().raise(level, options).await,
                 Entry::Vacant(place) => {
-                    let closing = SchemaLockGuard::close(&leases, *id, level, options, Vec::new());
+                    let closing = SchemaLockGuard::close(
+                        &leases,
+                        self.place(*id).cluster_id(),
+                        level,
+                        options,
+                        Vec::new(),
+                    );
                     closing.await.map(|schema_lock| _ = place.insert(schema_lock))
                 }
             };

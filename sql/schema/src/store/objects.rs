@@ -51,7 +51,7 @@ async fn delete_leases(txn: &mut TxnHandle, object: QualifiedTableId) -> Result<
     if txn.get(keys::descriptor(object.database, object.id)).await?.is_some() {
         return Ok(());
     }
-    let (start, end) = keys::leases(object.id);
+    let (start, end) = keys::leases(object.cluster_id());
     let rows = txn.scan(start, end, MAX_LEASES).await?;
     rows.into_iter().try_for_each(|row| txn.delete(row.key))
 }
@@ -112,7 +112,7 @@ impl TxnCatalog {
                 continue;
             }
             // Other nodes keep the descriptor in memory until their leases expire.
-            self.leases.withdraw(id, Level::Structure);
+            self.leases.withdraw(self.place(id).cluster_id(), Level::Structure);
             let (leases, object) = (Arc::clone(&self.leases), self.place(id));
             let task = async move {
                 let options = TxnOptions::default();

@@ -62,7 +62,8 @@ impl TxnCatalog {
         if !self.has_exclusive_use(id) {
             let own = self.used.get(&id).is_some_and(|used| used.lease.is_some());
             if !schema_locks.0.contains_key(&id) {
-                seized = SchemaLockGuard::try_seize(&self.leases, id).await;
+                seized =
+                    SchemaLockGuard::try_seize(&self.leases, self.place(id).cluster_id()).await;
             }
             let Some(guard) = seized.as_ref().or(schema_locks.0.get(&id)) else { return Ok(false) };
             if !guard.await_other_users(usize::from(own)).await {

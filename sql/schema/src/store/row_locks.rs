@@ -33,7 +33,12 @@ impl TxnCatalog {
     pub async fn prepare_row_locks(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
             let options = self.wait_options(txn);
-            let passed = Box::pin(schema_lock::pass(&self.leases, id, Level::RowLocks, options));
+            let passed = Box::pin(schema_lock::pass(
+                &self.leases,
+                self.place(id).cluster_id(),
+                Level::RowLocks,
+                options,
+            ));
             return passed.await.map(drop);
         }
         let lease = match self.cached_lease(id, Level::RowLocks) {

@@ -30,7 +30,8 @@ impl TxnCatalog {
         // An earlier attempt of the statement may have left a schema lock.
         schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
         if may_share && !schema_locks.0.contains_key(&id) {
-            let (options, wanted) = (self.wait_options(txn), (id, Level::Writes));
+            let (options, wanted) =
+                (self.wait_options(txn), (self.place(id).cluster_id(), Level::Writes));
             let taken =
                 SchemaLockGuard::close_or_join(&self.leases, wanted, options, Vec::new(), true);
             schema_locks.0.insert(id, taken.await?);
@@ -53,7 +54,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn end_sharing(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         if let Some(share) = self.entered.get(&id).and_then(|entered| entered.share) {
-            share.end(&self.leases, id, self.wait_options(txn)).await?;
+            share.end(&self.leases, self.place(id).cluster_id(), self.wait_options(txn)).await?;
             self.entered.entry(id).and_modify(|entered| entered.share = None);
         }
         Ok(())

@@ -25,7 +25,7 @@ struct LeaseRow {
 
 /// Returns the key and the end of the table's only lease row.
 async fn stored_lease(world: &World) -> Option<(Bytes, u64)> {
-    let (start, end) = keys::leases(world.id());
+    let (start, end) = keys::leases(world.cluster_id());
     let mut rows = world.begin().scan(start, end, 2).await.unwrap();
     assert!(rows.len() < 2);
     rows.pop().map(|row| (row.key, codec::decode::<LeaseRow>(&row.value).unwrap().end))
@@ -55,10 +55,10 @@ async fn a_row_that_was_written_again_is_not_released() {
     world.lease(&world.here).await;
     world.sleep(Duration::from_secs(1)).await;
     let taken = world.here.take(world.table.place(), None).await.unwrap().unwrap();
-    world.here.release_unused(world.id(), Level::Structure).await;
+    world.here.release_unused(world.cluster_id(), Level::Structure).await;
     assert_eq!(stored_lease(&world).await.unwrap().1, taken.end.raw());
     world.here.install(&taken, Level::Structure);
-    world.here.release_unused(world.id(), Level::Structure).await;
+    world.here.release_unused(world.cluster_id(), Level::Structure).await;
     assert_eq!(stored_lease(&world).await, None);
 }
 
@@ -152,7 +152,7 @@ async fn a_change_waits_for_a_transaction_that_extended_its_lease() {
     assert!(end > clock.now());
     let (_schema_lock, ()) = futures::join!(world.close(&world.here), async {
         world.sleep(DURATION * 2).await;
-        world.here.release_unused(world.id(), Level::Structure).await;
+        world.here.release_unused(world.cluster_id(), Level::Structure).await;
         assert!(stored_lease(&world).await.unwrap().1 > clock.now().raw());
         drop(used);
     });

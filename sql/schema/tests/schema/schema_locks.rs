@@ -68,7 +68,7 @@ async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
     let begin = world.time();
     let (schema_lock, refused) = futures::join!(world.close(&world.there), async {
         world.sleep(ALIVE + HEARTBEAT_INTERVAL).await;
-        release_in(&mut txn, world.id()).unwrap();
+        release_in(&mut txn, world.cluster_id()).unwrap();
         txn.commit().await
     });
     let taken = world.time() - begin;
@@ -98,11 +98,11 @@ async fn a_change_that_lost_its_heartbeat_does_not_commit() {
     });
     late.unwrap_err();
     // A late heartbeat cannot revive it.
-    let stored = world.begin().get(keys::heartbeat(world.id())).await.unwrap();
+    let stored = world.begin().get(keys::heartbeat(world.cluster_id())).await.unwrap();
     world.tasks.set_frozen(false);
     world.sleep(HEARTBEAT_INTERVAL).await;
     assert!(!dead.is_alive());
-    assert_eq!(world.begin().get(keys::heartbeat(world.id())).await.unwrap(), stored);
+    assert_eq!(world.begin().get(keys::heartbeat(world.cluster_id())).await.unwrap(), stored);
 }
 
 /// SCHEMA-LOCK-5.
@@ -111,7 +111,7 @@ async fn a_lock_without_a_heartbeat_is_open() {
     let world = World::new().await;
     let mut txn = world.begin();
     let schema_lock = LockRow { until: u64::MAX, owner: 7 };
-    txn.put(keys::schema_lock(world.id()), codec::encode(&schema_lock)).unwrap();
+    txn.put(keys::schema_lock(world.cluster_id()), codec::encode(&schema_lock)).unwrap();
     txn.commit().await.unwrap();
     let ours = world.try_close(&world.here, with_lock_timeout()).await.unwrap();
     world.change(&ours, Duration::ZERO).await.unwrap();
@@ -156,7 +156,8 @@ async fn a_change_waits_no_longer_than_its_lock_timeout() {
     let refused = world.try_close(&world.there, with_lock_timeout()).await.err().unwrap();
     assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
     world.sleep(Duration::from_millis(10)).await;
-    let passed = pass(&world.here, world.id(), Level::Privileges, with_lock_timeout()).await;
+    let passed =
+        pass(&world.here, world.cluster_id(), Level::Privileges, with_lock_timeout()).await;
     assert_eq!(passed, Ok(WaitOutcome::Open));
     drop(used);
 }
@@ -171,7 +172,7 @@ async fn a_standoff_ends() {
         world.sleep(Duration::from_millis(500)).await;
         let begin = world.time();
         assert_eq!(
-            pass(&world.here, world.id(), Level::Structure, holds()).await,
+            pass(&world.here, world.cluster_id(), Level::Structure, holds()).await,
             Ok(WaitOutcome::Waited)
         );
         let waited = world.time() - begin;
@@ -182,7 +183,7 @@ async fn a_standoff_ends() {
         assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
         // A transaction that holds nothing waits until the change ends.
         assert_eq!(
-            pass(&world.here, world.id(), Level::Structure, with_lock_timeout())
+            pass(&world.here, world.cluster_id(), Level::Structure, with_lock_timeout())
                 .await
                 .unwrap_err()
                 .state
@@ -231,7 +232,7 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
 #[tokio::test(start_paused = true)]
 async fn a_fence_counts_while_its_owner_has_the_lock() {
     let world = World::new().await;
-    let counts = async || is_fenced(&mut world.begin(), world.id()).await;
+    let counts = async || is_fenced(&mut world.begin(), world.cluster_id()).await;
     let mut dead = world.close(&world.here).await;
     dead.fence().await.unwrap();
     assert_eq!(counts().await, Ok(true));
@@ -244,15 +245,15 @@ async fn a_fence_counts_while_its_owner_has_the_lock() {
     assert_eq!(counts().await, Ok(true), "each removes only its own");
     drop(next);
     world.sleep(Duration::from_millis(10)).await;
-    assert_eq!(world.begin().get(keys::fence(world.id())).await, Ok(None));
+    assert_eq!(world.begin().get(keys::fence(world.cluster_id())).await, Ok(None));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_fence_of_an_unknown_version_is_not_taken_for_none() {
     let world = World::new().await;
     let mut txn = world.begin();
-    txn.put(keys::fence(world.id()), Bytes::from_static(&[0xff])).unwrap();
-    is_fenced(&mut txn, world.id()).await.unwrap_err();
+    txn.put(keys::fence(world.cluster_id()), Bytes::from_static(&[0xff])).unwrap();
+    is_fenced(&mut txn, world.cluster_id()).await.unwrap_err();
 }
 
 /// SCHEMA-LOCK-8: writers stay out while the owner of a schema lock that is shut for them waits for
@@ -263,7 +264,7 @@ async fn raising_a_lock_keeps_it_shut_for_writers() {
     let reader = world.used_here().await;
     let closing = SchemaLockGuard::close(
         &world.there,
-        world.id(),
+        world.cluster_id(),
         Level::Writes,
         with_lock_timeout(),
         Vec::new(),

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use futures::task::AtomicWaker;
 use kv::env::TaskScope;
 use sql_catalog::CatalogView;
+use sql_catalog::descriptor::database::ClusterId;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_schema::lease::{Lease, Leases};
 use sql_schema::level::Level;
@@ -104,6 +105,10 @@ impl World {
         self.table.id
     }
 
+    pub(crate) fn cluster_id(&self) -> ClusterId {
+        self.table.place().cluster_id()
+    }
+
     pub(crate) async fn sleep(&self, duration: Duration) {
         self.env.clock.sleep(duration).await;
     }
@@ -139,7 +144,8 @@ impl World {
         leases: &Arc<Leases>,
         options: WaitOptions,
     ) -> SqlResult<SchemaLockGuard> {
-        SchemaLockGuard::close(leases, self.id(), Level::Structure, options, Vec::new()).await
+        SchemaLockGuard::close(leases, self.cluster_id(), Level::Structure, options, Vec::new())
+            .await
     }
 
     /// Commits a change under its schema lock, in a transaction that takes `pause`.
@@ -151,7 +157,7 @@ impl World {
         let mut txn = self.begin();
         schema_lock.enter(&mut txn).await.map_err(|error| error.message)?;
         self.sleep(pause).await;
-        release_in(&mut txn, self.id()).map_err(|error| error.message)?;
+        release_in(&mut txn, self.cluster_id()).map_err(|error| error.message)?;
         txn.commit().await.map(|_| ()).map_err(|error| error.to_string())
     }
 }

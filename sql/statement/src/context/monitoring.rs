@@ -79,8 +79,10 @@ pub fn users_of_any(
         let snapshot = engine.monitor.gather(request).await;
         let held = snapshot.locks.iter().filter(|lock| {
             let is_read = lock.mode == "AccessShareLock";
-            let is_of_table =
-                lock.kind == "relation" && tables.binary_search(&TableId(lock.table)).is_ok();
+            let id = TableId(lock.table);
+            let is_of_table = lock.kind == "relation"
+                && lock.cluster_id() == engine.database.place(id).cluster_id()
+                && tables.binary_search(&id).is_ok();
             lock.granted && is_of_table && !(only_writers && is_read)
         });
         let holders: Vec<i32> = held.map(|lock| lock.pid).filter(|pid| *pid != own_pid).collect();

@@ -503,7 +503,8 @@ impl<'a> StatementSequences<'a> {
         {
             let request = Request { size, is_for_node: true, ..request };
             let now = self.engine.env.clock.monotonic();
-            let value = match self.engine.node_blocks.issue(id, known.version, now) {
+            let value = match self.engine.node_blocks.issue(request.sequence(), known.version, now)
+            {
                 Some(value) => value,
                 None => Box::pin(self.renew_node_block(txn, request, known)).await?,
             };
@@ -569,7 +570,7 @@ impl<'a> StatementSequences<'a> {
         let of_node = || {
             let size = self.node_block_size(id, known)?;
             let now = self.engine.env.clock.monotonic();
-            let value = self.engine.node_blocks.issue(id, known.version, now)?;
+            let value = self.engine.node_blocks.issue(request.sequence(), known.version, now)?;
             if self.engine.regions().is_some() {
                 let request = Request { size, is_for_node: true, ..request };
                 block_upkeep::after_use(self.engine, request, known);
@@ -602,10 +603,10 @@ impl<'a> StatementSequences<'a> {
         request: Request,
         known: Known,
     ) -> SqlResult<i64> {
-        let (blocks, env, id) = (&self.engine.node_blocks, &self.engine.env, request.id);
+        let (blocks, env, id) = (&self.engine.node_blocks, &self.engine.env, request.sequence());
         // One call renews the block for all that wait, unless a lock timeout forbids waiting.
         let mut head = match self.lock_timeout {
-            None => Some(self.engine.sequence_queues.wait(request.database, id).await),
+            None => Some(self.engine.sequence_queues.wait(id.database, id.id).await),
             Some(_) => None,
         };
         let shared = head.as_mut().and_then(|head| head.reserved());
