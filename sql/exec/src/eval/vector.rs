@@ -51,7 +51,7 @@ impl Run<'_> {
 
     /// Given a place for a `failure`, stores a [deferrable](is_deferrable) error there, and returns
     /// the values of the rows before it.
-    async fn eval_rows(
+    pub(crate) async fn eval_rows(
         &mut self,
         expr: &Expr,
         batch: &Batch,

@@ -9,6 +9,7 @@ use super::Op;
 use super::input::Input;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::{AHEAD_ROWS, Run};
+use crate::eval::is_deferrable;
 use crate::{direct, read};
 
 /// The outer rows of the first batch. The number doubles, so that a LIMIT above wastes little work.
@@ -67,6 +68,8 @@ pub(crate) struct Apply {
     outer_rows: usize,
     /// The number of outer rows for which inner rows were prefetched.
     prefetched: usize,
+    /// The error of the row that follows the last batch.
+    failure: Option<SqlError>,
 }
 
 impl Apply {
@@ -77,6 +80,7 @@ impl Apply {
             types: Vec::new(),
             outer_rows: 0,
             prefetched: 0,
+            failure: None,
         }
     }
 
@@ -85,14 +89,34 @@ impl Apply {
         node: &node::Apply,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let node::Apply { kind, input, inner, condition } = node;
-        if *kind == JoinKind::Full {
+        if let Some(error) = self.failure.take() {
+            return Err(error);
+        }
+        if node.kind == JoinKind::Full {
             return Err(SqlError::internal("a full join cannot be applied"));
         }
         if self.types.is_empty() {
             self.types = node.types();
         }
         let mut builder = BatchBuilder::new(&self.types, &run.shared.pool);
+        match (self.fill(node, &mut builder, run).await, builder.finish()) {
+            // With side effects, a batch has one row, so none precedes an error.
+            (Err(error), Some(rows)) if is_deferrable(&error, &node.condition) => {
+                self.failure = Some(error);
+                Ok(Some(rows))
+            }
+            (filled, rows) => filled.map(|()| rows),
+        }
+    }
+
+    /// Adds rows until the batch has enough.
+    async fn fill(
+        &mut self,
+        node: &node::Apply,
+        builder: &mut BatchBuilder,
+        run: &mut Run<'_>,
+    ) -> SqlResult<()> {
+        let node::Apply { kind, input, inner, condition } = node;
         let pace = run.shared.pace;
         let singly = pace.reads_singly(input)
             || pace.reads_singly(inner)
@@ -182,6 +206,6 @@ impl Apply {
                 _ => builder.push(&pair)?,
             }
         }
-        Ok(builder.finish())
+        Ok(())
     }
 }

@@ -30,7 +30,7 @@ mod table;
 
 use arrow_array::Array;
 use sql_plan::{Effects, JoinKind, Node, WaitPolicy, node};
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 
 use self::probe::Probe;
 use self::result::SpilledResult;
@@ -41,6 +41,7 @@ use super::input::streaming_threshold;
 use super::{Input, Op};
 use crate::batch::{Batch, FULL_BYTES};
 use crate::context::Run;
+use crate::eval::is_deferrable;
 use crate::lineage::locks_rows;
 use crate::pushdown::JoinFilter;
 
@@ -51,6 +52,8 @@ pub(crate) struct Join {
     state: State,
     /// The slots that the consumer reads, if known. The join may return NULL in the others.
     pub(super) read: Option<Vec<usize>>,
+    /// Set by [`retry_singly`].
+    is_near_error: bool,
 }
 
 enum State {
@@ -77,7 +80,7 @@ impl Join {
                     if lock.policy == WaitPolicy::Skip)
             });
         let state = if defers { State::Deferred } else { State::Start };
-        Join { input: Input::new(sides.probe), state, read: None }
+        Join { input: Input::new(sides.probe), state, read: None, is_near_error: false }
     }
 
     /// Returns the build rows, if they are all in memory.
@@ -113,18 +116,31 @@ impl Join {
                 }
                 State::Start => self.state = Box::pin(self.start(sides, run)).await?,
                 State::Probing(table, current) => {
-                    if let Some(probe) = current
-                        && let Some(batch) = probe.next(table, sides, run).await?
-                    {
-                        return Ok(Some(batch));
+                    if let Some(probe) = current {
+                        match probe.next(table, sides, run).await {
+                            Ok(None) => {}
+                            Err(error) if !sides.emits_pairs => {
+                                let batch = probe.batch.clone();
+                                retry_singly(&mut self.input, batch, sides, error)?;
+                                self.is_near_error = true;
+                            }
+                            rows => return rows,
+                        }
                     }
                     *current = None;
-                    let singly = run.shared.pace.evaluates_singly(sides.condition);
+                    let singly =
+                        self.is_near_error || run.shared.pace.evaluates_singly(sides.condition);
                     if let Some(batch) = self.input.next_batch(sides.probe, singly, run).await? {
                         if self.input.op.is_placeholder(&batch) {
                             return Ok(Some(batch));
                         }
-                        *current = Some(Box::new(Probe::new(batch, table, sides, run).await?));
+                        match Probe::new(batch.clone(), table, sides, run).await {
+                            Ok(probe) => *current = Some(Box::new(probe)),
+                            Err(error) => {
+                                retry_singly(&mut self.input, batch, sides, error)?;
+                                self.is_near_error = true;
+                            }
+                        }
                     } else if let State::Probing(table, _) =
                         std::mem::replace(&mut self.state, State::Ended)
                         && sides.build_alone != Alone::Never
@@ -244,4 +260,20 @@ impl BuildRows {
         self.buffered = None;
         self.input.next(sides.build, run).await
     }
+}
+
+/// Puts back a batch of probe rows that has failed before it yielded a row. Joined one by one, they
+/// yield the rows that precede the error. Returns the error if it cannot wait for that.
+fn retry_singly(
+    input: &mut Input,
+    batch: Batch,
+    sides: &Sides<'_>,
+    error: SqlError,
+) -> SqlResult<()> {
+    let keys = sides.node.equal.iter().flat_map(|(one, other)| [one, other]);
+    if batch.len() == 1 || !is_deferrable(&error, keys.chain(sides.condition)) {
+        return Err(error);
+    }
+    input.put_back(batch, 0);
+    Ok(())
 }

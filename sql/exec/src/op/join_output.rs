@@ -10,6 +10,7 @@ use sql_values::types::{Datum, SqlType};
 
 use crate::batch::{Batch, BatchBuilder, FULL_BYTES, MAX_ROWS, NONE};
 use crate::context::Run;
+use crate::eval::is_deferrable;
 
 /// A batch with the size of each row.
 struct Side {
@@ -39,12 +40,26 @@ pub(super) struct JoinOutput {
     is_complete: bool,
     /// Which left rows have a match.
     found: Vec<bool>,
+    /// The first left row for which the condition has failed. Its error follows the earlier rows.
+    failure: Option<(u32, SqlError)>,
+    /// The rows of a semi or anti join have been returned.
+    is_finished: bool,
 }
 
 impl JoinOutput {
     pub(super) fn new(kind: JoinKind, left: Batch) -> Self {
         let (found, left, pairs) = (vec![false; left.len()], Side::new(left), VecDeque::new());
-        JoinOutput { kind, left, right: None, pairs, ended: 0, is_complete: false, found }
+        JoinOutput {
+            kind,
+            left,
+            right: None,
+            pairs,
+            ended: 0,
+            is_complete: false,
+            found,
+            failure: None,
+            is_finished: false,
+        }
     }
 
     pub(super) fn found(&self) -> &[bool] {
@@ -103,7 +118,9 @@ impl JoinOutput {
         }
         if let Some(condition) = condition {
             let real: Vec<_> = pairs.iter().copied().filter(|pair| pair.1 != NONE).collect();
-            let mut holds = self.test(condition, &real, run).await?.into_iter();
+            let holds = self.test(condition, &real, run).await?;
+            pairs.truncate(before_failure(pairs.iter().map(|pair| pair.1), holds.len()));
+            let mut holds = holds.into_iter();
             pairs.retain(|pair| pair.1 == NONE || holds.next() == Some(true));
         }
         pairs.retain(|(left, right)| {
@@ -114,13 +131,24 @@ impl JoinOutput {
         if self.needs_one_match() { Ok(None) } else { self.joined(&pairs, run) }
     }
 
-    /// Returns the rows of a semi or anti join, after all pairs are used up.
-    pub(super) fn finish(self) -> SqlResult<Option<Batch>> {
-        if !self.needs_one_match() {
-            return Ok(None);
+    /// Call this after all pairs are used up, until it has removed the `output`. Returns the rows of a
+    /// semi or anti join, and then the condition's error.
+    pub(super) fn finish(output: &mut Option<Self>) -> SqlResult<Option<Batch>> {
+        let mut rows = None;
+        if let Some(own) = output.as_mut().filter(|it| it.needs_one_match() && !it.is_finished) {
+            let (end, is_semi) = (own.failed_row(), own.kind == JoinKind::Semi);
+            let keep = own.found.iter().zip(0..).map(|(found, row)| row < end && *found == is_semi);
+            rows = own.left.batch.clone().filter(&BooleanArray::from(keep.collect::<Vec<_>>()))?;
+            own.is_finished = true;
+            if rows.is_some() && own.failure.is_some() {
+                return Ok(rows);
+            }
         }
-        let keep = self.found.iter().map(|found| *found == (self.kind == JoinKind::Semi));
-        self.left.batch.filter(&BooleanArray::from(keep.collect::<Vec<_>>()))
+        output.take().and_then(|own| own.failure).map_or(Ok(rows), |(_, error)| Err(error))
+    }
+
+    fn failed_row(&self) -> u32 {
+        self.failure.as_ref().map_or(NONE, |(row, _)| *row)
     }
 
     fn needs_one_match(&self) -> bool {
@@ -131,6 +159,7 @@ impl JoinOutput {
         self.left.width(left) + self.right.as_ref().map_or(0, |side| side.width(right))
     }
 
+    /// Returns whether the condition holds for each pair. An inner or left join ends at a failure.
     async fn test(
         &mut self,
         condition: &Expr,
@@ -138,16 +167,33 @@ impl JoinOutput {
         run: &mut Run<'_>,
     ) -> SqlResult<Vec<bool>> {
         let Some(batch) = self.joined(pairs, run)? else { return Ok(Vec::new()) };
-        let tested = holds_for(condition, &batch, run).await;
-        if tested.is_ok() || !self.needs_one_match() {
-            return tested;
+        if !self.needs_one_match() {
+            let mut failure = None;
+            let holds = holds_until(condition, &batch, Some(&mut failure), run).await?;
+            if let Some(error) = failure {
+                self.failure = Some((pairs[holds.len()].0, error));
+                self.pairs.clear();
+                self.is_complete = true;
+            }
+            return Ok(holds);
+        }
+        if let Ok(holds) = holds_until(condition, &batch, None, run).await {
+            return Ok(holds);
         }
         // The error may come from a pair after a row's first match, so retry pair by pair.
         let mut holds = Vec::with_capacity(pairs.len());
         for (at, (left, _)) in pairs.iter().enumerate() {
-            let found = &mut self.found[*left as usize];
-            *found = *found || run.holds(condition, &batch.row(at)?).await?;
-            holds.push(*found);
+            let row = *left as usize;
+            if !self.found[row] && *left < self.failed_row() {
+                match run.holds(condition, &batch.row(at)?).await {
+                    Ok(holds) => self.found[row] = holds,
+                    Err(error) if is_deferrable(&error, [condition]) => {
+                        self.failure = Some((*left, error));
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            holds.push(self.found[row]);
         }
         Ok(holds)
     }
@@ -165,16 +211,35 @@ impl JoinOutput {
     }
 }
 
-/// Returns whether the condition is true for each row.
-pub(super) async fn holds_for(
+/// Returns how many pairs precede the one whose test has failed, given their right rows and the number
+/// of completed tests. A right row of [`NONE`] needs no test.
+pub(super) fn before_failure(right: impl Iterator<Item = u32>, mut tested: usize) -> usize {
+    let is_done = |row: &u32| {
+        let rest = tested.checked_sub(usize::from(*row != NONE));
+        rest.map(|rest| tested = rest).is_some()
+    };
+    right.take_while(is_done).count()
+}
+
+/// Returns whether the condition is true for each row. Given a place for a `failure`, stops at a row
+/// whose error is [deferrable](is_deferrable), and stores that error.
+pub(super) async fn holds_until(
     condition: &Expr,
     batch: &Batch,
+    mut failure: Option<&mut Option<SqlError>>,
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<bool>> {
     let scratch = run.shared.pool.scratch();
-    let values = run.eval_batch(condition, batch).await;
+    let values = run.eval_rows(condition, batch, failure.as_deref_mut()).await;
     run.shared.pool.set_scratch(scratch);
-    let values = values?;
+    let values = match (values, failure) {
+        // An outer join may have rows even before its first pair.
+        (Err(error), Some(failure)) if is_deferrable(&error, [condition]) => {
+            *failure = Some(error);
+            return Ok(Vec::new());
+        }
+        (values, _) => values?,
+    };
     let values = values.as_boolean_opt();
     let values = values.ok_or_else(|| SqlError::internal("condition is not a boolean"))?;
     Ok(values.iter().map(|value| value == Some(true)).collect())

@@ -11,9 +11,10 @@ use sql_values::types::Datum;
 use txn::rows::Rows;
 
 use super::Op;
-use super::join_output::{JoinOutput, holds_for};
+use super::join_output::{JoinOutput, holds_until};
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
+use crate::eval::is_deferrable;
 use crate::read::{self, EntryDecoder, FIRST_LOOKUPS, LookupQueue, ReadMode};
 
 /// The entries that a semi or anti join first tries for each row, if a condition may reject them.
@@ -83,7 +84,7 @@ impl LookupJoin {
                     run.end_measuring(measurement, &node.inner, loops, rows);
                     continue;
                 }
-                Some(_) => self.output.take().map_or(Ok(None), JoinOutput::finish)?,
+                Some(_) => JoinOutput::finish(&mut self.output)?,
                 None => {
                     if self.waiting.is_none() {
                         self.waiting = self.input.next(&node.input, run).await?;
@@ -131,6 +132,11 @@ impl LookupJoin {
             let keys = read::keys(scan, index, run).await;
             row = run.outer.pop().unwrap_or_default();
             run.shared.pool.set_scratch(scratch);
+            let exprs = scan.spans.iter().flat_map(|span| span.exprs());
+            if count > 0 && keys.as_ref().is_err_and(|error| is_deferrable(error, exprs)) {
+                // This row begins the next group, which then raises the error.
+                break;
+            }
             queue.extend(count as u32, keys?);
             count += 1;
         }
@@ -167,7 +173,7 @@ impl InnerRows {
         };
         run.ctx.changes.count_reads(scan, 0, batch.len());
         let passes = match &scan.filter {
-            Some(filter) => holds_for(filter, &batch, run).await?,
+            Some(filter) => holds_until(filter, &batch, None, run).await?,
             None => vec![true; batch.len()],
         };
         let pairs = self.owners.drain(..batch.len()).zip(0..);

@@ -104,7 +104,7 @@ impl MergeJoin {
                     }
                     continue;
                 }
-                Some(_) => self.output.take().map_or(Ok(None), JoinOutput::finish)?,
+                Some(_) => JoinOutput::finish(&mut self.output)?,
                 None if needs_match && right.input.is_none() => return Ok(None),
                 None => {
                     let Some(batch) = left.fill(&node.left, left_key, run).await? else {

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use arrow_array::cast::AsArray;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 
@@ -10,11 +9,12 @@ use super::sides::{Alone, Sides};
 use super::table::Table;
 use crate::batch::{Batch, FULL_BYTES, MAX_ROWS, NONE};
 use crate::context::Run;
+use crate::op::join_output::{before_failure, holds_until};
 use crate::spill::pace;
 
 /// A batch of probe rows, and how far it was joined.
 pub(super) struct Probe {
-    batch: Batch,
+    pub(super) batch: Batch,
     /// In a partitioned join, the row numbers, which are appended to the output.
     pub(super) numbers: Option<Batch>,
     /// Which rows have found a match, in this table or an earlier one.
@@ -25,6 +25,8 @@ pub(super) struct Probe {
     /// The next build row to try for each row, or [`NONE`].
     candidates: Vec<u32>,
     row: usize,
+    /// The error of the pair that follows the last output.
+    failure: Option<SqlError>,
 }
 
 /// Candidate row pairs. In outer joins, a build row of [`NONE`] marks the end of a probe row's
@@ -55,7 +57,16 @@ impl Probe {
     ) -> SqlResult<Probe> {
         let candidates = table.candidates(&batch, sides, run).await?;
         let (found, widths) = (vec![false; batch.len()], batch.widths());
-        Ok(Probe { batch, numbers: None, found, is_last: true, widths, candidates, row: 0 })
+        Ok(Probe {
+            batch,
+            numbers: None,
+            found,
+            is_last: true,
+            widths,
+            candidates,
+            row: 0,
+            failure: None,
+        })
     }
 
     /// Returns the next output rows, or `None` when the batch is done.
@@ -65,7 +76,7 @@ impl Probe {
         sides: &Sides<'_>,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        while self.row < self.batch.len() {
+        while self.failure.is_none() && self.row < self.batch.len() {
             if sides.emits_pairs {
                 if let Some(batch) = self.join_pairs(table, sides, run).await? {
                     return Ok(Some(batch));
@@ -78,7 +89,7 @@ impl Probe {
                 return rows.retain(|row| self.is_last && sides.probe_alone.emits(self.found[row]));
             }
         }
-        Ok(None)
+        self.failure.take().map_or(Ok(None), Err)
     }
 
     /// Pairs a row with its candidate, and advances the candidate.
@@ -134,11 +145,13 @@ impl Probe {
         let Some(mut batch) = self.gather(&pairs, table, sides, run).await? else {
             return Ok(None);
         };
-        let mut results = Vec::new().into_iter();
+        let (mut results, mut end) = (Vec::new().into_iter(), pairs.len());
         if let Some(condition) = sides.condition
             && let Some(real) = batch.clone().retain(|at| pairs.build[at] != NONE)?
         {
-            results = holds(condition, &real, run).await?.into_iter();
+            results =
+                holds_until(condition, &real, Some(&mut self.failure), run).await?.into_iter();
+            end = before_failure(pairs.build.iter().copied(), results.len());
         }
         if let Some(numbers) = &self.numbers {
             batch = batch.zip(numbers.take(&pairs.probe, &run.shared.pool)?);
@@ -149,8 +162,8 @@ impl Probe {
         }
         batch.retain(|at| {
             let found = &mut self.found[pairs.probe[at] as usize];
-            if pairs.build[at] == NONE {
-                return !*found;
+            if at >= end || pairs.build[at] == NONE {
+                return at < end && !*found;
             }
             let holds = results.next().unwrap_or(true);
             *found |= holds;
@@ -223,16 +236,6 @@ impl Probe {
     }
 }
 
-/// Evaluates the condition for each pair.
-async fn holds(condition: &Expr, pairs: &Batch, run: &mut Run<'_>) -> SqlResult<Vec<bool>> {
-    let scratch = run.shared.pool.scratch();
-    let values = run.eval_batch(condition, pairs).await?;
-    run.shared.pool.set_scratch(scratch);
-    let values = values.as_boolean_opt();
-    let values = values.ok_or_else(|| SqlError::internal("condition is not a boolean"))?;
-    Ok(values.iter().map(|value| value == Some(true)).collect())
-}
-
 /// Marks in `found` the rows of the pairs that satisfy the condition.
 async fn mark(
     condition: &Expr,
@@ -241,7 +244,7 @@ async fn mark(
     found: &mut [bool],
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
-    match holds(condition, pairs, run).await {
+    match holds_until(condition, pairs, None, run).await {
         Ok(holds) => rows.iter().zip(holds).for_each(|(row, holds)| found[*row as usize] |= holds),
         Err(error) if condition.has_effects() => return Err(error),
         // The error may come from a pair after a row's first match, so retry pair by pair.
