@@ -18,9 +18,8 @@ async fn a_later_function_of_a_user_does_not_change_a_definition() {
 #[tokio::test(start_paused = true)]
 async fn what_cannot_match_postgresql_is_an_error() {
     let mut root = new_session();
-    ok(&mut root, "create sequence s; create domain positive as int check (value > 0)").await;
+    ok(&mut root, "create domain positive as int check (value > 0)").await;
     for (query, expected) in [
-        ("select json_value('1', '$' default nextval('s') on empty)", "0A000"),
         ("select pg_input_is_valid('-1', 'positive')", "0A000"),
         ("select uuidv7(interval '-200 years')", "22008"),
     ] {

@@ -87,6 +87,9 @@ pub struct Step {
     pub fails_on_empty: bool,
     /// ERROR ON ERROR.
     pub fails_on_error: bool,
+    /// The step yields a record of the value and two flags, which ask the caller to compute the value
+    /// of ON EMPTY or of ON ERROR. Release 0.3.0 does not know this, so such a call is not pushed down.
+    pub reports_outcome: bool,
     /// For a row path, the number of row paths around it.
     pub depth: u16,
 }
@@ -98,6 +101,7 @@ impl Step {
             | (i32::from(self.fails_on_empty) << 3)
             | (i32::from(self.fails_on_error) << 4)
             | (i32::from(self.depth) << 5)
+            | (i32::from(self.reports_outcome) << 21)
     }
 
     /// Decodes [`Step::number`].
@@ -106,6 +110,7 @@ impl Step {
             operation: OPERATIONS[(number & 7) as usize],
             fails_on_empty: number & 8 != 0,
             fails_on_error: number & 16 != 0,
+            reports_outcome: number & (1 << 21) != 0,
             depth: (number >> 5) as u16,
         }
     }

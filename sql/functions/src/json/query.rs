@@ -91,17 +91,21 @@ impl<'a> Call<'a> {
     /// Evaluates a query function or a column, with its ON EMPTY and ON ERROR behavior.
     fn value(&self, own: &PathStep<'_>, json: Json<'_>) -> SqlResult<Datum> {
         let Some(path) = &own.path else { return Ok(Datum::Null) };
+        let outcome = |value: Datum, is_empty, is_error| match own.step.reports_outcome {
+            true => Datum::record(vec![value, Datum::Bool(is_empty), Datum::Bool(is_error)]),
+            false => value,
+        };
         match self.found(own, path, json) {
-            Ok(Some(value)) => Ok(value),
+            Ok(Some(value)) => Ok(outcome(value, false, false)),
             Ok(None) if own.step.fails_on_empty => {
                 let column = own.column.map(|name| format!(" of column \"{name}\""));
                 let column = column.unwrap_or_default();
                 let text = format!("no SQL/JSON item found for specified path{column}");
                 Err(SqlError::new(SqlState::NO_SQL_JSON_ITEM, text))
             }
-            Ok(None) => Ok(own.on_empty.clone()),
+            Ok(None) => Ok(outcome(own.on_empty.clone(), true, false)),
             Err(error) if is_of_data(&error) && !own.step.fails_on_error => {
-                Ok(own.on_error.clone())
+                Ok(outcome(own.on_error.clone(), false, true))
             }
             Err(error) => Err(error),
         }

@@ -73,11 +73,25 @@ impl Binder<'_> {
         let subject = Subject { operation, ty, column: None };
         let result = arguments.add_value(self, &subject, path, &call.output)?;
         let function = function(&self.resolver, QUERY + u32::from(arguments.is_stable))?;
-        self.json_result(Expr::Call { function, args: arguments.list, ty: ty.underlying() }, result)
+        self.json_result(
+            Expr::Call { function, args: arguments.list, ty: result.yielded() },
+            result,
+        )
     }
 
     /// Gives the value of a query function or column its declared type.
     pub(super) fn json_result(&mut self, value: Expr, result: JsonResult) -> SqlResult<Expr> {
+        let value = match result.defaults {
+            Some(defaults) => {
+                let ty = result.ty.underlying();
+                let field = |at, ty| Expr::Field(Box::new(Expr::Operand(SqlType::Record)), at, ty);
+                let branches = [1, 2].map(|at| field(at, SqlType::Bool)).into_iter().zip(*defaults);
+                let otherwise = Some(Box::new(field(0, ty)));
+                let chosen = Expr::Case { branches: branches.collect(), otherwise, ty };
+                Expr::WithOperand(Box::new((value, chosen)))
+            }
+            None => value,
+        };
         match result.on_refusal {
             Some(fallback) => self.checked_or(value, fallback, result.ty),
             None => self.with_domain_checks(value, result.ty),
@@ -116,8 +130,7 @@ impl Binder<'_> {
                 return Err(syntax("only one FOR ORDINALITY column is allowed", position));
             }
             let depth = u16::try_from(rows.depth).map_err(|_| sql_parse::too_complex())?;
-            let step =
-                Step { operation: Operation::Rows, fails_on_empty: false, fails_on_error, depth };
+            let step = Step { fails_on_error, depth, ..plain_step(Operation::Rows) };
             arguments.add_plain(step, self.json_path_of(rows.path)?);
             for column in &rows.columns {
                 columns.push((column.name.clone(), arguments.add_column(self, column)?));
@@ -142,8 +155,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Binds a DEFAULT expression. It is evaluated with the other arguments, even if it is not
-    /// needed.
+    /// Binds a DEFAULT expression.
     fn json_default(&mut self, written: &ast::Expr, ty: SqlType) -> SqlResult<Expr> {
         let (value, place) = self.located(written)?;
         if value.any(&mut |part| matches!(part, Expr::Slot(..) | Expr::Outer { .. }))
@@ -151,11 +163,6 @@ impl Binder<'_> {
         {
             let text = "can only specify a constant, non-aggregate function, or operator expression for DEFAULT";
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place));
-        }
-        if value.waits() && value.is_volatile() {
-            return Err(
-                SqlError::unsupported("a DEFAULT with side effects in SQL/JSON").at_if(place)
-            );
         }
         let from = value.ty();
         // An explicit cast would cut a string that is too long.
@@ -170,6 +177,16 @@ impl Binder<'_> {
 
 fn syntax(text: impl Into<String>, position: Option<u32>) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position)
+}
+
+fn plain_step(operation: Operation) -> Step {
+    Step {
+        operation,
+        fails_on_empty: false,
+        fails_on_error: false,
+        reports_outcome: false,
+        depth: 0,
+    }
 }
 
 fn null() -> Expr {
@@ -194,6 +211,15 @@ pub(super) struct JsonResult {
     pub(super) ty: SqlType,
     /// The value of ON ERROR, which also replaces one that a domain refuses.
     on_refusal: Option<Expr>,
+    /// The values of ON EMPTY and ON ERROR, if one must be computed ([`Step::reports_outcome`]).
+    defaults: Option<Box<[Expr; 2]>>,
+}
+
+impl JsonResult {
+    /// Returns the type that the internal function yields.
+    pub(super) fn yielded(&self) -> SqlType {
+        if self.defaults.is_some() { SqlType::Record } else { self.ty.underlying() }
+    }
 }
 
 /// A query function or a column.
@@ -248,10 +274,8 @@ impl Arguments {
     ) -> SqlResult<JsonResult> {
         let output = &column.output;
         let Some(ty) = output.ty else {
-            let operation = Operation::Ordinality;
-            let step = Step { operation, fails_on_empty: false, fails_on_error: false, depth: 0 };
-            self.add_plain(step, null());
-            return Ok(JsonResult { ty: SqlType::Int4, on_refusal: None });
+            self.add_plain(plain_step(Operation::Ordinality), null());
+            return Ok(JsonResult { ty: SqlType::Int4, on_refusal: None, defaults: None });
         };
         let ty = binder.type_of(ty)?;
         let path = match column.path {
@@ -298,7 +322,6 @@ impl Arguments {
         };
         let fails = |behavior| matches!(behavior, Some(Behavior::Error));
         let (fails_on_empty, fails_on_error) = (fails(output.on_empty), fails(output.on_error));
-        let step = Step { operation, fails_on_empty, fails_on_error, depth: 0 };
         let ty = subject.ty.underlying();
         if ty.holds_names() {
             binder.resolver.look_up(sql_catalog::CatalogPreload::Objects);
@@ -308,10 +331,6 @@ impl Arguments {
         let is_stored = |clause| matches!(clause, Clause::Generated | Clause::Index);
         let is_stored = binder.levels.last().is_some_and(|level| is_stored(level.clause));
         self.is_stable |= may_use_time_zone(&path) || !is_plain(ty) && !is_stored;
-        let number = match is_plain(ty) {
-            true => Expr::Const(Datum::Int8(ty.number()), SqlType::Int8),
-            false => constant(Datum::Int8(ty.number())),
-        };
         let is_test = operation == Operation::Exists;
         let on_error = output.on_error.or(is_test.then_some(Behavior::Truth(Some(false))));
         let on_empty = self.fallback(binder, subject, output.on_empty, "EMPTY")?;
@@ -325,8 +344,23 @@ impl Arguments {
             Expr::Const(Datum::Null, _) => Expr::Const(Datum::Null, ty),
             value => value.clone(),
         });
+        // An argument would be evaluated even if it is not needed, and could raise its error.
+        let mut given = [on_empty, on_error];
+        let reports_outcome = given.iter().any(|value| !matches!(value, Expr::Const(..)));
+        let defaults = reports_outcome.then(|| {
+            Box::new(std::mem::replace(&mut given, [null(), null()]).map(|value| match value {
+                Expr::Const(Datum::Null, _) => Expr::Const(Datum::Null, ty),
+                value => value,
+            }))
+        });
+        let number = match is_plain(ty) && !reports_outcome {
+            true => Expr::Const(Datum::Int8(ty.number()), SqlType::Int8),
+            false => constant(Datum::Int8(ty.number())),
+        };
+        let step = Step { operation, fails_on_empty, fails_on_error, reports_outcome, depth: 0 };
+        let [on_empty, on_error] = given;
         self.list.extend([integer(step.number()), path, number, on_empty, on_error, name]);
-        Ok(JsonResult { ty: subject.ty, on_refusal })
+        Ok(JsonResult { ty: subject.ty, on_refusal, defaults })
     }
 
     /// Binds the value of ON EMPTY or ON ERROR.

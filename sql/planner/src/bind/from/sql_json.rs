@@ -50,7 +50,7 @@ impl Binder<'_> {
             let (mut rows, columns) =
                 self.laterally(level, |binder| binder.bind_json_table(call, position))?;
             let lateral = lift(&mut rows.args);
-            let types: Vec<_> = columns.iter().map(|(_, it)| it.ty.underlying()).collect();
+            let types: Vec<_> = columns.iter().map(|(_, it)| it.yielded()).collect();
             let mut exprs = Vec::with_capacity(columns.len());
             for (slot, (_, result)) in columns.iter().enumerate() {
                 exprs.push(self.json_result(Expr::Slot(slot, types[slot]), result.clone())?);
