@@ -23,6 +23,7 @@ mod plans;
 pub mod procedure;
 mod raise;
 mod result;
+mod row_variables;
 mod run;
 mod state;
 mod statements;
@@ -54,6 +55,7 @@ use crate::plpgsql_code::compile::{FOUND, Interface, compile};
 use extra_checks::with_setting;
 use plans::FunctionId;
 use procedure::Checkpoint;
+use row_variables::RowVersions;
 use state::State;
 use variables::Variables;
 
@@ -73,6 +75,7 @@ pub(crate) struct Interpreter<'m, 'w> {
     latest_change: Option<Option<u64>>,
     /// The epochs that the call has begun. After the first, a variable's row type may be outdated.
     epochs: u8,
+    row_versions: RowVersions,
     conflict: VariableConflict,
     /// The latest reading of the clock by a simple expression.
     last_time: AtomicI64,
@@ -272,6 +275,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             settings: None,
             latest_change: None,
             epochs: 0,
+            row_versions: RowVersions::default(),
             conflict,
             last_time: AtomicI64::new(i64::MIN),
             outputs: Vec::new(),

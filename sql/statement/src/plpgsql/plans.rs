@@ -93,6 +93,14 @@ impl Interpreter<'_, '_> {
     /// Begins a new epoch if a setting, the role or the schema has changed.
     pub(super) async fn follow_changes(&mut self) -> SqlResult<()> {
         let latest = Some(self.cx.open.assignments.latest());
+        if self.latest_change != latest && self.epochs > 0 {
+            for id in self.row_versions.followed() {
+                let open = &mut *self.cx.open;
+                Box::pin(open.catalog.descriptor_by_id(&mut open.txn, id)).await?;
+            }
+            self.row_versions.update(&mut self.state.variables, &self.cx.open.catalog)?;
+        }
+        self.row_versions.note(&self.state.variables, &self.cx.open.catalog);
         if self.latest_change == latest {
             return Ok(());
         }
@@ -286,10 +294,13 @@ impl Interpreter<'_, '_> {
         shape: Shape,
         wanted: Wanted,
     ) -> SqlResult<Outcome> {
-        match self.plan(Fragment::Source(source), &shape).await? {
-            Some(plan) => self.run_plan(source, plan, shape, wanted).await,
-            None => Box::pin(self.run_parsed(source, shape, wanted)).await,
-        }
+        let outcome = match self.plan(Fragment::Source(source), &shape).await? {
+            Some(plan) => self.run_plan(source, plan, shape, wanted).await?,
+            None => Box::pin(self.run_parsed(source, shape, wanted)).await?,
+        };
+        // The next instruction may read a row variable without a plan.
+        self.follow_changes().await?;
+        Ok(outcome)
     }
 
     /// Runs the plan that [`Self::plan`] has just returned for a source.

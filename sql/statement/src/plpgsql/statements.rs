@@ -149,6 +149,7 @@ impl Interpreter<'_, '_> {
     ) -> SqlResult<()> {
         let wanted = if into.is_some() { Wanted::All } else { Wanted::Count };
         let outcome = self.dynamic(text, using, Shape::Plain, wanted).await?.1;
+        self.follow_changes().await?;
         self.count = outcome.count;
         self.take(outcome, into).await
     }
