@@ -110,14 +110,7 @@ fn row_version(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Refuses the use of `xmin` that the second argument names.
 fn refuse(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Err(SqlError::unsupported(text(args, 1)?)
-        .detail(
-            "xmin is a hash that changes with each update. A later change can have a lower value.",
-        )
-        .hint(
-            "Read xmin as xid or text, and compare it only for equality. Find a transaction's rows \
-             with RETURNING, and changed rows by logical replication.",
-        ))
+    Err(tid::xmin_refused(text(args, 1)?))
 }
 
 /// Functions to register, listed by oid. All are stable, so the gateway evaluates them.

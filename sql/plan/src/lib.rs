@@ -99,6 +99,8 @@ pub struct Plan {
     pub in_batches: bool,
     /// A user's statement reads `ctid`, and may keep it.
     pub reads_ctid: bool,
+    /// A column is made from an `xmin` and has another type than `xid`. Only a client may get it.
+    pub converts_xmin: bool,
     /// The statement may find a row by a `ctid` that it has read itself.
     pub rereads_ctid: bool,
     /// The columns of written rows whose large values need not be loaded, in ascending order.
@@ -149,6 +151,12 @@ impl Drop for Plan {
 }
 
 impl Plan {
+    /// Fails with 0A000 unless a table or a variable may keep the result: see [`Plan::converts_xmin`].
+    pub fn check_keepable(&self) -> sql_values::error::SqlResult<()> {
+        use sql_values::types::tid::{KEEPING_XMIN, xmin_refused};
+        if self.converts_xmin { Err(xmin_refused(KEEPING_XMIN)) } else { Ok(()) }
+    }
+
     /// Wraps a node that has no source statement. The plan requires the privileges of its
     /// [`Expr::Guarded`] parts and EXECUTE on its calls. It has no column names.
     pub fn of(mut root: Node) -> Self {
@@ -219,6 +227,7 @@ impl Plan {
             types: Held::default(),
             in_batches: false,
             reads_ctid: false,
+            converts_xmin: false,
             rereads_ctid: false,
             unread: None,
             row_security: Vec::new(),

@@ -72,6 +72,9 @@ pub fn plan_with(
         Output::As(types) => bind::bind_as(query, types, environment)?,
         Output::Value(ty) => bind::bind_typed(query, ty, environment)?,
     };
+    if matches!(output, Output::As(_) | Output::Value(_)) {
+        plan.check_keepable()?;
+    }
     plan.options = options.clone();
     plan.in_batches |= matches!(output, Output::Without(DisabledOptimization::DirectOperators));
     let source = match output {
@@ -140,6 +143,7 @@ pub fn deparse_expression(
 /// Plans a view's query.
 pub fn rows_of_view(view: &Arc<TableDescriptor>, environment: &Environment<'_>) -> SqlResult<Plan> {
     let mut plan = bind::bind_view(view, environment)?;
+    plan.check_keepable()?;
     optimize::optimize(&mut plan, environment)?;
     Ok(plan)
 }

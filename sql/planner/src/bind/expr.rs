@@ -16,7 +16,14 @@ use super::user_operator::written_name;
 impl Binder<'_> {
     /// Binds an expression. Its type may still be unknown.
     pub(crate) fn expr(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
-        self.part(|binder| binder.expr_here(expr))
+        let bound = self.part(|binder| binder.expr_here(expr))?;
+        if matches!(
+            bound,
+            Expr::Param(..) | Expr::Call { .. } | Expr::Cast { .. } | Expr::Field(..)
+        ) {
+            self.hidden_columns.has_other_xmin |= super::xmin_guard::holds_xid(bound.ty());
+        }
+        Ok(bound)
     }
 
     /// Binds an expression and returns its source position.

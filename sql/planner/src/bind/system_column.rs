@@ -37,17 +37,16 @@ impl Binder<'_> {
         let visible = || (0..table.columns.len()).filter(|at| !table.columns[*at].hidden);
         let slot = |at: usize| Expr::Slot(first + at, table.columns[at].ty);
         let stored = table.position(XMIN).map(slot);
-        let absent = |value| Expr::Const(value, SqlType::Oid);
         let (oid, ty, version, places) = match name {
             "xmax" => return Ok(scope.upsert_xmax.clone().unwrap_or_else(|| xid(0))),
             "xmin" => match stored {
                 Some(stored) => (tid::ROW_VERSION_FUNCTION, SqlType::Xid, stored, Vec::new()),
-                None => (
-                    tid::ROW_VERSION_FUNCTION,
-                    SqlType::Xid,
-                    absent(Datum::Null),
-                    visible().collect(),
-                ),
+                None => {
+                    // The type tells `xmin_guard` a materialized view from a system table.
+                    let kind = if table.is_stored() { SqlType::Xid } else { SqlType::Oid };
+                    let none = Expr::Const(Datum::Null, kind);
+                    (tid::ROW_VERSION_FUNCTION, SqlType::Xid, none, visible().collect())
+                }
             },
             "ctid" if table.is_virtual() || table.sequence().is_some() => {
                 return Err(refusal(" of this relation"));
@@ -61,7 +60,12 @@ impl Binder<'_> {
                 });
                 let key =
                     key.ok_or_else(|| refusal(" of a table whose children have other keys"))?;
-                (tid::OF_ROW_FUNCTION, SqlType::Tid, stored.unwrap_or(absent(Datum::Oid(0))), key)
+                (
+                    tid::OF_ROW_FUNCTION,
+                    SqlType::Tid,
+                    stored.unwrap_or(Expr::Const(Datum::Oid(0), SqlType::Oid)),
+                    key,
+                )
             }
             _ => return Err(refusal("")),
         };

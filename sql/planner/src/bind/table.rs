@@ -96,8 +96,8 @@ impl Binder<'_> {
                 if self.origin.view.is_none() {
                     self.origin.named.push((name.clone(), table.clone()));
                 }
-                self.hidden_columns.has_other_xmin |=
-                    table.is_stored() && table.columns.iter().any(|it| it.ty == SqlType::Xid);
+                self.hidden_columns.has_other_xmin |= table.is_stored()
+                    && table.columns.iter().any(|it| super::xmin_guard::holds_xid(it.ty));
                 Ok(with_xmin(&self.hidden_columns, table))
             }
             None => {

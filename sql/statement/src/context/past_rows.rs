@@ -200,6 +200,7 @@ async fn plan_insert(
     statement: &Query,
     rows: &PastQuery,
 ) -> SqlResult<Plan> {
+    rows.plan.check_keepable()?;
     let columns = || rows.plan.columns.iter().zip(&rows.are_text);
     let types = |of_text: SqlType| -> Vec<SqlType> {
         columns()

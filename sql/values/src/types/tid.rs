@@ -40,6 +40,22 @@ pub const RANGE_BOUNDS_FUNCTION: u32 = 90_109;
 /// The OID of the function that refuses a use of `xmin`.
 pub const XMIN_GUARD_FUNCTION: u32 = 90_110;
 
+/// The use of `xmin` after which nothing could tell it from a number that rises.
+pub const KEEPING_XMIN: &str =
+    "keeping xmin in a column, variable, argument or result of another type than xid";
+
+/// Returns the error for a use of `xmin` that would need it to rise or to be a transaction ID.
+pub fn xmin_refused(feature: &str) -> SqlError {
+    SqlError::unsupported(feature)
+        .detail(
+            "xmin is a hash that changes with each update. A later change can have a lower value.",
+        )
+        .hint(
+            "Keep xmin as xid, and compare it only for equality. Find a transaction's rows with \
+             RETURNING, and changed rows by logical replication.",
+        )
+}
+
 /// Marks an `xmin` that is a digest of a stored row. Transactions store only 31 bits.
 pub const DIGEST_BIT: u32 = 1 << 31;
 
