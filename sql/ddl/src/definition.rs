@@ -39,7 +39,10 @@ pub(crate) async fn bind_new(
     usage: Usage<'_>,
 ) -> SqlResult<BoundDefinition> {
     let reading = session_reading(cx);
-    let bound = cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    let bound = cx
+        .bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env))
+        .await
+        .map_err(unplaced)?;
     Box::pin(type_users::keep_labels(&mut Catalog::of(cx), &bound.constant_types)).await?;
     // An expression over an existing table is evaluated for its rows.
     let is_evaluated = matches!(usage, Usage::Check(table) | Usage::Generated(table, _) | Usage::Index(table)
@@ -87,7 +90,10 @@ pub(crate) async fn named_columns(
     usage: Usage<'_>,
 ) -> SqlResult<Vec<ColumnId>> {
     let reading = ConstantMode::Stored(None);
-    let bound = cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    let bound = cx
+        .bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env))
+        .await
+        .map_err(unplaced)?;
     Ok(bound.columns.into_iter().map(|(_, column)| column).collect())
 }
 
@@ -194,7 +200,12 @@ pub(crate) fn set_bound(
     Ok(())
 }
 
-/// Binds a text for its place in a descriptor.
+/// Removes the position in a definition, which is no position in the client's statement.
+fn unplaced(error: SqlError) -> SqlError {
+    SqlError { position: None, ..error }
+}
+
+/// Binds a text for its place in a descriptor. An error's position is in that text.
 pub(crate) fn bind_at(
     table: &Descriptor,
     site: Site,
@@ -277,7 +288,9 @@ pub(crate) async fn bound_among(
     let (mut found, reading) = (Vec::new(), ConstantMode::Stored(None));
     for user in users {
         for (site, text) in user.definitions() {
-            let bind = |env: &bind::Environment<'_>| bind_at(user, site, text, &reading, env);
+            let bind = |env: &bind::Environment<'_>| {
+                bind_at(user, site, text, &reading, env).map_err(unplaced)
+            };
             match cx.bind_with(&[], bind).await {
                 Ok(bound) if is_wanted(&bound) => found.push((user.clone(), site)),
                 Err(error) if !is_permanent(&error) => return Err(error),
@@ -303,7 +316,8 @@ async fn rebind(
     let mut new = Rebound { table: old.clone(), differs: false };
     let reading = ConstantMode::Stored(new_type);
     for (site, text) in old.definitions() {
-        let bind = |env: &bind::Environment<'_>| bind_at(old, site, text, &reading, env);
+        let bind =
+            |env: &bind::Environment<'_>| bind_at(old, site, text, &reading, env).map_err(unplaced);
         let bound = match cx.bind_with(&[], bind).await {
             Err(error) if is_permanent(&error) => {
                 tracing::warn!(%error, object = old.id.0, ?site, "definition cannot be bound and stays as written");

@@ -27,6 +27,8 @@ use crate::{ingestion, level, rows, zone};
 
 /// The rows up to which a table is blocked for a step that only makes queries faster.
 const SMALL_TABLE: usize = 10_000;
+/// The most respellings that are tried for one definition.
+const MAX_RESPELLINGS: usize = 1_000;
 
 /// Writes to the log and to the event log what only a user can change.
 pub fn report(engine: &SqlEngine, database: &str, object: &Descriptor, text: &str) {
@@ -71,6 +73,7 @@ pub async fn run(cx: &mut QueryEditor<'_>, plan: &Plan, step: Option<&Step>) -> 
     };
     match step {
         Step::Bind(names) => Box::pin(bind_definitions(cx, id, names)).await,
+        Step::Respell => Box::pin(respell(cx, &found)).await,
         Step::Recompute | Step::RebuildKeys | Step::StoreIncludedColumns => {
             let restriction = cx.restrict(found.rights.own.owner).await?;
             let mut as_owner = cx.as_role(Some(restriction.role()));
@@ -132,7 +135,8 @@ async fn bind_definitions(cx: &mut CatalogEditor<'_>, id: TableId, names: &Names
     let mut new = old.clone();
     new.format = Format::Earlier;
     for (site, text) in old.definitions() {
-        let Some(bound) = bind_written(cx, &old, site, names.readings(&old.schema, text)).await?
+        let Some((bound, _)) =
+            bind_written(cx, &old, site, names.readings(&old.schema, text)).await?
         else {
             let text = "a definition names something that does not exist: create it again";
             report(cx.session.engine, cx.session.database, &old, text);
@@ -157,26 +161,72 @@ async fn bind_definitions(cx: &mut CatalogEditor<'_>, id: TableId, names: &Names
     definition::store(cx, &new).await
 }
 
-/// Returns the first text that binds. Its author's search path is unknown, but it probably had
-/// `public` or the object's schema. Nothing depends on the session that runs this.
+/// Stores the respelling of each definition that binds only with one. Most need no lock.
+async fn respell(cx: &mut CatalogEditor<'_>, found: &Descriptor) -> SqlResult<()> {
+    let mut new = found.clone();
+    let mut is_changed = false;
+    for (site, text) in found.definitions() {
+        if let Some((bound, true)) = bind_written(cx, found, site, vec![text.to_owned()]).await? {
+            definition::set_bound(&mut new, site, bound)?;
+            is_changed = true;
+        }
+    }
+    if !is_changed {
+        return Ok(());
+    }
+    match lock(cx, found.id, Level::Structure).await?.version == found.version {
+        true => definition::store(cx, &new).await,
+        false => Err(concurrent_change()),
+    }
+}
+
+/// Binds a text, or else the first of its respellings that binds. Returns whether it needed one.
+fn bind_respelled(
+    object: &Descriptor,
+    site: Site,
+    text: &str,
+    env: &bind::Environment<'_>,
+) -> SqlResult<(BoundDefinition, bool)> {
+    let reading = ConstantMode::Stored(None);
+    let error = match definition::bind_at(object, site, text, &reading, env) {
+        Ok(bound) => return Ok((bound, false)),
+        Err(error) => error,
+    };
+    // A stack, so a respelling that avoids one error is completed before the next is tried.
+    let mut untried = Vec::from_iter(migration::respellings(text, &error).into_iter().rev());
+    for _ in 0..MAX_RESPELLINGS {
+        let Some(text) = untried.pop() else { break };
+        let mut object = object.clone();
+        object.set_definition(site, text.clone())?;
+        match definition::bind_at(&object, site, &text, &reading, env) {
+            Ok(bound) => return Ok((bound, true)),
+            Err(next) => untried.extend(migration::respellings(&text, &next).into_iter().rev()),
+        }
+    }
+    Err(error)
+}
+
+/// Returns the first text that binds, and whether it was respelled. Its author's search path is
+/// unknown, but it probably had `public` or the object's schema. Nothing depends on the session that
+/// runs this.
 async fn bind_written(
     cx: &mut CatalogEditor<'_>,
     object: &Descriptor,
     site: Site,
     texts: Vec<String>,
-) -> SqlResult<Option<BoundDefinition>> {
+) -> SqlResult<Option<(BoundDefinition, bool)>> {
     let mut public = cx.session.settings.clone();
     public.set("search_path", Some("public, pg_temp"), true)?;
     let own = public.with_schema_first(&object.schema)?;
-    let (root, reading) = (cx.definer(BOOTSTRAP_ROLE).await?, ConstantMode::Stored(None));
+    let root = cx.definer(BOOTSTRAP_ROLE).await?;
     let mut as_root = cx.as_role(Some(&root));
     for text in &texts {
         for settings in [&public, &own] {
-            let bind = |env: &bind::Environment<'_>| {
-                definition::bind_at(object, site, text, &reading, env)
-            };
+            let bind = |env: &bind::Environment<'_>| bind_respelled(object, site, text, env);
             match as_root.with_settings(settings).bind_with(&[], bind).await {
                 Err(error) if is_permanent(&error) => {}
+                // The text reads an object that its owner must create again.
+                Err(error) if error.state == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {}
                 bound => return bound.map(Some),
             }
         }

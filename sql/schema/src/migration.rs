@@ -6,13 +6,14 @@
 //!
 //! - MIGRATION-1. A descriptor is valid before and after each step. Queries, historical reads and
 //!   backups therefore need not wait for the migration, and a step that cannot succeed is left out
-//!   and reported.
+//!   and reported. Only a query in one of the `forms` that PostgreSQL refuses fails until its step.
 //! - MIGRATION-2. Each step has its own transaction and may be repeated. A last transaction raises
 //!   the descriptor's [`Format`], so several nodes may migrate at once, and any may stop.
 //! - MIGRATION-3. A step stores only what every node of the cluster reads.
 //! - MIGRATION-4. A schema change finds the users of an object by its ID, which unbound text lacks.
 //!   Until a node has seen all definitions bound, each of its schema changes binds them first.
 
+mod forms;
 mod names;
 mod records;
 
@@ -36,6 +37,7 @@ use txn::version::{Gate, NodeVersion};
 
 use crate::codec::earlier::Words;
 use crate::{ALL_ROWS, codec, keys, links};
+pub use forms::respellings;
 pub use names::Names;
 pub use records::{cancel_builds, move_comments};
 
@@ -44,6 +46,8 @@ pub use records::{cancel_builds, move_comments};
 pub enum Step {
     /// Binds its definitions.
     Bind(Arc<Names>),
+    /// Replaces the forms of queries that only earlier releases accepted.
+    Respell,
     /// Computes its index expressions again, which depended on their writers' settings.
     Recompute,
     /// Forgets these children, which were temporary and have ended with their session.
@@ -138,6 +142,10 @@ pub fn plan(all: &[Descriptor], built_ins: &'static Registry, version: &NodeVers
             let mut numbered = Subobject::derived(descriptor);
             let shared = shared.remove(&descriptor.id).unwrap_or_default();
             numbered.retain(|it| matches!(it, Subobject::Check(_)) || shared.contains(it));
+            let has_query = |(_, text): &(Site, &str)| {
+                ["from", "using"].iter().any(|keyword| has_keyword(text, keyword))
+            };
+            steps.extend(descriptor.definitions().iter().any(has_query).then_some(Step::Respell));
             steps.extend(descriptor.relation().into_iter().flat_map(|it| of_table(it, &ids)));
             steps.extend((!numbered.is_empty()).then_some(Step::Number(numbered)));
             steps.extend(links::has_row_type(descriptor).then_some(Step::LinkRowTypes));

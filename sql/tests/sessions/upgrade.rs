@@ -140,6 +140,67 @@ async fn earlier_text_keeps_its_meaning_without_any_step() {
     assert_eq!(first(&mut client, "select f()").await, "7");
 }
 
+/// Queries that earlier releases accepted, each with the value that it had. `CNT` is an aggregate.
+const EARLIER_FORMS: [(&str, &str); 15] = [
+    ("select CNT() + CNT() from a", "4"),
+    ("select count(*) from a join b where p > 10", "2"),
+    ("select count(*) from a left join b join b c on false", "2"),
+    ("select count(*) from a left join (table b limit 0) e cross join b", "4"),
+    ("select count(*) from (select 1 from a join b left join b c) s, a full join b", "32"),
+    ("select max(q) from a join b using (x, x)", "100"),
+    ("select max(y) from a, (b join lateral (select a.p * 0 + x as y) l on true)", "3"),
+    ("select max(j.y) from a t, (b t join lateral (select t.x as y) l on true) j", "3"),
+    ("select max(j.y) from a b, (b join lateral (select b.x as y) l on true) j", "3"),
+    ("select count(*) from (select 0, p / 10 as k, 1 as k from a group by k) s", "2"),
+    ("select max((g).g) from generate_series(1, 7) g", "7"),
+    ("select max(h) from (select (g).* from generate_series(1, 8) g (h)) s", "8"),
+    ("select (row_to_json(g) ->> 'g')::int from generate_series(5, 5) g", "5"),
+    ("select (row_to_json(g.*) ->> 'h')::int from generate_series(6, 6) g (h)", "6"),
+    ("select max((r).n) from (select t as r from a t (m, n)) s", "20"),
+];
+
+#[tokio::test(start_paused = true)]
+async fn queries_that_postgres_refuses_are_respelled() {
+    let mut setup = "create table a (x int, p int); insert into a values (1, 10), (2, 20);
+        create table b (x int, q int); insert into b values (1, 100), (3, 300);
+        create aggregate cnt(*) (sfunc = int8inc, stype = int8, initcond = '0');"
+        .to_owned();
+    for n in 0..EARLIER_FORMS.len() {
+        setup += &format!(
+            "create view v{n} as select cnt(*) as c from a, b;
+            create function f{n}() returns int8 begin atomic select 0; select cnt(*) from a; end;
+            create function r{n}() returns int8 return (select cnt(*) from a);"
+        );
+    }
+    let cluster = earlier_cluster(&setup, |it| {
+        let number = it.name.trim_end_matches('\0').get(1..).and_then(|n| n.parse::<usize>().ok());
+        let (Some(n), Some(&(site, stored))) = (number, it.definitions().first()) else { return };
+        let aggregate =
+            stored.split([' ', '(']).find(|word| word.ends_with(".cnt")).expect("a call");
+        let query = EARLIER_FORMS[n].0.replace("CNT", aggregate);
+        let text = match &it.name[..1] {
+            "v" => format!("select ({query})::int8 as c"),
+            "f" => format!("select 0;\n select ({query})::int8;"),
+            _ => format!("({query})::int8"),
+        };
+        it.set_definition(site, text).expect("a definition");
+    })
+    .await;
+    let engine = engine(&cluster);
+    migrate(&engine).await;
+    let mut client = session(&engine);
+    for (n, (query, value)) in EARLIER_FORMS.iter().enumerate() {
+        let all = format!("select c, f{n}(), r{n}() from v{n}");
+        let found = super::run(&mut client, &all).await.map(|lines| lines[0].clone());
+        assert_eq!(found.map_err(|it| it.message), Ok([*value; 3].join(",")), "{query}");
+        // A dump of the view restores, and a statement in the earlier form is refused.
+        let shown = first(&mut client, &format!("select pg_get_viewdef('v{n}')")).await;
+        assert_eq!(first(&mut client, &shown).await, *value, "{shown}");
+        assert_eq!(&state(&mut client, &query.replace("CNT", "cnt")).await[..2], "42", "{query}");
+    }
+    assert_eq!(reports(&engine).await, [""; 0]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_copies_of_a_domain_keep_the_meaning_of_its_check() {
     let setup = "create domain code as text check (value <> ''); create table t (c code);
@@ -343,7 +404,7 @@ async fn an_index_build_without_a_job_is_undone() {
     .await;
     let node = engine(&cluster);
     let mut txn = node.db.begin(TxnOptions::default());
-    let prefix = [sql_schema::keys::heartbeat(TableId(0))[0], b'b'];
+    let prefix = [sql_schema::keys::never_written()[0], b'b'];
     let key = prefix.into_iter().chain(build.get().into_iter().flat_map(u32::to_be_bytes));
     txn.put(key.collect::<Bytes>(), Bytes::from_static(&[0])).unwrap();
     txn.commit().await.unwrap();

@@ -121,6 +121,16 @@ fn bind_statement(
     Ok(bound)
 }
 
+/// Makes the position of an error in a statement relative to the whole body.
+fn placed_in_body(error: SqlError, routine: &RoutineDescriptor, statement: &str) -> SqlError {
+    let length = |text: &str| text.chars().count() as u32;
+    let position = error.position.and_then(|position| match routine.form {
+        BodyForm::Return => position.checked_sub(length("select ")),
+        _ => Some(position + length(routine.text.split_once(statement)?.0)),
+    });
+    SqlError { position, ..error }
+}
+
 /// Returns the bound SQL of the body of function `name`. With `rename`, replaces each use of the
 /// old name that the binder can no longer resolve. Fails with 0A000 for polymorphic arguments.
 pub fn bind_body(
@@ -186,7 +196,12 @@ fn bind_statements(
                 Err(error) => error,
             };
             let stale = rename.and_then(|rename| rename.find(&text, error.position?));
-            let (Some(rename), Some(stale)) = (rename, stale) else { return Err(error) };
+            let (Some(rename), Some(stale)) = (rename, stale) else {
+                return Err(match reading {
+                    ConstantMode::Stored(_) => placed_in_body(error, routine, &statement.text),
+                    ConstantMode::Session(_) => error,
+                });
+            };
             text.replace_range(stale, &quoted_identifier(rename.to));
         };
         body.columns.extend(bound.columns);

@@ -171,8 +171,7 @@ impl Binder<'_> {
         list: &ast::FunctionArgumentList,
         position: Option<u32>,
     ) -> SqlResult<()> {
-        // A stored definition may omit the star.
-        if !list.args.is_empty() || self.origin.is_in_bound_sql() {
+        if !list.args.is_empty() {
             return Ok(());
         }
         let all = self.overloads(callee, Signature::positional(&[]))?;
@@ -231,9 +230,6 @@ impl Binder<'_> {
                 {
                     args.push((Expr::Const(Datum::text(name::fold(form)), SqlType::Text), None));
                 }
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) if name == "row_to_json" => {
-                    args.push((self.row_operand(expr)?, self.pos(expr)));
-                }
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => args.push(self.located(expr)?),
                 // `*` in a zero-argument aggregate.
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard)
@@ -250,12 +246,6 @@ impl Binder<'_> {
                                     table.position,
                                 ));
                             }
-                        }
-                        None if name == "row_to_json" && self.origin.is_in_bound_sql() => {
-                            args.push((
-                                self.levels.scalar_as_row(&table.name, row),
-                                table.position,
-                            ));
                         }
                         None => args.push((row, table.position)),
                     }
@@ -317,7 +307,7 @@ impl Binder<'_> {
         given: CallArguments,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        if let Some(ty) = self.type_called(callee, &given)? {
+        if let Some(ty) = self.type_called(callee, &given, position)? {
             let Some((arg, place)) = given.args.into_iter().next() else {
                 return Err(SqlError::internal("missing call argument"));
             };
@@ -385,6 +375,7 @@ impl Binder<'_> {
         &mut self,
         callee: &Callee,
         given: &CallArguments,
+        position: Option<u32>,
     ) -> SqlResult<Option<SqlType>> {
         let [(arg, _)] = given.args.as_slice() else { return Ok(None) };
         if !given.names.is_empty() || matches!(arg, Expr::Elements(_)) {
@@ -404,23 +395,31 @@ impl Binder<'_> {
         {
             return Ok(None);
         }
-        if callee.schema.is_none()
-            && let Some(ty) = SqlType::from_name(name)
-            && (known.is_empty()
-                || arg.ty() == SqlType::Unknown
-                || is_plain_cast(&self.resolver, name, arg.ty().base(), ty))
-        {
-            let own = match self.lets_users_hide() {
-                true => super::geometry::user_type(&mut self.resolver, callee)?,
+        if let Some(basic) = SqlType::from_name(name) {
+            let may_be_own = match &callee.schema {
+                Some(_) => !callee.is_built_in,
+                None => self.lets_users_hide(),
+            };
+            let own = match may_be_own {
+                true => self.resolver.catalog.type_descriptor(callee.schema.as_deref(), name)?,
                 false => None,
             };
-            // The recorder cannot tell such a cast from a call of the built-in function.
-            if own.is_some() && self.origin.recorder.is_some() {
-                let what =
-                    format!("{name}(...) in a definition, for a type that hides a built-in one");
-                return Err(SqlError::unsupported(what).hint("Use CAST."));
+            own.iter().for_each(|own| self.resolver.depend(own));
+            let ty = own.as_ref().and_then(|own| own.user_type()).map_or(basic, UserType::ty);
+            let is_cast = known.is_empty()
+                || arg.ty() == SqlType::Unknown && ty.form() != Form::Record
+                || arg.ty() != SqlType::Unknown
+                    && is_plain_cast(&self.resolver, name, arg.ty().base(), ty);
+            match own {
+                Some(own) if is_cast => {
+                    // In bound SQL, a bare name means the built-in type.
+                    self.origin.record_object(position, &own);
+                    return Ok(Some(ty));
+                }
+                Some(_) => return Ok(None),
+                None if is_cast && callee.schema.is_none() => return Ok(Some(ty)),
+                None => {}
             }
-            return Ok(own.or(Some(ty)));
         }
         let members = self.resolver.functions.extension_functions(name);
         let is_cast = members.iter().all(|member| member.args.len() != 1) || arg.ty().is_text();

@@ -668,17 +668,19 @@ pub(super) fn recording<'a>(
 }
 
 /// Returns the bound SQL of a definition. Binding bound SQL again leaves it unchanged. The caller
-/// checks the rules of the definition's kind, such as its result type.
+/// checks the rules of the definition's kind, such as its result type. An error's position is in `text`.
 pub fn bind_definition(
     text: &str,
     usage: Usage<'_>,
     reading: &ConstantMode,
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
-    // Positions in the definition are not positions in the client's statement.
-    with_placed_types(text, reading, environment.catalog)
-        .and_then(|text| bind_placed(&text, usage, reading, environment))
-        .map_err(|error| SqlError { position: None, ..error })
+    bind_placed(
+        &with_placed_types(text, reading, environment.catalog)?,
+        usage,
+        reading,
+        environment,
+    )
 }
 
 /// Prepares the text of a new definition, so that the recorder can qualify each type that hides a basic

@@ -173,9 +173,7 @@ impl Binder<'_> {
                 let output = parts.outputs.iter().position(|output| output.name == name);
                 if let (false, Some(index)) = (is_column, output) {
                     let mut namesakes = parts.outputs.iter().filter(|output| output.name == name);
-                    if namesakes.any(|other| other.expr != parts.outputs[index].expr)
-                        && !self.origin.is_in_bound_sql()
-                    {
+                    if namesakes.any(|other| other.expr != parts.outputs[index].expr) {
                         let text = format!("GROUP BY \"{name}\" is ambiguous");
                         return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, text).at_if(position));
                     }

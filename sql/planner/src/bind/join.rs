@@ -84,11 +84,7 @@ impl Binder<'_> {
             item.nullable |= written == JoinSyntax::Full || written == side;
         }
         let condition = match constraint {
-            // A stored join may lack its condition.
-            JoinConstraint::None
-                if matches!(join.join_operator, JoinOperator::CrossJoin(_))
-                    || self.origin.is_in_bound_sql() =>
-            {
+            JoinConstraint::None if matches!(join.join_operator, JoinOperator::CrossJoin(_)) => {
                 None
             }
             JoinConstraint::None => {
@@ -150,8 +146,7 @@ impl Binder<'_> {
         let mut conditions = Vec::new();
         let mut merged = Vec::new();
         for (at, name) in names.iter().enumerate() {
-            // A stored view may repeat a name.
-            if self.origin.view.is_none() && names[..at].contains(name) {
+            if names[..at].contains(name) {
                 let text = format!("column name \"{name}\" appears more than once in USING clause");
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
             }

@@ -111,7 +111,7 @@ use sql_values::types::{DatabaseLocale, Datum, SqlType, UserType};
 use sqlparser::ast;
 
 use level::{Clause, Level, Levels};
-use scope::{AliasedRows, Item, PresenceMarkers, Scope, WholeRows};
+use scope::{Item, PresenceMarkers, Scope, WholeRows};
 
 pub(crate) use arbiter::indexed;
 pub use body::{Rename, bind_body, body_with_homes};
@@ -346,7 +346,8 @@ pub(crate) struct Budget {
 pub(crate) struct HiddenColumns {
     presence_markers: PresenceMarkers,
     whole_rows: WholeRows,
-    aliased_rows: AliasedRows,
+    /// True while the fields of a table's whole row are named by its column aliases.
+    rows_have_aliases: bool,
     /// True once a reference to `tableoid` or to a whole row has been bound.
     reads_table: bool,
     /// True once a reference to `xmin` or `ctid` has been bound.
@@ -355,7 +356,7 @@ pub(crate) struct HiddenColumns {
     reads_ctid: bool,
     /// True if tables include their stored `xmin`.
     scans_xmin: bool,
-    /// True if an `xmin` can come from a table's own column, or from the body of an inlined function.
+    /// True if an `xmin` can come from another value of type `xid`, or from an inlined function.
     has_other_xmin: bool,
 }
 
@@ -433,14 +434,6 @@ impl<'a> Binder<'a> {
     fn with_hidden_columns<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let mut before = self.clone();
         let mut bound = bind(self);
-        // A stored definition may select a field of a row value by its alias.
-        if self.hidden_columns.aliased_rows == AliasedRows::Declared
-            && bound.as_ref().is_err_and(|error| error.state == SqlState::UNDEFINED_COLUMN)
-        {
-            before.hidden_columns.aliased_rows = AliasedRows::Aliases;
-            self.clone_from(&before);
-            bound = bind(self);
-        }
         let is_invalid = bound.as_ref().is_err_and(|error| error.state.as_str().starts_with("42"));
         if self.hidden_columns.whole_rows == WholeRows::TypeWanted
             || self.hidden_columns.whole_rows == WholeRows::Anonymous && is_invalid
@@ -495,9 +488,8 @@ impl<'a> Binder<'a> {
 
     fn finish(mut self, mut root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
         stream_position::check(&root)?;
-        if self.hidden_columns.reads_xmin() || self.parameters.types.contains(&SqlType::Xid) {
-            xmin_guard::add(&mut root, &mut self.subplans.ctes, self.resolver.functions)?;
-        }
+        let converts_xmin = self.hidden_columns.reads_xmin()
+            && xmin_guard::add(&mut root, &mut self.subplans.ctes, self.resolver.functions)?;
         for ty in columns.iter().map(|column| column.ty).chain(self.parameters.types.clone()) {
             search_object::note_type(&mut self.resolver, ty);
         }
@@ -516,7 +508,11 @@ impl<'a> Binder<'a> {
         filled.sort_unstable();
         plan.only_filled = filled;
         (plan.row_security, plan.ctes) = (self.access.policies.applied, self.subplans.ctes);
-        plan.reads_ctid = self.hidden_columns.reads_ctid;
+        (plan.reads_ctid, plan.converts_xmin) = (self.hidden_columns.reads_ctid, converts_xmin);
+        // The result of a function's statement goes to a variable or to the function's caller.
+        if self.parameters.arguments.is_some() {
+            plan.check_keepable()?;
+        }
         plan.refused_writes = self.access.refused_writes;
         plan.object_names = self.resolver.object_names;
         (plan.writes, plan.looks_up) = (self.access.writes, self.resolver.looks_up);

@@ -1,9 +1,6 @@
 //! Resolves column references, from the innermost query outward.
 
-use std::sync::Arc;
-
 use sql_catalog::system;
-use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Names, SqlType};
@@ -13,7 +10,7 @@ use super::Binder;
 use super::expr::bare;
 use super::level::Levels;
 use super::qualify::qualify_column;
-use super::scope::{AliasedRows, PresenceMarkers, Scope, WholeRows};
+use super::scope::{PresenceMarkers, Scope, WholeRows};
 use super::suggest::{Missing, similar_column};
 use super::system_column::is_system_column;
 use super::view::current_row;
@@ -112,16 +109,12 @@ impl Binder<'_> {
     }
 
     /// Returns the scopes in which a name found `level` levels out must be unique. A LATERAL item
-    /// in a nested join sees its FROM clause as several levels. In a stored view, the first match
-    /// counts.
+    /// in a nested join sees its FROM clause as several levels.
     fn scopes_at(&self, level: usize) -> impl Iterator<Item = &Scope> {
         let mut levels = self.levels.iter().rev().skip(level);
         let own = levels.next();
         let before = levels.take_while(|query| query.is_before && !query.closed);
-        own.into_iter()
-            .chain(before)
-            .map(|query| &query.scope)
-            .filter(|_| self.origin.view.is_none())
+        own.into_iter().chain(before).map(|query| &query.scope)
     }
 
     /// Fails if several FROM items have the name that was found `level` levels out.
@@ -176,39 +169,12 @@ impl Binder<'_> {
     /// `row.*`, so they use its column aliases.
     pub(crate) fn field_operand(&mut self, row: &ast::Expr) -> SqlResult<Expr> {
         if !matches!(bare(row), ast::Expr::Identifier(_) | ast::Expr::QualifiedWildcard(..)) {
-            return self.row_operand(row);
+            return self.expr(row);
         }
-        let before = std::mem::replace(&mut self.hidden_columns.aliased_rows, AliasedRows::Aliases);
-        let bound = self.row_operand(row);
-        self.hidden_columns.aliased_rows = before;
+        let before = std::mem::replace(&mut self.hidden_columns.rows_have_aliases, true);
+        let bound = self.expr(row);
+        self.hidden_columns.rows_have_aliases = before;
         bound
-    }
-
-    /// Binds an operand that must be a row. The alias of a scalar function in FROM stands for the
-    /// function's value, but a stored definition may use it as a one-column row.
-    pub(crate) fn row_operand(&mut self, mut operand: &ast::Expr) -> SqlResult<Expr> {
-        let value = self.expr(operand)?;
-        if !self.origin.is_in_bound_sql() {
-            return Ok(value);
-        }
-        while let ast::Expr::Nested(inner) = operand {
-            operand = inner;
-        }
-        let alias = match operand {
-            ast::Expr::Identifier(ident) => {
-                let alias = name::fold(ident);
-                let mut open = self.levels.iter().filter(|query| !query.closed);
-                if open.any(|query| !matches!(query.scope.unqualified(&alias), Ok(None))) {
-                    return Ok(value);
-                }
-                alias
-            }
-            ast::Expr::QualifiedWildcard(table, _) => {
-                name::object(table, &self.origin.source_map)?.name
-            }
-            _ => return Ok(value),
-        };
-        Ok(self.levels.scalar_as_row(&alias, value))
     }
 
     /// The whole row of a table.
@@ -219,11 +185,7 @@ impl Binder<'_> {
             return Err(SqlError::internal("whole-row reference has no FROM item"));
         };
         self.hidden_columns.reads_table = true;
-        let aliased_rows = &mut self.hidden_columns.aliased_rows;
-        let names = called.field_names.clone().filter(|_| *aliased_rows != AliasedRows::Aliases);
-        if names.is_some() && self.origin.is_in_bound_sql() {
-            *aliased_rows = AliasedRows::Declared;
-        }
+        let names = called.field_names.clone().filter(|_| !self.hidden_columns.rows_have_aliases);
         let (mut row, name) = (whole_row(scope, item, names), called.name.clone());
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
         let has_names = own.clone().any(|entry| entry.expr.ty().is_named());
@@ -394,26 +356,6 @@ impl Levels {
         let open = self.iter().rev().enumerate().filter(|(_, query)| !query.closed);
         let mut found = open.filter_map(|(at, query)| Some((at, query.scope.item(None, name)?)));
         found.next()
-    }
-
-    /// Wraps the value of a FROM item in a row if the item is a scalar function.
-    pub(crate) fn scalar_as_row(&self, alias: &str, value: Expr) -> Expr {
-        if let Some((level, item)) = self.table_named(alias)
-            && let Some(scope) = self.iter().rev().nth(level).map(|query| &query.scope)
-            && scope.items[item].is_scalar
-            && !matches!(value.ty().underlying(), SqlType::Composite(_) | SqlType::Record)
-            && let Some(only) = scope.entries.iter().find(|entry| entry.table == Some(item))
-        {
-            let names = std::iter::once(Arc::<str>::from(only.name.as_str())).collect();
-            let row = Expr::Row(vec![value.clone()], Some(names));
-            if !scope.items[item].nullable {
-                return row;
-            }
-            let ty = row.ty();
-            let branches = vec![(Expr::IsNull(Box::new(value)), Expr::Const(Datum::Null, ty))];
-            return Expr::Case { branches, otherwise: Some(Box::new(row)), ty };
-        }
-        value
     }
 
     /// Records a read of a column `level` levels out and lifts it to the current level.

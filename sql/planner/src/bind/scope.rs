@@ -258,15 +258,3 @@ pub(crate) enum WholeRows {
     /// References have their table's row type.
     Typed,
 }
-
-/// How the fields of a table's whole row are named if the table has column aliases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum AliasedRows {
-    /// No such row has been bound.
-    #[default]
-    None,
-    /// By the table's columns.
-    Declared,
-    /// By the aliases.
-    Aliases,
-}

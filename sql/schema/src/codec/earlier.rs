@@ -100,8 +100,14 @@ impl<'t> Words<'t> {
         0..self.words.len()
     }
 
+    /// Returns the position of the token with the character that an error points to.
+    pub(crate) fn at_character(&self, position: u32) -> Option<usize> {
+        let (offset, _) = self.text.char_indices().nth(position.checked_sub(1)? as usize)?;
+        self.words.iter().rposition(|word| word.0 <= offset)
+    }
+
     /// Returns the token that lies `offset` places from `at`, or an empty one.
-    fn near(&self, at: usize, offset: isize) -> &'t str {
+    pub(crate) fn near(&self, at: usize, offset: isize) -> &'t str {
         at.checked_add_signed(offset).and_then(|at| self.words.get(at)).map_or("", |word| word.1)
     }
 
@@ -132,11 +138,17 @@ impl<'t> Words<'t> {
 
     /// Returns the edited text, unless there is no edit.
     pub(crate) fn changed(mut self) -> Option<String> {
-        self.edits.first()?;
-        self.edits.sort();
-        self.edits.dedup_by_key(|edit| edit.0);
+        let edits = std::mem::take(&mut self.edits);
+        self.edited(edits)
+    }
+
+    /// Returns the text in which these tokens are replaced, unless there are none.
+    pub(crate) fn edited(&self, mut edits: Vec<(usize, String)>) -> Option<String> {
+        edits.first()?;
+        edits.sort();
+        edits.dedup_by_key(|edit| edit.0);
         let (mut result, mut copied) = (String::new(), 0);
-        for (at, new) in &self.edits {
+        for (at, new) in &edits {
             let (offset, old) = self.words[*at];
             result.extend([&self.text[copied..offset], new.as_str()]);
             copied = offset + old.len();
@@ -170,7 +182,7 @@ impl<'t> Words<'t> {
     }
 
     /// Returns the positions within the parentheses at `open` that no further ones enclose.
-    fn top_level(&self, open: usize) -> Vec<usize> {
+    pub(crate) fn top_level(&self, open: usize) -> Vec<usize> {
         let (mut found, mut depth) = (Vec::new(), 0_usize);
         for at in open + 1..self.words.len() {
             match self.near(at, 0) {

@@ -332,7 +332,7 @@ impl Printer<'_, '_> {
         let args: Vec<Fragment> = args.into_iter().chain(sorted).collect();
         if !is_variadic && let [only] = args.as_slice() {
             let given = CallArguments::from(vec![(only.stand.clone(), None)]);
-            if let Some(ty) = self.binder.type_called(callee, &given)? {
+            if let Some(ty) = self.binder.type_called(callee, &given, None)? {
                 let stand = self.binder.explicit_cast(only.stand.clone(), ty, None, None)?;
                 let only = args.into_iter().next().ok_or_else(|| unknown(callee))?;
                 return if only.is_open() {

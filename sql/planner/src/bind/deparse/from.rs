@@ -83,11 +83,7 @@ impl Printer<'_, '_> {
                 false => right,
             });
             match constraint {
-                JoinConstraint::None if word == " CROSS JOIN " => {}
-                // A stored join may lack its condition, and its dump must restore.
-                JoinConstraint::None => {
-                    text.push_str(&format!(" ON {}", self.enclosed("true".into())))
-                }
+                JoinConstraint::None => {}
                 JoinConstraint::On(on) => {
                     let on = self.seeing(first..self.next, |printer| printer.expr(on))?;
                     text.push_str(" ON ");
