@@ -32,7 +32,7 @@ use kv::env::{Env, Rng, RpcError, TaskScope, Transport};
 use kv::ids::{NodeId, RangeId, ReplicaId};
 use kv::keys::{self, Space};
 use kv::mutant::Mutant;
-use kv::placement::{ZoneConfig, ZoneConfigMap};
+use kv::placement::{ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
 use kv::range::descriptor::{RangeDescriptor, Replica};
 use kv::range::lease::Lease;
 use kv::range::nodes::NodeDescriptor;
@@ -888,6 +888,10 @@ impl Ranges for LocalCluster {
 }
 
 impl Routing<BatchProtocol> for LocalCluster {
+    fn zone_config(&self, key: &[u8]) -> Arc<ResolvedZoneConfig> {
+        self.rules.lock().unwrap().of(key).clone()
+    }
+
     fn nodes(&self) -> BoxFuture<'static, Result<NodesAnswer, SendError>> {
         let nodes = self.nodes.lock().unwrap().clone();
         std::future::ready(Ok(NodesAnswer { nodes, ..NodesAnswer::default() })).boxed()
