@@ -43,7 +43,6 @@ mod recomputation;
 mod reused_code;
 
 mod locale;
-mod rekey;
 mod roles;
 mod schedules;
 mod stored_oids;
@@ -52,6 +51,7 @@ mod placement;
 
 mod kept_rights;
 mod maintenance;
+mod rekey;
 mod restore_rows;
 
 mod backup;

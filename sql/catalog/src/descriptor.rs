@@ -42,12 +42,12 @@ use sql_values::types::{Held, Loaded, NamedCollation, UserType};
 
 use crate::function::Callable;
 pub use column::{CheckDescriptor, ColumnDescriptor, ColumnTuning, Identity};
-use database::{DatabaseId, QualifiedTableId};
+use database::{ClusterId, DatabaseId, QualifiedTableId};
 pub use index::{Deferral, IndexDescriptor};
 pub use named::{Object, ObjectKind};
 pub use relation::{OnCommit, Persistence, RelationKind, TableDescriptor};
 use rights::{Securable, TableRights};
-use roles::Roles;
+use roles::{ROLES, Roles};
 use routine::RoutineDescriptor;
 use sequence::SequenceDescriptor;
 use text_search::SearchObject;
@@ -143,6 +143,14 @@ impl Header {
     }
 }
 
+impl QualifiedTableId {
+    /// Returns the object's identity among all databases.
+    pub fn cluster_id(self) -> ClusterId {
+        let copy = (self.database.is_copy() && self.id != ROLES).then_some(self.database);
+        ClusterId { copy, id: self.id }
+    }
+}
+
 /// The definition of an object that is not a relation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ObjectDefinition {
@@ -166,7 +174,7 @@ pub enum ObjectDefinition {
     Statistics(statistics_object::StatisticsObject),
     /// All publications of a database, in OID order.
     Publications(Vec<publication::Publication>),
-    /// The cluster's roles. Only the [`roles::ROLES`] descriptor has this kind.
+    /// The cluster's roles. Only the [`ROLES`] descriptor has this kind.
     Roles(Box<Roles>),
 }
 
@@ -333,7 +341,7 @@ impl Descriptor {
         self.relation().is_some_and(|table| table.is_temporary())
     }
 
-    /// Returns the cluster's roles, if this is the [`roles::ROLES`] descriptor.
+    /// Returns the cluster's roles, if this is the [`ROLES`] descriptor.
     pub fn roles(&self) -> Option<&Roles> {
         match self.definition()? {
             ObjectDefinition::Roles(roles) => Some(roles),
@@ -341,7 +349,7 @@ impl Descriptor {
         }
     }
 
-    /// Replaces the contents of the [`roles::ROLES`] descriptor.
+    /// Replaces the contents of the [`ROLES`] descriptor.
     pub fn with_roles(self, roles: Roles) -> Self {
         self.with_definition(ObjectDefinition::Roles(Box::new(roles)))
     }

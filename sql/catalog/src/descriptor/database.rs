@@ -14,7 +14,6 @@ use sql_values::types::DatabaseLocale;
 
 use super::TableId;
 use super::rights::BOOTSTRAP_ROLE;
-use super::roles::ROLES;
 
 /// The IDs of copies. The counter skips them, and each is an allocated ID plus the first of them.
 pub const COPY_IDS: Range<u32> = 1 << 30..1 << 31;
@@ -108,14 +107,6 @@ impl DatabaseId {
     /// Returns the location of a table in this database.
     pub fn place(self, id: TableId) -> QualifiedTableId {
         QualifiedTableId { database: self, id }
-    }
-}
-
-impl QualifiedTableId {
-    /// Returns the object's identity among all databases.
-    pub fn cluster_id(self) -> ClusterId {
-        let copy = (self.database.is_copy() && self.id != ROLES).then_some(self.database);
-        ClusterId { copy, id: self.id }
     }
 }
 
