@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{COPY_IDS, DatabaseId};
 use sql_rows::{OrSql, row};
 use sql_schema::division::{self, Cut, Helper, Part, Team, Work, Worker};
 use sql_schema::jobs::progress::Counter;
@@ -302,13 +302,18 @@ pub(crate) async fn write_manifest(state: &JobState<'_>, txn: &mut TxnHandle) ->
 async fn spans_of_next(engine: &SqlEngine, header: &Header) -> SqlResult<Vec<Range<Bytes>>> {
     let mut txn = engine.db.begin(TxnOptions::default());
     txn.look_back(header.end()).or_sql()?;
-    let newest = databases::all(&mut txn).await?.last().map_or(DatabaseId::FIRST, |it| it.id);
-    let later = row::database_prefix(DatabaseId(newest.0 + 1)).into();
-    let later = later..row::prefix_span(&[row::DATABASES_PREFIX]).end;
+    let newest = databases::all(&mut txn).await?.iter().map(|it| it.id.allocated()).max();
+    let next = DatabaseId(newest.unwrap_or(DatabaseId::FIRST.0) + 1);
+    let prefix = |id: DatabaseId| Bytes::from(row::database_prefix(id));
+    // The next database may be a copy, and those have IDs of their own.
+    let later = [
+        prefix(next)..prefix(DatabaseId(COPY_IDS.start)),
+        prefix(next.for_copy().unwrap_or(next))..row::prefix_span(&[row::DATABASES_PREFIX]).end,
+    ];
     let own = header.spans.iter().map(spans::Span::range);
     let tables = header.spans.iter().filter_map(|span| row::table_of_key(&span.start));
     let around = tables.map(|table| row::prefix_span(&row::database_prefix(table.database)));
-    Ok(own.chain(around).chain([later]).collect())
+    Ok(own.chain(around).chain(later).collect())
 }
 
 /// Expires old backups, and makes the finished one the base of the next incremental one.

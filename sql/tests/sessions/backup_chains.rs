@@ -121,8 +121,11 @@ async fn protect_for_covers_later_tables_and_databases_but_no_other_database() {
     let mut root = session(&engine);
     ok(&mut root, "create table t (a int)").await;
     ok(&mut root, "create database other").await;
+    ok(&mut session_in(&engine, "other").await, "create table t (a int)").await;
+    ok(&mut root, "create database other_copy template other").await;
     ok(&mut root, "backup table t into '/b' with protect_for = '25 hours'").await;
     ok(&mut root, "create database later").await;
+    ok(&mut root, "create database later_copy template other").await;
 
     let (start, end) = (vec![SYSTEM_PREFIX, 1, 0xff].into(), vec![SYSTEM_PREFIX, 2].into());
     let stored = engine.db.begin(TxnOptions::default()).scan(start, end, 9).await.unwrap();
@@ -133,12 +136,12 @@ async fn protect_for_covers_later_tables_and_databases_but_no_other_database() {
         bounds.push(rest.split_to(len.into()));
     }
     let mut covered = Vec::new();
-    for name in ["defaultdb", "other", "later"] {
+    for name in ["defaultdb", "other", "other_copy", "later", "later_copy"] {
         let all =
             sql_schema::databases::all(&mut engine.db.begin(TxnOptions::default())).await.unwrap();
         let database = all.iter().find(|it| it.name == name).unwrap().id;
         let key = table_prefix(database.place(TableId(1 << 20)));
         covered.push(bounds.chunks(2).any(|span| span[0] <= key && key < span[1]));
     }
-    assert_eq!(covered, [true, false, true]);
+    assert_eq!(covered, [true, false, false, true, true]);
 }
