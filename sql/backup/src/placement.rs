@@ -309,13 +309,17 @@ impl Placement {
 
     /// Writes everything except the roles and the regions of databases.
     pub(crate) async fn publish(&self, txn: &mut TxnHandle, now: i64) -> SqlResult<()> {
-        for PlacedDatabase { database, is_new, contents, comments, .. } in &self.databases {
+        for PlacedDatabase { database, source, is_new, contents, comments, .. } in &self.databases {
             if *is_new {
                 databases::put(txn, database)?;
             }
             contents.write(txn, database.id).await?;
             let tables: Vec<_> = selection::relations(&contents.descriptors).collect();
-            colocation::adopt(txn, database.id, tables).await?;
+            if self.rewriter.keeps_ids {
+                colocation::inherit(txn, *source, database.id, tables).await?;
+            } else {
+                colocation::adopt(txn, database.id, tables).await?;
+            }
             for table in selection::relations(&contents.descriptors) {
                 schedules::sync_ttl(txn, table, now).await?;
                 if table.locality().region().is_some() {

@@ -1,9 +1,9 @@
 //! Gives out the IDs of [colocation groups](sql_catalog::descriptor::colocation).
 //!
-//! - GROUP-IDS-1. At most one counter points into a block, above all IDs that it has ever had. Like the
-//!   counter of ordinary IDs, it advances in a transaction of its own.
+//! - GROUP-IDS-1. At most one counter of a database points into a block, above all IDs that the block
+//!   has ever had there. Like the counter of ordinary IDs, it advances in a transaction of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
@@ -67,6 +67,27 @@ pub async fn adopt(
         let key = counter(database, group);
         if txn.get_for_update(key.clone()).await.or_sql()?.is_none() {
             txn.put(key, codec::encode(&NextId { id: table.id.0 + 1 })).or_sql()?;
+        }
+    }
+    Ok(())
+}
+
+/// Continues the groups of a copy's tables where its template stands, because the copied rows may
+/// hold the IDs of tables that the template has dropped (GROUP-IDS-1).
+#[txn::boxed]
+pub async fn inherit(
+    txn: &mut TxnHandle,
+    template: DatabaseId,
+    copy: DatabaseId,
+    tables: Vec<&TableDescriptor>,
+) -> SqlResult<()> {
+    let mut groups = BTreeSet::new();
+    for table in tables {
+        groups.extend(parameter(&table.options, PARAMETER));
+    }
+    for group in groups {
+        if let Some(next) = txn.get(counter(template, group)).await.or_sql()? {
+            txn.put(counter(copy, group), next).or_sql()?;
         }
     }
     Ok(())

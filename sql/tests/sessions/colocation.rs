@@ -41,6 +41,8 @@ async fn matching_partitions_stay_together_also_in_a_copy() {
     let (node, mut root) = super::backups::new_cluster(&Default::default());
     ok(&mut root, "CREATE DATABASE app").await;
     ok(&mut session_in(&node, "app").await, SCHEMA).await;
+    // The copy must not give this table's ID to another one.
+    ok(&mut session_in(&node, "app").await, &format!("{LATER}; DROP TABLE c1")).await;
     ok(&mut root, "CREATE DATABASE copy TEMPLATE app").await;
     ok(&mut root, "BACKUP DATABASE app INTO '/b'").await;
     ok(&mut root, "RESTORE FROM '/b' WITH new_db_name = restored").await;
