@@ -199,6 +199,10 @@ impl TaskScope for Tapped<dyn TaskScope> {
         self.inner.cpu_time_per_core()
     }
 
+    fn is_saturated(&self) -> bool {
+        self.inner.is_saturated()
+    }
+
     fn hand_over(&self) {
         self.inner.hand_over();
     }
