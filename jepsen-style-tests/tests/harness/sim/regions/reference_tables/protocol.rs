@@ -169,6 +169,8 @@ async fn a_holder_lists_changes_unless_it_has_later_ones() {
         world.slow_down();
         world.acquire().await;
         let from = now();
+        // Within one millisecond, the write could commit below `from`.
+        sleep(ms(10)).await;
         world.write(world.grantor, "new").await;
         sleep(ms(10)).await;
         let between = now();
