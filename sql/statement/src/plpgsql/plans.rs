@@ -294,13 +294,47 @@ impl Interpreter<'_, '_> {
         shape: Shape,
         wanted: Wanted,
     ) -> SqlResult<Outcome> {
-        let outcome = match self.plan(Fragment::Source(source), &shape).await? {
-            Some(plan) => self.run_plan(source, plan, shape, wanted).await?,
-            None => Box::pin(self.run_parsed(source, shape, wanted)).await?,
+        let outcome = match self.plan(Fragment::Source(source), &shape).await {
+            Ok(Some(plan)) => self.run_plan(source, plan, shape, wanted).await?,
+            Ok(None) => Box::pin(self.run_parsed(source, shape, wanted)).await?,
+            Err(error) => Box::pin(self.run_with_dropped(source, shape, wanted, error)).await?,
         };
         // The next instruction may read a row variable without a plan.
         self.follow_changes().await?;
         Ok(outcome)
+    }
+
+    /// Runs a source that failed to bind because it names a field that a variable has lost. As in
+    /// PostgreSQL, that field stays readable until the next assignment. Returns any other error.
+    async fn run_with_dropped(
+        &mut self,
+        source: &Source,
+        shape: Shape,
+        wanted: Wanted,
+        error: SqlError,
+    ) -> SqlResult<Outcome> {
+        let program = self.instance.program.clone();
+        for input in program.inputs(source) {
+            let is_missing = |field: &str| {
+                program.variables.iter().filter(|it| it.slot == input.slot).any(|it| {
+                    error.message == format!("record \"{}\" has no field \"{field}\"", it.name)
+                })
+            };
+            let slot = input.of;
+            let value = self.state.variables.get(slot).clone();
+            let Some((old_type, old_value)) = self.row_versions.original(slot, &value, is_missing)
+            else {
+                continue;
+            };
+            let ty = self.state.variables.types()[slot];
+            self.state.variables.replace(slot, old_value)?;
+            self.state.variables.set_type(slot, old_type);
+            let outcome = self.run_parsed(source, shape, wanted).await;
+            self.state.variables.set_type(slot, ty);
+            self.state.variables.replace(slot, value)?;
+            return outcome;
+        }
+        Err(error)
     }
 
     /// Runs the plan that [`Self::plan`] has just returned for a source.

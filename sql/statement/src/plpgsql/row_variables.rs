@@ -117,6 +117,19 @@ impl RowVersions {
         self.originals.iter().map(|(_, row, _)| owner_of(row.ty)).collect()
     }
 
+    /// Returns a variable's row as it was before [`Self::update`], if that had a wanted field and
+    /// the variable still has its `value`.
+    pub(super) fn original(
+        &self,
+        slot: usize,
+        value: &Datum,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Option<(SqlType, Datum)> {
+        let (_, row, updated) = self.originals.iter().find(|(own, ..)| *own == slot)?;
+        let has_field = row.ty.get().fields.iter().any(|field| is_wanted(&field.name));
+        (has_field && updated == value).then(|| (SqlType::Composite(row.ty), row.value.clone()))
+    }
+
     /// Gives each row variable the fields that its type has after a change.
     pub(super) fn update(
         &mut self,
