@@ -688,12 +688,6 @@ pub trait Protocol: Send + Sync + 'static {
     fn round_trips(_response: &mut Self::Response) -> Option<[&mut u32; 2]> {
         None
     }
-
-    /// Returns true for a request that makes further ones, and that its sender could also run itself.
-    /// The router follows redirects for it, but does not wait for a lease.
-    fn is_statement(_request: &Self::Request) -> bool {
-        false
-    }
 }
 
 /// The transaction server of a node.

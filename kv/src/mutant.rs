@@ -674,20 +674,8 @@ mutants! {
     CachedReadUntracked "cached-read-untracked" Keys 10;
     /// A scan returns results from before a refresh (breaks SCAN-STREAM-2).
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
-    /// The gateway forgets what a statement has read at the leaseholder (breaks
-    /// LOAN-2). See `sql/tests/sessions/calls.rs`, as for the next three.
-    CallReadsForgotten "call-reads-forgotten" Nowhere 0;
-    /// A statement at the leaseholder misses its transaction's earlier writes (breaks
-    /// LOAN-2).
-    CallMissesOwnWrites "call-misses-own-writes" Nowhere 0;
-    /// The gateway does not learn of a statement's pending locks (breaks
-    /// LOAN-2).
-    CallGrantsForgotten "call-grants-forgotten" Nowhere 0;
-    /// The gateway takes no leases on the tables of a statement's triggers (breaks
-    /// REMOTE-3).
-    CallLeasesForgotten "call-leases-forgotten" Nowhere 0;
-    /// A statement runs again after the reply to its commit was lost (breaks
-    /// CALL-2).
+    /// A forwarded statement runs again after the reply to its commit was lost (breaks
+    /// FORWARDING-2).
     CallSentAgain "call-sent-again" Keys 10;
     /// A processed scan misses buffered writes (breaks SCAN-STREAM-2).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;

@@ -445,11 +445,6 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// Records that this node has just served a range as its leaseholder.
-    pub(crate) fn note_own_lease(&self, range: RangeId) {
-        self.note_lease(range, self.0.env.node_id);
-    }
-
     fn note_lease(&self, range: RangeId, node: NodeId) {
         if self.state().lease_holders.get(&range) != Some(&node) {
             self.state_mut().lease_holders.insert(range, node);
@@ -700,9 +695,6 @@ impl<P: Protocol> Router<P> {
             // Follow a few redirects, then back off: an election takes a second or two.
             if next.is_some() && redirects <= REDIRECTS_MAX {
                 continue;
-            }
-            if matches!(ask, NodeRequest::Batch(_, request) if P::is_statement(request)) {
-                return Err(SendError::Unavailable);
             }
             if redirects >= REDIRECTS_MAX + nodes.len() {
                 redirects = 0;

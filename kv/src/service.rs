@@ -33,7 +33,7 @@ use crate::mutant::Mutant;
 use crate::range::bootstrap::META_RANGE;
 use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
-use crate::range::load::{as_statement, count_requests};
+use crate::range::load::as_statement;
 use crate::regions::trips::Meter;
 use crate::router::Router;
 use crate::rpc::{
@@ -142,21 +142,12 @@ impl<P: Protocol> Service<P> {
         let range = RangeId(request.range_id);
         let batch = P::Request::decode(request.payload);
         let batch = batch.map_err(|_| invalid("an undecodable batch"))?;
-        let is_statement = P::is_statement(&batch);
-        if !is_statement && !P::is_for_any(&batch) {
+        if !P::is_for_any(&batch) {
             self.store.asked(range, from, 1);
         }
         let work = pin!(self.counted(self.batches.execute(range, Arc::new(batch))));
-        let ((response, count), requests) = count_requests(as_statement(work)).await;
-        if is_statement {
-            // Placement must not take the statement's requests for those of this node's clients.
-            self.store.asked(range, from, requests);
-        }
+        let (response, count) = as_statement(work).await;
         let mut response = response?;
-        if is_statement {
-            // An old hint would send the requests of later statements to a previous leaseholder.
-            self.router.note_own_lease(range);
-        }
         if let Some([nodes, regions]) = P::round_trips(&mut response) {
             [*nodes, *regions] = count;
         }

@@ -11,14 +11,15 @@ use sql::object_store::ObjectStores;
 use sql::plan::OutputColumn;
 use sql::session::spans::{self, Work, traced};
 use sql::session::{
-    Description, FaultSequences, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine,
-    StandbyStatus, Step, StreamMessage, TxnStatus, Value, login,
+    Description, FaultSequences, Identity, Keepalive, Notification, Remote, ResultSink, Session,
+    SqlEngine, StandbyStatus, Step, StreamMessage, TxnStatus, Value, login,
 };
 use tokio::sync::{Notify, watch};
 
 use crate::node::Node;
 use crate::pg::codec::frontend::{Bind, Format, Kind};
 use crate::pg::session::{PgSession, SessionFactory, SessionHandles, Startup};
+use crate::pg::{Destinations, Host};
 
 /// The initial database, and the default for clients.
 pub const DATABASE: &str = sql::catalog::descriptor::database::FIRST_NAME;
@@ -32,8 +33,9 @@ pub struct Sessions {
     admission: Mutex<()>,
     /// Set if clients may use `inject_faults`.
     faults: Option<FaultSequences>,
-    /// Runs the statements of other nodes.
-    _host: Arc<sql::session::Host>,
+    destinations: Arc<Destinations>,
+    /// Runs the transactions of other nodes' clients.
+    _host: Arc<Host<NodeSession>>,
 }
 
 impl Sessions {
@@ -51,8 +53,14 @@ impl Sessions {
         engine.start_statistics();
         engine.presences.keep_catalogs_near();
         crate::events::start(node.env(), node.store().clone(), engine.events.clone());
+        let own = engine.clone();
+        let open = move |identity: &Identity, gateway| {
+            Ok(NodeSession::new(Session::for_gateway(&own, identity, gateway)?, None))
+        };
+        let (env, cancels) = (node.env().clone(), node.cancels().clone());
         Sessions {
-            _host: sql::session::Host::start(&engine),
+            _host: Host::start(env, node.db().reports(), cancels, Box::new(open)),
+            destinations: Arc::default(),
             engine,
             admission: Mutex::default(),
             faults: None,
@@ -127,13 +135,20 @@ impl Sessions {
         if startup.is_replication {
             session = session.for_replication().await?;
         }
-        let keepalive = watch::Sender::new(session.keepalive());
-        Ok(NodeSession(session, keepalive))
+        Ok(NodeSession::new(session, Some(self.destinations.clone())))
     }
 }
 
 /// A client's session.
-pub struct NodeSession(Session, watch::Sender<Keepalive>);
+pub struct NodeSession(Session, watch::Sender<Keepalive>, Option<Arc<Destinations>>);
+
+impl NodeSession {
+    /// Without `destinations`, all transactions run on this node.
+    fn new(session: Session, destinations: Option<Arc<Destinations>>) -> Self {
+        let keepalive = watch::Sender::new(session.keepalive());
+        NodeSession(session, keepalive, destinations)
+    }
+}
 
 /// The values of a Bind, each with its format.
 fn values(bind: &Bind) -> Vec<Value> {
@@ -163,7 +178,12 @@ impl PgSession for NodeSession {
             row_aliases: self.0.row_aliases(),
             memory: Some(self.0.node_memory()),
             keepalive: Some(self.1.subscribe()),
+            destinations: self.2.take(),
         }
+    }
+
+    fn sql(&mut self) -> Option<&mut Session> {
+        Some(&mut self.0)
     }
 
     fn mutation(&self, mutant: Mutant) -> bool {

@@ -18,7 +18,7 @@
 //! objects, in psql's format.
 //!
 //! NULL is written `NULL` and the empty string `(empty)`. `testdata/record.py` records a script's
-//! results from PostgreSQL. With `REMOTE=1`, all scripts run as calls to their leaseholder.
+//! results from PostgreSQL.
 
 #![allow(clippy::disallowed_methods, reason = "reads the scripts from the tree")]
 
@@ -34,7 +34,7 @@ use futures::future::BoxFuture;
 use sql::error::{ErrorObject, SqlError, SqlResult};
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::plan::OutputColumn;
-use sql::session::{Host, Notice, ResultSink, Session, SqlEngine};
+use sql::session::{Notice, ResultSink, Session, SqlEngine};
 use sql::types::{Datum, TextFormat};
 use txn::Env;
 use txn::db::{Config, Db};
@@ -117,16 +117,14 @@ struct Runner {
     engine: Arc<SqlEngine>,
     sessions: BTreeMap<String, Session>,
     current: String,
-    /// If set, every statement that can is sent to it as a call.
-    host: Option<Arc<Host>>,
 }
 
 impl Runner {
     fn new() -> Runner {
-        Runner::at(ClusterVersion::NEWEST, false)
+        Runner::at(ClusterVersion::NEWEST)
     }
 
-    fn at(version: ClusterVersion, is_remote: bool) -> Runner {
+    fn at(version: ClusterVersion) -> Runner {
         let cluster = LocalCluster::new();
         let env = Env { version: NodeVersion::new(VersionRange::BUILD), ..cluster.env.clone() };
         env.version.activate(version);
@@ -135,21 +133,14 @@ impl Runner {
         let mut config = Config::default();
         config.memory.chunk_rows = 9;
         let db = Db::new(env.clone(), cluster.clone(), config);
-        let db = if is_remote { db.beside(cluster.server().local_server()) } else { db };
         let engine = SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES));
-        Runner {
-            host: is_remote.then(|| Host::start(&engine)),
-            engine,
-            sessions: BTreeMap::new(),
-            current: "main".into(),
-        }
+        Runner { engine, sessions: BTreeMap::new(), current: "main".into() }
     }
 
     async fn run(&mut self, text: &str) -> Result<Output, (Box<Output>, SqlError)> {
         let engine = &self.engine;
         let session = self.sessions.entry(self.current.clone()).or_insert_with(|| {
-            let setting = self.host.as_ref().map(|_| ("remote_execution".into(), "always".into()));
-            Session::new(engine.clone(), "postgres", "postgres", setting.as_slice()).expect("opens")
+            Session::new(engine.clone(), "postgres", "postgres", &[]).expect("opens")
         });
         let mut output = Output { format: Some(session.text_format()), ..Output::default() };
         let mut step = session.simple_query(text, &mut output).await;
@@ -179,7 +170,7 @@ impl Runner {
         if let ["version", number] = words.as_slice() {
             let version = ClusterVersion(number.parse().expect("a version"));
             if self.sessions.is_empty() {
-                *self = Runner::at(version, self.host.is_some());
+                *self = Runner::at(version);
             }
             self.engine.env.version.activate(version);
             return None;
@@ -314,7 +305,7 @@ fn records(text: &str) -> Vec<Record> {
     records
 }
 
-fn run_script(path: &Path, is_remote: bool) -> Vec<String> {
+fn run_script(path: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(path).expect("a script");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -322,7 +313,7 @@ fn run_script(path: &Path, is_remote: bool) -> Vec<String> {
         .build()
         .expect("a runtime");
     runtime.block_on(async {
-        let mut runner = Runner::at(ClusterVersion::NEWEST, is_remote);
+        let mut runner = Runner::at(ClusterVersion::NEWEST);
         let mut failures = Vec::new();
         for record in records(&text) {
             if let Some(wrong) = runner.check(&record).await {
@@ -353,20 +344,15 @@ const BASIC: [&str; 8] =
 
 #[test]
 fn basic_scripts_give_their_recorded_results() {
-    run_scripts(false, |name| BASIC.contains(&name));
+    run_scripts(|name| BASIC.contains(&name));
 }
 
 #[test]
 fn scripts_give_their_recorded_results() {
-    run_scripts(std::env::var_os("REMOTE").is_some(), |name| !BASIC.contains(&name));
+    run_scripts(|name| !BASIC.contains(&name));
 }
 
-#[test]
-fn basic_scripts_give_the_same_results_as_calls() {
-    run_scripts(true, |name| BASIC.contains(&name));
-}
-
-fn run_scripts(is_remote: bool, is_wanted: impl Fn(&str) -> bool) {
+fn run_scripts(is_wanted: impl Fn(&str) -> bool) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/logic");
     // `SCRIPTS` overrides the directory, and `ONLY` filters by file name.
     let folder = std::env::var("SCRIPTS").map_or(folder, std::path::PathBuf::from);
@@ -381,6 +367,6 @@ fn run_scripts(is_remote: bool, is_wanted: impl Fn(&str) -> bool) {
             && path.file_stem().is_some_and(|name| is_wanted(&name.to_string_lossy()))
     };
     let chosen = paths.iter().filter(named);
-    let failures: Vec<_> = chosen.flat_map(|path| run_script(path, is_remote)).collect();
+    let failures: Vec<_> = chosen.flat_map(|path| run_script(path)).collect();
     assert!(failures.is_empty(), "{} failures\n{}", failures.len(), failures.join("\n"));
 }

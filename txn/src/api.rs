@@ -96,10 +96,6 @@ impl Protocol for BatchProtocol {
     fn round_trips(response: &mut BatchResponse) -> Option<[&mut u32; 2]> {
         Some([&mut response.node_trips, &mut response.round_trips])
     }
-
-    fn is_statement(request: &BatchRequest) -> bool {
-        request.call.is_some()
-    }
 }
 
 /// A transaction as its requests carry it.
@@ -241,9 +237,9 @@ pub struct BatchRequest {
     /// Replaces all other fields.
     #[prost(message, optional, boxed, tag = "941")]
     pub read_leases: Option<Box<ReadLeaseCall>>,
-    /// A statement to run, in place of requests.
-    #[prost(message, optional, boxed, tag = "510")]
-    pub call: Option<Box<StatementCall>>,
+    /// A statement that a node of version 4 offers in place of requests. It is always declined.
+    #[prost(bytes = "bytes", optional, tag = "510")]
+    pub call: Option<Bytes>,
     /// Spans whose sizes are wanted, in place of requests. From cluster version 5.
     #[prost(message, repeated, tag = "2200")]
     pub measured: Vec<Span>,

@@ -31,7 +31,8 @@ pub use crate::coordinator::{
     TxnError, TxnHandle, WriteView,
 };
 pub use crate::coordinator::{BufferBudget, KeyScope, OuterReads, SuspendedWait, change_tag};
-pub use crate::coordinator::{CallOutcome, LoanTerms, LockBatch, TakenKey, TentativeLocks};
+pub use crate::coordinator::{CommitTicket, Replay, Settled, TicketSource, Trace};
+pub use crate::coordinator::{LockBatch, TakenKey, TentativeLocks};
 pub use crate::coordinator::{Scope, SharedAdmission, StatementOptions, Txn, Validate};
 pub use crate::coordinator::{WithPolicy, Writers};
 use crate::coordinator::{list_locks, report_wait};
@@ -118,13 +119,6 @@ impl Db {
     /// True if that test shows other nodes.
     pub fn has_peers(&self) -> bool {
         self.sender.is_single_node.get().is_some_and(|is_single| !is_single())
-    }
-
-    /// Lets `host` run the statements that gateways send to the server of [`Db::beside`].
-    pub fn set_statement_host(&self, host: Weak<dyn crate::api::StatementHost>) {
-        if let Some(server) = self.sender.here() {
-            server.set_statement_host(host);
-        }
     }
 
     /// Returns the likely leaseholders of a span, without a request.

@@ -66,7 +66,7 @@ mod testing;
 
 /// Re-exports of the node's clock and environment, for crates that use nothing else from kv.
 pub use kv::clock::{Clock, Timestamp};
-pub use kv::env::Env;
+pub use kv::env::{Env, Rng};
 pub use kv::ids::NodeId;
 pub use kv::mutant::Mutant;
 pub use kv::range::load::as_statement;

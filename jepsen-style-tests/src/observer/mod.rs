@@ -121,7 +121,7 @@ impl Observer {
         self.model().reach(node, path);
     }
 
-    /// Counts the committed statement calls on keys with this prefix as `path`.
+    /// Counts the committed forwarded statements on keys with this prefix as `path`.
     pub(crate) fn count_calls(&self, prefix: Vec<u8>, path: Path) {
         self.model().counted_prefixes.push((prefix, path));
     }

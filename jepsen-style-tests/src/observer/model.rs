@@ -36,7 +36,7 @@ pub(super) struct Model {
     pub(super) sync_delay: Duration,
     pub(super) violation: Option<String>,
     pub(super) paths: PathCounts,
-    /// Key prefixes whose statement calls also count as another path.
+    /// Key prefixes whose forwarded commits also count as another path.
     pub(super) counted_prefixes: Vec<(Vec<u8>, Path)>,
     pub(super) trap: Option<Trap>,
     /// The number of the current event, and its true time.

@@ -79,7 +79,7 @@ pub enum Parts {
     Drills,
     /// Only the drill for scan pushdown and the column cache.
     ScanDrill,
-    /// Only the drills for statement calls, deferred cleanup and lock handoff.
+    /// Only the drills for forwarding, deferred cleanup and lock handoff.
     CommitDrills,
     /// Only the drill for hot rows, on a cluster whose transactions commit in one phase.
     HotRows,

@@ -1,6 +1,6 @@
 //! Single-row statements that race for the same rows, and that each leave a mark of their own.
 //!
-//! The clients start together at each tick, so that their statement calls meet. Every statement has a
+//! The clients start together at each tick, so that their statements meet. Every statement has a
 //! *token*. An UPDATE adds one to the token's digit in a row, and an INSERT stores the token.
 //!
 //! - TALLY-1. An acknowledged statement has left exactly one mark, a failed one none, and one with
@@ -44,7 +44,7 @@ const TABLES: [&str; 5] = [
     "CREATE TABLE IF NOT EXISTS score_new PARTITION OF score FOR VALUES FROM (1000) TO (MAXVALUE)",
 ];
 
-/// The tables whose statement calls count as paths of their own.
+/// The tables whose forwarded commits count as paths of their own.
 const COUNTED: [(&str, Path); 3] = [
     ("stub", Path::CallOnSerialKey),
     ("score_old", Path::CallUpdatedPartition),

@@ -208,8 +208,8 @@ impl WireClient {
         self.receive(Responses::is_over).await
     }
 
-    /// The next message. Nothing is lost when the future is dropped.
-    async fn message(&mut self) -> io::Result<(u8, Bytes)> {
+    /// Returns the next message's tag and body. Nothing is lost when the future is dropped.
+    pub async fn message(&mut self) -> io::Result<(u8, Bytes)> {
         loop {
             if let Some(head) = self.input.first_chunk::<5>() {
                 let [tag, length @ ..] = *head;

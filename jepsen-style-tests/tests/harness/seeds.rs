@@ -183,7 +183,7 @@ fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
         assert_eq!(violations(seed, None), "", "seed {seed}");
     }
     for (mutant, rule) in [
-        (Mutant::CallSentAgain, "CALL-2"),
+        (Mutant::CallSentAgain, "FORWARDING-2"),
         (Mutant::HandoffReadsStale, "HANDOFF-2"),
         (Mutant::HandoffDropsWrite, "CLEANUP-1"),
     ] {

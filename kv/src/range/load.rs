@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use crate::ids::NodeId;
+
 /// Requests in a sample.
 const SAMPLE: u64 = 64;
 
@@ -102,7 +104,6 @@ impl<const SIZE: u64> Sample<SIZE> {
 impl Load {
     /// Records a request for a half-open span.
     pub(crate) fn note(&self, start: &[u8], end: &[u8]) {
-        RECORDED.set(RECORDED.get() + 1);
         let is_sampled = self.requests.note(start, end);
         STATEMENT.with_borrow_mut(|statement| {
             let Some(Statement { sampled }) = statement else { return };
@@ -201,8 +202,8 @@ struct Statement {
 thread_local! {
     /// The statement that this thread is polling.
     static STATEMENT: RefCell<Option<Statement>> = const { RefCell::new(None) };
-    /// The requests that this thread has recorded, in all ranges.
-    static RECORDED: Cell<u64> = const { Cell::new(0) };
+    /// The node of the client for which this thread is working, if that is another one.
+    static GATEWAY: Cell<Option<NodeId>> = const { Cell::new(None) };
 }
 
 /// Runs `work`, and records that its requests belong together. Each lookup of a join has one key,
@@ -217,16 +218,23 @@ pub fn as_statement<F: Future + Unpin>(mut work: F) -> impl Future<Output = F::O
     })
 }
 
-/// Runs `work`, and also returns the number of requests that it has made to this node's ranges.
-pub(crate) async fn count_requests<F: Future + Unpin>(mut work: F) -> (F::Output, u64) {
-    let mut count = 0;
-    let counted = std::future::poll_fn(|context| {
-        let before = RECORDED.get();
+/// Runs `work` for a client of `gateway`. Placement must not take its requests for those of this node's
+/// clients.
+pub fn for_gateway<F: Future + Unpin>(
+    gateway: NodeId,
+    mut work: F,
+) -> impl Future<Output = F::Output> + Unpin {
+    std::future::poll_fn(move |context| {
+        let outer = GATEWAY.replace(Some(gateway));
         let polled = Pin::new(&mut work).poll(context);
-        count += RECORDED.get() - before;
+        GATEWAY.set(outer);
         polled
-    });
-    (counted.await, count)
+    })
+}
+
+/// Returns the node of the running [`for_gateway`], if any.
+pub(crate) fn gateway() -> Option<NodeId> {
+    GATEWAY.get()
 }
 
 #[cfg(test)]

@@ -174,6 +174,13 @@ impl StoreHandle {
         }
     }
 
+    /// Attributes a hosted session's request to its client's node.
+    fn note_gateway(&self, published: &Published) {
+        if let Some(gateway) = crate::range::load::gateway().filter(|it| *it != self.env.node_id) {
+            self.shared.asked_of(published, gateway);
+        }
+    }
+
     /// The ranges with a replica here, by id.
     pub fn descriptors(&self) -> Vec<RangeDescriptor> {
         self.shared.table().iter().map(|(_, published)| (*published.descriptor).clone()).collect()
@@ -585,6 +592,7 @@ impl StoreHandle {
         }
         if !access.is_passive {
             published.load.note(start, end);
+            self.note_gateway(&published);
             self.shared.key_sample.note(start);
         }
         if access.min_write_ts.is_some() {
@@ -701,6 +709,7 @@ impl Ranges for StoreHandle {
         // A transfer may have summarized the reads meanwhile. It has then revoked the lease.
         let slot = published.tracker.enter(lease.sequence, None)?;
         published.load.note(start, end);
+        self.note_gateway(&published);
         self.shared.key_sample.note(start);
         let snapshot = snapshot.moved_to(access.span);
         Some(Eval { lease, descriptor, snapshot, slot, gc_threshold })

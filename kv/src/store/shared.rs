@@ -320,6 +320,12 @@ impl Shared {
         (0..count).for_each(|_| demand.note(range, node));
     }
 
+    /// Like [`Self::asked`], for one request of a caller that may be holding the table.
+    pub(crate) fn asked_of(&self, published: &Published, node: NodeId) {
+        published.load.note_foreign(1);
+        self.demand.lock().expect("lock poisoned").note(published.descriptor.id(), node);
+    }
+
     /// Returns and resets the remote request counts.
     pub(crate) fn take_demand(&self) -> Demand {
         std::mem::take(&mut *self.demand.lock().expect("lock poisoned"))

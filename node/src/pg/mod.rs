@@ -33,11 +33,13 @@
 pub mod cancel;
 pub mod codec;
 pub mod connection;
+mod forwarding;
 pub mod session;
 mod sink;
 mod values;
 mod wire;
 
 pub use cancel::CancelTable;
-pub use connection::{Arrival, Limits, Server};
+pub use connection::{Arrival, Host, Limits, Server};
+pub use forwarding::Destinations;
 pub use session::{PgSession, SessionFactory, Startup};

@@ -19,6 +19,7 @@ use sql::types::tid::aliases::RowAliases;
 use tokio::sync::{Notify, watch};
 
 use super::codec::frontend::{Bind, Kind};
+use super::forwarding::Destinations;
 
 /// A client's startup parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,6 +62,8 @@ pub struct SessionHandles {
     pub memory: Option<Memory>,
     /// The TCP keepalive settings, updated by [`PgSession::set_idle`].
     pub keepalive: Option<watch::Receiver<Keepalive>>,
+    /// Set if the session's transactions may run on other nodes. It then has [`PgSession::sql`].
+    pub destinations: Option<Arc<Destinations>>,
 }
 
 /// Makes sessions.
@@ -80,6 +83,10 @@ pub trait PgSession: Send + 'static {
     fn parameters(&self) -> Vec<(String, String)>;
     /// Connects the session to its client. Other sessions cancel or terminate it through `remote`.
     fn attach(&mut self, remote: Arc<dyn Remote>) -> SessionHandles;
+    /// Returns the session behind this interface, if its state can move between nodes.
+    fn sql(&mut self) -> Option<&mut sql::session::Session> {
+        None
+    }
     /// True iff a deliberate bug is selected, which it never is in the real world.
     fn mutation(&self, _mutant: Mutant) -> bool {
         false

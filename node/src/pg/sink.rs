@@ -178,6 +178,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
         self.wire.can_discard()
     }
 
+    fn unsent(&self) -> Option<&[u8]> {
+        Some(&self.wire.out)
+    }
+
     fn discard(&mut self) {
         self.columns.clear();
         self.wire.discard();

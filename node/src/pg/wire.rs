@@ -3,6 +3,7 @@
 //! Only the reader detects a disconnect, after all earlier input, so received messages run in order
 //! even if the client has left. Output that cannot be written is silently dropped.
 
+use std::hash::{DefaultHasher, Hasher};
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -51,6 +52,8 @@ pub(super) struct Reader<T> {
     input: BytesMut,
     /// After the login, pays for long messages with values.
     pub(super) memory: Option<Memory>,
+    /// [`Reader::hung_up`] may read while a statement runs.
+    pub(super) reads_ahead: bool,
     excess: Option<Excess>,
     /// The stream has ended.
     ended: bool,
@@ -70,6 +73,8 @@ pub(super) struct Writer<T> {
     mark_left: bool,
     /// The client can no longer be written to.
     lost: bool,
+    /// Takes the output of a replay, which the client has received before.
+    pub(super) digest: Option<DefaultHasher>,
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
@@ -80,6 +85,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
                 io: read,
                 input: BytesMut::new(),
                 memory: None,
+                reads_ahead: true,
                 excess: None,
                 ended: false,
             },
@@ -91,6 +97,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
                 mark: 0,
                 mark_left: false,
                 lost: false,
+                digest: None,
             },
         }
     }
@@ -198,6 +205,30 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         if joined.is_empty() { first } else { [&first[..], &joined[..]].concat().into() }
     }
 
+    /// Returns the input that has been received, but not taken.
+    pub(super) fn buffered(&self) -> &[u8] {
+        &self.input
+    }
+
+    /// Takes that many buffered bytes.
+    pub(super) fn take(&mut self, bytes: usize) -> Bytes {
+        self.input.split_to(bytes).freeze()
+    }
+
+    /// Puts bytes back in front of the input.
+    pub(super) fn unread(&mut self, bytes: &[u8]) {
+        let mut input = BytesMut::with_capacity(bytes.len() + self.input.len());
+        input.extend_from_slice(bytes);
+        input.extend_from_slice(&self.input);
+        self.input = input;
+    }
+
+    /// Puts a message back in front of the input.
+    pub(super) fn unread_frame(&mut self, Frame { tag, body, .. }: &Frame) {
+        let length = (4 + body.len() as u32).to_be_bytes();
+        self.unread(&[&[*tag][..], &length, body].concat());
+    }
+
     /// True iff the next message is here already, at least its beginning, and has this tag.
     pub(super) fn next_is(&self, tag: u8) -> bool {
         self.input.first() == Some(&tag)
@@ -235,7 +266,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
     /// not count: it belongs to the preceding statement. An end of stream beyond `READ_AHEAD_BYTES`
     /// of input is not detected. Cancel-safe.
     pub(super) async fn hung_up(&mut self) {
-        while self.input.len() < READ_AHEAD_BYTES {
+        while self.reads_ahead && self.input.len() < READ_AHEAD_BYTES {
             if matches!(self.fill().await, Ok(true)) {
                 continue;
             }
@@ -250,7 +281,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         std::future::pending().await
     }
 
-    async fn fill(&mut self) -> io::Result<bool> {
+    /// Receives more input. Returns false at the end of the stream. Cancel-safe.
+    pub(super) async fn fill(&mut self) -> io::Result<bool> {
         if self.ended {
             return self.end();
         }
@@ -275,6 +307,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
     /// Sends all output, or drops it if the client is unreachable. Cancel-safe.
     pub(super) async fn flush(&mut self) {
+        if let Some(digest) = &mut self.digest {
+            digest.write(&self.out);
+            self.left |= self.out.len() > self.statement;
+            return self.drop_output();
+        }
         // Sending lowers the capacity, but keeps the allocation.
         let is_large = self.out.capacity() > BUFFER_BYTES_KEPT;
         if !self.lost
@@ -291,7 +328,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
         }
     }
 
-    fn drop_output(&mut self) {
+    pub(super) fn drop_output(&mut self) {
         self.out.clear();
         (self.statement, self.mark, self.mark_left) = (0, 0, true);
     }

@@ -98,6 +98,10 @@ pub trait ResultSink: Send {
     }
     /// True if none of the current statement's output has been sent.
     fn can_discard(&self) -> bool;
+    /// Returns the encoded messages that have not been sent, if the sink writes to a client.
+    fn unsent(&self) -> Option<&[u8]> {
+        None
+    }
     /// Discards the current statement's output.
     fn discard(&mut self) {
         if let Some(sink) = self.wrapped() {

@@ -151,16 +151,25 @@ pub struct Activity {
     job_locks: Option<Weak<dyn TableLocks>>,
     /// `None` if the session has no connection and so cannot be signalled.
     pub connection: Option<Arc<dyn Remote>>,
+    /// Another node runs the session at present, and lists it.
+    is_away: bool,
 }
+
+type ByConnection = Mutex<BTreeMap<i32, Arc<Mutex<Activity>>>>;
 
 /// A node's sessions, by connection ID.
 #[derive(Default)]
-pub struct Activities(Mutex<BTreeMap<i32, Arc<Mutex<Activity>>>>);
+pub struct Activities {
+    own: ByConnection,
+    /// The sessions of other nodes' clients. Only their own nodes count them against limits.
+    guests: ByConnection,
+}
 
 /// A session's entry, removed on drop.
 pub struct ActivityEntry {
     all: Arc<Activities>,
     number: i32,
+    is_guest: bool,
     own: Arc<Mutex<Activity>>,
 }
 
@@ -186,10 +195,10 @@ impl Activity {
 }
 
 impl Activities {
-    /// Registers a new session.
+    /// Registers a new session. One that `is_guest` is listed only after [`ActivityEntry::set_away`].
     pub fn register(
         self: &Arc<Self>,
-        number: i32,
+        (number, is_guest): (i32, bool),
         user: &str,
         database: (DatabaseId, Arc<str>),
         now: i64,
@@ -210,50 +219,74 @@ impl Activities {
             locks: None,
             job_locks: None,
             connection: None,
+            is_away: is_guest,
         }));
-        lock(&self.0).insert(number, own.clone());
-        ActivityEntry { all: self.clone(), number, own }
+        lock(self.table(is_guest)).insert(number, own.clone());
+        ActivityEntry { all: self.clone(), number, is_guest, own }
+    }
+
+    fn table(&self, of_guests: bool) -> &ByConnection {
+        if of_guests { &self.guests } else { &self.own }
+    }
+
+    /// Prefers a guest that is running here. A node may be the host of its own client.
+    fn entry(&self, number: i32) -> Option<Arc<Mutex<Activity>>> {
+        let guest = lock(&self.guests).get(&number).cloned().filter(|it| !lock(it).is_away);
+        guest.or_else(|| lock(&self.own).get(&number).cloned())
+    }
+
+    fn entries(&self) -> Vec<(i32, Arc<Mutex<Activity>>)> {
+        let list = |table: &ByConnection| lock(table).clone();
+        [&self.own, &self.guests].into_iter().flat_map(list).collect()
     }
 
     /// Looks up a local session by connection ID.
     pub fn find(&self, number: i32) -> Option<Activity> {
-        let own = lock(&self.0).get(&number)?.clone();
+        let own = self.entry(number)?;
         Some(lock(&own).clone())
     }
 
     /// Lists the waits of a job's current step as those of the session whose statement runs the job.
     pub fn set_job_locks(&self, number: i32, locks: Weak<dyn TableLocks>) {
-        if let Some(own) = lock(&self.0).get(&number) {
-            lock(own).job_locks = Some(locks);
+        if let Some(own) = self.entry(number) {
+            lock(&own).job_locks = Some(locks);
         }
     }
 
-    /// Counts all local sessions, without visiting them.
+    /// Counts the sessions of this node's clients, without visiting them.
     pub fn total(&self) -> usize {
-        lock(&self.0).len()
+        lock(&self.own).len()
     }
 
-    /// Counts the local sessions that satisfy `condition`.
+    /// Counts the sessions of this node's clients that satisfy `condition`.
     pub fn count(&self, condition: impl Fn(&Activity) -> bool) -> usize {
-        lock(&self.0).values().filter(|own| condition(&lock(own))).count()
+        lock(&self.own).values().filter(|own| condition(&lock(own))).count()
     }
 
-    /// Returns a snapshot of all sessions. With very many, their statements' texts are shorter.
+    /// Counts the sessions that run on this node and are in `state`.
+    pub(crate) fn count_in(&self, state: ActivityState) -> usize {
+        let is_in = |own: &Activity| !own.is_away && own.state == state;
+        self.entries().iter().filter(|(_, own)| is_in(&lock(own))).count()
+    }
+
+    /// Returns a snapshot of the sessions that run on this node. With very many, their statements'
+    /// texts are shorter.
     pub fn all(&self) -> Vec<(i32, Activity)> {
-        let all = lock(&self.0).clone();
+        let all = self.entries();
         let query_bytes = ALL_QUERIES_BYTES / all.len().max(1);
         let copy = |own: &Mutex<Activity>| {
             let mut copy = lock(own).clone();
             copy.query.truncate(copy.query.floor_char_boundary(query_bytes));
             copy
         };
-        all.into_iter().map(|(number, own)| (number, copy(&own))).collect()
+        let all = all.into_iter().map(|(number, own)| (number, copy(&own)));
+        all.filter(|(_, own)| !own.is_away).collect()
     }
 }
 
 impl LocalSessions for Activities {
     fn terminate_in(&self, database: DatabaseId) {
-        let sessions = self.all().into_iter().map(|(_, session)| session);
+        let sessions = self.entries().into_iter().map(|(_, session)| lock(&session).clone());
         let affected = sessions.filter(|session| session.database.0 == database);
         affected.filter_map(|session| session.connection).for_each(|connection| connection.end());
     }
@@ -263,6 +296,17 @@ impl ActivityEntry {
     /// Records the session's login role.
     pub fn set_role(&self, role: u32) {
         lock(&self.own).role = role;
+    }
+
+    /// Records whether the session is running on another node.
+    pub fn set_away(&self, is_away: bool) {
+        lock(&self.own).is_away = is_away;
+    }
+
+    /// Returns when the session connected, and its last statement.
+    pub fn connected_and_query(&self) -> (i64, String) {
+        let own = lock(&self.own);
+        (own.connected, own.query.clone())
     }
 
     /// Records the handle that cancels or terminates the session.
@@ -315,7 +359,7 @@ impl ActivityEntry {
 
 impl Drop for ActivityEntry {
     fn drop(&mut self) {
-        let mut all = lock(&self.all.0);
+        let mut all = lock(self.all.table(self.is_guest));
         // The connection ID may have been reused.
         if all.get(&self.number).is_some_and(|own| Arc::ptr_eq(own, &self.own)) {
             all.remove(&self.number);

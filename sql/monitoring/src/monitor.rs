@@ -141,7 +141,7 @@ impl Monitor {
             ("idle_in_transaction", ActivityState::InTransaction),
             ("idle_in_failed_transaction", ActivityState::InFailedTransaction),
         ];
-        let count = |state| self.activities.count(|session| session.state == state) as u64;
+        let count = |state| self.activities.count_in(state) as u64;
         let sessions = states.map(|(label, state)| (label, count(state))).into();
         let mut metrics = SqlMetrics { sessions, ..SqlMetrics::default() };
         self.shards.iter().for_each(|shard| metrics.merge(&lock(shard).metrics));

@@ -109,6 +109,16 @@ impl Recorder {
         self.count(&mut shard, Counter::Sessions, 1);
     }
 
+    /// Starts recording a session that its client's node has counted.
+    pub fn connect_guest(&mut self, pid: i32) {
+        (self.pid, self.has_peers) = (pid, self.monitor.db.has_peers());
+    }
+
+    /// Leaves the open transaction to another node, which counts it.
+    pub fn hand_over(&mut self) {
+        self.transaction_started = None;
+    }
+
     /// Sets the login role, before the first statement.
     pub fn set_role(&mut self, role: u32) {
         self.identity.role = role;

@@ -1,14 +1,12 @@
 //! Runs a prepared query that is a whole transaction with only a snapshot
-//! (`sql_statement::context::autocommit`), or by repeating its call. The session stays idle meanwhile.
+//! (`sql_statement::context::autocommit`). The session stays idle meanwhile.
 
 use std::pin::pin;
-use std::sync::Arc;
 
 use sql_exec::sink::ResultSink;
 use sql_parse::{Query, Statement};
 use sql_plan::Plan;
 use sql_statement::context::autocommit::{self, LoneQuery};
-use sql_statement::context::remote::{self, Site};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
@@ -17,30 +15,13 @@ use super::context::session_context;
 use super::portal::Prepared;
 use super::reply::{report_parameters, statement_timeout, unknown_cursor};
 
-/// How a query runs without a transaction of its session.
-enum Shortcut {
-    Here(LoneQuery),
-    Call(Site),
-}
-
 impl Session {
-    fn find_shortcut(&self, prepared: &Prepared) -> Option<(Arc<Plan>, Shortcut)> {
-        let params = &self.portals.get("")?.params;
+    fn find_lone_query(&self, prepared: &Prepared) -> Option<LoneQuery> {
+        // Only a transaction's catalog shows where a statement has its data.
+        let params = &self.portals.get("").filter(|_| !self.is_surveying())?.params;
         let Some(Statement::Query(query)) = prepared.statement() else { return None };
         let generic = prepared.plan(query, self.settings.present()).filter(|plan| !plan.writes)?;
-        let session = session_context!(self);
-        let stays = |lone: &LoneQuery| {
-            !self.may_call() || remote::other_site(&session, &lone.plan, params).is_none()
-        };
-        if let Some(lone) = LoneQuery::find(&session, generic.clone(), params).filter(stays) {
-            return Some((lone.plan.clone(), Shortcut::Here(lone)));
-        }
-        if !self.calls.has_kept_calls() {
-            return None;
-        }
-        let (plan, site) = self.calls.repeatable(&session, query, generic, params)?;
-        // The call may be that of a statement which was prepared after the result type changed.
-        (prepared.shown() == &plan.columns[..]).then_some((plan, Shortcut::Call(site)))
+        LoneQuery::find(&session_context!(self), generic, params)
     }
 
     /// Runs and commits the unnamed portal, and returns the number of rows sent. Returns `None`,
@@ -50,20 +31,13 @@ impl Session {
         prepared: &Prepared,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Option<u64>> {
-        let Some((plan, shortcut)) = self.find_shortcut(prepared) else { return Ok(None) };
-        self.recorder.note_plan(&plan);
+        let Some(lone) = self.find_lone_query(prepared) else { return Ok(None) };
+        self.recorder.note_plan(&lone.plan);
         let limit = self.start_timer();
         let sent = {
             let params = &self.portals.get("").ok_or_else(|| unknown_cursor(""))?.params;
-            let (session, blank, calls) =
-                (session_context!(self), &mut self.blank, &mut self.calls);
+            let (session, blank) = (session_context!(self), &mut self.blank);
             let send = pin!(async {
-                let lone = match shortcut {
-                    Shortcut::Here(lone) => lone,
-                    Shortcut::Call(site) => {
-                        return remote::repeat(&session, calls, &plan, site, params, sink).await;
-                    }
-                };
                 let Some(rows) = lone.read(&session, blank, params).await? else {
                     return Ok(None);
                 };

@@ -230,6 +230,7 @@ impl Session {
             return Err(error);
         }
         nested_ddl::log_changes(self);
+        self.involve_gateway(sink);
         let fault = self.draw_fault();
         let State::Open(open) = &mut self.state else { return Ok(()) };
         if let Some(fault) = fault.filter(|fault| !fault.commits) {
@@ -318,11 +319,11 @@ impl Session {
     async fn check_deferred(&mut self) -> SqlResult<()> {
         match &mut self.state {
             State::Open(open) if open.is_read_committed() => open.begin_statement().await?,
-            _ => return self.settle_deferred().await,
+            _ => return self.statement_context()?.settle_all().await,
         }
         let mut attempts = Attempts::new(self);
         loop {
-            let Err(error) = self.settle_deferred().await else { break };
+            let Err(error) = self.statement_context()?.settle_all().await else { break };
             let State::Open(open) = &mut self.state else { return Err(error) };
             if !attempts.may_repeat_step(open, &error) {
                 return Err(error);

@@ -27,6 +27,13 @@ pub(super) struct Defaults {
     unreported: Vec<(String, String)>,
 }
 
+impl Defaults {
+    /// True until the session has applied its defaults, and has reported them.
+    pub(super) fn is_pending(&self) -> bool {
+        self.is_due || !self.unreported.is_empty()
+    }
+}
+
 impl Session {
     /// Adopts changed cluster defaults, unless a transaction is open.
     pub(super) fn follow_cluster_defaults(&mut self) {

@@ -3,8 +3,6 @@
 use sql_exec::sink::ResultSink;
 use sql_parse::{ExplainOptions, Statement};
 use sql_statement::context::explain::explain;
-use sql_statement::context::remote::{Request, choose_site};
-use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::portal::{current_of, listing};
@@ -18,7 +16,6 @@ pub(super) async fn run(
     mode: Mode<'_>,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
-    let whole_text = text;
     let call = match statement {
         Statement::Execute { name, arguments } => {
             Some(session.prepared_call(name, arguments).await?)
@@ -58,27 +55,12 @@ pub(super) async fn run(
     }
     let arguments = call.as_ref().map(|(_, arguments)| arguments);
     let column = sql_statement::explain::column(options);
-    let mut site = Err("the cluster has one node");
-    let mut remote_rows = Collected::default();
-    if options.network && session.may_call() {
-        let request =
-            session.request((query, text, &plan), Mode { types, params, last: false }, sink);
-        let request = Request { explain: Some((whole_text, &column)), ..request };
-        site = match is_plain {
-            true => choose_site(&mut session.statement_context()?, &request).map(|site| site.node),
-            false => Err("an argument writes"),
-        };
-        if options.analyze && site.is_ok() {
-            site = session.call(request, &mut remote_rows).await?.and(site);
-        }
+    let node = session.node_for(&plan);
+    if options.analyze {
+        session.note_route(&plan);
     }
     let cx = &mut session.statement_context()?;
-    let explained = if options.analyze && site.is_ok() {
-        arguments.iter().for_each(|arguments| arguments.end(cx));
-        None
-    } else {
-        Some(explain(cx, &plan, params, arguments, options, planning_time).await?)
-    };
+    let explained = explain(cx, &plan, params, arguments, options, planning_time).await?;
     // Other databases keep the output that existing programs parse.
     let has_regions = session.engine.regions().is_some();
     if options.analyze && mode.last && (has_regions || options.network) {
@@ -87,12 +69,9 @@ pub(super) async fn run(
         session.finish_implicit(sink).await?;
     }
     let trips = session.recorder.round_trips();
-    let mut rows = match explained {
-        Some(explained) => explained.rows(&plan, options, has_regions.then_some(trips.regions)),
-        None => remote_rows.0.into_iter().flatten().collect(),
-    };
+    let mut rows = explained.rows(&plan, options, has_regions.then_some(trips.regions));
     if options.network {
-        let place = site
+        let place = node
             .map_or_else(|reason| format!("gateway ({reason})"), |node| format!("node {}", node.0));
         sql_statement::explain::add_network(&mut rows, options, &place, trips.nodes);
     }

@@ -47,6 +47,9 @@ impl Session {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
             }
         }
+        if let Some(parsed) = &statement {
+            self.adopt_executed(parsed).await?;
+        }
         let types = parameters::declared_types(self, statement.as_ref(), oids).await?;
         let mut prepared = self.prepare(statement, types).await?;
         // Drivers parse the unnamed statement for each execution, so it keeps sharing its plan.
@@ -413,6 +416,7 @@ impl Session {
             _ => Tag::select(given),
         };
         if last || as_of::is_single_statement(self) {
+            self.note_last_tag(&tag);
             self.finish_implicit(sink).await?;
         }
         Ok(Some(tag))

@@ -40,13 +40,15 @@ mod extended;
 mod fast_path;
 mod faults;
 mod horizon;
+mod hosting;
 mod job;
+mod moving;
 mod nested_ddl;
 mod notify;
+mod optimistic;
 mod payer;
 mod portal;
 mod procedure;
-mod remote;
 mod replication;
 mod reply;
 mod retry;
@@ -74,7 +76,6 @@ use sql_statement::boxed::pin_in_place;
 use sql_statement::context::SessionResources;
 use sql_statement::context::authority::LoginIdentity;
 use sql_statement::context::autocommit::BlankState;
-use sql_statement::context::remote::CallHistory;
 use sql_statement::context::spare::SpareTxn;
 use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
@@ -99,7 +100,9 @@ pub use copy_in::CopyFormat;
 pub use extended::Value;
 pub use fast_path::fast_path_query;
 pub use faults::FaultSequences;
+pub use hosting::{Ending, Gateway, Report};
 pub use job::resume_jobs;
+pub use moving::{Peer, Placement};
 pub use portal::Description;
 pub use replication::{SlotStatus, StandbyStatus, StreamMessage, slot_statuses};
 pub use retry::MAX_SCOPE_ATTEMPTS;
@@ -109,7 +112,7 @@ pub use sql_monitoring::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
 pub use sql_statement::context::authority::{Login, login};
-pub use sql_statement::context::remote::Host;
+pub use sql_statement::context::remote::{Changes, Destination, Draws, Identity};
 pub use sql_statement::context::sequences::return_reserves;
 pub use sql_statement::engine::SqlEngine;
 pub use sql_statement::notify::Notification;
@@ -207,7 +210,9 @@ pub struct Session {
     /// Owns the types that the transaction and the cursors use.
     types: Holder,
     retry: RetryState,
-    calls: CallHistory,
+    survey: moving::Survey,
+    /// Set if the client is connected to another node.
+    hosting: Option<Box<hosting::Hosting>>,
     horizon: horizon::HorizonChoice,
     /// The block that failed last had no savepoint.
     failed_without_savepoint: bool,
@@ -272,7 +277,8 @@ impl Session {
             copy: None,
             types: Holder::default(),
             retry: RetryState::default(),
-            calls: CallHistory::default(),
+            survey: moving::Survey::default(),
+            hosting: None,
             horizon: horizon::HorizonChoice::default(),
             failed_without_savepoint: false,
             faults: None,
@@ -299,7 +305,7 @@ impl Session {
         self.client.connection_id = i32::try_from(connection_id).unwrap_or(0);
         self.recorder.connect(self.client.connection_id);
         let entry = self.engine.activities.register(
-            self.client.connection_id,
+            (self.client.connection_id, false),
             self.client.login.name(),
             (self.engine.database, self.client.database.as_str().into()),
             self.engine.now(),

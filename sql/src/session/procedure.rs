@@ -64,11 +64,7 @@ pub(super) async fn run(
         }
         (None, Statement::Query(query)) => {
             let plan = session.statement_context()?.plan(query, &parsed.text, mode.types).await?;
-            if session.may_call()
-                && session.call_procedure((query, &parsed.text, &plan), mode, sink).await?
-            {
-                return Ok("CALL".into());
-            }
+            session.note_route(&plan);
             let started =
                 procedure::start_call(&mut session.statement_context()?, &plan, mode.params)
                     .await?;

@@ -26,6 +26,11 @@ impl SimpleQuery {
         SimpleQuery { remaining: Script::empty(), len: 0, is_block: false }
     }
 
+    /// True if no statement follows the running one.
+    pub(super) fn is_done(&self) -> bool {
+        self.remaining.is_empty()
+    }
+
     /// Discards the remaining statements.
     pub(super) fn end(&mut self) {
         self.remaining = Script::empty();

@@ -76,6 +76,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
         self.find_schema_for(parsed).await?;
+        self.adopt_executed(parsed).await?;
         self.configure(sink);
         self.record_start(parsed);
         self.audit.begin_statement(&self.client, &self.settings, parsed)?;
@@ -154,9 +155,6 @@ impl Session {
             self.read_ahead_except(portal).await?;
         }
         self.running.changes_schema = false;
-        if self.may_call() {
-            self.resources.forget_drawn_values();
-        }
         let State::Open(open) = &mut self.state else { return Ok(()) };
         open.catalog.begin_statement();
         // Execute has just read the clock for the statement's start time.
@@ -376,6 +374,7 @@ impl Session {
         };
         self.apply_call_effects(sink)?;
         if mode.last || as_of::is_single_statement(self) {
+            self.note_last_tag(&tag);
             self.finish_implicit(sink).await?;
         }
         self.recorder.note_tag(&tag);
@@ -460,17 +459,9 @@ impl Session {
         }
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
+        self.note_route(&plan);
         self.spare_lock(&plan, sink);
-        let mut called = None;
-        if self.may_call() {
-            let request =
-                self.request((query, text, &plan), Mode { types, params, last: false }, sink);
-            called = self.call(request, sink).await?.ok();
-        }
-        let affected = match called {
-            Some(affected) => affected,
-            None => self.statement_context()?.run(&plan, params, sink).await?,
-        };
+        let affected = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
         Ok(match query.kind {
             QueryKind::Call => "CALL".into(),

@@ -9,7 +9,7 @@ use sql_values::interrupt::{Interrupt, Reason};
 use txn::Clock;
 
 /// Returns `None` if `work` was dropped because of `limit`. Work that may commit is asked to stop
-/// instead, because only it can find out its outcome (CALL-3, INTERRUPT-6).
+/// instead, because only it can find out its outcome (INTERRUPT-6).
 pub(super) async fn within<T>(
     clock: &Clock,
     interrupt: &Interrupt,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use sql::memory::Memory;
 use sql::object_store::MemoryStore;
-use sql::session::{Host, Session, SqlEngine, login};
+use sql::session::{Session, SqlEngine, login};
 use sql_schema::store::TxnCatalog;
 use sql_values::shares::Tenant;
 use tokio::time::Instant;
@@ -432,31 +432,26 @@ async fn a_database_above_its_size_limit_only_shrinks() {
 #[tokio::test(start_paused = true)]
 async fn the_size_limit_of_a_role_covers_its_tables_in_all_databases_and_on_all_nodes() {
     let cluster = LocalCluster::new();
-    let [gateway, holder] = [db(&cluster), db(&cluster).beside(cluster.server().local_server())]
-        .map(|db| {
-            db.detect_single_node(|| false);
-            engine_over(db, &cluster.env)
-        });
-    let (_host, mut root) = (Host::start(&holder), session(&engine(&cluster)));
+    let [gateway, holder] = [(); 2].map(|()| {
+        let db = db(&cluster);
+        db.detect_single_node(|| false);
+        engine_over(db, &cluster.env)
+    });
+    let mut root = session(&engine(&cluster));
     ok(&mut root, "create user ann; create user bob; grant all on schema public to public").await;
     ok(&mut root, "create database shop owner ann").await;
     ok(&mut root, "alter role ann set size_limit = '500kB'").await;
     let table =
         format!("create table t (k int primary key, v text); grant all on t to bob; {FILL}");
     ok(&mut user(&gateway, "ann").await, &table).await;
-    let mut bob = user(&gateway, "bob").await;
-    ok(&mut bob, "create table own (k int); set remote_execution = always").await;
+    let mut bob = user(&holder, "bob").await;
+    ok(&mut bob, "create table own (k int)").await;
     pause(7_000).await;
-    let (insert, calls) = (
-        |k| format!("insert into t values ({k})"),
-        || cluster.sent().iter().filter(|it| it.call.is_some()).count(),
-    );
+    let insert = |k| format!("insert into t values ({k})");
     ok(&mut bob, &insert(-1)).await;
     ok(&mut connect(&gateway, "ann", "shop").await, &table).await;
     pause(7_000).await;
-    let before = calls();
     assert_eq!(state(&mut bob, &insert(-2)).await, "53400");
-    assert!(calls() > before, "the leaseholder has run the statement");
     ok(&mut bob, "insert into own values (1)").await;
     ok(&mut root, "alter role ann set size_limit = '1GB'").await;
     ok(&mut bob, &insert(-2)).await;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sql::session::{FaultSequences, Host, Session};
+use sql::session::{FaultSequences, Session};
 use txn::Env;
 use txn::db::{Config, Db, TxnOptions};
 use txn_testing::{LocalCluster, ProposalFault};
@@ -173,31 +173,6 @@ async fn a_gateway_finds_the_outcome_of_a_commit_that_has_an_id() {
         assert_eq!(error.as_deref(), (expected == "aborted").then_some("40001"));
         assert_eq!(status(client, &id).await, expected);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_statement_that_may_run_at_its_leaseholder_stores_its_outcome() {
-    let cluster = LocalCluster::new();
-    let [gateway, holder] = [db(&cluster), db(&cluster).beside(cluster.server().local_server())]
-        .map(|db| {
-            db.detect_single_node(|| false);
-            engine_over(db, &cluster.env)
-        });
-    let (_host, client) = (Host::start(&holder), &mut session(&gateway));
-    ok(client, "create table t (k int primary key, id bigint); insert into t values (1, 0)").await;
-    ok(client, "set remote_execution = always; prepare p as update t set id = $1 where k = 1")
-        .await;
-    for statement in ["update t set id = txid_current() where k = 1", "execute p(txid_current())"] {
-        for _ in 0..3 {
-            ok(client, statement).await;
-            assert_eq!(
-                first(client, "select txid_status(id) from t").await,
-                "committed",
-                "{statement}"
-            );
-        }
-    }
-    assert!(cluster.sent().iter().any(|batch| batch.call.is_some()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,7 @@
 //! The typed calls that a leaseholder serves. A gateway on the same node makes them directly, and
 //! another node's request is decoded into them (`server::decode`).
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -12,8 +12,7 @@ use kv::rpc::RangeError;
 use smallvec::SmallVec;
 
 use super::{
-    BatchError, Commit, ContendedLock, Draw, Drawn, LockMode, ReadSeries, Scan, Span,
-    StatementHost, TxnMeta,
+    BatchError, Commit, ContendedLock, Draw, Drawn, LockMode, ReadSeries, Scan, Span, TxnMeta,
 };
 use crate::rows::Rows;
 
@@ -125,7 +124,4 @@ pub trait Leaseholder: Send + Sync {
 
     /// Lists the locks that requests on this node wait for, for diagnostics.
     fn contended_locks(&self) -> Vec<ContendedLock>;
-
-    /// Registers the host of statement calls, unless there is one.
-    fn set_statement_host(&self, host: Weak<dyn StatementHost>);
 }

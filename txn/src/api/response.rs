@@ -45,7 +45,7 @@ pub struct BatchResponse {
     /// earlier gateway may ignore it.
     #[prost(uint32, tag = "762")]
     pub node_trips: u32,
-    /// The answer to a [`StatementCall`](super::StatementCall).
+    /// The answer to [`BatchRequest::call`](super::BatchRequest::call).
     #[prost(message, optional, boxed, tag = "510")]
     pub reply: Option<Box<super::CallReply>>,
     /// The size of each of [`BatchRequest::measured`](super::BatchRequest::measured).

@@ -56,7 +56,7 @@ use super::row_lock::{Replication, RowLock};
 use super::sender::{FanOutDeadline, Piece, Sender, request};
 use super::{Isolation, TxnHandle};
 use crate::api::{
-    BatchRequest, FailedLease, HeldLock, LOCK_LOST, LentGrant, LockMode, LockStrength, Put,
+    BatchRequest, FailedLease, HeldLock, LOCK_LOST, LockMode, LockStrength, PendingLock, Put,
     Refresh, RequestKind, ShowLocks, Span, TXN_EXPIRY, TxnMeta, WaitPolicy,
 };
 use crate::sync::{Mutex, MutexGuard};
@@ -188,21 +188,21 @@ impl AsyncLocks {
     }
 
     /// Lists the pending locks, for the transaction's gateway.
-    pub(super) fn export(&self) -> Vec<LentGrant> {
-        let lent = |it: &Grant| LentGrant {
+    pub(super) fn export(&self) -> Vec<PendingLock> {
+        let pending = |it: &Grant| PendingLock {
             key: it.key.clone(),
             number: it.number,
             strength: it.strength as i32,
             since: it.since.raw(),
             fenced_at: it.fenced_at,
         };
-        self.state().map(|state| state.grants.values().map(lent).collect()).unwrap_or_default()
+        self.state().map(|state| state.grants.values().map(pending).collect()).unwrap_or_default()
     }
 
-    /// Adds the pending locks of a borrower, unless earlier ones cover them.
-    pub(super) fn import(&mut self, grants: Vec<LentGrant>) {
+    /// Adds the pending locks of a predecessor, unless earlier ones cover them.
+    pub(super) fn import(&mut self, grants: Vec<PendingLock>) {
         // A key's weaker lock is the earlier one, and must not count as covered by its stronger one.
-        for LentGrant { key, number, strength, since, fenced_at } in grants.into_iter().rev() {
+        for PendingLock { key, number, strength, since, fenced_at } in grants.into_iter().rev() {
             let strength = LockStrength::try_from(strength).unwrap_or(LockStrength::Update);
             self.add(Grant { key, number, strength, since: Timestamp::from_raw(since), fenced_at });
         }
@@ -463,7 +463,7 @@ impl TxnHandle {
         else {
             return;
         };
-        if self.isolation != Isolation::ReadCommitted || self.is_borrowed() {
+        if self.isolation != Isolation::ReadCommitted {
             return;
         }
         let mut state = state_of(pending);
@@ -571,7 +571,6 @@ impl TxnHandle {
     fn has_only_pending_locks(&self) -> bool {
         let has_no_record = |beats: &Heartbeater| beats.lasts().get() == Timestamp::ZERO;
         self.replication() == Replication::Async
-            && !self.is_borrowed()
             && !self.locks.asynchronous.has_others
             && self.heartbeater.as_ref().is_some_and(has_no_record)
     }

@@ -322,15 +322,9 @@ impl WriteBuffer {
         Ok(())
     }
 
-    /// Adds writes that another buffer has numbered after this one's, up to `sequence`.
-    pub(crate) fn replay(&mut self, mut writes: Vec<Put>, sequence: u32) -> Result<(), TxnError> {
-        writes.sort_unstable_by_key(|put| put.sequence);
-        for put in writes {
-            self.sequence = put.sequence.saturating_sub(1);
-            self.put(put.key, put.value)?;
-        }
-        self.sequence = sequence;
-        Ok(())
+    /// Gives the next write a higher number than `sequence`.
+    pub(crate) fn skip_to(&mut self, sequence: u32) {
+        self.sequence = self.sequence.max(sequence);
     }
 
     pub(crate) fn savepoint(&mut self) -> Result<Savepoint, TxnError> {

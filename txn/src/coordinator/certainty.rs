@@ -30,7 +30,6 @@ use kv::mutant::Mutant;
 
 use super::error::TxnError;
 use super::{Isolation, Txn, TxnHandle};
-use crate::api::Loan;
 
 /// A restartable statement moves once it has scanned this many rows, while a refresh or a restart
 /// is still cheap.
@@ -72,36 +71,6 @@ pub(super) struct Certainty {
     pub(super) reads_locally: Option<bool>,
     /// Rows that the current statement has scanned.
     pub(super) scanned_rows: usize,
-}
-
-impl Certainty {
-    /// Returns the flags in the order of their bits in a loan.
-    fn flags(&mut self) -> [&mut bool; 6] {
-        [
-            &mut self.is_required,
-            &mut self.is_read_only,
-            &mut self.is_restartable,
-            &mut self.has_failed_to_move,
-            &mut self.prefers_region,
-            &mut self.has_read_in_region,
-        ]
-    }
-
-    pub(super) fn export(&mut self, loan: &mut Loan) {
-        let bits = self.flags().into_iter().enumerate();
-        loan.certainty = bits.map(|(at, flag)| u32::from(*flag) << at).sum();
-        loan.early_move = self.early_move as u32;
-    }
-
-    pub(super) fn import(&mut self, loan: &Loan) {
-        for (at, flag) in self.flags().into_iter().enumerate() {
-            *flag = loan.certainty & (1 << at) != 0;
-        }
-        let moves =
-            [EarlyMove::BeforeFullScan, EarlyMove::BeforePlainRead, EarlyMove::BeforeAnyPlan];
-        self.early_move =
-            moves.into_iter().find(|it| *it as u32 == loan.early_move).unwrap_or_default();
-    }
 }
 
 impl TxnHandle {

@@ -104,7 +104,9 @@ pub(super) struct CommitState {
     pub(super) waits: bool,
     /// When the staging request was sent. From then on, recovery may commit the transaction.
     pub(super) staged: Option<Duration>,
-    /// Set for a commit on behalf of another node (`loan`).
+    /// Set if the session's client is connected to another node (`ticket`).
+    pub(super) tickets: Option<Arc<dyn super::TicketSource>>,
+    /// The receipt of that node's ticket.
     pub(super) receipt: Option<Box<Receipt>>,
     /// See [`TxnHandle::restock_at_commit`].
     pub(super) restock: Vec<Restock>,
@@ -312,7 +314,15 @@ impl TxnHandle {
         let (mut needs_intents, mut is_renewed) = (false, false);
         loop {
             // Choose again for every attempt, because the range may have split since the last one.
-            let attempt = match self.choose_protocol(&locked, needs_intents, deadline).await? {
+            let protocol = self.choose_protocol(&locked, needs_intents, deadline).await?;
+            if self.commit.tickets.is_some() && !matches!(protocol, Protocol::ReadOnly) {
+                let range = match &protocol {
+                    Protocol::OnePhase(target) if !target.is_joint => Some(&*target.range),
+                    _ => None,
+                };
+                Box::pin(self.obtain_ticket(range)).await?;
+            }
+            let attempt = match protocol {
                 Protocol::ReadOnly => {
                     let ts = self.state.read_ts();
                     self.verify_unwritten_locks(ts).await?;
@@ -430,7 +440,8 @@ impl TxnHandle {
             }
             Err(SendError::Unknown) => {
                 let lost = (!is_joint).then_some(&commit);
-                let settled = Box::pin(self.settle_one_phase(receipt.as_ref(), lost)).await;
+                let settled =
+                    Box::pin(self.settle_one_phase(commit.receipt.as_deref(), lost)).await;
                 // The anchor's answer does not cover the commands of the other ranges.
                 self.commit.is_final &= !is_joint;
                 settled
@@ -456,7 +467,7 @@ impl TxnHandle {
         let holder =
             || self.sender.routing().leaseholders(&(range.start.clone()..range.end.clone()));
         !self.is_on_single_node()
-            && !self.is_borrowed()
+            && self.commit.receipt.is_none()
             && range.start.first() >= Some(&DATA_PREFIX)
             && matches!(holder(), Leaseholders::One(node) if node != self.sender.env.node_id)
     }

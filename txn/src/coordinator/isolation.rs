@@ -358,7 +358,8 @@ impl Txn {
     /// Keeps only the reads that the commit depends on, and moves to the present, which it returns.
     async fn restart_reads(&mut self) -> Result<Timestamp, TxnError> {
         self.forget_statement_reads();
-        let now = self.sender.env.clock.now();
+        let replayed_at = self.state.replayed_at.map(|ts| ts.max(self.read_ts()));
+        let now = replayed_at.unwrap_or_else(|| self.sender.env.clock.now());
         if self.has_read() || self.locks.asynchronous.has_unwritten() {
             self.refresh_validated_reads(now).await?;
         } else if now > self.read_ts() {

@@ -19,8 +19,8 @@ use super::read_ahead::ReadsAhead;
 use super::sender::Sender;
 use super::spans::SpanSet;
 use crate::api::{
-    BatchResponse, Claim, HeldLock, LentLock, Loan, LockMode, LockNumbers, LockStrength, Put,
-    Resolve, SequenceRange, Span, TxnMeta,
+    BatchResponse, Claim, HeldLock, LockMode, LockNumbers, LockStrength, Put, Resolve,
+    SequenceRange, Span, TxnMeta,
 };
 
 /// Completes when the locks are released, or the release has failed and they stay until their owner
@@ -238,52 +238,6 @@ impl HeldLocks {
         }
     }
 
-    /// Adds the locks to a loan, apart from the pending ones.
-    pub(super) fn export(&self, loan: &mut Loan) {
-        let lent = |(key, it): (&Bytes, &KeyNumbers)| LentLock {
-            key: key.clone(),
-            requested: it.requested,
-            granted: it.granted.to_vec(),
-            claim: it.claim.into(),
-        };
-        loan.locks = self.keys.iter().map(lent).collect();
-        loan.kept = self.kept.iter().cloned().collect();
-        loan.exclusive = self.exclusive.iter().cloned().collect();
-        (loan.lock_number, loan.has_other_locks) =
-            (self.numbers.current, self.asynchronous.has_others);
-        loan.protects_locks = self.are_protected;
-        (loan.are_locks_synchronous, loan.are_locks_optional) =
-            (self.are_synchronous, self.are_optional);
-    }
-
-    /// Takes the locks out of a loan.
-    pub(super) fn import(&mut self, loan: &mut Loan) {
-        let own = |lent: LentLock| {
-            let (claim, granted) = (lent.claim(), lent.granted.try_into().unwrap_or([0; 4]));
-            (lent.key, KeyNumbers { claim, ..KeyNumbers::new(lent.requested, granted) })
-        };
-        self.keys = loan.locks.drain(..).map(own).collect();
-        (self.kept, self.exclusive) =
-            (loan.kept.drain(..).collect(), loan.exclusive.drain(..).collect());
-        self.numbers.continue_at(loan.lock_number);
-        self.list_requests();
-        self.asynchronous.import(std::mem::take(&mut loan.grants));
-        self.asynchronous.has_others = loan.has_other_locks;
-        self.are_protected = loan.protects_locks;
-        (self.are_synchronous, self.are_optional) =
-            (loan.are_locks_synchronous, loan.are_locks_optional);
-    }
-
-    /// Lists the keys that a borrower may have locked, without counting on those locks.
-    pub(super) fn note_lent(&mut self, loan: &Loan) {
-        for LentLock { key, requested, .. } in &loan.locks {
-            let unknown = KeyNumbers::new(*requested, [0; 4]);
-            self.keys.entry(key.clone()).or_insert(unknown).requested = *requested;
-        }
-        self.numbers.continue_at(loan.lock_number);
-        self.list_requests();
-    }
-
     /// Forgets a lock that an intent has replaced.
     pub(super) fn forget(&mut self, key: &Bytes) {
         self.keys.remove(key);
@@ -332,10 +286,7 @@ impl HeldLocks {
         let keys = self.forget_since(numbers.first);
         if !keys.is_empty() || !spans.is_empty() {
             let (txn_id, rolled_back) = (meta.id.clone(), Some(numbers));
-            // A borrower has stored no write (LOAN-1). Its gateway uses the same sequence numbers
-            // again, so a late removal would delete the gateway's intents (ROLL-BACK-1).
-            let removes =
-                sender.loan.is_none() && !sender.env.mutation(Mutant::UndoneWritesCommitted);
+            let removes = !sender.env.mutation(Mutant::UndoneWritesCommitted);
             let ignored = undone.into_iter().filter(|_| removes).collect();
             let after = self.sending.clone().filter(|_| !spans.is_empty());
             let all = Resolve { txn_id, keys, spans, ignored, rolled_back, ..Resolve::default() };

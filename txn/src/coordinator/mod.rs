@@ -19,8 +19,9 @@
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
 //!    READ COMMITTED statement a timestamp of its own.
-//! 4. `delete_span` deletes whole spans, as a transaction's only write. `call` sends a statement
-//!    to its leaseholder, with a `loan` of the state. `amend` writes outside the transaction.
+//! 4. `delete_span` deletes whole spans, as a transaction's only write. `amend` writes outside the
+//!    transaction. For another node's client, a commit needs a `ticket`, and `succession` continues the
+//!    transaction on that node.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
 //!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
 //!    `cleanup` resolves intents after the acknowledgement, and `commit_wait` optionally delays the
@@ -54,7 +55,6 @@ mod amend;
 mod async_locks;
 mod budget;
 mod buffer;
-mod call;
 mod certainty;
 mod claims;
 pub(crate) mod cleanup;
@@ -71,8 +71,6 @@ mod heartbeat;
 mod heartbeat_state;
 mod isolation;
 mod leased_spans;
-mod loan;
-mod loan_terms;
 mod lock_ahead;
 mod lock_batch;
 mod locks;
@@ -102,7 +100,9 @@ pub(crate) mod spill;
 mod state;
 mod stock;
 mod stored_locks;
+mod succession;
 mod tentative;
+mod ticket;
 mod wait;
 mod write_time;
 mod written;
@@ -118,13 +118,11 @@ use kv::version::NodeVersion;
 
 pub use budget::BufferBudget;
 pub use buffer::{Savepoint, WriteView};
-pub use call::CallOutcome;
 pub use certainty::EarlyMove;
 pub use deadline::CommitDeadline;
 pub use error::{BodyError, RetryCause, TxnError};
 pub use flush::OuterReads;
 pub use isolation::Isolation;
-pub use loan_terms::LoanTerms;
 pub use lock_batch::LockBatch;
 pub use locks::Released;
 pub use owner::{StatementOptions, Txn};
@@ -140,7 +138,9 @@ pub(crate) use session::list_locks;
 pub use snapshot::StatementSnapshot;
 pub use sorted::TakenKey;
 pub(crate) use state::new_id;
+pub use succession::{Replay, Trace};
 pub use tentative::TentativeLocks;
+pub use ticket::{CommitTicket, Settled, TicketSource};
 pub(crate) use wait::report_wait;
 pub use wait::{LockWaitObserver, SuspendedWait};
 pub use written::change_tag;
@@ -194,8 +194,6 @@ pub struct TxnHandle {
     operation: Operation,
     /// The keys that a tentative read has locked so far.
     tentative_reads: Vec<tentative::Read>,
-    /// The start of the tentative locks that are neither kept nor given up yet.
-    undecided_locks: Option<Savepoint>,
     /// The keys at which locking reads have recently found its own stored deletions.
     found_deletions: BTreeSet<Bytes>,
     requests: RequestTimes,
@@ -280,7 +278,6 @@ impl TxnHandle {
             policy: ReadPolicy::new(LockTimeout(Some(config.lock_timeout))),
             operation: Operation::Ordinary,
             tentative_reads: Vec::new(),
-            undecided_locks: None,
             found_deletions: BTreeSet::new(),
             requests: RequestTimes::default(),
             certainty: Certainty::default(),
@@ -378,8 +375,8 @@ impl TxnHandle {
     #[kv::boxed]
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
-        // Other transactions rely on reading the same snapshot.
-        if self.state.time == ReadTime::Shared {
+        // Other transactions rely on reading the same snapshot, or a replay does.
+        if self.state.time == ReadTime::Shared || self.state.replayed_at.is_some() {
             return Ok(false);
         }
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
@@ -694,9 +691,6 @@ impl TxnHandle {
     }
 
     fn report_failure(&self, error: &TxnError) {
-        if self.is_borrowed() {
-            return;
-        }
         observer::report(&self.sender.env, || TxnEvent::Failed {
             id: self.id().clone(),
             code: error.sqlstate(),
@@ -789,8 +783,10 @@ impl TxnHandle {
     /// Releases the locks and intents of an unfinished transaction. If a commit was sent, the
     /// record decides (CLEANUP-3).
     fn abandon(&mut self) {
-        // The gateway's transaction goes on (LOAN-1).
-        if self.sender.loan.as_ref().is_some_and(|terms| !terms.may_end()) {
+        // A successor may have the locks by now (SUCCESSION-3).
+        if self.commit.tickets.as_ref().is_some_and(|gateway| gateway.has_taken_over()) {
+            self.locks.asynchronous.stop();
+            self.heartbeater = None;
             return;
         }
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
@@ -803,7 +799,8 @@ impl TxnHandle {
         }
         let keys = self.held_keys(self.flushed).into_iter().collect();
         let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
-        let outcome = match self.commit.staged.is_some() || matches!(self.phase, Phase::InDoubt) {
+        let is_in_doubt = self.commit.staged.is_some() || matches!(self.phase, Phase::InDoubt);
+        let outcome = match is_in_doubt || self.may_have_successor() {
             true => Outcome::InDoubt,
             false => Outcome::Aborted,
         };

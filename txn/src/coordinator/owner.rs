@@ -109,7 +109,6 @@ impl Txn {
     pub(super) fn forget_attempt(&mut self) {
         self.certainty.scanned_rows = 0;
         self.certainty.reads_locally = None;
-        self.waits.inherited = None;
     }
 
     /// Makes this a read-only historical transaction at `ts`, which must not be in the future. All

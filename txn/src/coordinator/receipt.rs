@@ -20,14 +20,14 @@ use crate::api::{BatchRequest, QueryTxn, RECEIPT_AGE, Receipt, RequestKind, TxnR
 impl Sender {
     /// Reserves a slot for a commit on `range`.
     pub(super) fn new_receipt(&self, range: &RangeDescriptor) -> Receipt {
+        self.receipt_at(range.start.clone())
+    }
+
+    /// Reserves a slot for a commit on the range that begins at `anchor`.
+    pub(super) fn receipt_at(&self, anchor: Bytes) -> Receipt {
         let free = self.free_slots.lock().expect("lock poisoned").pop();
         let slot = free.unwrap_or_else(|| new_id(&self.env));
-        Receipt {
-            anchor: range.start.clone(),
-            slot,
-            output: Bytes::new(),
-            issued: self.env.clock.now().raw(),
-        }
+        Receipt { anchor, slot, output: Bytes::new(), issued: self.env.clock.now().raw() }
     }
 
     /// Frees the slot of a commit whose outcome is known (RECEIPT-2).

@@ -28,7 +28,6 @@ use crate::api::{
 use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::config::Config;
 use crate::coordinator::heartbeat_state::FirstHeartbeats;
-use crate::coordinator::loan_terms::LoanTerms;
 use crate::coordinator::running::RunningTxns;
 use crate::coordinator::spill::SpillStorage;
 
@@ -41,8 +40,6 @@ pub(crate) struct Sender {
     gateway: Arc<Gateway>,
     /// The local transaction server. Weak, so that a gateway does not keep the engine's files open.
     here: Option<Weak<dyn Leaseholder>>,
-    /// Set for the requests of a borrowed transaction.
-    pub(super) loan: Option<Arc<LoanTerms>>,
 }
 
 /// The state that all transactions of a gateway share through one reference count.
@@ -179,7 +176,7 @@ impl Sender {
             next_tag: AtomicU64::new(0),
             settings: ClusterSettings::default(),
         };
-        Sender { gateway: Arc::new(gateway), here: None, loan: None }
+        Sender { gateway: Arc::new(gateway), here: None }
     }
 
     /// Lets transactions call the local server directly.
@@ -240,7 +237,6 @@ impl Sender {
         repeatable: bool,
         deadline: Duration,
     ) -> Result<Answer, SendError> {
-        self.loan.iter().try_for_each(|terms| terms.check_request(&batch))?;
         self.route(descriptor, batch, repeatable, deadline).await
     }
 
@@ -257,7 +253,6 @@ impl Sender {
         commit: &Commit,
         deadline: Duration,
     ) -> Result<Answer, SendError> {
-        self.loan.iter().try_for_each(|terms| terms.check_commit(commit))?;
         if let Some(here) = self.here().filter(|here| here.has_lease(&commit.txn.anchor))
             && self.env.tasks.is_running()
         {
@@ -273,7 +268,6 @@ impl Sender {
                     let ts = committed.as_ref().map_or(0, |ts| ts.raw());
                     let (read_ts, write_ts, error) = (ts, ts, committed.err());
                     let response = BatchResponse { read_ts, write_ts, error, ..Default::default() };
-                    self.loan.iter().for_each(|terms| terms.note_response(&response));
                     return Ok(Answer { response, node: self.env.node_id });
                 }
                 // The commit has had no effect, and the router finds out where the range is now.
@@ -306,7 +300,6 @@ impl Sender {
             // Ignore a clock that is too far ahead.
             let _ = self.env.clock.update(Timestamp::from_raw(response.now));
         }
-        self.loan.iter().for_each(|terms| terms.note_response(&response));
         Ok(Answer { response, node })
     }
 

@@ -9,7 +9,7 @@
 //! locks bound their number instead (ISOLATION-2).
 //!
 //! - SET-ASIDE-1. Before a transaction commits, it refreshes each read that it has set aside from that
-//!   read's own timestamp, and takes it back into the read set. Until then it is not lent.
+//!   read's own timestamp, and takes it back into the read set.
 //! - SET-ASIDE-2. A statement sets aside no read that an earlier statement has left validated. Its
 //!   repetition can thus forget all that it has set aside.
 
@@ -63,7 +63,7 @@ impl TxnHandle {
     /// Sets the current statement's validated reads of system keys aside, if they are many.
     pub(super) fn set_reads_aside(&mut self) {
         let is_full = self.set_aside.spans >= MAX_SET_ASIDE;
-        if self.validated_reads.len() < MIN_GROUP || is_full || self.is_borrowed() {
+        if self.validated_reads.len() < MIN_GROUP || is_full {
             return;
         }
         let is_new = |span: &Span| {

@@ -19,7 +19,7 @@ use kv::ids::NodeId;
 use super::leased_spans::LeasedSpans;
 use super::sender::Answer;
 use super::spans::SpanSet;
-use crate::api::{BatchRequest, Loan, ObservedTs, Request, SequenceRange, TxnMeta};
+use crate::api::{BatchRequest, ObservedTs, Request, SequenceRange, TxnMeta};
 
 /// The first reading of each node's clock (STATE-3). Most transactions meet only the gateway's.
 #[derive(Clone)]
@@ -67,6 +67,8 @@ pub(crate) struct TxnState {
     pub(crate) reads: SpanSet,
     pub(crate) leased: LeasedSpans,
     pub(crate) time: ReadTime,
+    /// Stands for the present while statements are replayed (SUCCESSION-2).
+    pub(crate) replayed_at: Option<Timestamp>,
     observed: Observed,
     /// Identifies the uncertainty interval: the clock reading at which it began.
     interval: Timestamp,
@@ -120,6 +122,7 @@ impl TxnState {
             reads: SpanSet::default(),
             leased: LeasedSpans::default(),
             time: ReadTime::Current,
+            replayed_at: None,
             observed,
             interval: now,
         }
@@ -208,6 +211,9 @@ impl TxnState {
         if !self.may_advance() {
             return;
         }
+        if self.replayed_at.is_some() {
+            return self.limit_uncertainty(self.read_ts());
+        }
         self.meta.global_limit = env.clock.uncertainty_limit(now).raw();
         (self.observed, self.interval) = (Observed::new(env, now), now);
     }
@@ -270,34 +276,6 @@ impl TxnState {
         let ignored = &self.meta.ignored;
         let around = ignored.get(ignored.partition_point(|range| range.last < sequence));
         around.is_some_and(|range| range.first <= sequence)
-    }
-
-    /// Adds the identity and the timestamps to a loan.
-    pub(crate) fn export(&self, loan: &mut Loan) {
-        let reading =
-            |(node, ts): (NodeId, Timestamp)| ObservedTs { node_id: node.0, ts: ts.raw() };
-        loan.observed = self.observed.iter().map(reading).collect();
-        (loan.meta, loan.leased) = (self.meta.clone(), self.leased.0.clone());
-        (loan.interval, loan.has_observed_region) = (self.interval.raw(), self.observed.has_region);
-    }
-
-    /// Takes the timestamps of a loan, whose reads are valid at them (STATE-2).
-    pub(crate) fn import(&mut self, loan: &Loan) {
-        let reading = |it: &ObservedTs| (NodeId(it.node_id), Timestamp::from_raw(it.ts));
-        if let Some((own, others)) = loan.observed.split_first() {
-            let (own, others) = (reading(own), others.iter().map(reading).collect());
-            self.observed = Observed { own, others, has_region: loan.has_observed_region };
-        }
-        self.forward(Timestamp::from_raw(loan.meta.read_ts));
-        self.forward_writes(Timestamp::from_raw(loan.meta.write_ts));
-        self.meta.global_limit = loan.meta.global_limit;
-        self.interval = Timestamp::from_raw(loan.interval);
-        self.leased.0.clone_from(&loan.leased);
-    }
-
-    /// Records a reading of a node's clock (STATE-3).
-    pub(crate) fn observe(&mut self, node: NodeId, now: Timestamp) {
-        self.observed.add(node, now);
     }
 
     /// The first reading of a node's clock since the transaction began.

@@ -5,8 +5,6 @@
 //! - TENTATIVE-2. A lock can be lost, so a read that is recorded at a later timestamp is refreshed
 //!   first.
 //! - TENTATIVE-3. The transaction writes nothing while it has tentative locks.
-//! - TENTATIVE-4. A borrower that declines its statement gives up its tentative locks. The gateway
-//!   would take them for ordinary ones, and keep them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -39,7 +37,6 @@ impl TxnHandle {
     /// Begins a set of tentative locks.
     pub fn begin_locks(&mut self) -> Result<TentativeLocks, TxnError> {
         let savepoint = self.savepoint()?;
-        self.undecided_locks = Some(savepoint);
         Ok(TentativeLocks { savepoint, reads: Vec::new() })
     }
 
@@ -75,7 +72,6 @@ impl TxnHandle {
     #[kv::boxed]
     pub async fn keep_locks(&mut self, locks: TentativeLocks) -> Result<(), TxnError> {
         self.refresh_tentative(&locks).await?;
-        self.undecided_locks = None;
         for Read { key, lock, .. } in locks.reads {
             self.note_key_read(&key, Some(lock));
         }
@@ -95,7 +91,6 @@ impl TxnHandle {
         for key in read {
             self.track_read((key.clone(), successor(key)));
         }
-        self.undecided_locks = None;
         // Unlike after an ordinary rollback, the statement continues.
         let own_writes = self.policy.own_writes;
         let is_marked_as_writer = self.is_marked_as_writer;
@@ -105,14 +100,6 @@ impl TxnHandle {
         self.release(locks.savepoint)?;
         self.released().await;
         Ok(())
-    }
-
-    /// Enforces TENTATIVE-4, also if the transaction has failed.
-    pub(super) async fn give_up_undecided(&mut self) {
-        if let Some(savepoint) = self.undecided_locks.take() {
-            self.locks.release_since(savepoint, None, &self.sender, &self.state.meta);
-            self.released().await;
-        }
     }
 
     /// Enforces TENTATIVE-2.

@@ -56,8 +56,6 @@ pub(super) struct WaitOptions {
     observer: Option<Arc<dyn LockWaitObserver>>,
     /// A deadlock has failed the current statement, and the transaction still has its locks.
     pub(super) is_victim: bool,
-    /// The wait that the statement began on another node, and its start.
-    pub(super) inherited: Option<Box<(Ticket, Duration)>>,
     /// The wait that [`TxnHandle::get_many_or_suspend`] resumes. `TxnHandle::settle` resets it.
     pub(super) resumed: Option<SuspendedWait>,
     /// See [`Txn::stop_waiting_when`].
@@ -100,7 +98,6 @@ pub(super) struct LockWait {
     next: BTreeMap<Bytes, (u64, Duration)>,
     /// The ID and anchor under which the operation waits, if not the transaction's (TXN-WAIT-3).
     stand_in: Option<(Bytes, Bytes)>,
-    inherited: Option<Box<(Ticket, Duration)>>,
     /// The time spent waiting at servers, in the ended rounds and in the current one.
     queued_ms: u32,
     round_ms: u32,
@@ -110,7 +107,7 @@ impl LockWait {
     /// Begins an operation that keeps the statement's place in a queue, if it meets the same lock.
     pub(super) fn resuming(options: &WaitOptions) -> Self {
         let last = options.resumed.as_ref().map(|it| it.0.clone()).unwrap_or_default();
-        LockWait { last, inherited: options.inherited.clone(), ..LockWait::default() }
+        LockWait { last, ..LockWait::default() }
     }
 
     /// Records a response. Returns true if it is `Waiting`.
@@ -122,8 +119,7 @@ impl LockWait {
         let Ticket { key, number } = error.ticket.clone().unwrap_or_default();
         let waited = Duration::from_millis(error.waited_ms.into());
         self.round_ms = self.round_ms.max(error.waited_ms);
-        let inherited = self.inherited.take_if(|it| it.0.key == key);
-        let began = inherited.map_or(now.saturating_sub(waited), |it| it.1);
+        let began = now.saturating_sub(waited);
         let since = self.last.get(&key).map_or(began, |(_, since)| *since);
         self.next.insert(key, (number, since));
         true
@@ -183,8 +179,7 @@ impl LockWait {
             key: key.clone(),
             number: *number,
         };
-        let inherited = self.inherited.iter().map(|it| it.0.clone());
-        self.last.iter().map(ticket).chain(inherited).collect()
+        self.last.iter().map(ticket).collect()
     }
 
     /// Adds the wait limit and queue tickets to a batch.

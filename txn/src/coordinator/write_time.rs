@@ -34,11 +34,6 @@ impl RequestTimes {
     pub(super) fn note_write(&mut self) {
         self.last_writing = self.current;
     }
-
-    /// True after [`TxnHandle::follow_present`].
-    pub(super) fn has_floor(&self) -> bool {
-        self.floor > Timestamp::ZERO
-    }
 }
 
 impl TxnHandle {

@@ -29,7 +29,7 @@ impl TxnHandle {
         self.buffer.last_change
     }
 
-    /// Returns a number above all earlier ones. It travels with a loan, and no rollback lowers it.
+    /// Returns a number above all earlier ones. No rollback lowers it.
     /// Its [`change_tag`] is the same in the whole transaction.
     pub fn next_change(&mut self) -> u64 {
         // A node of the previous release counts from zero, and sends one transaction per timestamp.
@@ -50,7 +50,7 @@ impl TxnHandle {
         }
     }
 
-    /// Counts the effective calls of [`TxnHandle::begin_generation`]. A loan does not carry it.
+    /// Counts the effective calls of [`TxnHandle::begin_generation`].
     pub fn generation(&self) -> u32 {
         self.generation
     }
@@ -68,10 +68,7 @@ impl TxnHandle {
     }
 
     fn may_have_sent(&self, first: &Bytes, last: Bound<&Bytes>) -> bool {
-        // Only the gateway knows where the intents are (TXN-7).
-        self.flushed
-            && (self.is_borrowed()
-                || self.sent_spans.end_before(last).is_some_and(|end| end > *first))
+        self.flushed && self.sent_spans.end_before(last).is_some_and(|end| end > *first)
     }
 
     /// Returns the result of [`TxnHandle::own_writes`] for a key, unless that needs a request.

@@ -19,7 +19,7 @@
 //! - FAST-READ-4. The reads of a [`ReadSeries`] share a lease check and a snapshot while their
 //!   range applies nothing. Each checks that after the latches, in place of FAST-READ-2.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -40,8 +40,8 @@ use super::wait::alone;
 use super::{ServerState, scan_load};
 use crate::api::{
     Commit, Committed, ContendedLock, Draw, Drawn, Get, Leaseholder, LockMode, LockOn,
-    LockStrength, MustWait, ReadBy, ReadFor, ReadSeries, RequestKind, Scan, Scanned, Span,
-    StatementHost, TxnMeta, Values,
+    LockStrength, MustWait, ReadBy, ReadFor, ReadSeries, RequestKind, Scan, Scanned, Span, TxnMeta,
+    Values,
 };
 use crate::concurrency::{Epoch, LatchGuard, LatchSpan, Newest, Passes};
 use crate::mvcc::{Order, Outcome, Reader};
@@ -257,10 +257,6 @@ impl Leaseholder for ServerState {
 
     fn contended_locks(&self) -> Vec<ContendedLock> {
         self.locks.contended(self.env.clock.monotonic())
-    }
-
-    fn set_statement_host(&self, host: Weak<dyn StatementHost>) {
-        self.host.get_or_init(|| host);
     }
 }
 

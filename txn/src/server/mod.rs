@@ -43,7 +43,6 @@
 mod backpressure;
 mod batch;
 mod bounded_scan;
-mod call;
 mod checked_commit;
 mod chunk_reader;
 mod column_cache;
@@ -185,7 +184,6 @@ struct ServerState {
     dead: DeadSpans,
     sizes: live_sizes::LiveSizes,
     columns: ColumnCache,
-    host: OnceLock<Weak<dyn crate::api::StatementHost>>,
     processor: OnceLock<Arc<dyn ScanProcessor>>,
     /// See [`CacheConfig::scan_tasks`].
     scan_tasks: usize,
@@ -320,7 +318,6 @@ impl Server {
             dead: DeadSpans::default(),
             sizes: live_sizes::LiveSizes::default(),
             columns,
-            host: OnceLock::new(),
             processor: OnceLock::new(),
             scan_tasks: memory.scan_tasks,
             intents: Intents::new(memory.reads_unlooked),
@@ -392,8 +389,8 @@ impl RangeService<BatchProtocol> for Server {
                 .boxed();
         }
         if request.call.is_some() {
-            let call = Arc::unwrap_or_clone(request).call.unwrap_or_default();
-            return async move { call::serve(&inner, range, *call).await }.boxed();
+            let reply = Some(Box::new(crate::api::CallReply::DECLINED));
+            return async move { Ok(BatchResponse { reply, ..BatchResponse::default() }) }.boxed();
         }
         async move {
             if let Some(response) = decode::serve_at_once(&inner, range, &request) {

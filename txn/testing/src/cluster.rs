@@ -229,7 +229,6 @@ fn kind_of(batch: &BatchRequest) -> &'static str {
         Some(RequestKind::Stage(_)) => "stage",
         Some(RequestKind::QueryWrites(_)) => "query writes",
         Some(RequestKind::Recover(_)) => "recover",
-        None if batch.call.is_some() => "call",
         _ => "other",
     }
 }

@@ -13,7 +13,7 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RangeError, RangeErrorReason};
 use txn::api::{
     Commit, Committed, ContendedLock, Draw, Drawn, Leaseholder, LockMode, LockOn, MustWait, ReadBy,
-    ReadFor, Scan, Scanned, StatementHost, TxnMeta, Values,
+    ReadFor, Scan, Scanned, TxnMeta, Values,
 };
 use txn::rows::Rows;
 
@@ -111,9 +111,5 @@ impl Leaseholder for LocalCluster {
 
     fn contended_locks(&self) -> Vec<ContendedLock> {
         self.leaseholder().contended_locks()
-    }
-
-    fn set_statement_host(&self, host: Weak<dyn StatementHost>) {
-        self.leaseholder().set_statement_host(host);
     }
 }

@@ -1,4 +1,4 @@
-//! The drill of statement calls: one commits, and its reply is lost.
+//! The drill of forwarded statements: one commits, and its reply is lost.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
         };
         ensure!(
             is_explained,
-            "CALL-2: an increment gave {:?} {:?} and left {stored:?}",
+            "FORWARDING-2: an increment gave {:?} {:?} and left {stored:?}",
             answer.rows,
             answer.error
         );
@@ -73,5 +73,5 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
             return Ok(());
         }
     }
-    bail!("no statement call has survived the loss of its reply")
+    bail!("no forwarded statement has survived the loss of its reply")
 }

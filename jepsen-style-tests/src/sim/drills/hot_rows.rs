@@ -136,7 +136,7 @@ const PROBES: [Probe; 15] = [
         reveals: Some("UPDATE 0"),
         ..BLOCK
     },
-    // Statement calls.
+    // Forwarded statements.
     Probe { during: &[INCREMENT], ..ALONE },
     Probe {
         during: &["UPDATE hot SET n = n + 1 WHERE id = $row RETURNING n"],

@@ -58,7 +58,7 @@ pub(super) enum Selection {
     All,
     /// Those for scan pushdown and the column cache.
     Scans,
-    /// Those for statement calls, deferred cleanup, lock handoff and sorted runs.
+    /// Those for forwarding, deferred cleanup, lock handoff and sorted runs.
     Commits,
     /// The one for hot rows, with every fate of their commits.
     HotRows,

@@ -7,6 +7,7 @@ mod clock_steps;
 mod cluster_settings;
 mod commits;
 mod costs;
+mod forwarding;
 mod hot_rows;
 mod large_cluster;
 mod large_ranges;

@@ -119,7 +119,7 @@ async fn run(client: &mut WireClient, text: &str) -> Option<String> {
 }
 
 /// Deals the leases of the data out to `nodes`, in key order.
-async fn deal_leases(cluster: &Cluster, nodes: &[NodeId]) {
+pub(super) async fn deal_leases(cluster: &Cluster, nodes: &[NodeId]) {
     let node = cluster.node(nodes[0]).unwrap().0;
     let mut ranges = node.store().descriptors();
     ranges.retain(|range| range.start.first() >= Some(&DATA_PREFIX));

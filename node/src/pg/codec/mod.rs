@@ -99,12 +99,23 @@ pub fn take_frame(input: &mut BytesMut) -> Result<Option<InputItem>, FrameError>
     Ok(Some(InputItem::Frame(Frame { tag, body: whole, thrown_away: None })))
 }
 
+/// Returns the length of the first message with its tag, once its header has arrived.
+pub fn first_length(input: &[u8]) -> Result<Option<usize>, FrameError> {
+    Ok(first_head(input)?.map(|(_, length)| 1 + length))
+}
+
 /// Returns the tags of buffered messages, up to the first incomplete or invalid one.
-pub fn tags(mut input: &[u8]) -> impl Iterator<Item = u8> {
+pub fn tags(input: &[u8]) -> impl Iterator<Item = u8> {
+    messages(input).map(|(tag, _)| tag)
+}
+
+/// Like [`tags`], with each message's body.
+pub fn messages(mut input: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (tag, length) = first_head(input).ok()??;
-        input = input.get(1 + length..)?;
-        Some(tag)
+        let (message, rest) = input.split_at_checked(1 + length)?;
+        input = rest;
+        Some((tag, &message[5..]))
     })
 }
 

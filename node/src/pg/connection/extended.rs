@@ -19,6 +19,7 @@ where
     /// Executes a message from the input if that needs no wait. Otherwise returns `None`.
     pub(super) fn step_at_once(&mut self, message: &Message) -> Option<SqlResult<()>> {
         match message {
+            Message::Describe(Kind::Statement, name) if self.must_adopt(name) => None,
             Message::Bind(bind) => {
                 // Ignore cancel requests that arrived while idle.
                 self.registration.signals.cancel.clear();
@@ -46,6 +47,12 @@ where
         message: &Message,
         is_newest: bool,
     ) -> Result<SqlResult<()>, End> {
+        if let Message::Describe(Kind::Statement, name)
+        | Message::Bind(Bind { statement: name, .. }) = message
+            && let Err(error) = self.adopt(name).await
+        {
+            return Ok(Err(error));
+        }
         Ok(match message {
             Message::Parse { name, text, types } => self.parse(name, text, types).await,
             Message::Bind(bind) => self.bind(bind).await,
@@ -70,6 +77,20 @@ where
         self.session.batch_failed();
         self.flush().await;
         Ok(())
+    }
+
+    fn must_adopt(&mut self, statement: &str) -> bool {
+        self.session.sql().is_some_and(|session| session.must_adopt(statement))
+    }
+
+    /// Prepares a statement that so far only another node has prepared.
+    async fn adopt(&mut self, statement: &str) -> SqlResult<()> {
+        let Some(session) = self.session.sql().filter(|it| it.must_adopt(statement)) else {
+            return Ok(());
+        };
+        let call = session.adopt_statement(statement);
+        let adopted = unless_cancelled(&self.registration.signals.cancel, call).await;
+        adopted.unwrap_or_else(|| Err(self.cancelled()))
     }
 
     async fn parse(&mut self, name: &str, text: &str, types: &[u32]) -> SqlResult<()> {

@@ -11,7 +11,10 @@ mod copy;
 mod extended;
 mod fast_path;
 mod formats;
+mod forward;
+mod host;
 mod login;
+mod lost_host;
 mod notify;
 mod pipeline;
 mod replication;
@@ -34,6 +37,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use self::formats::PortalFormats;
+use self::forward::{Forwarding, Route};
+pub use self::host::Host;
 pub use self::login::Arrival;
 use self::login::Attempt;
 pub(crate) use self::login::LoginAudit;
@@ -41,6 +46,7 @@ use self::pipeline::Pipeline;
 use super::cancel::{CancelHandle, CancelTable, Registration, Signal};
 use super::codec::backend::{self, Severity};
 use super::codec::frontend::Message;
+use super::forwarding::link::Link;
 use super::session::{PgSession, SessionFactory, SessionHandles};
 use super::values::ValueFormat;
 use super::wire::{Reader, Wire, WireError};
@@ -173,12 +179,17 @@ impl<F: SessionFactory> Server<F> {
             Some(Ok(Some((mut session, registration, permit)))) => {
                 let system_user = attempt.system_user(&arrival);
                 self.audit.record(attempt, &arrival, Ok(registration.pid), &self.clock);
-                let mut handles = session.attach(Arc::new(CancelHandle {
+                let client = Arc::new(CancelHandle {
                     signals: registration.signals.clone(),
                     addresses: arrival.addresses,
                     tls: arrival.tls,
                     system_user,
-                }));
+                });
+                let mut handles = session.attach(client.clone());
+                let role = match (handles.destinations.take(), session.sql()) {
+                    (Some(known), Some(sql)) => Role::Gateway(Forwarding::new(known, client, sql)),
+                    _ => Role::Alone,
+                };
                 if let Some(interrupt) = handles.interrupt.take() {
                     registration.signals.cancel.attach(interrupt);
                 }
@@ -187,7 +198,15 @@ impl<F: SessionFactory> Server<F> {
                     registration.signals.end.raise();
                 }
                 let clock = self.clock.clone();
-                return Some(Established { wire, session, handles, registration, permit, clock });
+                return Some(Established {
+                    wire,
+                    session,
+                    handles,
+                    registration,
+                    permit,
+                    clock,
+                    role,
+                });
             }
             Some(Ok(None)) => {
                 // After a cancel request, TLS clients expect an orderly close.
@@ -219,6 +238,17 @@ pub struct Established<T, S> {
     registration: Registration,
     permit: OwnedSemaphorePermit,
     clock: Clock,
+    role: Role,
+}
+
+/// A connection's part in forwarding.
+enum Role {
+    /// Its session cannot move.
+    Alone,
+    /// It may send its client's transactions to other nodes.
+    Gateway(Box<Forwarding>),
+    /// Its client is connected to another node.
+    Guest(Arc<Link>),
 }
 
 impl<T, S> Established<T, S>
@@ -243,7 +273,7 @@ where
         self,
         change: impl FnOnce(T) -> std::io::Result<U>,
     ) -> std::io::Result<Established<U, S>> {
-        let Established { wire, session, handles, registration, permit, clock } = self;
+        let Established { wire, session, handles, registration, permit, clock, role } = self;
         Ok(Established {
             wire: wire.map_io(change)?,
             session,
@@ -251,29 +281,35 @@ where
             registration,
             permit,
             clock,
+            role,
         })
     }
 
     /// Serves the connection until it closes.
     pub async fn serve(self) {
-        let Established { mut wire, session, handles, registration, permit: _permit, clock } = self;
+        let Established { mut wire, session, handles, registration, permit: _permit, clock, role } =
+            self;
         wire.reader.memory = handles.memory;
-        let mut values = ValueFormat::new(handles.row_aliases);
-        for (name, value) in session.parameters() {
-            values.setting(&name, &value);
-        }
         let mut connection = Connection {
             wire,
             session,
             registration,
-            values,
+            values: ValueFormat::new(handles.row_aliases),
             formats: PortalFormats::default(),
             skipping: false,
             pipeline: Pipeline::default(),
             ready: true,
             clock,
+            role,
         };
-        let end = connection.run().await.err().unwrap_or(End::Gone);
+        connection.follow_settings();
+        let mut end = connection.run_to_end().await;
+        if let Role::Guest(link) = &connection.role
+            && link.abandon_if_stopping()
+        {
+            end = End::Gone;
+        }
+        let is_told = !matches!(end, End::Gone);
         if connection.session.mutation(Mutant::EndTakenForSync) {
             // No client is left to receive an error.
             let _ = connection.end_batch().await;
@@ -282,6 +318,9 @@ where
         let clock = connection.clock.clone();
         // A client that does not read must not hold the session slot.
         let _ = clock.timeout(CLOSE_TIMEOUT, send_fatal(&mut connection.wire, end)).await;
+        if let Role::Guest(link) = &connection.role {
+            link.finish(is_told);
+        }
     }
 }
 
@@ -291,6 +330,8 @@ enum End {
     Gone,
     /// The server ends it, and says why.
     Fatal(SqlError),
+    /// The session's host has ended it, and the output says why.
+    Told,
 }
 
 impl From<WireError> for End {
@@ -315,10 +356,15 @@ impl From<std::io::Error> for End {
 
 /// Sends the FATAL error, if any, on a best-effort basis.
 async fn send_fatal<T: AsyncRead + AsyncWrite + Unpin + Send>(wire: &mut Wire<T>, end: End) {
-    let End::Fatal(error) = end else { return };
-    // The message may quote a client's text, so it is escaped.
-    tracing::debug!(state = error.state.as_str(), error = ?error.message, "connection ended");
-    backend::error_response(&mut wire.writer.out, Severity::Fatal, &error);
+    match end {
+        End::Gone => return,
+        End::Told => {}
+        End::Fatal(error) => {
+            // The message may quote a client's text, so it is escaped.
+            tracing::debug!(state = error.state.as_str(), error = ?error.message, "connection ended");
+            backend::error_response(&mut wire.writer.out, Severity::Fatal, &error);
+        }
+    }
     // It may be gone already.
     let _ = wire.shutdown().await;
 }
@@ -338,6 +384,7 @@ struct Connection<T, S> {
     /// The last response was ReadyForQuery.
     ready: bool,
     clock: Clock,
+    role: Role,
 }
 
 impl<T, S> Connection<T, S>
@@ -345,10 +392,36 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    /// Handles messages until the client is done. A message enters asynchronous code only if it may
-    /// have to wait, and rare waits are boxed, because futures are copied whole.
-    async fn run(&mut self) -> Result<(), End> {
+    async fn run_to_end(&mut self) -> End {
         loop {
+            let forwarded = match self.run(None).await {
+                Ok(Some(route)) => Box::pin(self.forward(route)).await,
+                Ok(None) => return End::Gone,
+                Err(end) => return end,
+            };
+            if let Err(end) = forwarded {
+                return end;
+            }
+        }
+    }
+
+    /// Applies the session's settings to the encoding of values.
+    fn follow_settings(&mut self) {
+        for (name, value) in self.session.parameters() {
+            self.values.setting(&name, &value);
+        }
+    }
+
+    /// Handles messages until the client is done, or the next batch has a route to another node. A
+    /// replay ends after its number of messages instead.
+    ///
+    /// A message enters asynchronous code only if it may have to wait, and rare waits are boxed, because
+    /// futures are copied whole.
+    async fn run(&mut self, mut replayed: Option<usize>) -> Result<Option<Route>, End> {
+        loop {
+            if replayed == Some(0) {
+                return Ok(None);
+            }
             if self.wire.writer.out.len() > MAX_OUTPUT_BYTES {
                 self.flush().await;
             }
@@ -360,13 +433,22 @@ where
             if frame.is_none() {
                 frame = self.read_or_notify().await?;
             }
-            let Some(frame) = frame else { return Ok(()) };
+            let Some(frame) = frame else { return Ok(None) };
+            replayed = replayed.map(|left| left - 1);
+            self.before_hosted_message(frame.tag)?;
             if let Some(error) = self.session.fatal_error() {
                 return Err(End::Fatal(error));
             }
+            if self.ready
+                && replayed.is_none()
+                && let Some(route) = self.route(&frame)
+            {
+                self.wire.reader.unread_frame(&frame);
+                return Ok(Some(route));
+            }
             let tag = frame.tag;
             match (self.skipping, tag) {
-                (_, b'X') => return Ok(()),
+                (_, b'X') => return Ok(None),
                 (_, b'p') => return Err(End::Fatal(violation("unexpected password message"))),
                 // Leftover messages of a failed COPY.
                 (_, b'd' | b'c' | b'f') => continue,
@@ -422,7 +504,8 @@ where
 
     /// The next frame, unless the client is silent for too long.
     async fn read_in_time(&mut self) -> Result<Option<super::codec::Frame>, End> {
-        let Some(limit) = self.session.idle_limit().filter(|_| self.ready) else {
+        let is_parked = || matches!(&self.role, Role::Guest(link) if link.is_parked());
+        let Some(limit) = self.session.idle_limit().filter(|_| self.ready && !is_parked()) else {
             return self.read().await;
         };
         let clock = self.clock.clone();
@@ -471,10 +554,7 @@ where
                 () = signals.ended(is_idle) => {}
             }
         }
-        Err(End::Fatal(SqlError::new(
-            SqlState::ADMIN_SHUTDOWN,
-            "terminating connection due to administrator command",
-        )))
+        Err(End::Fatal(terminated()))
     }
 
     /// The error of a statement that a cancel request has ended.
@@ -558,6 +638,10 @@ where
         Poll::Pending => stop.as_mut().poll(context),
     })
     .await
+}
+
+fn terminated() -> SqlError {
+    SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }
 
 fn violation(what: &str) -> SqlError {

@@ -32,6 +32,8 @@ where
         }
         backend::ready_for_query(&mut self.wire.writer.out, status);
         self.ready = true;
+        self.learn_destination();
+        self.report_to_gateway();
         self.flush().await;
     }
 

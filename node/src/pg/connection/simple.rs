@@ -4,7 +4,7 @@ use sql::error::{SqlError, SqlResult, SqlState};
 use sql::session::Step;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Connection, End, unless_gone};
+use super::{Connection, End, terminated, unless_gone};
 use crate::pg::codec::backend::{self, Severity};
 use crate::pg::codec::recode::recoded;
 use crate::pg::session::PgSession;
@@ -55,8 +55,7 @@ where
             return Err(End::Gone);
         }
         if error.state == SqlState::QUERY_CANCELED && self.registration.signals.end.is_raised() {
-            let text = "terminating connection due to administrator command";
-            return Err(End::Fatal(SqlError::new(SqlState::ADMIN_SHUTDOWN, text)));
+            return Err(End::Fatal(terminated()));
         }
         self.session.await_release().await;
         recoded(&mut self.wire.writer.out, self.values.encoding, |out| {

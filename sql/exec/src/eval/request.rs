@@ -163,15 +163,6 @@ impl Run<'_> {
 
     /// Executes an asynchronous request.
     pub(super) async fn execute_request(&mut self, request: ExecutorRequest) -> SqlResult<Datum> {
-        if !matches!(
-            request,
-            ExecutorRequest::Sequence(_)
-                | ExecutorRequest::Setting(_)
-                | ExecutorRequest::Written(_)
-                | ExecutorRequest::Message(_)
-        ) {
-            self.txn.require_gateway(txn::api::Decline::Session).or_sql()?;
-        }
         match request {
             ExecutorRequest::Sequence(request) => {
                 // A sequence that this transaction created keeps its state among its writes.

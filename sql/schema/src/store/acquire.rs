@@ -367,10 +367,6 @@ impl TxnCatalog {
         // Skip the lease: no change can invalidate a read-only snapshot, and a dump would have to
         // renew one lease per table.
         let keeps_snapshot = self.statement.is_read_only && !is_free;
-        if keeps_snapshot && txn.is_borrowed() {
-            self.leases.want(self.place(id));
-            txn.require_gateway(txn::api::Decline::Schema).or_sql()?;
-        }
         if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
             schema_lock::pass(
                 &self.leases,
@@ -502,9 +498,6 @@ impl TxnCatalog {
         // This passes no schema lock, so it need not look for one first.
         if self.leases_together(txn) && self.cached_lease(id, Level::Structure).is_none() {
             self.lease_together(vec![id]).await;
-        }
-        if txn.is_borrowed() {
-            return Ok((self.lease_without_wait(txn, id, level).await?, false));
         }
         let mut needs_lease = txn.isolation() == Isolation::ReadCommitted;
         let (mut lease, mut has_waited) = (self.cached_lease(id, level), false);
@@ -704,9 +697,7 @@ impl TxnCatalog {
         if self.is_dump() {
             return Ok(table);
         }
-        if table.is_some()
-            && (self.leases_together(txn) || txn.is_borrowed() && self.leases.db().has_peers())
-        {
+        if table.is_some() && self.leases_together(txn) {
             self.leases.want_together(self.database, &[id]);
         } else if table.is_some()
             && held_lock(&mut beside, self.place(id).cluster_id()).await == Ok(None)

@@ -20,7 +20,6 @@ impl TxnCatalog {
     pub fn leases_together(&self, txn: &TxnHandle) -> bool {
         self.is_plain()
             && (!self.statement.is_read_only || self.may_begin_later(txn))
-            && !(txn.is_borrowed() && self.leases.env().regions.are_several())
             && self.leases.db().has_peers()
     }
 
@@ -83,11 +82,5 @@ impl TxnCatalog {
         let (start, end) = keys::descriptors(self.database);
         let holder = self.leases.db().leaseholders(&(start..end));
         matches!(holder, Leaseholders::One(node) if !self.leases.env().regions.is_remote(node))
-    }
-
-    /// Returns whether the node has leased a table only after the transaction began.
-    pub fn is_newly_leased(&self, txn: &TxnHandle, id: TableId) -> bool {
-        let lease = self.used.get(&id).and_then(|used| used.lease.as_ref());
-        lease.is_some_and(|lease| txn.began() < lease.start)
     }
 }

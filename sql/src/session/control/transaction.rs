@@ -251,6 +251,9 @@ async fn end_block(
         State::Failed(None) | State::Idle => session.settings.present().modes,
     };
     let tag = if commit && !matches!(session.state, State::Failed(_)) {
+        if !chain {
+            session.note_last_tag("COMMIT");
+        }
         session.commit(sink).await?;
         "COMMIT"
     } else {

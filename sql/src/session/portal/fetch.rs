@@ -8,7 +8,7 @@ use sql_plan::Plan;
 use sql_rows::Row;
 use sql_statement::context::paused;
 use sql_statement::context::transaction::State;
-use sql_statement::sinks::{Collected, send_row};
+use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
 use sql_values::types::Datum;
@@ -17,7 +17,7 @@ use super::open::Portal;
 use super::{Prepared, check_same, current_of, listing, plan_for_values};
 use crate::session::reply::unknown_cursor;
 use crate::session::row_buffer::MAX_KEPT_BYTES;
-use crate::session::{Mode, ResultSink, Session};
+use crate::session::{ResultSink, Session};
 
 /// Default batch size in rows.
 const BATCH_ROWS: usize = 1_024;
@@ -35,37 +35,10 @@ impl Session {
         }
         let mut portal = self.portals.take(name)?;
         let max = max.map(|max| max as u64);
-        if self.may_call() && portal.is_untouched() && portal.prepared.declared_plan.is_none() {
-            Box::pin(self.call_ahead(&mut portal, max, sink)).await?;
-        }
         let given = Box::pin(self.forward(&mut portal, max, Some(sink))).await?;
         let more = !portal.is_past_end();
         self.portals.insert(name.to_owned(), portal);
         Ok((given, more))
-    }
-
-    /// Fills a new portal through a call, if its first fetch of `max` rows would do all its work.
-    async fn call_ahead(
-        &mut self,
-        portal: &mut Portal,
-        max: Option<u64>,
-        sink: &mut dyn ResultSink,
-    ) -> SqlResult<()> {
-        let prepared = portal.prepared.clone();
-        let Some(Statement::Query(query)) = prepared.statement() else { return Ok(()) };
-        let (plan, _) = self.plan_for(&prepared, query, &portal.params).await?;
-        if sql_exec::has_fetch_effects(&plan) {
-            return Ok(());
-        }
-        let mode = Mode { types: &prepared.types, params: &portal.params, last: false };
-        let mut request = self.request((query, prepared.text(), &plan), mode, sink);
-        request.max_rows = max;
-        let mut rows = Collected::default();
-        if let Ok(count) = self.call(request, &mut rows).await? {
-            rows.0.into_iter().for_each(|row| portal.kept.push(row));
-            (portal.end, portal.ran) = (Some(Ok(())), Some((plan, count)));
-        }
-        Ok(())
     }
 
     /// Runs a portal to completion, the common case. Returns the rows returned or written.
@@ -93,18 +66,9 @@ impl Session {
         let (plan, positioned) = self.plan_for(prepared, query, params).await?;
         let params = positioned.as_deref().unwrap_or(params);
         self.spare_lock(&plan, sink);
-        let mut called = None;
-        if self.may_call() {
-            let mode = Mode { types: &prepared.types, params, last: is_lone_query };
-            let request = self.request((query, prepared.text(), &plan), mode, sink);
-            called = self.call(request, sink).await?.ok();
-        }
-        let count = match called {
-            Some(count) => count,
-            None => self.statement_context()?.run(&plan, params, sink).await?,
-        };
+        let count = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
-        if is_lone_query && !plan.writes && called.is_none() {
+        if is_lone_query && !plan.writes {
             self.remember_lone_query((prepared, query), &plan, params).await?;
         }
         if let Some(portal) = self.portals.get_mut(name) {
@@ -126,6 +90,7 @@ impl Session {
         check_same(prepared, query, &plan)?;
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
+        self.note_route(&plan);
         if plan.writes {
             self.read_ahead().await?;
         }

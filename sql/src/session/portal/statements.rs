@@ -6,6 +6,8 @@
 //! When the pool for syntax trees is full, a statement keeps only its text, and each use parses that
 //! again until there is room (MEMORY-10).
 
+mod moved;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -24,6 +26,8 @@ use sql_values::types::{SqlType, TextStyle};
 use super::{LiteralContext, Prepared, check_same, parameters, plan_of, signature};
 use crate::session::Session;
 use crate::session::reply::unknown_statement;
+pub(in crate::session) use moved::KnownStatements;
+use moved::Unprepared;
 
 /// Maximum prepared statements per session.
 const MAX_STATEMENTS: usize = 10_000;
@@ -61,7 +65,29 @@ impl DroppedTree {
     }
 }
 
-type ByName = BTreeMap<String, Arc<Prepared>>;
+#[derive(Clone)]
+enum Form {
+    Prepared(Arc<Prepared>),
+    Unprepared(Arc<Unprepared>),
+}
+
+#[derive(Clone)]
+struct Entry {
+    /// Tells the statement from all others that the session has had on this node.
+    serial: u64,
+    form: Form,
+}
+
+impl Entry {
+    fn text(&self) -> &str {
+        match &self.form {
+            Form::Prepared(it) => it.dropped_tree.as_ref().map_or(it.text(), |tree| &tree.text),
+            Form::Unprepared(it) => it.text(),
+        }
+    }
+}
+
+type ByName = BTreeMap<String, Entry>;
 
 pub(in crate::session) struct Statements {
     memory: Pool,
@@ -73,6 +99,26 @@ struct Kept {
     current: ByName,
     /// The statements before the running statement's functions first changed them.
     before: Option<ByName>,
+    /// The number of changes so far.
+    serial: u64,
+    /// That number at the last change of a named statement.
+    named_serial: u64,
+}
+
+impl Kept {
+    /// Counts a change, and returns its number.
+    fn note_change(&mut self, is_named: bool) -> u64 {
+        self.serial += 1;
+        if is_named {
+            self.named_serial = self.serial;
+        }
+        self.serial
+    }
+
+    fn insert(&mut self, name: &str, form: Form) {
+        let serial = self.note_change(!name.is_empty());
+        self.current.insert(name.to_owned(), Entry { serial, form });
+    }
 }
 
 impl Statements {
@@ -91,15 +137,23 @@ impl Statements {
 
     /// Returns a statement with its syntax tree. Fails with 26000 if there is none.
     pub(in crate::session) fn named(&self, name: &str) -> SqlResult<Arc<Prepared>> {
-        let kept = self.lock().current.get(name).cloned().ok_or_else(|| unknown_statement(name))?;
+        let kept = match self.lock().current.get(name).map(|entry| &entry.form) {
+            Some(Form::Prepared(kept)) => kept.clone(),
+            Some(Form::Unprepared(_)) => {
+                return Err(SqlError::internal("a statement is not adopted"));
+            }
+            None => return Err(unknown_statement(name)),
+        };
         let (Some(dropped), Some(node)) = (&kept.dropped_tree, self.memory.node()) else {
             return Ok(kept);
         };
         let parsed = Some(dropped.parse(&node.statement(usize::MAX))?);
         let (held, tree_held) = (kept.held.clone(), self.hold_tree(&dropped.text));
         let whole = Arc::new(Prepared { parsed, held, tree_held, ..kept.with_types(&[]) });
-        if whole.tree_held.is_some() {
-            self.lock().current.insert(name.to_owned(), whole.clone());
+        if whole.tree_held.is_some()
+            && let Some(entry) = self.lock().current.get_mut(name)
+        {
+            entry.form = Form::Prepared(whole.clone());
         }
         Ok(whole)
     }
@@ -125,8 +179,8 @@ impl Statements {
         name: &str,
         mut prepared: Prepared,
     ) -> SqlResult<Arc<Prepared>> {
-        let current = &mut self.lock().current;
-        if current.len() >= MAX_STATEMENTS && !current.contains_key(name) {
+        let mut all = self.lock();
+        if all.current.len() >= MAX_STATEMENTS && !all.current.contains_key(name) {
             let text = "too many prepared statements";
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
@@ -149,20 +203,32 @@ impl Statements {
             }),
             None => prepared.clone(),
         };
-        current.insert(name.to_owned(), kept);
+        match all.current.get_mut(name) {
+            // An adopted statement is the same as before. Only the unnamed one can be replaced.
+            Some(Entry { form: form @ Form::Unprepared(_), .. }) if !name.is_empty() => {
+                *form = Form::Prepared(kept);
+            }
+            _ => all.insert(name, Form::Prepared(kept)),
+        }
         Ok(prepared)
     }
 
-    pub(in crate::session) fn remove(&self, name: &str) -> Option<Arc<Prepared>> {
-        self.lock().current.remove(name)
+    /// Returns `None` if there is no statement of this name.
+    pub(in crate::session) fn remove(&self, name: &str) -> Option<()> {
+        let mut kept = self.lock();
+        kept.current.remove(name)?;
+        kept.note_change(!name.is_empty());
+        Some(())
     }
 
     pub(in crate::session) fn clear(&self) {
-        self.lock().current.clear();
+        let mut kept = self.lock();
+        kept.current.clear();
+        kept.note_change(true);
     }
 
     fn before_change(&self) {
-        let Kept { current, before } = &mut *self.lock();
+        let Kept { current, before, .. } = &mut *self.lock();
         before.get_or_insert_with(|| current.clone());
     }
 
@@ -171,6 +237,7 @@ impl Statements {
         let mut kept = self.lock();
         if let Some(before) = kept.before.take() {
             kept.current = before;
+            kept.note_change(true);
         }
     }
 
@@ -240,9 +307,13 @@ impl SessionStatements for Statements {
     fn deallocate(&self, name: Option<&str>) -> SqlResult<()> {
         self.before_change();
         match name {
-            Some(name) => drop(self.remove(name).ok_or_else(|| unknown_statement(name))?),
+            Some(name) => self.remove(name).ok_or_else(|| unknown_statement(name))?,
             // The unnamed statement is private to the protocol.
-            None => self.lock().current.retain(|name, _| name.is_empty()),
+            None => {
+                let mut kept = self.lock();
+                kept.current.retain(|name, _| name.is_empty());
+                kept.note_change(true);
+            }
         }
         Ok(())
     }
@@ -253,6 +324,7 @@ impl SessionStatements for Statements {
         name: &'f str,
     ) -> BoxFuture<'f, SqlResult<Arc<dyn PreparedStatement>>> {
         Box::pin(async move {
+            Box::pin(self.adopt(cx, name)).await?;
             let mut prepared = self.named(name)?;
             if let Some(current) = parameters::reread_literals(cx, &prepared).await? {
                 prepared = self.keep(name, current)?;
@@ -273,15 +345,15 @@ impl SessionStatements for Statements {
         let kept = self.lock();
         // The unnamed statement is private to the protocol.
         let named = kept.current.iter().filter(|(name, _)| !name.is_empty());
-        let info = named.map(|(name, prepared)| PreparedInfo {
-            name: name.clone(),
-            text: (prepared.written.as_deref())
-                .or(prepared.dropped_tree.as_ref().map(|dropped| dropped.text.as_str()))
-                .unwrap_or(prepared.text())
-                .to_owned(),
-            since: prepared.since,
-            types: prepared.types.clone(),
-            from_sql: prepared.written.is_some(),
+        let info = named.map(|(name, entry)| match &entry.form {
+            Form::Unprepared(unprepared) => unprepared.info(),
+            Form::Prepared(prepared) => PreparedInfo {
+                name: name.clone(),
+                text: prepared.written.as_deref().unwrap_or(entry.text()).to_owned(),
+                since: prepared.since,
+                types: prepared.types.clone(),
+                from_sql: prepared.written.is_some(),
+            },
         });
         info.collect()
     }

@@ -24,7 +24,6 @@ use sql_schema::store::{concurrent_change, roles_now, schema_exists};
 use sql_system::settings::cluster::MAX_CONNECTIONS;
 use sql_system::settings::{ParsedSettings, Settings, is_for_superusers};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::api::Decline;
 
 use super::StatementContext;
 use crate::engine::SqlEngine;
@@ -495,8 +494,6 @@ impl StatementContext<'_> {
             match roles.role(role) {
                 Some(known) if known.name == name => {}
                 Some(known) => {
-                    // Only the session can adopt the name.
-                    self.open.txn.require_gateway(Decline::Session).or_sql()?;
                     connected.renames.push(role, &known.name);
                 }
                 // A job must still be able to end or revert.

@@ -43,7 +43,7 @@ use crate::engine::SqlEngine;
 pub fn threshold(cx: &StatementContext<'_>) -> Option<usize> {
     let rows = cx.session.settings.present().ingest_threshold;
     // Ingested rows could not be hidden from a paused cursor.
-    (rows > 0 && !cx.open.txn.has_write_views() && !cx.open.txn.is_borrowed()).then_some(rows)
+    (rows > 0 && !cx.open.txn.has_write_views()).then_some(rows)
 }
 
 /// Returns whether the table looks empty, without waiting or adding to the read set.

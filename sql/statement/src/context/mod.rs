@@ -156,13 +156,12 @@ pub struct SessionResources {
     checks: epoch::PassedChecks,
     /// Compiled PL/pgSQL functions.
     pub functions: Functions,
-    /// Set if the real session is on another node (`remote`).
+    /// Set if the client is connected to another node (`remote`).
     guest: Option<Guest>,
 }
 
-/// A statement of another node's session.
+/// The client of another node.
 struct Guest {
-    terms: Arc<txn::db::LoanTerms>,
     /// The gateway's region.
     region: Option<String>,
 }
@@ -188,21 +187,6 @@ impl SessionResources {
 
     fn encoder(&self) -> Encoder<'_> {
         Encoder(Some(&self.entries))
-    }
-
-    /// True after `setseed`.
-    fn is_seeded(&self) -> bool {
-        !self.generator.lock().is_ok_and(|seed| seed.is_none())
-    }
-
-    /// Notes a use of the connection or of its node, which a guest must leave to its gateway.
-    fn require_gateway(&self) {
-        self.guest.iter().for_each(|guest| guest.terms.decline(txn::api::Decline::Session));
-    }
-
-    /// Skips the values of sequences that a declined call has left, and its statement did not use.
-    pub fn forget_drawn_values(&self) {
-        self.sequences.replace_ahead(Default::default());
     }
 }
 

@@ -142,10 +142,6 @@ pub(crate) async fn run(
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
     check_allowed(cx, statement)?;
-    if !matches!(statement.statement, Statement::Query(_) | Statement::Control(Control::Notify(_)))
-    {
-        cx.open.txn.require_gateway(txn::api::Decline::Session).map_err(sql_rows::from_txn)?;
-    }
     let query = match &statement.statement {
         Statement::Query(query) => query,
         Statement::Explain { .. } => {

@@ -31,6 +31,8 @@
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore wait for nothing but its sequence.
 
+mod moved;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -50,9 +52,9 @@ use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
-use txn::api::Decline;
 use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
+pub use self::moved::UsedSequences;
 use super::SessionContext;
 use super::plan_writes::may_assign;
 use super::transaction::Outer;
@@ -71,8 +73,6 @@ const MAX_BLOCK: u64 = 1_024;
 const MAX_DRAWING_BLOCK: u64 = 512;
 /// Sequences that a session remembers.
 const MAX_KNOWN: usize = 10_000;
-/// The most results of `currval` that go to a leaseholder with a statement.
-const MAX_SENT: usize = 16;
 /// Maximum retries after an ambiguous reservation.
 const MAX_TRIES: usize = 5;
 /// The longest wait to return reserved values. The caller may itself be blocking their sequence.
@@ -90,9 +90,13 @@ struct SequenceCache {
     sequences: BTreeMap<TableId, Used>,
     /// The most recently used sequence, for `lastval`.
     latest: Option<TableId>,
-    /// The values that a statement has drawn at its leaseholder (`remote`).
+    /// The session runs for another node's client, and notes its values in `drawn` (`remote`).
+    is_recording: bool,
+    /// The session has called `setval` since its last report.
+    has_set: bool,
+    /// The values that the session has drawn since its last report.
     drawn: DrawnValues,
-    /// The values that were drawn for the running statement before it needed them.
+    /// The values that a replayed statement has drawn on its host.
     ahead: DrawnValues,
 }
 
@@ -117,26 +121,11 @@ impl SessionSequences {
 
     /// Forgets everything (DISCARD SEQUENCES).
     pub fn discard(&self) {
-        *self.known() = SequenceCache::default();
+        let mut known = self.known();
+        (known.sequences, known.latest) = Default::default();
     }
 
-    /// Returns some results of `currval`. The last is that of `lastval`.
-    pub(crate) fn last_values(&self) -> Vec<(TableId, i64)> {
-        let known = self.known();
-        let Some(latest) = known.latest else { return Vec::new() };
-        let ids = known.sequences.keys().take(MAX_SENT).filter(|id| **id != latest);
-        ids.chain([&latest]).filter_map(|id| Some((*id, known.sequences.get(id)?.last?))).collect()
-    }
-
-    /// Records the values that the session has drawn on another node.
-    pub(crate) fn note_values(
-        &self,
-        values: impl IntoIterator<Item = (TableId, i64)>,
-    ) -> SqlResult<()> {
-        values.into_iter().try_for_each(|(id, value)| self.took(id, value, None))
-    }
-
-    /// Removes the values that the statement has drawn at its leaseholder.
+    /// Removes the values that the session has recorded.
     pub(crate) fn take_drawn(&self) -> DrawnValues {
         std::mem::take(&mut self.known().drawn)
     }
@@ -144,15 +133,6 @@ impl SessionSequences {
     /// Sets the values that the statement uses before it draws any, and returns the previous ones.
     pub(crate) fn replace_ahead(&self, values: DrawnValues) -> DrawnValues {
         std::mem::replace(&mut self.known().ahead, values)
-    }
-
-    /// Returns the statement's next value of a sequence, if that has been drawn.
-    pub(crate) fn peek_ahead(&self, id: TableId) -> Option<i64> {
-        self.known().ahead.iter().find(|it| it.0 == id).map(|it| it.2)
-    }
-
-    fn last_ahead(&self, id: TableId) -> Option<i64> {
-        self.known().ahead.iter().rfind(|it| it.0 == id).map(|it| it.2)
     }
 
     fn next_ahead(&self, request: &Request) -> Option<i64> {
@@ -452,13 +432,6 @@ impl<'a> StatementSequences<'a> {
 
     /// Abandons the reserved values that CONTEXT-SEQUENCES-9 forbids.
     async fn forget_overtaken(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
-        // A declined call may have lost its locks, or the statement may now take others.
-        if let Some(last) = self.session.last_ahead(id)
-            && !(txn.has_only_read() && txn.turns() == 0 || self.is_cached(id))
-            && Box::pin(self.position(txn, id)).await?.last_value != last
-        {
-            self.session.known().ahead.retain(|it| it.0 != id);
-        }
         let unchecked = self.taken().get_mut(&id).and_then(|taken| {
             let has_locked = std::mem::replace(&mut taken.turns, txn.turns()) != txn.turns();
             let (next, increment, left) = taken.rest.into_parts();
@@ -482,10 +455,6 @@ impl<'a> StatementSequences<'a> {
         let announced = self.count_call(id);
         if let Some(value) = self.session.next_ahead(&request) {
             return self.session.took(id, value, None).map(|()| value);
-        }
-        // A session's values would no longer ascend if they came from the caches of two nodes.
-        if txn.is_borrowed() && self.is_cached(id) {
-            txn.require_gateway(Decline::Session).or_sql()?;
         }
         if let Some(taken) = self.taken().get_mut(&id) {
             if let Some(value) = taken.rest.next() {
@@ -555,34 +524,6 @@ impl<'a> StatementSequences<'a> {
         }
         self.session.took(id, value, cached.filter(|_| !is_own))?;
         Ok(value)
-    }
-
-    /// True if the sequence's values may come from a cache of the session or of its node.
-    pub(crate) fn is_cached(&self, id: TableId) -> bool {
-        let known = self.request(id).known;
-        known.is_none_or(|it| it.definition.cache > 1 || self.node_block_size(id, it).is_some())
-    }
-
-    /// Sets a cached value aside for the statement. Returns `None` if the cache needs a request.
-    pub(crate) fn draw_ahead(&self, id: TableId) -> Option<()> {
-        let request = self.request(id);
-        let known = request.known?;
-        let of_node = || {
-            let size = self.node_block_size(id, known)?;
-            let now = self.engine.env.clock.monotonic();
-            let value = self.engine.node_blocks.issue(request.sequence(), known.version, now)?;
-            if self.engine.regions().is_some() {
-                let request = Request { size, is_for_node: true, ..request };
-                block_upkeep::after_use(self.engine, request, known);
-            }
-            Some(value)
-        };
-        let mut session = self.session.known();
-        let cached = session.sequences.get_mut(&id).and_then(|used| used.cached.as_mut());
-        let cached = cached.filter(|cached| cached.version == known.version);
-        let value = cached.and_then(|cached| cached.block.next()).or_else(of_node)?;
-        session.ahead.push_back((id, known.version, value));
-        Some(())
     }
 
     /// Returns the size of the node's blocks, if the statement takes its values from them
@@ -697,7 +638,7 @@ impl<'a> StatementSequences<'a> {
 
     async fn set(&self, txn: &mut TxnHandle, request: Request) -> SqlResult<i64> {
         self.check_may_write(request.id, "setval")?;
-        txn.require_gateway(Decline::Session).or_sql()?;
+        self.session.known().has_set = true;
         self.taken().remove(&request.id);
         if self.step(txn, request, set).await? && self.engine.regions().is_some() {
             self.has_voided_blocks.store(true, Ordering::Relaxed);
@@ -718,9 +659,6 @@ impl<'a> StatementSequences<'a> {
         let is_known = self.catalog.known_by_id(id).is_some_and(|table| table.sequence().is_some());
         if let Some(last) = last.filter(|_| is_known) {
             return Ok(last);
-        }
-        if last.is_none() {
-            txn.require_gateway(Decline::Session).or_sql()?;
         }
         let table = self.descriptor(txn, id).await?;
         last.ok_or_else(|| {
@@ -783,10 +721,8 @@ impl Sequences for StatementSequences<'_> {
             let value = match request {
                 SequenceRequest::Next(id) => {
                     let value = self.next(txn, TableId(id)).await?;
-                    if txn.is_borrowed() {
-                        let version = self.request(TableId(id)).known.map_or(0, |it| it.version);
-                        self.session.known().drawn.push_back((TableId(id), version, value));
-                    }
+                    let version = || self.request(TableId(id)).known.map_or(0, |it| it.version);
+                    self.session.record(TableId(id), version, value);
                     value
                 }
                 SequenceRequest::Current(id) => self.current(txn, TableId(id)).await?,

@@ -74,9 +74,6 @@ pub(super) fn next_time(last: &AtomicI64, now: i64) -> i64 {
 
 impl SessionState for SessionView<'_> {
     fn setting(&self, name: &str) -> Option<String> {
-        if fixed::is_of_node(name) {
-            self.session.resources.require_gateway();
-        }
         let of_transaction = || self.session.settings.of_transaction(name, self.outer.modes);
         of_transaction()
             .or_else(|| self.outer.assignments.shown(name))
@@ -88,7 +85,6 @@ impl SessionState for SessionView<'_> {
     }
 
     fn event_rows(&self, event: TriggerEvent) -> Option<Vec<Vec<Datum>>> {
-        self.session.resources.require_gateway();
         let running = self.outer.call_state.lock().event.clone()?;
         (running.event == event).then(|| running.rows.clone())
     }
@@ -99,12 +95,10 @@ impl SessionState for SessionView<'_> {
     }
 
     fn channels(&self) -> Vec<String> {
-        self.session.resources.require_gateway();
         self.session.resources.listening.channels().iter().cloned().collect()
     }
 
     fn queue_usage(&self) -> f64 {
-        self.session.resources.require_gateway();
         self.session.engine.hub.queue_usage()
     }
 
@@ -126,18 +120,15 @@ impl SessionState for SessionView<'_> {
     }
 
     fn addresses(&self) -> Option<Addresses> {
-        self.session.resources.require_gateway();
         self.session.engine.activities.find(self.session.connection_id)?.addresses()
     }
 
     fn system_user(&self) -> Option<String> {
-        self.session.resources.require_gateway();
         let activity = self.session.engine.activities.find(self.session.connection_id)?;
         activity.connection?.system_user()
     }
 
     fn statement(&self) -> Option<String> {
-        self.session.resources.require_gateway();
         Some(self.session.engine.activities.find(self.session.connection_id)?.query)
     }
 
@@ -170,12 +161,10 @@ impl SessionState for SessionView<'_> {
     }
 
     fn node_started(&self) -> Option<i64> {
-        self.session.resources.require_gateway();
         Some(self.session.engine.started)
     }
 
     fn row_aliases(&self) -> Option<sql_values::types::tid::aliases::RowAliases> {
-        self.session.resources.require_gateway();
         let open = || self.session.engine.row_aliases.open(self.session.identity.connected.role());
         Some(self.session.resources.row_aliases.get_or_init(open).clone())
     }

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use sql_catalog::function::SettingChange;
-use sql_rows::OrSql;
 use sql_system::settings::{Assignment, Settings, is_for_superusers};
 use sql_values::error::SqlResult;
-use txn::api::Decline;
 
 use super::StatementContext;
 use super::authority::denied;
@@ -52,10 +50,6 @@ pub(crate) async fn assign(
     mut change: SettingChange,
 ) -> SqlResult<String> {
     change.name.make_ascii_lowercase();
-    // Only the session knows the value to which a setting is reset.
-    if change.value.is_none() {
-        cx.open.txn.require_gateway(Decline::Session).or_sql()?;
-    }
     let assignment = {
         let settings = cx.open.assignments.current()?;
         validate(&mut using(cx, settings.as_deref()), change).await?

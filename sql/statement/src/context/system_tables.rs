@@ -80,9 +80,6 @@ pub(super) async fn load<'a>(
     bound: Option<Arc<Authority>>,
 ) -> SqlResult<(SystemData<'a>, OnceLock<Arc<Snapshot>>)> {
     let (engine, settings) = (session.engine, session.settings);
-    if open.txn.is_borrowed() && plan.tables.iter().any(|(id, _)| id.0 < FIRST_USER_OID) {
-        open.txn.require_gateway(txn::api::Decline::Session).or_sql()?;
-    }
     let states = match plan.tables.iter().any(|(id, _)| *id == system::SEQUENCES) {
         true => Box::pin(readable_states(engine, open, bound.as_deref())).await?,
         false => BTreeMap::new(),

@@ -194,9 +194,7 @@ pub struct OpenTxn {
     mark: Option<(Savepoint, usize, RoleChanges, ConstraintMark)>,
     past: Option<HistoricalRead>,
     ending: bool,
-    pub(super) committing: bool,
-    /// The commit timestamp, if a leaseholder has run and committed the only statement.
-    pub(super) committed_elsewhere: Option<Timestamp>,
+    committing: bool,
 }
 
 /// The transaction's state as a running statement reads it, and as nested statements inherit it.
@@ -312,7 +310,6 @@ impl OpenTxn {
             past: None,
             ending: false,
             committing: false,
-            committed_elsewhere: None,
         };
         Box::write(place, open)
     }
@@ -558,10 +555,6 @@ impl OpenTxn {
     /// reports its true outcome despite that client's `interrupt` (INTERRUPT-6).
     pub async fn commit(&mut self, interrupt: Option<&Interrupt>) -> SqlResult<Timestamp> {
         self.ending = true;
-        if let Some(ts) = self.committed_elsewhere {
-            self.catalog.commit_settled(Some(ts));
-            return Ok(ts);
-        }
         self.catalog.bind_commit(&mut self.txn).await?;
         if let Some(interrupt) = interrupt.filter(|_| self.txn.has_writes()).cloned() {
             self.txn.stop_waiting_when(Box::new(move || interrupt.check().is_err()));
@@ -676,14 +669,11 @@ impl OpenTxn {
         }
     }
 
-    /// Returns why the next statement must run on this node, if the transaction holds something that a
-    /// call does not carry (`remote`). Any code that has run before the statement can have left that,
-    /// such as an argument of EXECUTE or the check of a parameter's domain. With `may_end`, the
-    /// transaction would end at the other node.
-    pub(super) fn uncarried(&self, may_end: bool) -> Option<&'static str> {
+    /// True if the transaction holds something that a [`Block`](super::remote::Block) would lose.
+    pub(super) fn has_pending_work(&self) -> bool {
         // No `..` here: each new field needs a decision.
         let OpenTxn {
-            // The loan or the call has these.
+            // The block has these, or checks them itself.
             txn: _,
             explicit: _,
             read_only: _,
@@ -693,23 +683,22 @@ impl OpenTxn {
             restarts: _,
             statements: _,
             alone: _,
+            savepoints: _,
+            past: _,
             // Neither a statement nor its commit depends on these.
             copy_clock: _,
             uses_temporary: _,
             is_deadlock_victim: _,
-            savepoints: _,
             mark: _,
             ending: _,
             committing: _,
-            committed_elsewhere: _,
-            // Only statements that never leave their node have these.
+            // Only a running statement has these.
             change: _,
             dry_run: _,
             below: _,
             shown: _,
             unwritten: _,
             active_tables: _,
-            past: _,
             // A statement would miss these.
             catalog,
             has_locked_table,
@@ -721,19 +710,12 @@ impl OpenTxn {
             temporary,
             notes,
         } = self;
-        if !catalog.is_committed_catalog() || *has_locked_table {
-            return Some("the transaction has changed the schema or locked a table");
-        }
-        if !assignments.so_far().is_empty() {
-            return Some("the statement has already changed a setting");
-        }
-        let has_work_at_end = || {
-            !(notes.is_empty() && jobs.is_empty() && temporary.is_empty())
-                || constraints.are_waiting()
-                || self.has_function_cursors()
-                || !call_state.lock().schema_changes.is_empty()
-        };
-        (may_end && has_work_at_end()).then_some("the transaction already has work for its commit")
+        !(catalog.is_committed_catalog() && assignments.so_far().is_empty())
+            || *has_locked_table
+            || !(notes.is_empty() && jobs.is_empty() && temporary.is_empty())
+            || constraints.are_waiting()
+            || self.has_function_cursors()
+            || !call_state.lock().schema_changes.is_empty()
     }
 
     /// True if a function has left a cursor open.

@@ -29,7 +29,7 @@ use crate::{block_upkeep, node_blocks};
 const MAX_CONTACTED: usize = 32;
 
 fn reads_catalog_nearby(cx: &StatementContext<'_>) -> bool {
-    cx.session.engine.regions().is_some() && !cx.open.txn.is_borrowed()
+    cx.session.engine.regions().is_some()
 }
 
 /// Prepares for confirming a binding, and for running the plan that it has made.

@@ -17,7 +17,6 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, Derivation, SqlType};
-use txn::api::Decline;
 
 use super::Interpreter;
 use super::plans::{Fragment, FunctionId};
@@ -226,7 +225,6 @@ async fn suspend(
     call: &mut Interpreter<'_, '_>,
     suspension: Suspension,
 ) -> SqlResult<Option<Suspension>> {
-    call.cx.open.txn.require_gateway(Decline::Session).or_sql()?;
     let invalid = |text: &str| Err(SqlError::new(SqlState::new("2D000"), text));
     if !call.may_end_transaction {
         return invalid("invalid transaction termination");
@@ -328,7 +326,6 @@ pub(super) async fn set_modes(
     modes: &TransactionModes,
 ) -> SqlResult<()> {
     let open = &mut *call.cx.open;
-    open.txn.require_gateway(Decline::Session).or_sql()?;
     let is_new = open.depth() == 0 && !open.txn.has_read() && open.txn.has_only_read();
     if !call.may_end_transaction || !is_new || open.statements > 0 {
         let text = "SET TRANSACTION must be called before any query";

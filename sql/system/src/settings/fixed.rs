@@ -67,9 +67,9 @@ pub fn publish(node: &ClusterSettings, name: &str, value: impl ToString) {
     node.set_default(name, value.to_string());
 }
 
-/// Returns whether a setting's value differs between nodes.
-pub fn is_of_node(name: &str) -> bool {
-    OF_NODE.iter().chain([&LOGIN_TIMEOUT]).any(|known| known.eq_ignore_ascii_case(name))
+/// Returns the name of a setting whose value differs between nodes.
+pub(super) fn name_of_node(name: &str) -> Option<&'static str> {
+    OF_NODE.iter().chain([&LOGIN_TIMEOUT]).find(|known| known.eq_ignore_ascii_case(name)).copied()
 }
 
 /// Returns whether reading a setting needs a privilege.

@@ -81,12 +81,13 @@ impl Settings {
     }
 }
 
-/// The source of a default, as `pg_settings` shows it.
+/// The sources of a default as `pg_settings` shows them, from the least specific.
+const SOURCES: [&str; 4] = ["global", "database", "user", "database user"];
+
 fn source(default: &StoredSetting) -> &'static str {
-    match (default.database, default.role) {
-        (Some(_), Some(_)) => "database user",
-        (None, Some(_)) => "user",
-        (Some(_), None) => "database",
-        (None, None) => "global",
-    }
+    SOURCES[usize::from(default.database.is_some()) + 2 * usize::from(default.role.is_some())]
+}
+
+pub(super) fn source_named(name: &str) -> Option<&'static str> {
+    SOURCES.into_iter().find(|known| *known == name)
 }

@@ -1,65 +1,124 @@
-//! Copies a session's settings to the node that runs one of its statements.
+//! Copies a session's settings to the node that runs its next transaction.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::DatabaseLocale;
 
-use super::Settings;
-use super::values::Value;
+use super::values::{Value, Values};
+use super::{Settings, fixed, stored};
 
-/// Entries for what is not a plain value. No setting's name has a space.
-const ROLE: &str = "current role";
-const SESSION_ROLE: &str = "session role";
-const HAS_SCHEMA: &str = "has schema";
-/// The entries for the name and the OID of each role, and its setting. A node that does not know an
-/// entry keeps it among the initial values, where it has no effect.
-const ROLES: [(&str, &str, &str); 2] =
-    [(ROLE, "current role id", "role"), (SESSION_ROLE, "session role id", "session_authorization")];
+/// The layers of assigned values.
+const SESSION: &str = "session";
+const LOCAL: &str = "local";
+const BEFORE: &str = "before";
+/// Follows an assigned name of a role, with that role's OID.
+const ROLE_ID: &str = "role";
+const CLUSTER: &str = "cluster";
+const NODE: &str = "node";
+const START: &str = "start";
+const SOURCE: &str = "source";
+const USER: &str = "user";
+/// The layer of these flags, which are present if they are true.
+const FLAG: &str = "flag";
+const HAS_FIXED_VERSION: &str = "fixed version";
+const HAS_BEFORE: &str = "before";
+const HAS_SCHEMA: &str = "schema";
+const LACKS_SCHEMA: &str = "no schema";
+const ALLOWS_FAULTS: &str = "faults";
 
 impl Settings {
-    /// Makes `lc_collate` and `lc_ctype` show a database's locale. They are exported with the rest.
+    /// Makes `lc_collate` and `lc_ctype` show a database's locale.
     pub fn in_locale(mut self, locale: &DatabaseLocale) -> Settings {
         let names = ["lc_collate", "lc_ctype"].map(str::to_owned);
         self.start.extend(names.into_iter().zip(locale.names().iter().cloned()));
         self
     }
 
-    /// Returns the names and values, in turn, of all settings that may differ from the built-in ones.
+    /// Returns the layer, the name and the value of each entry, in turn.
     pub fn export(&self) -> Vec<String> {
-        let assigned = self.session.iter().chain(&self.local).map(|(name, it)| (name, it.text()));
-        // A change of role can remove these values, so they must not become initial ones.
-        let assigned = assigned.filter(|(name, _)| !Settings::is_role(name));
-        let mut all: BTreeMap<&str, &str> = BTreeMap::new();
-        for (name, value) in self.cluster.iter().chain(&self.start).chain(assigned) {
-            all.insert(name, value);
+        // No `..` here: each new field needs a decision.
+        let Settings {
+            cluster,
+            node,
+            has_fixed_version,
+            start,
+            sources,
+            session,
+            local,
+            before,
+            user,
+            has_schema,
+            allows_faults,
+            // The recipient has its own, or derives them.
+            memory: _,
+            has_foreign_path: _,
+            present: _,
+        } = self;
+        let mut all = Vec::new();
+        let mut add = |entry: [&str; 3]| all.extend(entry.map(str::to_owned));
+        add([USER, "", user]);
+        cluster.iter().for_each(|(name, value)| add([CLUSTER, name, value]));
+        node.iter().for_each(|(name, value)| add([NODE, name, value]));
+        start.iter().for_each(|(name, value)| add([START, name, value]));
+        sources.iter().for_each(|(name, value)| add([SOURCE, name, value]));
+        let layers = [(SESSION, Some(session)), (LOCAL, Some(local)), (BEFORE, before.as_ref())];
+        for (layer, values) in layers {
+            for (name, value) in values.into_iter().flatten() {
+                add([layer, name, value.text()]);
+                value.role().iter().for_each(|role| add([ROLE_ID, "", &role.to_string()]));
+            }
         }
-        let role = self.present.role.as_deref().or(self.assigned("role").map(String::as_str));
-        all.extend(role.map(|role| (ROLE, role)));
-        all.extend(self.present.session_role.as_deref().map(|role| (SESSION_ROLE, role)));
-        all.extend((self.has_schema == Some(true)).then_some((HAS_SCHEMA, "")));
-        let ids =
-            ROLES.map(|(_, entry, key)| Some((entry, self.present.role_ids.get(key)?.to_string())));
-        all.extend(ids.iter().flatten().map(|(entry, id)| (*entry, id.as_str())));
-        all.into_iter().flat_map(|(name, value)| [name.to_owned(), value.to_owned()]).collect()
+        let flags = [
+            (HAS_FIXED_VERSION, *has_fixed_version),
+            (HAS_BEFORE, before.is_some()),
+            (HAS_SCHEMA, *has_schema == Some(true)),
+            (LACKS_SCHEMA, *has_schema == Some(false)),
+            (ALLOWS_FAULTS, *allows_faults),
+        ];
+        flags.into_iter().filter(|(_, is_set)| *is_set).for_each(|(name, _)| add([FLAG, name, ""]));
+        all
     }
 
-    /// Creates settings with the values of [`Settings::export`]. Their origins are lost, so they must
-    /// not be reset or listed.
-    pub fn import(user: &str, exported: Vec<String>) -> Settings {
-        let mut settings = Settings { user: user.to_owned(), ..Settings::default() };
-        let mut texts = exported.into_iter();
-        settings.start.extend(std::iter::from_fn(|| texts.next().zip(texts.next())));
-        for (entry, id_entry, key) in ROLES {
-            if let Some(role) = settings.start.remove(entry) {
-                settings.session.insert(key.to_owned(), Value::short(&role));
-            }
-            if let Some(id) = settings.start.remove(id_entry).and_then(|id| id.parse().ok()) {
-                settings.role_ids().keep(key, id);
+    /// Replaces all settings by those of [`Settings::export`]. After an error they are unchanged.
+    pub fn import(&mut self, exported: Vec<String>) -> SqlResult<()> {
+        let unknown = || SqlError::internal("another node has sent an unknown kind of setting");
+        let mut new = Settings { memory: self.memory.clone(), ..Settings::default() };
+        let (mut cluster, mut node, mut has_schema) = (BTreeMap::new(), BTreeMap::new(), None);
+        let (mut texts, mut last) = (exported.into_iter(), None::<Value>);
+        while let (Some(layer), Some(name), Some(text)) = (texts.next(), texts.next(), texts.next())
+        {
+            match (layer.as_str(), name.as_str()) {
+                (USER, _) => new.user = text,
+                (CLUSTER, _) => drop(cluster.insert(name, text)),
+                (NODE, _) => node.extend(fixed::name_of_node(&name).map(|name| (name, text))),
+                (START, _) => drop(new.start.insert(name, text)),
+                (SOURCE, _) => new.sources.extend(stored::source_named(&text).map(|it| (name, it))),
+                (SESSION | LOCAL | BEFORE, _) => {
+                    let values: &mut Values = match layer.as_str() {
+                        SESSION => &mut new.session,
+                        LOCAL => &mut new.local,
+                        _ => new.before.get_or_insert_default(),
+                    };
+                    let value = Value::charged(text, self.memory.as_ref())?;
+                    values.insert(name, last.insert(value).clone());
+                }
+                (ROLE_ID, _) => {
+                    let (value, role) = last.take().zip(text.parse().ok()).ok_or_else(unknown)?;
+                    value.keep_role(role);
+                }
+                (FLAG, HAS_FIXED_VERSION) => new.has_fixed_version = true,
+                (FLAG, HAS_BEFORE) => _ = new.before.get_or_insert_default(),
+                (FLAG, HAS_SCHEMA | LACKS_SCHEMA) => has_schema = Some(name == HAS_SCHEMA),
+                (FLAG, ALLOWS_FAULTS) => new.allows_faults = true,
+                _ => return Err(unknown()),
             }
         }
-        let has_schema = settings.start.remove(HAS_SCHEMA).is_some();
-        settings.derive();
-        settings.set_schema_of_user(Some(has_schema));
-        settings
+        (new.cluster, new.node) = (Arc::new(cluster), Arc::new(node));
+        new.derive();
+        new.set_schema_of_user(has_schema);
+        *self = new;
+        Ok(())
     }
 }

@@ -1,36 +1,6 @@
 //! The settings, notices and sequence values that a statement leaves to its session, wherever it runs.
 
-use super::{Nodes, Transcript, code_of, compare, first, ok, place, session, state};
-
-#[tokio::test(start_paused = true)]
-async fn the_settings_that_a_call_changes_reach_the_session() {
-    const SHOW: &str = "select current_setting('app.tenant'), current_user";
-    let set = "select set_config('app.tenant', k::text, false) from t where k = 2";
-    let statements = [
-        set,
-        SHOW,
-        "update t set v = 1 returning set_config('app.tenant', 'local', true)",
-        "update t set v = 2 returning set_config('app.tenant', 'undone', false), 1 / (k - 3)",
-        "select current_setting('app.tenant') from t",
-        "select set_config('role', 'r', false) from t",
-        "select set_config('session_replication_role', 'replica', false) from t",
-        "select set_config('app.tenant', null, false) from t",
-        SHOW,
-        "select set_config('role', 'none', false), current_user from t",
-        "select set_config('role', 'r', false) from t",
-        "select set_config('session_authorization', 'r', false), current_setting('role') from t",
-        SHOW,
-    ];
-    let role = "create role r; grant select on t to r";
-    assert_eq!(compare(role, &statements, "table t").await, "22012 42501");
-    let (_nodes, mut client, _) = Nodes::start(None).await;
-    ok(&mut client, "set app.tenant = 0").await;
-    ok(&mut client, "begin; savepoint s").await;
-    assert_eq!(place(&mut client, set).await, "node 1");
-    assert_eq!(first(&mut client, "show app.tenant").await, "2");
-    ok(&mut client, "rollback to s").await;
-    assert_eq!(first(&mut client, "show app.tenant").await, "0");
-}
+use super::{Nodes, Transcript, code_of, first, ok, session, state};
 
 #[tokio::test(start_paused = true)]
 async fn the_role_none_overrides_a_default_role_on_both_nodes() {

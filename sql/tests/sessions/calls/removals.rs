@@ -22,18 +22,6 @@ async fn start(mutant: Option<Mutant>) -> (Nodes, Session, Session) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removal_is_a_call_and_survives_a_failover() {
-    for removal in REMOVALS {
-        let (nodes, mut client, mut other) = start(None).await;
-        ok(&mut client, BEGIN).await;
-        assert_eq!(place(&mut client, removal).await, "node 1");
-        nodes.cluster.change_lease(b"\x03");
-        assert_eq!(outcome(&mut client, "commit", 9_000).await, "00000", "{removal}");
-        assert_eq!(state(&mut other, REFER).await, "23503");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_remover_that_lost_its_lock_to_a_reference_fails() {
     for (removal, level) in REMOVALS.into_iter().flat_map(|it| LEVELS.map(|level| (it, level))) {
         // The weaker lock is replicated, and the stronger one is granted again after its loss.

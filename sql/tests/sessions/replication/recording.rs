@@ -2,7 +2,7 @@
 
 use sql::object_store::MemoryStore;
 use sql::row;
-use sql::session::{Host, Session, SqlEngine, resume_jobs};
+use sql::session::{Session, SqlEngine, resume_jobs};
 use sql_catalog::descriptor::TableId;
 use txn::db::TxnOptions;
 use txn_testing::LocalCluster;
@@ -76,26 +76,6 @@ async fn a_slot_has_the_later_writes_of_a_transaction_that_began_before_it() {
     ok(&mut creator, CREATE).await;
     ok(&mut writer, &format!("{OUTBOX}; commit")).await;
     assert_eq!(changes(&mut creator).await, EVENT);
-}
-
-#[tokio::test(start_paused = true)]
-async fn statements_on_the_leaseholder_continue_the_numbers_of_their_transaction() {
-    let cluster = LocalCluster::new();
-    let [gateway, holder] = [db(&cluster), db(&cluster).beside(cluster.server().local_server())]
-        .map(|db| {
-            db.detect_single_node(|| false);
-            engine_over(db, &cluster.env)
-        });
-    let (_host, mut session) = (Host::start(&holder), with_slot(&gateway).await);
-    ok(&mut session, "set remote_execution = always; update t set a = a").await;
-    let calls = || cluster.sent().iter().filter(|batch| batch.call.is_some()).count();
-    let (before, insert) = (calls(), "insert into t values (3)");
-    for text in ["begin", insert, "insert into t values (1)", "delete from t where a = 1", "commit"]
-    {
-        ok(&mut session, text).await;
-    }
-    assert_eq!(calls() - before, 3);
-    assert_eq!(changes(&mut session).await, ["INSERT: a[integer]:3", EVENT[0], EVENT[1]]);
 }
 
 #[tokio::test(start_paused = true)]

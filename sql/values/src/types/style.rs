@@ -68,6 +68,39 @@ impl TextStyle {
         xml_documents: false,
     };
 
+    /// Returns a number from which [`TextStyle::of_code`] restores the style on another node.
+    pub fn code(self) -> u64 {
+        let TextStyle { dates, order, intervals, escape_bytea, float_digits, xml_documents } = self;
+        let (escapes, is_document) = (escape_bytea.into(), xml_documents.into());
+        let digits = float_digits.cast_unsigned();
+        u64::from_le_bytes([
+            dates as u8,
+            order as u8,
+            intervals as u8,
+            escapes,
+            digits,
+            is_document,
+            0,
+            0,
+        ])
+    }
+
+    /// The inverse of [`TextStyle::code`].
+    pub fn of_code(code: u64) -> TextStyle {
+        use IntervalStyle::{Iso, Postgres, Sql, Verbose};
+        const DATES: [DateStyle; 4] =
+            [DateStyle::Iso, DateStyle::Postgres, DateStyle::Sql, DateStyle::German];
+        let [dates, order, intervals, escapes, digits, is_document, ..] = code.to_le_bytes();
+        TextStyle {
+            dates: DATES[usize::from(dates % 4)],
+            order: [DateOrder::Mdy, DateOrder::Dmy, DateOrder::Ymd][usize::from(order % 3)],
+            intervals: [Postgres, Verbose, Sql, Iso][usize::from(intervals % 4)],
+            escape_bytea: escapes != 0,
+            float_digits: digits.cast_signed(),
+            xml_documents: is_document != 0,
+        }
+    }
+
     /// Applies a setting, given in the form that SHOW prints. Ignores unrelated settings.
     pub fn set(&mut self, setting: &str, value: &str) {
         match setting.to_ascii_lowercase().as_str() {

@@ -38,8 +38,8 @@ impl TxnHandle {
 
     /// Returns the outcome of a commit that meets EVIDENCE-1, or else [`TxnError::Ambiguous`].
     pub(super) async fn outcome_from_versions(&self) -> Result<Timestamp, TxnError> {
-        // A caller with a deadline cannot wait, and the gateway of a loan has a receipt.
-        if self.deadline.is_some() || self.is_borrowed() {
+        // A caller with a deadline cannot wait.
+        if self.deadline.is_some() {
             return Err(TxnError::Ambiguous);
         }
         let (clock, meta) = (&self.sender.env.clock, &self.state.meta);

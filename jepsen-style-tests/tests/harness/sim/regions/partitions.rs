@@ -68,7 +68,7 @@ async fn check_costs(wan: &Wan) {
         ("INSERT INTO users VALUES (2) ON CONFLICT (id) DO UPDATE SET note = '#'", "", 0),
         ("INSERT INTO users VALUES (1#, 'x#'), (2#, 'y#')", "", TO_AP),
         ("DELETE FROM users WHERE id = 1# RETURNING name", "x2", 0),
-        // The leaseholder in us runs this as a statement call.
+        // The gateway forwards this to the leaseholder in us.
         (
             "UPDATE users_us SET note = gateway_region() WHERE id = 1 RETURNING note, gateway_region()",
             "eu|eu",

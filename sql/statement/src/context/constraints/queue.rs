@@ -213,11 +213,6 @@ impl Constraints {
         self.has_deferred() || !self.unconfirmed.is_empty()
     }
 
-    /// True if the commit has deferred triggers to fire, or exclusions to confirm.
-    pub(crate) fn waits_for_more_than_keys(&self) -> bool {
-        self.triggers.count_later() > 0 || !self.unconfirmed.is_empty()
-    }
-
     pub(super) fn has_deferred(&self) -> bool {
         !self.later.is_empty() || self.triggers.count_later() > 0
     }

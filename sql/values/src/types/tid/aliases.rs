@@ -10,6 +10,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::types::{Datum, TypeId};
@@ -38,6 +39,7 @@ struct Holder {
     role: u32,
     session: u64,
     node: NodeAliases,
+    is_used: AtomicBool,
 }
 
 #[derive(Default)]
@@ -107,7 +109,8 @@ impl NodeAliases {
     pub fn open(&self, role: u32) -> RowAliases {
         let mut table = self.lock();
         table.last_session += 1;
-        RowAliases(Arc::new(Holder { role, session: table.last_session, node: self.clone() }))
+        let (session, is_used) = (table.last_session, AtomicBool::new(false));
+        RowAliases(Arc::new(Holder { role, session, node: self.clone(), is_used }))
     }
 }
 
@@ -125,10 +128,16 @@ impl Drop for Holder {
 }
 
 impl RowAliases {
+    /// True once the session has received an alias, which only this node can resolve.
+    pub fn is_used(&self) -> bool {
+        self.0.is_used.load(Ordering::Relaxed)
+    }
+
     /// Returns the alias of a long `tid`, and any other value unchanged.
     pub fn shorten(&self, tid: &Datum) -> Datum {
         let Some(bytes) = long_bytes(tid) else { return tid.clone() };
-        let Holder { role, session, node } = &*self.0;
+        let Holder { role, session, node, is_used } = &*self.0;
+        is_used.store(true, Ordering::Relaxed);
         let (mut table, mut attempt) = (node.lock(), 0);
         let size = ENTRY_BYTES + bytes.len();
         while table.bytes > 0 && table.bytes + size > NODE_BYTES {

@@ -1,0 +1,233 @@
+//! Ends the host or the gateway at each point of a block.
+
+use std::time::Duration;
+
+use jepsen_style_tests::sim::wire_client::WireClient;
+use tokio::time::sleep;
+
+use super::{ROUND, World, in_the_world, run, state_of};
+
+const READ: &str = "SELECT n FROM account WHERE id = 1";
+const UPDATE: &str = "UPDATE account SET n = n + 1 WHERE id = 1 RETURNING n";
+const INSERT: &str =
+    "INSERT INTO ledger (note) VALUES (current_setting('app.note')) RETURNING (id, uid, at, note)";
+const NEWEST: &str = "SELECT (id, uid, at, note) FROM ledger ORDER BY id DESC LIMIT 1";
+const COUNTS: &str = "SELECT ((SELECT n FROM account WHERE id = 1), (SELECT count(*) FROM ledger))";
+
+/// It shows random numbers, the time, sequences, settings, savepoints and prepared statements.
+const BLOCK: [&str; 8] = [
+    "BEGIN ISOLATION LEVEL READ COMMITTED",
+    "SET LOCAL app.note = 'kept'",
+    READ,
+    INSERT,
+    "SAVEPOINT s; UPDATE account SET n = -1 WHERE id = 1; ROLLBACK TO s",
+    UPDATE,
+    "PREPARE p AS SELECT currval('ledger_id_seq')",
+    "COMMIT",
+];
+
+/// While the request travels, while the reply or the commit's log entry does, and once that is durable.
+const MOMENTS: [u32; 3] = [2, 8, 13];
+
+#[tokio::test(start_paused = true)]
+async fn a_block_survives_its_host_at_each_point() {
+    in_the_world(async {
+        let world = World::start().await;
+        let last = BLOCK.len() - 1;
+        let points =
+            (2..last).map(|step| (step, MOMENTS[step % 2])).chain(MOMENTS.map(|it| (last, it)));
+        for (round, (step, tenths)) in (1..).zip(points) {
+            let (mut client, mut values) = (world.client_for(READ).await, Vec::new());
+            for (at, statement) in BLOCK.iter().enumerate() {
+                let crash = async {
+                    if at == step {
+                        sleep(ROUND * tenths / 10).await;
+                        world.cluster.crash(world.host).await;
+                    }
+                };
+                values.push(tokio::join!(run(&mut client, statement), crash).0);
+            }
+            let point = format!("step {step} after {tenths}");
+            assert_eq!(values[5], Some(round.to_string()), "{point}");
+            assert_eq!(
+                run(&mut client, COUNTS).await.unwrap(),
+                format!("({round},{round})"),
+                "{point}"
+            );
+            assert_eq!(run(&mut client, NEWEST).await, values[3], "{point}");
+            let id = run(&mut client, "EXECUTE p").await.unwrap();
+            assert!(values[3].as_ref().unwrap().starts_with(&format!("({id},")), "{point}");
+            assert_eq!(run(&mut client, "SHOW app.note").await.unwrap(), "", "{point}");
+            world.recover(world.host).await;
+        }
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_is_atomic_and_frees_its_locks_whenever_its_gateway_ends() {
+    in_the_world(async {
+        let world = World::start().await;
+        let (mut witness, mut commits) = (world.open(world.host).await, 0);
+        let last = BLOCK.len() - 1;
+        for (step, tenths) in (2..=last).map(|step| (step, MOMENTS[1])).chain([(last, 13)]) {
+            let mut client = world.client_for(READ).await;
+            for statement in &BLOCK[..step] {
+                run(&mut client, statement).await;
+            }
+            let crash = async {
+                sleep(ROUND * tenths / 10).await;
+                world.cluster.crash(world.gateway).await;
+            };
+            assert!(tokio::join!(client.query(BLOCK[step]), crash).0.is_err());
+            // The host has received the COMMIT by then.
+            commits += i32::from(step == last);
+            run(&mut witness, "SET lock_timeout = '7s'; SELECT FROM account FOR UPDATE").await;
+            assert_eq!(run(&mut witness, COUNTS).await.unwrap(), format!("({commits},{commits})"));
+            world.recover(world.gateway).await;
+        }
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+/// The host stays alive, and so may still commit when the gateway gives it up.
+#[tokio::test(start_paused = true)]
+async fn a_statement_runs_once_whenever_the_link_to_its_host_is_cut() {
+    in_the_world(async {
+        let world = World::start().await;
+        let (network, mut stored) = (&world.cluster.network, 0);
+        for tenths in MOMENTS {
+            let mut client = world.client_for(UPDATE).await;
+            let cut = async {
+                sleep(ROUND * tenths / 10).await;
+                network.cut(world.host, world.gateway);
+                sleep(Duration::from_secs(3)).await;
+                network.heal(world.host, world.gateway);
+            };
+            stored += 1;
+            let (returned, ()) = tokio::join!(run(&mut client, UPDATE), cut);
+            assert_eq!(returned, Some(stored.to_string()), "after {tenths}");
+            assert_eq!(run(&mut client, READ).await, returned, "after {tenths}");
+        }
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+async fn crash_and_change(world: &World) -> WireClient {
+    world.cluster.crash(world.host).await;
+    let mut rival = world.open(world.gateway).await;
+    run(&mut rival, "UPDATE account SET n = 100 WHERE id = 1").await;
+    rival
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_fails_if_a_row_that_it_has_seen_under_a_lock_has_changed() {
+    for last in ["COMMIT", "UPDATE account SET n = 7 WHERE id = 2"] {
+        in_the_world(async move {
+            let world = World::start().await;
+            let mut client = world.client_for(UPDATE).await;
+            run(&mut client, BLOCK[0]).await;
+            run(&mut client, UPDATE).await;
+            run(&mut client, "SET app.note = 'undone'; PREPARE p AS SELECT 5").await;
+            let mut rival = crash_and_change(&world).await;
+            let responses = client.query(last).await.unwrap();
+            assert_eq!(responses.error.unwrap().0, "40001");
+            assert_eq!(responses.is_in_block, last != "COMMIT");
+            run(&mut client, "ROLLBACK").await;
+            assert_eq!(run(&mut client, "EXECUTE p").await.unwrap(), "5");
+            assert_eq!(run(&mut client, "SHOW app.note").await.unwrap(), "");
+            let all = "SELECT sum(n) FROM (SELECT n FROM account FOR UPDATE NOWAIT) a";
+            assert_eq!(run(&mut rival, all).await.unwrap(), "100");
+            world.cluster.stop().await;
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_survives_changes_of_rows_that_it_has_only_read() {
+    let lock = "UPDATE account SET n = 1 WHERE id = 2";
+    for (level, statements, expected) in [
+        ("READ COMMITTED", &[READ][..], "100"),
+        ("READ COMMITTED", &[READ, lock, READ], "100"),
+        ("REPEATABLE READ", &[READ], "0"),
+        ("SERIALIZABLE", &[READ], "0"),
+    ] {
+        in_the_world(async move {
+            let world = World::start().await;
+            let mut client = world.client_for(READ).await;
+            run(&mut client, &format!("BEGIN ISOLATION LEVEL {level}")).await;
+            for statement in statements {
+                run(&mut client, statement).await;
+            }
+            crash_and_change(&world).await;
+            assert_eq!(run(&mut client, READ).await.unwrap(), expected, "{level}");
+            run(&mut client, "COMMIT").await;
+            world.cluster.stop().await;
+        })
+        .await;
+    }
+}
+
+const LOCK: &str = "SELECT n FROM account WHERE id = 1 FOR UPDATE";
+
+#[tokio::test(start_paused = true)]
+async fn two_holders_of_a_lock_do_not_both_commit() {
+    in_the_world(async {
+        let world = World::start().await;
+        let (mut client, mut rival) =
+            (world.client_for(LOCK).await, world.open(world.gateway).await);
+        run(&mut client, BLOCK[0]).await;
+        run(&mut client, LOCK).await;
+        world.cluster.crash(world.host).await;
+        run(&mut rival, &format!("{LOCK}; UPDATE account SET n = 1 WHERE id = 2")).await;
+        let last = "UPDATE account SET n = 2 WHERE id = 3; COMMIT";
+        assert_eq!(state_of(&mut client, last).await.unwrap(), "40001");
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replicated_lock_does_not_pass_to_its_waiter() {
+    // The client ends its block at once, or long after the host's transaction would have expired.
+    for pause in [0, 12] {
+        in_the_world(async move {
+            let world = World::start().await;
+            let mut client = world.client_for(UPDATE).await;
+            let mut rival = world.open(world.gateway).await;
+            run(&mut rival, "SET default_transaction_isolation = 'read committed'").await;
+            run(&mut client, BLOCK[0]).await;
+            run(&mut client, UPDATE).await;
+            let block = async {
+                sleep(Duration::from_millis(300)).await;
+                world.cluster.crash(world.host).await;
+                sleep(Duration::from_secs(pause)).await;
+                run(&mut client, "COMMIT").await;
+            };
+            let waiter = run(&mut rival, "UPDATE account SET n = n * 10 WHERE id = 1 RETURNING n");
+            assert_eq!(tokio::join!(waiter, block).0.unwrap(), "10");
+            world.cluster.stop().await;
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_loses_an_advisory_lock_with_its_host_is_told() {
+    in_the_world(async {
+        let world = World::start().await;
+        let mut client = world.client_for(READ).await;
+        for statement in ["BEGIN", READ, "SELECT pg_advisory_lock(1)", "COMMIT"] {
+            assert_eq!(state_of(&mut client, statement).await, None);
+        }
+        world.cluster.crash(world.host).await;
+        let responses = client.receive(|it| it.error.is_some()).await.unwrap();
+        assert_eq!(responses.error.unwrap().0, "57P01");
+        world.cluster.stop().await;
+    })
+    .await;
+}

@@ -1,0 +1,424 @@
+//! The host's end of a forwarded session: the requests fill and drain a stream, which a connection
+//! reads and writes like a socket.
+
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use futures::future::BoxFuture;
+use kv::clock::Clock;
+use prost::Message;
+use sql::session::{Addresses, Changes, Gateway, Remote, TlsInfo};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{Notify, oneshot};
+use txn::db::{CommitTicket, TicketSource};
+use txn::trips::Trips;
+
+use super::messages::{
+    Action, CHUNK_BYTES, Ending, GATEWAY_SILENCE, HEARTBEAT, Opening, PARKED_LIFETIME, Progress,
+    Question, Reply, Report, Request,
+};
+use crate::pg::cancel::Signals;
+use crate::pg::codec::backend;
+
+/// The gateway does not get a larger ending. It then cannot answer for a lost commit.
+const MAX_ENDING_BYTES: usize = 4 * CHUNK_BYTES;
+
+/// What a session must learn before the first message of an exchange.
+pub(crate) struct Prelude {
+    pub changes: Option<Changes>,
+    pub trip: Trips,
+    pub unused: Option<CommitTicket>,
+}
+
+/// The commit of the present exchange.
+#[derive(Default)]
+struct Commit {
+    /// The last ticket of the gateway.
+    ticket: Option<CommitTicket>,
+    /// A commit has been sent under it.
+    is_used: bool,
+    /// See [`Question`].
+    ending: Bytes,
+    follows_commit: bool,
+    wanted: Option<CommitTicket>,
+    answer: Option<oneshot::Sender<CommitTicket>>,
+}
+
+#[derive(Default)]
+struct State {
+    input: BytesMut,
+    output: BytesMut,
+    /// The connection, while it waits for input or for room.
+    connection: Option<Waker>,
+    exchange: u64,
+    /// The bytes of the exchange's output that the gateway has taken.
+    taken: u64,
+    prelude: Option<Prelude>,
+    commit: Commit,
+    report: Option<Report>,
+    /// The time of the gateway's last request.
+    heard: Duration,
+    /// The connection has run all the input.
+    is_waiting: bool,
+    /// The session is back on its gateway.
+    is_parked: bool,
+    /// The gateway is gone.
+    is_closed: bool,
+    /// The gateway may be continuing the open transaction.
+    is_taken_over: bool,
+    /// The host has left that to it.
+    is_abandoned: bool,
+    /// A user has ended the session, rather than the host's shutdown.
+    is_terminated: bool,
+    /// Set once the connection has ended.
+    end: Option<Progress>,
+}
+
+impl State {
+    fn wake_connection(&mut self) {
+        self.connection.take().into_iter().for_each(Waker::wake);
+    }
+
+    fn has_news(&self) -> bool {
+        self.is_waiting
+            || self.end.is_some()
+            || self.commit.wanted.is_some()
+            || self.output.len() >= CHUNK_BYTES
+    }
+
+    fn reply(&mut self) -> Reply {
+        let mut reply = Reply::default();
+        let commit = &mut self.commit;
+        // The output stays, so that the gateway can still repeat the exchange (FORWARDING-2).
+        if let Some(wanted) = commit.wanted.take() {
+            let (ending, follows_commit) = (commit.ending.clone(), commit.follows_commit);
+            reply.question = Some(Question { wanted, ending, follows_commit });
+            reply.returns_ticket = !commit.is_used;
+            reply.set_progress(Progress::Asking);
+            return reply;
+        }
+        // A host that stops just after ReadyForQuery has still finished the exchange.
+        if self.end == Some(Progress::Abandoned) && self.report.is_none() {
+            reply.set_progress(Progress::Abandoned);
+            return reply;
+        }
+        reply.output = self.output.split_to(self.output.len().min(CHUNK_BYTES)).freeze();
+        reply.has_more = !self.output.is_empty();
+        self.taken += reply.output.len() as u64;
+        reply.set_progress(match self.end {
+            _ if reply.has_more => Progress::Running,
+            Some(Progress::Ended) => Progress::Ended,
+            None if !self.is_waiting => Progress::Running,
+            _ => Progress::Waiting,
+        });
+        if reply.progress() == Progress::Waiting {
+            reply.report = self.report.take();
+            // The first commit of the exchange was also its last statement, so the report is about it.
+            let is_only = !commit.ending.is_empty() && !commit.follows_commit;
+            let has_committed = reply.report.as_ref().is_some_and(|it| it.has_committed);
+            reply.returns_ticket = !commit.is_used || is_only && has_committed;
+        } else {
+            self.wake_connection();
+        }
+        reply
+    }
+}
+
+/// A hosted session's connection to its gateway.
+pub(crate) struct Link {
+    state: Mutex<State>,
+    news: Notify,
+    closed: Notify,
+    clock: Clock,
+    signals: Signals,
+    addresses: Option<Addresses>,
+    tls: Option<Arc<TlsInfo>>,
+    system_user: Option<String>,
+}
+
+impl Link {
+    pub(crate) fn new(clock: Clock, signals: Signals, opening: &Opening) -> Arc<Link> {
+        Arc::new(Link {
+            state: Mutex::new(State { heard: clock.monotonic(), ..State::default() }),
+            news: Notify::new(),
+            closed: Notify::new(),
+            clock,
+            signals,
+            addresses: opening.addresses(),
+            tls: opening.tls(),
+            system_user: opening.system_user.clone(),
+        })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Applies a request. Returns its reply, unless the caller must await [`Link::reply`].
+    pub(crate) fn receive(&self, request: Request) -> Option<Reply> {
+        let (action, mut state) = (request.action(), self.state());
+        state.heard = self.clock.monotonic();
+        match action {
+            Action::Exchange => {
+                let Request { exchange, changes, input, ticket, is_ticket_unused, .. } = request;
+                (state.exchange, state.taken) = (exchange, 0);
+                if !input.is_empty() {
+                    let unused = ticket.clone().filter(|_| is_ticket_unused);
+                    let trip = Trips::one(true, request.is_distant);
+                    state.prelude = Some(Prelude { changes, trip, unused });
+                    state.commit = Commit { ticket, ..Commit::default() };
+                    (state.is_waiting, state.is_parked, state.report) = (false, false, None);
+                    state.input.extend_from_slice(&input);
+                    state.wake_connection();
+                }
+                return None;
+            }
+            Action::Continue => {
+                if let Some((ticket, answer)) = request.ticket.zip(state.commit.answer.take()) {
+                    // The statement may have been cancelled.
+                    let _ = answer.send(ticket);
+                }
+                return None;
+            }
+            Action::Cancel if request.exchange == state.exchange => self.signals.cancel.raise(),
+            Action::Touch | Action::Cancel => {}
+            Action::Terminate => {
+                state.is_terminated = true;
+                self.interrupt();
+            }
+            Action::Close => self.close(&mut state),
+            // A cancelled statement would release locks.
+            Action::TakeOver => {
+                state.is_taken_over = true;
+                self.closed.notify_one();
+            }
+        }
+        let has_more = !state.output.is_empty();
+        Some(Reply { progress: Progress::Running.into(), has_more, ..Reply::default() })
+    }
+
+    /// Waits until the connection has news, or the gateway needs a sign of life.
+    pub(crate) async fn reply(&self) -> Reply {
+        let news = async {
+            loop {
+                let mut notified = pin!(self.news.notified());
+                notified.as_mut().enable();
+                if self.state().has_news() {
+                    return;
+                }
+                notified.await;
+            }
+        };
+        self.clock.timeout(HEARTBEAT, news).await;
+        self.state().reply()
+    }
+
+    fn interrupt(&self) {
+        self.signals.end.raise();
+        self.signals.cancel.raise();
+    }
+
+    fn close(&self, state: &mut State) {
+        (state.is_closed, state.commit.answer) = (true, None);
+        state.wake_connection();
+        self.interrupt();
+        self.closed.notify_one();
+    }
+
+    /// Completes once the gateway has left the session, or has been silent for too long. Returns true if
+    /// the connection must be dropped as it is.
+    pub(crate) async fn left(&self) -> bool {
+        loop {
+            let left = {
+                let mut state = self.state();
+                let limit = if state.is_parked { PARKED_LIFETIME } else { GATEWAY_SILENCE };
+                let left = (state.heard + limit).saturating_sub(self.clock.monotonic());
+                if state.is_taken_over && state.end.is_none() {
+                    return true;
+                }
+                if state.is_closed || state.is_taken_over || left.is_zero() {
+                    self.close(&mut state);
+                    return false;
+                }
+                left
+            };
+            // A parked session may resume at any time, and then has the shorter limit.
+            self.clock.timeout(left.min(GATEWAY_SILENCE), self.closed.notified()).await;
+        }
+    }
+
+    /// Returns what precedes the next message, and whether the stream has input after that message.
+    pub(crate) fn before_message(&self) -> (Option<Prelude>, bool) {
+        let mut state = self.state();
+        (state.prelude.take(), !state.input.is_empty())
+    }
+
+    /// True while the stream has input that the connection has not read.
+    pub(crate) fn has_input(&self) -> bool {
+        !self.state().input.is_empty()
+    }
+
+    /// True while the session is back on its gateway, whose timeouts then apply.
+    pub(crate) fn is_parked(&self) -> bool {
+        self.state().is_parked
+    }
+
+    /// Adds a report to the reply that ends the exchange.
+    pub(crate) fn report(&self, report: Option<Report>) {
+        let mut state = self.state();
+        state.is_parked = report.as_ref().is_some_and(|it| it.last_query.is_some());
+        state.report = report;
+    }
+
+    /// Returns true if the connection ends because its host is stopping, and then leaves the open
+    /// transaction to the gateway.
+    pub(crate) fn abandon_if_stopping(&self) -> bool {
+        let mut state = self.state();
+        let is_stopping = self.signals.must_end(true) && !state.is_terminated && !state.is_closed;
+        state.is_abandoned = is_stopping;
+        is_stopping
+    }
+
+    /// Records that the connection has ended, with or without a last word for the client.
+    pub(crate) fn finish(&self, has_told_client: bool) {
+        self.state().end =
+            Some(if has_told_client { Progress::Ended } else { Progress::Abandoned });
+        self.news.notify_waiters();
+    }
+}
+
+impl Remote for Link {
+    fn cancel(&self) {
+        self.signals.cancel.raise();
+    }
+
+    fn end(&self) {
+        self.state().is_terminated = true;
+        self.interrupt();
+    }
+
+    fn addresses(&self) -> Option<Addresses> {
+        self.addresses
+    }
+
+    fn tls(&self) -> Option<&TlsInfo> {
+        self.tls.as_deref()
+    }
+
+    fn system_user(&self) -> Option<String> {
+        self.system_user.clone()
+    }
+}
+
+impl Gateway for Link {
+    fn expect_commit(&self, ending: Option<sql::session::Ending<'_>>, is_first: bool) {
+        let mut state = self.state();
+        let ending = ending.filter(|it| state.output.len() + it.unsent.len() <= MAX_ENDING_BYTES);
+        let encode = |ending: sql::session::Ending<'_>| {
+            let mut output = BytesMut::from(&state.output[..]);
+            output.extend_from_slice(ending.unsent);
+            if !ending.tag.is_empty() {
+                backend::command_complete(&mut output, ending.tag);
+            }
+            let (offset, output) = (state.taken, output.freeze());
+            Bytes::from(Ending { offset, output, changes: ending.changes }.encode_to_vec())
+        };
+        let ending = ending.map(encode).unwrap_or_default();
+        (state.commit.ending, state.commit.follows_commit) = (ending, !is_first);
+    }
+}
+
+impl TicketSource for Link {
+    fn has_taken_over(&self) -> bool {
+        let state = self.state();
+        state.is_taken_over || state.is_abandoned
+    }
+
+    fn obtain(&self, wanted: CommitTicket) -> BoxFuture<'_, Option<CommitTicket>> {
+        Box::pin(async move {
+            let granted = {
+                let mut state = self.state();
+                let is_closed = state.is_closed;
+                let commit = &mut state.commit;
+                // The gateway takes a receipt for the whole story of the exchange.
+                if !commit.ending.is_empty()
+                    && !commit.follows_commit
+                    && let Some(ticket) = &commit.ticket
+                    && let Some(ticket) = ticket.for_commit(&wanted, &commit.ending)
+                {
+                    commit.is_used = true;
+                    return Some(ticket);
+                }
+                if is_closed {
+                    return None;
+                }
+                let (answer, granted) = oneshot::channel();
+                (commit.ticket, commit.wanted, commit.answer) = (None, Some(wanted), Some(answer));
+                granted
+            };
+            self.news.notify_waiters();
+            let ticket = granted.await.ok()?;
+            let commit = &mut self.state().commit;
+            (commit.ticket, commit.is_used) = (Some(ticket.clone()), true);
+            Some(ticket)
+        })
+    }
+}
+
+/// The stream of a hosted connection.
+pub(crate) struct Pipe(pub Arc<Link>);
+
+impl AsyncRead for Pipe {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut state = self.0.state();
+        if state.input.is_empty() && !state.is_closed {
+            (state.is_waiting, state.connection) = (true, Some(context.waker().clone()));
+            drop(state);
+            self.0.news.notify_waiters();
+            return Poll::Pending;
+        }
+        let count = state.input.len().min(buffer.remaining());
+        buffer.put_slice(&state.input[..count]);
+        state.input.advance(count);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Pipe {
+    /// Takes all the bytes or none, so that the output consists of whole messages.
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let mut state = self.0.state();
+        if state.is_closed {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        if state.output.len() >= CHUNK_BYTES {
+            state.connection = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        state.output.extend_from_slice(bytes);
+        if state.output.len() >= CHUNK_BYTES {
+            self.0.news.notify_waiters();
+        }
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}

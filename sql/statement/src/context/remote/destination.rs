@@ -1,0 +1,175 @@
+//! Finds the node that has a plan's data. A wrong choice costs only time.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::locality::TableLocality;
+use sql_plan::node::Insert;
+use sql_plan::{Effects, Node, Plan};
+use sql_rows::row;
+use sql_values::stack::grow_stack;
+use txn::NodeId;
+use txn::db::{Db, Leaseholders};
+
+use crate::context::SessionContext;
+use crate::context::transaction::OpenTxn;
+
+/// A whole scan of more rows runs on all their leaseholders anyway, and is costly to repeat.
+const LARGE_TABLE_ROWS: u64 = 100_000;
+
+/// The keys that a statement may use. Each caller looks up their present leaseholders.
+#[derive(Clone, Debug)]
+pub struct Destination {
+    spans: Vec<Range<Bytes>>,
+    /// Covers them all.
+    pub cover: Range<Bytes>,
+    /// The transaction has locked or written rows.
+    pub writes: bool,
+}
+
+impl Destination {
+    /// Returns all keys of a database.
+    pub fn of_database(database: DatabaseId) -> Destination {
+        let cover = row::prefix_span(&row::database_prefix(database));
+        Destination { spans: vec![cover.clone()], cover, writes: true }
+    }
+
+    /// True if a plan may lock or write rows.
+    pub fn is_writer(plan: &Plan) -> bool {
+        let locks = |node: &Node| match node {
+            Node::Scan(scan) => scan.is_locking(),
+            node => matches!(node, Node::LockRows(_)),
+        };
+        plan.writes || plan.root.contains(&locks)
+    }
+
+    /// True if the session takes its values of sequences from its node's blocks. They would no longer
+    /// ascend if they came from two nodes.
+    pub fn has_node_blocks(session: &SessionContext<'_>) -> bool {
+        let size = session.settings.present().sequence_node_cache;
+        size.map_or_else(|| session.engine.regions().is_some(), |size| size > 0)
+    }
+
+    /// True if a plan draws from such a block.
+    pub fn draws_from_node(session: &SessionContext<'_>, plan: &Plan) -> bool {
+        Destination::has_node_blocks(session)
+            && plan.ctes.iter().chain([&plan.root]).any(|it| it.effects() == Effects::Sequence)
+    }
+
+    /// Returns the keys of a plan that is about to run, or why it should run on the client's node.
+    pub fn of(
+        session: &SessionContext<'_>,
+        open: &OpenTxn,
+        plan: &Plan,
+    ) -> Result<Destination, &'static str> {
+        let (engine, writes) = (session.engine, Destination::is_writer(plan));
+        if open.past().is_some() {
+            return Err("any replica serves a historical read");
+        }
+        if plan.tables.iter().any(|(id, _)| id.0 < FIRST_USER_OID) {
+            return Err("the statement reads a system table");
+        }
+        if scans_large_table(plan) {
+            return Err("the statement scans a large table");
+        }
+        if Destination::draws_from_node(session, plan) {
+            return Err("the statement draws from this node's block of a sequence");
+        }
+        let mut uses = Uses::default();
+        plan.ctes.iter().chain([&plan.root]).for_each(|root| uses.add(root));
+        let (mut spans, known) =
+            (uses.spans, |(id, _): &(TableId, u64)| open.catalog.known_by_id(*id));
+        let objects = || plan.tables.iter().filter_map(known);
+        // Other values may select other partitions.
+        if uses.has_partition {
+            let tables = objects().filter_map(|object| object.relation());
+            let partitions = tables.filter(|table| table.family.is_partition && table.is_stored());
+            spans.extend(partitions.map(|table| row::table_span(table.place())));
+        }
+        // The plan omits pruned partitions, and the tables of its functions.
+        if !plan.pruned_parents.is_empty()
+            || spans.is_empty() && objects().any(|object| object.is_routine_group())
+        {
+            spans = Destination::of_database(engine.database).spans;
+        }
+        let cover = spans.iter().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
+        let cover = cover.ok_or("the statement uses no table with a home")?;
+        Ok(Destination { spans, cover, writes })
+    }
+
+    /// Returns the node that has all the leases, or why there is none.
+    pub fn leaseholder(&self, db: &Db) -> Result<NodeId, &'static str> {
+        let mut found = db.leaseholders(&self.cover);
+        if found == Leaseholders::Several {
+            let each = self.spans.iter().map(|span| db.leaseholders(span));
+            found = each.fold(Leaseholders::Unknown, Leaseholders::and);
+        }
+        match found {
+            Leaseholders::One(node) => Ok(node),
+            Leaseholders::Several => Err("the data has several leaseholders"),
+            Leaseholders::Unknown => Err("this node has not located the data yet"),
+        }
+    }
+}
+
+/// The keys that the nodes of a plan read and write, apart from their checks and triggers.
+#[derive(Default)]
+struct Uses {
+    spans: Vec<Range<Bytes>>,
+    has_partition: bool,
+}
+
+impl Uses {
+    fn add(&mut self, node: &Node) {
+        match node {
+            // Any replica serves a plain read of a reference table.
+            Node::Scan(scan)
+                if scan.table.locality() == TableLocality::Global && !scan.is_locking() => {}
+            Node::Scan(scan) => {
+                let (table, place) = (&scan.table, scan.table.place());
+                let has_rows = scan.index == table.primary_id() || scan.is_index_only();
+                self.has_partition |= table.family.is_partition;
+                self.spans.push(match has_rows && scan.search.is_none() {
+                    true => row::index_span(place, scan.index),
+                    false => row::table_span(place),
+                });
+            }
+            Node::Insert(insert) => self.add_insert(insert),
+            _ => {}
+        }
+        grow_stack(|| {
+            node.inputs(&mut |input, _| self.add(input));
+            node.subplans().into_iter().for_each(|subplan| self.add(subplan));
+        });
+    }
+
+    fn add_insert(&mut self, insert: &Insert) {
+        let table = &insert.table;
+        self.has_partition |= table.family.is_partition || insert.leaves.is_some();
+        let Some(primary) = table.primary().filter(|_| insert.leaves.is_none()) else { return };
+        // A sequence's next value usually follows all stored keys.
+        let appends = primary.buckets == 0
+            && matches!(primary.key.first(), Some((_, false)))
+            && insert.input.effects() == Effects::Sequence;
+        for index in &table.indexes {
+            let mut span = row::index_span(table.place(), index.id);
+            if appends && index.id == primary.id {
+                span.start = [&span.start[..], &[u8::MAX]].concat().into();
+            }
+            self.spans.push(span);
+        }
+    }
+}
+
+fn scans_large_table(plan: &Plan) -> bool {
+    let is_large = |node: &Node| {
+        let Node::Scan(scan) = node else { return false };
+        let stamp = plan.statistics.iter().find(|it| it.table == scan.table.id);
+        let is_whole = scan.spans.is_empty() && scan.limit.is_none() && scan.search.is_none();
+        is_whole && stamp.and_then(|it| it.rows) > Some(LARGE_TABLE_ROWS)
+    };
+    plan.root.contains(&is_large) && !plan.root.contains(&|node| matches!(node, Node::Limit(_)))
+}
