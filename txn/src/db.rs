@@ -31,7 +31,7 @@ pub use crate::coordinator::{
     TxnError, TxnHandle, WriteView,
 };
 pub use crate::coordinator::{BufferBudget, KeyScope, OuterReads, SuspendedWait, change_tag};
-pub use crate::coordinator::{CommitTicket, Replay, Settled, TicketSource, Trace};
+pub use crate::coordinator::{CommitTicket, Replay, Settled, TicketSource, Tickets, Trace};
 pub use crate::coordinator::{LockBatch, TakenKey, TentativeLocks};
 pub use crate::coordinator::{Scope, SharedAdmission, StatementOptions, Txn, Validate};
 pub use crate::coordinator::{WithPolicy, Writers};
@@ -166,6 +166,11 @@ impl Db {
             self.sender.clone(),
             TxnOptions { as_of: Some(ts), ..TxnOptions::default() },
         )
+    }
+
+    /// Returns the tickets with which other nodes commit for this node's clients.
+    pub fn tickets(&self) -> Tickets<'_> {
+        Tickets(&self.sender)
     }
 
     /// Returns an ended transaction, which can take the place of one that is lent. It costs no ID,

@@ -110,6 +110,13 @@ struct State {
 /// A point-in-time copy of all files of a disk.
 pub struct DiskImage(BTreeMap<String, File>);
 
+impl DiskImage {
+    /// True if some file has these bytes.
+    pub fn contains(&self, bytes: &[u8]) -> bool {
+        self.0.values().any(|file| file.bytes.windows(bytes.len()).any(|it| it == bytes))
+    }
+}
+
 /// The disk. Held by the simulator; node incarnations open their stores on it.
 #[derive(Default)]
 pub struct SimDisk {

@@ -43,8 +43,6 @@ pub struct Report {
     pub trace: Option<Trace>,
     /// A transaction has committed since the last report.
     pub has_committed: bool,
-    /// A statement since then has had an effect that no rollback undoes, and that must not be repeated.
-    pub has_lasting_effect: bool,
 }
 
 /// The state of a hosted session.
@@ -75,7 +73,7 @@ impl Session {
         (session.client.login, session.client.connection_id) =
             (identity.login(), identity.connection);
         shares::charge_login_role(&mut session);
-        session.resources.serve(identity);
+        session.resources.serve(identity, gateway.clone());
         session.recorder.set_role(session.client.login.role());
         session.recorder.connect_guest(identity.connection);
         let entry = session.engine.activities.register(
@@ -137,8 +135,7 @@ impl Session {
             (started, trace) = (open.started, Some(open.txn.trace()));
         }
         self.hosting = Some(hosting);
-        let has_lasting_effect = self.resources.sequences.take_has_set();
-        Some(Report { changes, draws, started, trace, has_committed, has_lasting_effect })
+        Some(Report { changes, draws, started, trace, has_committed })
     }
 
     /// Gives the session back to its gateway. Returns its last statement.

@@ -139,7 +139,10 @@ impl Session {
             let is_control = matches!(portal.prepared.statement(), Some(Statement::Control(_)));
             name.is_empty() && (portal.end.is_some() || is_control && portal.tag.is_none())
         });
+        // A block keeps the locks of the tables that its statements have read.
+        let has_tables = open.statements > 0 && open.catalog.uses().next().is_some();
         let is_blank = are_done
+            && !has_tables
             && self.schema_locks.is_empty()
             && !self.resources.transaction_id.is_assigned();
         is_blank.then(|| Block::of(open))?
@@ -147,14 +150,7 @@ impl Session {
 
     /// True if the next statement may run on another node (MOVING-2).
     pub fn may_leave(&self) -> bool {
-        let is_free = match &self.state {
-            State::Idle => true,
-            // A block keeps the locks of the tables that its statements have read.
-            State::Open(open) if open.statements > 0 && open.catalog.uses().next().is_some() => {
-                false
-            }
-            _ => self.movable_block().is_some(),
-        };
+        let is_free = matches!(self.state, State::Idle) || self.movable_block().is_some();
         is_free && !self.is_anchored()
     }
 

@@ -339,15 +339,16 @@ pub(super) fn check_same(prepared: &Prepared, query: &Query, plan: &Plan) -> Sql
         }
         (columns, described) => columns.is_none() && described.is_none(),
     };
-    if are_same {
-        return Ok(());
-    }
+    if are_same { Ok(()) } else { Err(changed_result_type()) }
+}
+
+fn changed_result_type() -> SqlError {
     let text = "cached plan must not change result type";
     let mut error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
     // Drivers check this routine name as well as the SQLSTATE.
     let object = error.object.get_or_insert_default();
     object.routine = Some("RevalidateCachedQuery".to_owned());
-    Err(error)
+    error
 }
 
 /// Returns the parameter types and the result columns of a planned query.

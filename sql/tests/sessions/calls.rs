@@ -5,15 +5,13 @@ mod removals;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use sql::session::{Session, SqlEngine};
 use txn::Mutant;
 use txn::db::Config;
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::{
-    Transcript, code_of, db, engine_over, first, ok, outcome, pause, rows, run, session, state,
-    text,
+    Transcript, code_of, db, engine_over, first, ok, outcome, pause, rows, session, state,
 };
 
 const INCREMENT: &str = "update t set v = v + 1 where k = 1 returning v";

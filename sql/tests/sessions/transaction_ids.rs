@@ -8,8 +8,8 @@ use txn::db::{Config, Db, TxnOptions};
 use txn_testing::{LocalCluster, ProposalFault};
 
 use super::{
-    db, engine, engine_over, first, new_session, ok, pause, run, session, session_in,
-    sessions_on_two_nodes, state, two_sessions,
+    engine, first, new_session, ok, pause, run, session, session_in, sessions_on_two_nodes, state,
+    two_sessions,
 };
 
 const ID: &str = "select pg_current_xact_id()";

@@ -140,7 +140,7 @@ pub use sorted::TakenKey;
 pub(crate) use state::new_id;
 pub use succession::{Replay, Trace};
 pub use tentative::TentativeLocks;
-pub use ticket::{CommitTicket, Settled, TicketSource};
+pub use ticket::{CommitTicket, Settled, TicketSource, Tickets};
 pub(crate) use wait::report_wait;
 pub use wait::{LockWaitObserver, SuspendedWait};
 pub use written::change_tag;

@@ -24,7 +24,6 @@ use super::sender::Sender;
 use super::state::new_id;
 use super::{Txn, TxnHandle};
 use crate::api::{QueryTxn, Receipt, TxnMeta, TxnRecord, TxnStatus};
-use crate::db::Db;
 
 /// A larger output would weigh on the log, so the host sends it to the gateway before the commit.
 const MAX_RECEIPT_BYTES: usize = 8 << 10;
@@ -50,6 +49,8 @@ pub trait TicketSource: Send + Sync {
     /// Returns a ticket that the gateway has, and that allows the `wanted` commit. Returns `None` if
     /// the gateway is gone.
     fn obtain(&self, wanted: CommitTicket) -> BoxFuture<'_, Option<CommitTicket>>;
+    /// Tells the gateway that the running statement must not run again. Returns false if the gateway is gone.
+    fn announce_effect(&self) -> BoxFuture<'_, bool>;
     /// True once the gateway may be continuing the transaction itself (`succession`).
     fn has_taken_over(&self) -> bool;
 }
@@ -134,11 +135,14 @@ impl Txn {
     }
 }
 
-impl Db {
+/// A gateway's handle for issuing and settling tickets.
+pub struct Tickets<'a>(pub(crate) &'a Sender);
+
+impl Tickets<'_> {
     /// Issues a ticket for a one-phase commit of a new transaction that is expected to write in `span`.
     /// Returns `None` unless one known range has that span.
-    pub fn ticket_for_span(&self, span: &Range<Bytes>) -> Option<CommitTicket> {
-        let sender = self.sender();
+    pub fn for_span(&self, span: &Range<Bytes>) -> Option<CommitTicket> {
+        let sender = self.0;
         let range = known_range(sender, &span.start).filter(|range| span.end <= range.end)?;
         Some(CommitTicket {
             id: new_id(&sender.env),
@@ -149,34 +153,34 @@ impl Db {
     }
 
     /// Issues a ticket for a one-phase commit of the transaction with this name.
-    pub fn ticket_for_name(&self, name: &CommitTicket) -> Option<CommitTicket> {
-        let range = known_range(self.sender(), &name.anchor)?;
-        Some(CommitTicket { receipt: Some(self.sender().new_receipt(&range)), ..name.clone() })
+    pub fn for_name(&self, name: &CommitTicket) -> Option<CommitTicket> {
+        let range = known_range(self.0, &name.anchor)?;
+        Some(CommitTicket { receipt: Some(self.0.new_receipt(&range)), ..name.clone() })
     }
 
     /// Issues the ticket that a host has asked for.
-    pub fn grant_ticket(&self, wanted: CommitTicket) -> CommitTicket {
-        let receipt = wanted.receipt.map(|range| self.sender().receipt_at(range.anchor));
+    pub fn grant(&self, wanted: CommitTicket) -> CommitTicket {
+        let receipt = wanted.receipt.map(|range| self.0.receipt_at(range.anchor));
         CommitTicket { receipt, ..wanted }
     }
 
     /// Takes back a ticket that has committed, or that no commit has used (TICKET-3).
-    pub fn return_ticket(&self, ticket: CommitTicket) {
-        self.sender().free_receipt(ticket.receipt);
+    pub fn take_back(&self, ticket: CommitTicket) {
+        self.0.free_receipt(ticket.receipt);
     }
 
     /// Prevents the commit of a ticket's transaction, or else finds its proof.
     #[kv::boxed]
     pub async fn settle(&self, ticket: &CommitTicket) -> Settled {
-        if self.sender().env.mutation(Mutant::CallSentAgain) {
+        if self.0.env.mutation(Mutant::CallSentAgain) {
             return Settled::Prevented;
         }
-        let deadline = self.sender().deadline_in(self.sender().config.op_timeout);
+        let deadline = self.0.deadline_in(self.0.config.op_timeout);
         self.try_settle(ticket, deadline).await.unwrap_or(Settled::Unknown)
     }
 
     async fn try_settle(&self, ticket: &CommitTicket, deadline: Duration) -> Option<Settled> {
-        let sender = self.sender();
+        let sender = self.0;
         let CommitTicket { id: txn_id, anchor, min_ts, receipt } = ticket.clone();
         let query = QueryTxn { txn_id, anchor, min_ts, settle: true, may_resend: false };
         // After any answer but `Staging`, the transaction has committed or never will.
@@ -206,8 +210,9 @@ impl Db {
     async fn await_recovery(&self, record: TxnRecord) {
         for write in record.in_flight {
             // The record shows whether the read has had that effect.
-            let _ = self.begin(TxnOptions::default()).get(write.key).await;
+            let _ =
+                Txn(TxnHandle::begin(self.0.clone(), TxnOptions::default())).get(write.key).await;
         }
-        self.sender().env.clock.sleep(RECOVERY_PAUSE).await;
+        self.0.env.clock.sleep(RECOVERY_PAUSE).await;
     }
 }

@@ -138,8 +138,8 @@ where
             Some(at) => mirrors.remove(at),
             None => Mirror::new(&session.engine().env, route.host),
         };
-        let opening =
-            (mirror.exchanges == 0).then(|| Box::new(Opening::new(session, &*forwarding.client)));
+        let opening = (mirror.exchanges == 0)
+            .then(|| Box::new(Opening::new(session, &*forwarding.client, mirror.key.clone())));
         let is_in_block = session.status() != TxnStatus::Idle;
         let changes = Some(session.leave(&mut mirror.peer));
         let mut request = Request { opening, changes, ..Request::default() };
@@ -215,8 +215,8 @@ where
             // Settling a ticket aborts its transaction, and so gives up any replicated lock. The host
             // therefore first shows, by asking, that it is still there.
             Some(_) if is_old => (None, false),
-            Some(name) => (engine.db.ticket_for_name(name), false),
-            None => (engine.db.ticket_for_span(&route.destination.cover), true),
+            Some(name) => (engine.db.tickets().for_name(name), false),
+            None => (engine.db.tickets().for_span(&route.destination.cover), true),
         }
     }
 
@@ -315,17 +315,18 @@ where
                     // The host cannot commit under a ticket that it has never seen.
                     let unseen =
                         exchange.ticket.take_if(|_| has_ticket && error == RpcError::NotSent);
-                    unseen.into_iter().for_each(|ticket| engine.db.return_ticket(ticket));
+                    unseen.into_iter().for_each(|ticket| engine.db.tickets().take_back(ticket));
                     return Ok(None);
                 }
             };
             let returned = exchange.ticket.take_if(|_| reply.returns_ticket);
-            returned.into_iter().for_each(|ticket| engine.db.return_ticket(ticket));
+            returned.into_iter().for_each(|ticket| engine.db.tickets().take_back(ticket));
             self.wire.writer.out.extend_from_slice(&reply.output);
             exchange.deliver(&reply);
+            exchange.has_effect |= reply.has_effect;
             next = (Action::Continue, Request::default());
             if let Some(question) = reply.question.take() {
-                exchange.ticket = Some(engine.db.grant_ticket(question.wanted));
+                exchange.ticket = Some(engine.db.tickets().grant(question.wanted));
                 (exchange.ending, exchange.follows_commit) =
                     (question.ending, question.follows_commit);
                 next.1.ticket.clone_from(&exchange.ticket);

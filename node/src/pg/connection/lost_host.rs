@@ -17,6 +17,7 @@ use crate::pg::codec::tags;
 use crate::pg::forwarding::away::{Away, Exchange, Log, Logged};
 use crate::pg::forwarding::batch::Verb;
 use crate::pg::forwarding::messages::{Action, Ending};
+use crate::pg::forwarding::seal;
 use crate::pg::session::PgSession;
 use crate::pg::sink::WireSink;
 
@@ -54,7 +55,7 @@ where
         away.mirror.tell(Action::TakeOver);
         let db = sql_of(&mut self.session).engine().db.clone();
         let settled = match &exchange.ticket {
-            Some(ticket) => db.settle(ticket).await,
+            Some(ticket) => db.tickets().settle(ticket).await,
             // TICKET-1.
             None => Settled::Prevented,
         };
@@ -69,7 +70,7 @@ where
         let engine = sql_of(&mut self.session).engine();
         if let Some(name) = away.trace.name.take() {
             let db = engine.db.clone();
-            let abort = async move { drop(db.settle(&name).await) };
+            let abort = async move { drop(db.tickets().settle(&name).await) };
             engine.env.tasks.spawn("abort-lost-block", Box::pin(abort));
         }
     }
@@ -88,8 +89,12 @@ where
         }
         let error = match settled {
             Settled::Committed(stored) => {
-                let ending = if stored.is_empty() { exchange.ending.clone() } else { stored };
-                let ending = Ending::decode(ending.clone()).ok().filter(|_| !ending.is_empty());
+                let ending = if stored.is_empty() {
+                    Some(exchange.ending.clone()).filter(|it| !it.is_empty())
+                } else {
+                    seal::open(&away.mirror.key, &stored)
+                };
+                let ending = ending.and_then(|it| Ending::decode(it).ok());
                 let ending = ending.ok_or_else(|| End::Fatal(unknown_outcome()))?;
                 return self.finish_committed(away, &exchange, ending).await;
             }
@@ -152,10 +157,10 @@ where
     }
 
     /// Makes the exchange the next input of this node's session, in the same block. Returns false if the
-    /// block or the exchange cannot be repeated (FORWARDING-2, FORWARDING-3).
+    /// block or the exchange cannot be repeated (FORWARDING-2, FORWARDING-3, FORWARDING-5).
     async fn resume(&mut self, away: &mut Away, exchange: &Exchange) -> Result<bool, End> {
         let is_rollback = exchange.first == Verb::Rollback && away.is_in_block && away.is_ready;
-        if exchange.delivered > 0 || away.log.is_none() && !is_rollback {
+        if exchange.delivered > 0 || exchange.has_effect || away.log.is_none() && !is_rollback {
             return Ok(false);
         }
         self.wire.reader.unread(&exchange.input);

@@ -30,6 +30,8 @@ pub(crate) struct Exchange {
     pub follows_commit: bool,
     /// The host may have received the input.
     pub may_have_run: bool,
+    /// See FORWARDING-5.
+    pub has_effect: bool,
     /// The bytes of output that have gone to the client.
     pub delivered: u64,
     /// They may end within a message.
@@ -131,6 +133,7 @@ impl Away {
             return None;
         }
         self.is_ready = reply.report.is_some();
+        self.log.take_if(|_| exchange.has_effect);
         let Some(report) = reply.report else {
             // Without a report, nothing else rules out a commit or a COPY (FORWARDING-4).
             self.log.take_if(|_| !exchange.last.is_passive || self.trace.read_ts == 0);
@@ -140,8 +143,7 @@ impl Away {
         let Report { changes, draws, started, trace, has_committed, last_query, .. } = report;
         (self.is_in_block, self.is_anchored, self.is_listening) =
             (report.is_in_block, report.is_anchored, report.is_listening);
-        let has_successor =
-            !report.has_lasting_effect && trace.as_ref().is_some_and(|it| !it.is_too_large);
+        let has_successor = trace.as_ref().is_some_and(|it| !it.is_too_large);
         if self.trace.name.is_none() {
             self.named_at = now;
         }

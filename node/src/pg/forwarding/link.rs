@@ -21,6 +21,7 @@ use super::messages::{
     Action, CHUNK_BYTES, Ending, GATEWAY_SILENCE, HEARTBEAT, Opening, PARKED_LIFETIME, Progress,
     Question, Reply, Report, Request,
 };
+use super::seal::seal;
 use crate::pg::cancel::Signals;
 use crate::pg::codec::backend;
 
@@ -48,6 +49,18 @@ struct Commit {
     answer: Option<oneshot::Sender<CommitTicket>>,
 }
 
+/// What the gateway knows of the present exchange's lasting effects (FORWARDING-5).
+#[derive(Default)]
+enum Effect {
+    #[default]
+    None,
+    /// The next reply announces one.
+    Planned(oneshot::Sender<()>),
+    /// The gateway's next request shows that it has that reply.
+    Announced(oneshot::Sender<()>),
+    Known,
+}
+
 #[derive(Default)]
 struct State {
     input: BytesMut,
@@ -57,7 +70,10 @@ struct State {
     exchange: u64,
     /// The bytes of the exchange's output that the gateway has taken.
     taken: u64,
+    /// Counts the uses of the key.
+    seals: u64,
     prelude: Option<Prelude>,
+    effect: Effect,
     commit: Commit,
     report: Option<Report>,
     /// The time of the gateway's last request.
@@ -87,11 +103,23 @@ impl State {
         self.is_waiting
             || self.end.is_some()
             || self.commit.wanted.is_some()
+            || matches!(self.effect, Effect::Planned(_))
             || self.output.len() >= CHUNK_BYTES
     }
 
     fn reply(&mut self) -> Reply {
         let mut reply = Reply::default();
+        self.effect = match std::mem::take(&mut self.effect) {
+            Effect::Planned(waiter) => {
+                reply.has_effect = true;
+                Effect::Announced(waiter)
+            }
+            other => other,
+        };
+        if reply.has_effect {
+            reply.set_progress(Progress::Running);
+            return reply;
+        }
         let commit = &mut self.commit;
         // The output stays, so that the gateway can still repeat the exchange (FORWARDING-2).
         if let Some(wanted) = commit.wanted.take() {
@@ -138,6 +166,8 @@ pub(crate) struct Link {
     addresses: Option<Addresses>,
     tls: Option<Arc<TlsInfo>>,
     system_user: Option<String>,
+    /// See `seal`.
+    key: Bytes,
 }
 
 impl Link {
@@ -151,6 +181,8 @@ impl Link {
             addresses: opening.addresses(),
             tls: opening.tls(),
             system_user: opening.system_user.clone(),
+            // A slice would keep the whole request.
+            key: Bytes::copy_from_slice(&opening.key),
         })
     }
 
@@ -171,6 +203,7 @@ impl Link {
                     let trip = Trips::one(true, request.is_distant);
                     state.prelude = Some(Prelude { changes, trip, unused });
                     state.commit = Commit { ticket, ..Commit::default() };
+                    state.effect = Effect::None;
                     (state.is_waiting, state.is_parked, state.report) = (false, false, None);
                     state.input.extend_from_slice(&input);
                     state.wake_connection();
@@ -178,6 +211,14 @@ impl Link {
                 return None;
             }
             Action::Continue => {
+                state.effect = match std::mem::take(&mut state.effect) {
+                    Effect::Announced(waiter) => {
+                        // The statement may have been cancelled.
+                        let _ = waiter.send(());
+                        Effect::Known
+                    }
+                    other => other,
+                };
                 if let Some((ticket, answer)) = request.ticket.zip(state.commit.answer.take()) {
                     // The statement may have been cancelled.
                     let _ = answer.send(ticket);
@@ -223,7 +264,7 @@ impl Link {
     }
 
     fn close(&self, state: &mut State) {
-        (state.is_closed, state.commit.answer) = (true, None);
+        (state.is_closed, state.commit.answer, state.effect) = (true, None, Effect::None);
         state.wake_connection();
         self.interrupt();
         self.closed.notify_one();
@@ -338,17 +379,35 @@ impl TicketSource for Link {
         state.is_taken_over || state.is_abandoned
     }
 
+    fn announce_effect(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let known = {
+                let mut state = self.state();
+                if state.is_closed || matches!(state.effect, Effect::Known) {
+                    return !state.is_closed;
+                }
+                let (waiter, known) = oneshot::channel();
+                state.effect = Effect::Planned(waiter);
+                known
+            };
+            self.news.notify_waiters();
+            known.await.is_ok()
+        })
+    }
+
     fn obtain(&self, wanted: CommitTicket) -> BoxFuture<'_, Option<CommitTicket>> {
         Box::pin(async move {
             let granted = {
                 let mut state = self.state();
-                let is_closed = state.is_closed;
+                state.seals += 1;
+                let (is_closed, seals) = (state.is_closed, state.seals);
                 let commit = &mut state.commit;
                 // The gateway takes a receipt for the whole story of the exchange.
                 if !commit.ending.is_empty()
                     && !commit.follows_commit
                     && let Some(ticket) = &commit.ticket
-                    && let Some(ticket) = ticket.for_commit(&wanted, &commit.ending)
+                    && let Some(sealed) = seal(&self.key, seals, &commit.ending)
+                    && let Some(ticket) = ticket.for_commit(&wanted, &sealed)
                 {
                     commit.is_used = true;
                     return Some(ticket);

@@ -86,12 +86,16 @@ pub(crate) struct Opening {
     /// The ID of the client's node.
     #[prost(uint64, tag = "6")]
     pub gateway: u64,
+    /// See `seal`.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub key: Bytes,
 }
 
 impl Opening {
     pub(crate) fn new(
         session: &sql::session::Session,
         client: &dyn sql::session::Remote,
+        key: Bytes,
     ) -> Opening {
         let ends = client.addresses().into_iter().flat_map(|it| [it.client, it.server]);
         let mut tls = Vec::new();
@@ -105,6 +109,7 @@ impl Opening {
             addresses: ends.map(|address| address.to_string()).collect(),
             system_user: client.system_user(),
             tls,
+            key,
             tls_bits: client.tls().map_or(0, |it| it.bits),
         }
     }
@@ -161,6 +166,9 @@ pub(crate) struct Reply {
     /// No commit can still use the gateway's last ticket (TICKET-3).
     #[prost(bool, tag = "6")]
     pub returns_ticket: bool,
+    /// A statement is about to cause an effect that no rollback undoes (FORWARDING-5).
+    #[prost(bool, tag = "7")]
+    pub has_effect: bool,
 }
 
 /// A host's request for a ticket.
@@ -176,7 +184,7 @@ pub(crate) struct Question {
     pub follows_commit: bool,
 }
 
-/// The rest of an exchange whose last statement has committed. A receipt stores it.
+/// The rest of an exchange whose last statement has committed. A receipt stores it under a `seal`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Ending {
     /// The position of `output` in the exchange's output.
@@ -211,21 +219,13 @@ pub(crate) struct Report {
     /// Set if the session goes back to its gateway, to its last statement.
     #[prost(string, optional, tag = "9")]
     pub last_query: Option<String>,
-    #[prost(bool, tag = "10")]
-    pub has_lasting_effect: bool,
 }
 
 impl Report {
     /// Describes a hosted session, and parks it if it is free to go back.
     pub(crate) fn of(session: &mut sql::session::Session) -> Option<Report> {
-        let sql::session::Report {
-            changes,
-            draws,
-            started,
-            trace,
-            has_committed,
-            has_lasting_effect,
-        } = session.report()?;
+        let sql::session::Report { changes, draws, started, trace, has_committed } =
+            session.report()?;
         let (is_in_block, is_anchored) =
             (session.status() != TxnStatus::Idle, session.is_anchored());
         Some(Report {
@@ -234,7 +234,6 @@ impl Report {
             started,
             trace,
             has_committed,
-            has_lasting_effect,
             is_in_block,
             is_anchored,
             is_listening: session.notification_signal().is_some(),

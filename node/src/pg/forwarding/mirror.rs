@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv::env::{Env, RpcError};
 use kv::ids::NodeId;
@@ -10,6 +11,7 @@ use prost::Message;
 use sql::session::Peer;
 
 use super::messages::{Action, Progress, Reply, Request, SERVICE};
+use super::seal;
 
 /// A host answers far sooner, and the transport reports a dead one sooner.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,6 +21,8 @@ pub(crate) struct Mirror {
     env: Env,
     pub host: NodeId,
     session: u64,
+    /// See `seal`.
+    pub key: Bytes,
     /// The number of exchanges so far. The first opens the session.
     pub exchanges: u64,
     /// The state that the hosted session has.
@@ -33,7 +37,8 @@ impl Mirror {
     pub(crate) fn new(env: &Env, host: NodeId) -> Mirror {
         let (session, used) = (env.rng.next_u64(), env.clock.monotonic());
         let (peer, farewell) = (Peer::default(), Action::Close);
-        Mirror { env: env.clone(), host, session, exchanges: 0, peer, used, farewell }
+        let key = seal::new_key(&*env.rng);
+        Mirror { env: env.clone(), host, session, key, exchanges: 0, peer, used, farewell }
     }
 
     /// Sends a request once. A host without the session fails it as [`RpcError::NotSent`].

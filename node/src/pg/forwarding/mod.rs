@@ -14,6 +14,8 @@
 //! - FORWARDING-3. A block continues on the gateway only if a replay of its messages gives the same
 //!   bytes that the client has received.
 //! - FORWARDING-4. A replay commits nothing, because a block's log never contains a transaction's end.
+//! - FORWARDING-5. A host causes an effect that no rollback undoes only after it has told the gateway, which
+//!   then repeats neither the exchange nor its block.
 
 pub(super) mod away;
 pub(super) mod batch;
@@ -21,5 +23,6 @@ pub(super) mod destinations;
 pub(super) mod link;
 pub(super) mod messages;
 pub(super) mod mirror;
+pub(super) mod seal;
 
 pub use destinations::Destinations;

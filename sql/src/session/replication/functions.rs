@@ -67,6 +67,7 @@ async fn emit(
     }
     // A retry of the statement would send the message twice (SESSION-REPLICATION-2).
     slots.note_change();
+    cx.resources.announce_effect().await?;
     let mut txn = engine.db.begin(TxnOptions::default());
     MessageNote::put(&mut txn, engine.database, message, false)?;
     // The message must follow the commits that the session has seen, and precede its next one.
@@ -88,6 +89,7 @@ async fn run(
     }
     if !matches!(function, SlotFunction::Changes { consumes: false, .. }) {
         slots.note_change();
+        cx.resources.announce_effect().await?;
     }
     let with_name = |lsn: Lsn| one_row(vec![Datum::text(name), Datum::lsn(lsn.0)]);
     match (*function, &args[1..]) {

@@ -19,7 +19,6 @@ use sql_catalog::descriptor::{
     ColumnId, Descriptor, ObjectDefinition, ObjectKind, TableDescriptor,
 };
 use sql_catalog::system;
-use sql_rows::OrSql;
 use sql_schema::store::{concurrent_change, roles_now, schema_exists};
 use sql_system::settings::cluster::MAX_CONNECTIONS;
 use sql_system::settings::{ParsedSettings, Settings, is_for_superusers};

@@ -106,7 +106,7 @@ use sequences::SessionSequences;
 use system_tables::SystemRows;
 use transaction::OpenTxn;
 use transaction_id::SessionTransactionId;
-use txn::db::TxnHandle;
+use txn::db::{TicketSource, TxnHandle};
 
 /// How to run a plan.
 enum RunMode<'j> {
@@ -164,6 +164,7 @@ pub struct SessionResources {
 struct Guest {
     /// The gateway's region.
     region: Option<String>,
+    gateway: Arc<dyn TicketSource>,
 }
 
 impl SessionResources {

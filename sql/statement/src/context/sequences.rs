@@ -55,9 +55,9 @@ use txn::Mutant;
 use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 pub use self::moved::UsedSequences;
-use super::SessionContext;
 use super::plan_writes::may_assign;
 use super::transaction::Outer;
+use super::{SessionContext, SessionResources};
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
 use crate::sequence_reserve::{LOW_STOCK, Policy};
@@ -92,8 +92,6 @@ struct SequenceCache {
     latest: Option<TableId>,
     /// The session runs for another node's client, and notes its values in `drawn` (`remote`).
     is_recording: bool,
-    /// The session has called `setval` since its last report.
-    has_set: bool,
     /// The values that the session has drawn since its last report.
     drawn: DrawnValues,
     /// The values that a replayed statement has drawn on its host.
@@ -184,6 +182,7 @@ pub(crate) struct StatementSequences<'a> {
     engine: &'a SqlEngine,
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) session: &'a SessionSequences,
+    resources: &'a SessionResources,
     call_state: &'a CallState,
     pub(crate) read_only: bool,
     pub(crate) lock_timeout: Option<Duration>,
@@ -220,6 +219,7 @@ impl<'a> StatementSequences<'a> {
             engine: session.engine,
             catalog: outer.catalog,
             session: &session.resources.sequences,
+            resources: session.resources,
             call_state: outer.call_state,
             read_only: outer.modes.read_only,
             lock_timeout: session.settings.present().lock_timeout,
@@ -638,7 +638,8 @@ impl<'a> StatementSequences<'a> {
 
     async fn set(&self, txn: &mut TxnHandle, request: Request) -> SqlResult<i64> {
         self.check_may_write(request.id, "setval")?;
-        self.session.known().has_set = true;
+        // A repetition could make the sequence issue values again (CONTEXT-SEQUENCES-1).
+        self.resources.announce_effect().await?;
         self.taken().remove(&request.id);
         if self.step(txn, request, set).await? && self.engine.regions().is_some() {
             self.has_voided_blocks.store(true, Ordering::Relaxed);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};

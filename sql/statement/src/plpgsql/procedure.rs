@@ -13,7 +13,6 @@ use sql_catalog::function::{Body, UserFunctionCall};
 use sql_exec::sink::ResultSink;
 use sql_parse::{Control, Ddl, Statement, TransactionModes};
 use sql_plan::{Expr, Node, Plan, node};
-use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, Derivation, SqlType};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jepsen_style_tests::sim::wire_client::WireClient;
 use tokio::time::sleep;
 
-use super::{World, host_of, in_the_world, run, state_of};
+use super::{World, host_of, in_the_world, pipeline, run, state_of};
 
 const READ: &str = "SELECT n FROM account WHERE id = 1";
 const UPDATE: &str = "UPDATE account SET n = n + 1 WHERE id = 1";
@@ -118,6 +118,22 @@ async fn a_draining_host_finishes_its_open_blocks_and_takes_no_more() {
         }
         assert_eq!(connections.len(), 0);
         assert_eq!(run(&mut client, READ).await.unwrap(), "3");
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_stores_neither_its_text_nor_its_result() {
+    in_the_world(async {
+        let world = World::start().await;
+        let text = "INSERT INTO ledger (note) VALUES (upper('a secret')) RETURNING lower(note)";
+        let mut client = world.client_for(text).await;
+        for _ in 0..3 {
+            pipeline(&mut client, &[text], false).await;
+        }
+        let disk = world.cluster.disk(world.host).image();
+        assert_eq!([disk.contains(b"A SECRET"), disk.contains(b"a secret")], [true, false]);
         world.cluster.stop().await;
     })
     .await;

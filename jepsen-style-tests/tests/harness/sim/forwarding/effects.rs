@@ -249,3 +249,18 @@ async fn a_hosted_transaction_stores_its_outcome() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn drivers_can_tell_that_a_moved_statement_is_outdated() {
+    with_sessions(async |_, client, other| {
+        run(client, "set remote_execution = off").await;
+        run(client, "prepare q as select * from t; set remote_execution = always").await;
+        run(other, "alter table t add w int").await;
+        client.put(b'Q', b"execute q\0");
+        client.send().await.unwrap();
+        let (tag, body) = client.message().await.unwrap();
+        let body = String::from_utf8_lossy(&body);
+        assert!(tag == b'E' && body.contains("\0RRevalidateCachedQuery\0"), "{body}");
+    })
+    .await;
+}

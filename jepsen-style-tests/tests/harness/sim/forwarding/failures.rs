@@ -172,6 +172,50 @@ async fn a_block_survives_changes_of_rows_that_it_has_only_read() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_block_that_has_only_read_keeps_its_table_locks() {
+    in_the_world(async {
+        let world = World::start().await;
+        let mut client = world.client_for(READ).await;
+        run(&mut client, BLOCK[0]).await;
+        run(&mut client, READ).await;
+        world.cluster.crash(world.host).await;
+        run(&mut client, "SELECT 1").await;
+        // The host's own leases end meanwhile.
+        sleep(Duration::from_secs(30)).await;
+        let mut rival = world.open(world.gateway).await;
+        let lock = "BEGIN; LOCK TABLE account NOWAIT; COMMIT";
+        assert_eq!(state_of(&mut rival, lock).await.unwrap(), "55P03");
+        run(&mut client, "COMMIT").await;
+        run(&mut rival, "ROLLBACK").await;
+        run(&mut rival, lock).await;
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_setval_does_not_run_again() {
+    in_the_world(async {
+        let world = World::start().await;
+        let (mut client, mut other) =
+            (world.client_for(READ).await, world.open(world.gateway).await);
+        run(&mut client, BLOCK[0]).await;
+        run(&mut client, READ).await;
+        let draw = "SELECT nextval('ledger_id_seq')";
+        let crash = async {
+            sleep(Duration::from_millis(500)).await;
+            assert_eq!(run(&mut other, draw).await.unwrap(), "101");
+            world.cluster.crash(world.host).await;
+        };
+        let set = "DO $$ BEGIN PERFORM setval('ledger_id_seq', 100); PERFORM pg_sleep(2); END $$";
+        assert_eq!(tokio::join!(state_of(&mut client, set), crash).0.unwrap(), "40001");
+        assert!(run(&mut other, draw).await.unwrap().parse::<u32>().unwrap() > 101);
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
 const LOCK: &str = "SELECT n FROM account WHERE id = 1 FOR UPDATE";
 
 #[tokio::test(start_paused = true)]

@@ -10,12 +10,12 @@ use sql_statement::context::StatementContext;
 use sql_statement::context::prepared::type_with_oid;
 use sql_statement::context::remote::{Changes, MovedStatement};
 use sql_system::session_objects::PreparedInfo;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{SqlType, TextStyle};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::super::{LiteralContext, Prepared, parameters, signature};
+use super::super::{LiteralContext, Prepared, changed_result_type, parameters, signature};
 use super::{Entry, Form, Statements};
 use crate::session::Session;
 
@@ -64,8 +64,7 @@ impl Unprepared {
     fn restore(&self, mut prepared: Prepared) -> SqlResult<Prepared> {
         let definition = &self.definition;
         if hash_of(prepared.columns.as_deref()) != definition.columns {
-            let text = "cached plan must not change result type";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+            return Err(changed_result_type());
         }
         if let Some(Parsed { statement: Statement::Query(query), .. }) = &mut prepared.parsed {
             let map = Arc::make_mut(&mut query.source_map);

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_parse::IsolationLevel;
 use sql_system::settings::Modes;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::DatabaseLocale;
+use txn::db::TicketSource;
 
 use crate::context::authority::LoginIdentity;
 use crate::context::sequences::UsedSequences;
@@ -194,9 +195,18 @@ impl Block {
 
 impl SessionResources {
     /// Makes these the resources of another node's client.
-    pub fn serve(&mut self, identity: &Identity) {
-        self.guest = Some(Guest { region: identity.region.clone() });
+    pub fn serve(&mut self, identity: &Identity, gateway: Arc<dyn TicketSource>) {
+        self.guest = Some(Guest { region: identity.region.clone(), gateway });
         self.sequences.begin_recording();
+    }
+
+    /// Must precede an effect that no rollback undoes and that must not happen twice. The gateway of a
+    /// hosted session would otherwise run the statement again after this node's failure.
+    pub async fn announce_effect(&self) -> SqlResult<()> {
+        let Some(guest) = &self.guest else { return Ok(()) };
+        let lost =
+            || SqlError::new(SqlState::SERIALIZATION_FAILURE, "the client's node is unreachable");
+        guest.gateway.announce_effect().await.then_some(()).ok_or_else(lost)
     }
 
     /// True if the session has something that cannot leave this node.

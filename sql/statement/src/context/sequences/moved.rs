@@ -38,8 +38,8 @@ pub struct UsedSequences {
 impl SessionSequences {
     /// Returns the state that moves with the session.
     pub fn export(&self) -> UsedSequences {
-        // No `..` here: each new field needs a decision. The last four belong to one node.
-        let SequenceCache { sequences, latest, is_recording: _, has_set: _, drawn: _, ahead: _ } =
+        // No `..` here: each new field needs a decision. The last three belong to one node.
+        let SequenceCache { sequences, latest, is_recording: _, drawn: _, ahead: _ } =
             &*self.known();
         let export = |(id, Used { last, cached }): (&TableId, &Used)| {
             let (next, increment, left) =
@@ -65,12 +65,6 @@ impl SessionSequences {
     /// Drops the cached values, which a lost host may have issued (CONTEXT-SEQUENCES-1).
     pub fn forget_cached(&self) {
         self.known().sequences.values_mut().for_each(|used| used.cached = None);
-    }
-
-    /// Returns whether the session has called `setval` since the last call. A replay of that could make a
-    /// sequence issue values again (CONTEXT-SEQUENCES-1).
-    pub fn take_has_set(&self) -> bool {
-        std::mem::take(&mut self.known().has_set)
     }
 
     pub(crate) fn begin_recording(&self) {
