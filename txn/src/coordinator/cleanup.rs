@@ -10,6 +10,9 @@
 //!   Other transactions need not wait for it to expire.
 //! - CLEANUP-4. The command that commits the record also resolves keys on the anchor's range.
 //!   Cleanup skips only the keys that its response counts.
+//! - CLEANUP-5. A successor may commit under a host's ID (`succession`), and then has intents on the same
+//!   keys. The host therefore first settles the record. It leaves a staged or committed one, and all
+//!   keys, to the successor.
 //!
 //! After a parallel commit, a leaseholder may delay each step until it can share a Raft entry
 //! (`server::deferred`).
@@ -30,8 +33,8 @@ use super::heartbeat::status;
 use super::sender::{Answer, FanOutDeadline, Piece, Sender, request};
 use super::spans::{SpanSet, named_or_covered};
 use crate::api::{
-    BatchRequest, CollectTxn, EndTxn, Recover, RequestKind, Resolve, Span, TxnMeta, TxnRecord,
-    TxnStatus,
+    BatchRequest, CollectTxn, EndTxn, QueryTxn, Recover, RequestKind, Resolve, Span, TxnMeta,
+    TxnRecord, TxnStatus,
 };
 
 /// Maximum keys resolved together with the record, since a client may be waiting.
@@ -57,6 +60,8 @@ pub(crate) enum Outcome {
     Aborted,
     /// A commit was sent, or the record may be staged. The record decides (CLEANUP-3).
     InDoubt,
+    /// This coordinator has sent no commit, but a successor may have (CLEANUP-5).
+    Contested,
 }
 
 /// The intents, locks and record that a finished transaction must clean up.
@@ -112,12 +117,13 @@ impl Unresolved {
                 }
                 (Some(ts), true)
             }
-            Outcome::Aborted if !self.intents => {
+            Outcome::Contested if !self.rules_out_commit(sender, deadline).await => return,
+            Outcome::Aborted | Outcome::Contested if !self.intents => {
                 // Waiters on any lock missed here learn of the abort at the anchor.
                 future::join(self.abort(sender, deadline), self.resolve(sender, None)).await;
                 return;
             }
-            Outcome::Aborted => match self.abort(sender, deadline).await {
+            Outcome::Aborted | Outcome::Contested => match self.abort(sender, deadline).await {
                 Some(Outcome::Committed(_)) => {
                     // Impossible by CLEANUP-1 (no commit was sent). If it happens, trust the
                     // record.
@@ -185,6 +191,15 @@ impl Unresolved {
         let sent = commit_resolving(sender, (&anchor, &mut self.keys), batch, true, deadline).await;
         let record = sent.ok().and_then(|answer| status(&answer.response));
         record == Some(TxnStatus::Committed)
+    }
+
+    /// Prevents a commit that has not begun. Returns true if no intent under this ID can be committed.
+    /// A missing record has none left (CLEANUP-2), and the anchor refuses a new one.
+    async fn rules_out_commit(&self, sender: &Sender, deadline: Duration) -> bool {
+        let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.meta.clone();
+        let query = QueryTxn { txn_id, anchor, min_ts, settle: true, may_resend: false };
+        let status = sender.query_record(query, deadline).await.map(|record| record.status());
+        matches!(status, Ok(TxnStatus::Aborted | TxnStatus::Unrecorded))
     }
 
     /// Tries to abort the record. Returns the final outcome, or `None` if it is unknown.

@@ -800,8 +800,10 @@ impl TxnHandle {
         let keys = self.held_keys(self.flushed).into_iter().collect();
         let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
         let is_in_doubt = self.commit.staged.is_some() || matches!(self.phase, Phase::InDoubt);
-        let outcome = match is_in_doubt || self.may_have_successor() {
+        let outcome = match is_in_doubt {
+            // The gateway has this commit's ticket, and settles it before any successor begins.
             true => Outcome::InDoubt,
+            false if self.commit.tickets.is_some() => Outcome::Contested,
             false => Outcome::Aborted,
         };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: self.flushed };

@@ -10,8 +10,8 @@
 //! - SUCCESSION-2. A replayed statement reads at the newest timestamp of its exchange. All locks of the
 //!   earlier statements were held by then.
 //! - SUCCESSION-3. The host may still be running under the same ID. Its locks and writes have lower
-//!   numbers than the successor's, and its writes are ignored. It cannot commit (TICKET-1). It releases
-//!   all its locks only after an abort of the record, which also fails the successor.
+//!   numbers than the successor's, and its writes are ignored. It cannot commit (TICKET-1). Its rollback
+//!   removes nothing until no coordinator can commit under that ID any more (CLEANUP-5).
 
 use kv::clock::Timestamp;
 
@@ -64,14 +64,6 @@ pub enum Replay<'a> {
 }
 
 impl TxnHandle {
-    /// True if a rollback must abort the record before it releases a lock (SUCCESSION-3). A successor
-    /// notices the loss of any lock that it has not replicated.
-    pub(super) fn may_have_successor(&self) -> bool {
-        self.commit.tickets.is_some()
-            && self.isolation == Isolation::ReadCommitted
-            && self.protects_locks()
-    }
-
     async fn succeed(&mut self, trace: &Trace) -> Result<(), TxnError> {
         debug_assert!(!self.has_read() && self.has_only_read(), "a successor is new");
         // A later exchange sets the timestamp at READ COMMITTED, which must not decrease (STATE-1).

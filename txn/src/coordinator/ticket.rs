@@ -8,6 +8,7 @@
 //! - TICKET-2. A ticket with a receipt allows only a one-phase commit that stores it. A missing receipt
 //!   therefore proves that the transaction has not committed.
 //! - TICKET-3. A gateway reuses a receipt's slot only if no commit can still write it.
+//! - TICKET-4. A transaction has not committed only if all its tickets prove that.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -77,13 +78,23 @@ impl CommitTicket {
         (meta.id, meta.anchor, meta.min_ts) = (self.id.clone(), self.anchor.clone(), self.min_ts);
     }
 
+    /// True if this ticket allows the `wanted` commit.
+    pub fn allows(&self, wanted: &CommitTicket) -> bool {
+        let range = |ticket: &CommitTicket| ticket.receipt.as_ref().map(|it| it.anchor.clone());
+        (&self.id, &self.anchor, self.min_ts) == (&wanted.id, &wanted.anchor, wanted.min_ts)
+            && range(self) == range(wanted)
+    }
+
+    /// True if a commit under this ticket can still happen after its host has asked for `next`. A request
+    /// may arrive twice, and succeed only the second time (TICKET-4).
+    pub fn outlasts(&self, next: &CommitTicket) -> bool {
+        self.id == next.id && self.receipt.is_some()
+    }
+
     /// Returns a copy whose receipt stores `output`, if this ticket allows the `wanted` commit.
     pub fn for_commit(&self, wanted: &CommitTicket, output: &Bytes) -> Option<CommitTicket> {
-        let (receipt, range) = (self.receipt.as_ref()?, wanted.receipt.as_ref()?);
-        let is_allowed = (&self.id, &self.anchor) == (&wanted.id, &wanted.anchor)
-            && self.min_ts == wanted.min_ts
-            && receipt.anchor == range.anchor
-            && output.len() <= MAX_RECEIPT_BYTES;
+        let receipt = self.receipt.as_ref()?;
+        let is_allowed = self.allows(wanted) && output.len() <= MAX_RECEIPT_BYTES;
         let receipt = Some(Receipt { output: output.clone(), ..receipt.clone() });
         is_allowed.then(|| CommitTicket { receipt, ..self.clone() })
     }

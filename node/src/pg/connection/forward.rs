@@ -326,6 +326,8 @@ where
             exchange.has_effect |= reply.has_effect;
             next = (Action::Continue, Request::default());
             if let Some(question) = reply.question.take() {
+                exchange.earlier.extend(exchange.ticket.take());
+                exchange.earlier.retain(|ticket| ticket.outlasts(&question.wanted));
                 exchange.ticket = Some(engine.db.tickets().grant(question.wanted));
                 (exchange.ending, exchange.follows_commit) =
                     (question.ending, question.follows_commit);

@@ -54,11 +54,18 @@ where
         away.mirror.farewell = Action::TakeOver;
         away.mirror.tell(Action::TakeOver);
         let db = sql_of(&mut self.session).engine().db.clone();
-        let settled = match &exchange.ticket {
-            Some(ticket) => db.tickets().settle(ticket).await,
-            // TICKET-1.
-            None => Settled::Prevented,
-        };
+        // TICKET-1, TICKET-4.
+        let mut settled = Settled::Prevented;
+        for ticket in exchange.ticket.iter().chain(&exchange.earlier) {
+            match db.tickets().settle(ticket).await {
+                Settled::Prevented => {}
+                Settled::Unknown => settled = Settled::Unknown,
+                committed => {
+                    settled = committed;
+                    break;
+                }
+            }
+        }
         let is_cut = exchange.is_cut;
         let result = self.continue_here(&mut away, exchange, settled).await;
         // An error message must not begin within another message.

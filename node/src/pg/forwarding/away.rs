@@ -25,6 +25,8 @@ pub(crate) struct Exchange {
     pub last: Batch,
     /// The ticket under which the host may commit.
     pub ticket: Option<CommitTicket>,
+    /// The tickets of that transaction's earlier attempts (TICKET-4).
+    pub earlier: Vec<CommitTicket>,
     /// See `Question`. Without one, the ticket's receipt has the ending.
     pub ending: Bytes,
     pub follows_commit: bool,

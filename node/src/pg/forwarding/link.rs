@@ -42,6 +42,8 @@ struct Commit {
     ticket: Option<CommitTicket>,
     /// A commit has been sent under it.
     is_used: bool,
+    /// The gateway has granted it for the present ending.
+    is_granted: bool,
     /// See [`Question`].
     ending: Bytes,
     follows_commit: bool,
@@ -370,6 +372,7 @@ impl Gateway for Link {
         };
         let ending = ending.map(encode).unwrap_or_default();
         (state.commit.ending, state.commit.follows_commit) = (ending, !is_first);
+        state.commit.is_granted = false;
     }
 }
 
@@ -402,6 +405,10 @@ impl TicketSource for Link {
                 state.seals += 1;
                 let (is_closed, seals) = (state.is_closed, state.seals);
                 let commit = &mut state.commit;
+                if commit.is_granted && commit.ticket.as_ref().is_some_and(|it| it.allows(&wanted))
+                {
+                    return commit.ticket.clone();
+                }
                 // The gateway takes a receipt for the whole story of the exchange.
                 if !commit.ending.is_empty()
                     && !commit.follows_commit
@@ -422,7 +429,7 @@ impl TicketSource for Link {
             self.news.notify_waiters();
             let ticket = granted.await.ok()?;
             let commit = &mut self.state().commit;
-            (commit.ticket, commit.is_used) = (Some(ticket.clone()), true);
+            (commit.ticket, commit.is_used, commit.is_granted) = (Some(ticket.clone()), true, true);
             Some(ticket)
         })
     }

@@ -34,4 +34,5 @@ mod runs;
 mod server;
 mod span_batches;
 mod stored_locks;
+mod succession;
 mod waits;
