@@ -5,11 +5,13 @@
 
 use std::hash::{DefaultHasher, Hasher};
 use std::io;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use sql::memory::{Memory, Reservation};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
+use super::cancel::Signal;
 use super::codec::{Frame, FrameError, InputItem, tags, take_frame, take_startup};
 
 /// Buffers above this capacity are freed between messages.
@@ -52,8 +54,8 @@ pub(super) struct Reader<T> {
     input: BytesMut,
     /// After the login, pays for long messages with values.
     pub(super) memory: Option<Memory>,
-    /// [`Reader::hung_up`] may read while a statement runs.
-    pub(super) reads_ahead: bool,
+    /// If set, [`Reader::hung_up`] waits for this, and reads nothing while a statement runs.
+    pub(super) hang_up: Option<Arc<Signal>>,
     excess: Option<Excess>,
     /// The stream has ended.
     ended: bool,
@@ -85,7 +87,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
                 io: read,
                 input: BytesMut::new(),
                 memory: None,
-                reads_ahead: true,
+                hang_up: None,
                 excess: None,
                 ended: false,
             },
@@ -266,12 +268,15 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
     /// not count: it belongs to the preceding statement. An end of stream beyond `READ_AHEAD_BYTES`
     /// of input is not detected. Cancel-safe.
     pub(super) async fn hung_up(&mut self) {
-        while self.reads_ahead && self.input.len() < READ_AHEAD_BYTES {
-            if matches!(self.fill().await, Ok(true)) {
+        while self.input.len() < READ_AHEAD_BYTES {
+            if let Some(signal) = &self.hang_up {
+                signal.wait().await;
+            } else if matches!(self.fill().await, Ok(true)) {
                 continue;
+            } else {
+                // The stream may report an error only once.
+                self.ended = true;
             }
-            // The stream may report an error only once.
-            self.ended = true;
             let mut left = tags(&self.input).take_while(|tag| *tag != b'X');
             if left.any(|tag| matches!(tag, b'Q' | b'E' | b'F' | b'd' | b'c')) {
                 break;

@@ -11,7 +11,7 @@ use sql::session::{Changes, Destination, Placement, Remote, Session, TxnStatus};
 use tokio::io::{AsyncRead, AsyncWrite};
 use txn::db::CommitTicket;
 
-use super::{Connection, DISCONNECT_GRACE, End, Role, terminated};
+use super::{Connection, End, Role, terminated};
 use crate::pg::codec::{Frame, messages};
 use crate::pg::forwarding::Destinations;
 use crate::pg::forwarding::away::{Away, Exchange};
@@ -307,7 +307,7 @@ where
         let mut next = (Action::Exchange, Request { input, ticket, is_distant, ..request });
         loop {
             let has_ticket = next.1.ticket.is_some();
-            let called = self.call_host(&away.mirror, next).await?;
+            let called = self.call_host(&away.mirror, next).await;
             exchange.may_have_run |= !matches!(called, Err(RpcError::NotSent));
             let mut reply = match called {
                 Ok(reply) => reply,
@@ -344,12 +344,12 @@ where
         }
     }
 
-    /// Makes a call, and meanwhile passes on cancel requests and notices a client that has left.
+    /// Makes a call, and meanwhile passes on cancel requests and the client's disconnection.
     async fn call_host(
         &mut self,
         mirror: &Mirror,
         (action, request): (Action, Request),
-    ) -> Result<Result<Reply, RpcError>, End> {
+    ) -> Result<Reply, RpcError> {
         let (signals, clock) = (&self.registration.signals, &self.clock);
         let pass_on = async {
             signals.cancel.wait().await;
@@ -362,13 +362,16 @@ where
         };
         let gone = async {
             self.wire.reader.hung_up().await;
-            clock.sleep(DISCONNECT_GRACE).await;
+            loop {
+                mirror.tell(Action::HangUp);
+                clock.sleep(CANCEL_PERIOD).await;
+            }
         };
         tokio::select! {
             biased;
-            reply = mirror.call(action, request) => Ok(reply),
-            never = pass_on => Ok(Err(absurd(never))),
-            () = gone => Err(End::Gone),
+            reply = mirror.call(action, request) => reply,
+            never = pass_on => absurd(never),
+            never = gone => absurd(never),
         }
     }
 

@@ -93,7 +93,7 @@ impl<S: PgSession> Host<S> {
         handles.interrupt.take().into_iter().for_each(|it| registration.signals.cancel.attach(it));
         let mut wire = Wire::new(Pipe(link.clone()));
         // The link takes any wait for input as the end of an exchange.
-        wire.reader.reads_ahead = false;
+        wire.reader.hang_up = Some(link.hang_up.clone());
         let role = Role::Guest(link.clone());
         let connection = Established { wire, session, handles, registration, permit, clock, role };
         lock(&self.links).insert(id, link.clone());

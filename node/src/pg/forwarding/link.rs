@@ -22,7 +22,7 @@ use super::messages::{
     Question, Reply, Report, Request,
 };
 use super::seal::seal;
-use crate::pg::cancel::Signals;
+use crate::pg::cancel::{Signal, Signals};
 use crate::pg::codec::backend;
 
 /// The gateway does not get a larger ending. It then cannot answer for a lost commit.
@@ -84,6 +84,8 @@ struct State {
     is_waiting: bool,
     /// The session is back on its gateway.
     is_parked: bool,
+    /// The client has disconnected.
+    has_hung_up: bool,
     /// The gateway is gone.
     is_closed: bool,
     /// The gateway may be continuing the open transaction.
@@ -165,6 +167,8 @@ pub(crate) struct Link {
     closed: Notify,
     clock: Clock,
     signals: Signals,
+    /// Raised once the client has disconnected and the connection has read all its input.
+    pub hang_up: Arc<Signal>,
     addresses: Option<Addresses>,
     tls: Option<Arc<TlsInfo>>,
     system_user: Option<String>,
@@ -180,6 +184,7 @@ impl Link {
             closed: Notify::new(),
             clock,
             signals,
+            hang_up: Arc::default(),
             addresses: opening.addresses(),
             tls: opening.tls(),
             system_user: opening.system_user.clone(),
@@ -228,12 +233,19 @@ impl Link {
                 return None;
             }
             Action::Cancel if request.exchange == state.exchange => self.signals.cancel.raise(),
-            Action::Touch | Action::Cancel => {}
             Action::Terminate => {
                 state.is_terminated = true;
                 self.interrupt();
             }
+            // The request may have overtaken the last input.
+            Action::HangUp if request.exchange == state.exchange => {
+                state.has_hung_up = true;
+                if state.input.is_empty() {
+                    self.hang_up.raise();
+                }
+            }
             Action::Close => self.close(&mut state),
+            Action::Touch | Action::Cancel | Action::HangUp => {}
             // A cancelled statement would release locks.
             Action::TakeOver => {
                 state.is_taken_over = true;
@@ -328,8 +340,11 @@ impl Link {
 
     /// Records that the connection has ended, with or without a last word for the client.
     pub(crate) fn finish(&self, has_told_client: bool) {
-        self.state().end =
-            Some(if has_told_client { Progress::Ended } else { Progress::Abandoned });
+        let mut state = self.state();
+        // The gateway should not repeat a statement that its client has left.
+        let is_over = has_told_client || state.has_hung_up && !state.is_abandoned;
+        state.end = Some(if is_over { Progress::Ended } else { Progress::Abandoned });
+        drop(state);
         self.news.notify_waiters();
     }
 }
@@ -454,6 +469,9 @@ impl AsyncRead for Pipe {
         let count = state.input.len().min(buffer.remaining());
         buffer.put_slice(&state.input[..count]);
         state.input.advance(count);
+        if state.has_hung_up && state.input.is_empty() {
+            self.0.hang_up.raise();
+        }
         Poll::Ready(Ok(()))
     }
 }

@@ -36,6 +36,8 @@ pub(crate) enum Action {
     Close = 5,
     /// Drops the session and releases nothing, because the gateway continues its transaction.
     TakeOver = 6,
+    /// Says that the client has disconnected. The host still runs its input, and finishes a commit.
+    HangUp = 7,
 }
 
 /// A gateway's message.

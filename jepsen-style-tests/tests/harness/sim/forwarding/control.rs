@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jepsen_style_tests::sim::wire_client::WireClient;
+use jepsen_style_tests::world::LinkProfile;
 use tokio::time::sleep;
 
 use super::{World, host_of, in_the_world, pipeline, run, state_of};
@@ -134,6 +135,34 @@ async fn a_commit_stores_neither_its_text_nor_its_result() {
         }
         let disk = world.cluster.disk(world.host).image();
         assert_eq!([disk.contains(b"A SECRET"), disk.contains(b"a secret")], [true, false]);
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_leaves_ends_its_statement_but_not_its_commit() {
+    in_the_world(async {
+        let world = World::start().await;
+        let mut other = world.open(world.host).await;
+        for (last, expected) in [("SELECT pg_sleep(60)", "0"), ("COMMIT", "1")] {
+            let mut client = world.client_for(UPDATE).await;
+            run(&mut client, "BEGIN ISOLATION LEVEL READ COMMITTED").await;
+            run(&mut client, UPDATE).await;
+            // The host has to ask for the ticket of so old a block.
+            sleep(Duration::from_millis(300)).await;
+            let base = Duration::from_millis(60);
+            world.cluster.shape_links(LinkProfile { base, ..LinkProfile::LAN });
+            client.put(b'Q', &[last.as_bytes(), b"\0"].concat());
+            client.send().await.unwrap();
+            drop(client);
+            sleep(Duration::from_secs(2)).await;
+            world.cluster.shape_links(LinkProfile::LAN);
+            assert_eq!(
+                run(&mut other, &format!("{READ} FOR UPDATE NOWAIT")).await.unwrap(),
+                expected
+            );
+        }
         world.cluster.stop().await;
     })
     .await;
