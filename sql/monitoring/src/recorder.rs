@@ -67,6 +67,8 @@ pub struct Recorder {
     meter: Meter,
     /// The meter's count at the end of the last statement.
     counted: Trips,
+    /// The trip from the session's gateway, until a statement begins and counts it.
+    arrival: Trips,
     /// The entry of a pipeline's last statement, which counts the round trips of its commit.
     last_entry: Weak<Entry>,
 }
@@ -96,6 +98,7 @@ impl Recorder {
             peers_checked: 0,
             meter: Meter::default(),
             counted: Trips::default(),
+            arrival: Trips::default(),
             last_entry: Weak::new(),
         }
     }
@@ -145,6 +148,16 @@ impl Recorder {
         if self.counts_round_trips() { self.meter.clone() } else { Meter::OFF }
     }
 
+    /// Counts the trip that has brought the next messages from the session's gateway. It belongs to the
+    /// open pipeline, or else to the next statement.
+    pub fn note_arrival(&mut self, trip: Trips) {
+        if self.last_entry.strong_count() > 0 {
+            self.meter().begin().end(trip);
+        } else {
+            self.arrival = trip;
+        }
+    }
+
     /// The running statement's round trips.
     pub fn round_trips(&self) -> Trips {
         self.meter.count().since(self.counted)
@@ -184,6 +197,9 @@ impl Recorder {
         let started = self.monitor.env.clock.monotonic();
         if std::mem::replace(&mut self.peers_checked, started.as_secs()) != started.as_secs() {
             self.has_peers = self.monitor.db.has_peers();
+        }
+        if self.arrival != Trips::default() {
+            self.meter().begin().end(std::mem::take(&mut self.arrival));
         }
         self.transaction_started.get_or_insert(started);
         self.running = Some(Running {

@@ -108,7 +108,7 @@ impl Session {
     /// Begins an exchange, which has cost the client `trip`. A new transaction may take the name of
     /// the `unused` ticket.
     pub fn begin_exchange(&mut self, trip: Trips, unused: Option<CommitTicket>) {
-        self.recorder.meter().begin().end(trip);
+        self.recorder.note_arrival(trip);
         if let Some(hosting) = &mut self.hosting {
             hosting.unused = unused;
         }

@@ -104,6 +104,19 @@ where
             return Some(Route { host, destination, key });
         }
         let Some(destination) = forwarding.destinations.get(key?, now) else {
+            // Each step of a cold write would cross the regions, so its first run follows a guess.
+            if batch.first == Verb::Write
+                && session.status() == TxnStatus::Idle
+                && engine.env.regions.are_several()
+                && engine.regions().is_none()
+                && !session.has_node_blocks()
+                && let destination = Destination::of_database(engine.database)
+                && let Ok(host) = destination.leaseholder(&engine.db)
+                && engine.env.regions.is_remote(host)
+                && forwarding.destinations.meet(key?)
+            {
+                return Some(Route { host, destination: Arc::new(destination), key });
+            }
             forwarding.surveyed = key;
             session.begin_survey();
             return None;

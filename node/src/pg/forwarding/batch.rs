@@ -13,6 +13,8 @@ pub(crate) enum Verb {
     Commit,
     /// Of the whole transaction.
     Rollback,
+    /// INSERT, UPDATE or DELETE.
+    Write,
     #[default]
     Other,
 }
@@ -31,6 +33,8 @@ impl Verb {
             && !words.take(2).any(|word| word.eq_ignore_ascii_case(b"to"))
         {
             Verb::Rollback
+        } else if is("insert") || is("update") || is("delete") {
+            Verb::Write
         } else {
             Verb::Other
         }
@@ -126,7 +130,8 @@ impl Batch {
             hasher.write_u64(earlier);
             hash_shape(text, &mut hasher);
             // A BEGIN or a SET may change where the next statement reads.
-            let next = if is_script || verb == Verb::Other { &mut self.key } else { seed };
+            let uses_data = matches!(verb, Verb::Write | Verb::Other);
+            let next = if is_script || uses_data { &mut self.key } else { seed };
             *next = Some(hasher.finish());
         }
     }

@@ -14,23 +14,36 @@ const LIFETIME: Duration = Duration::from_secs(300);
 /// `None` for a statement that runs on its gateway.
 type Known = Option<Arc<Destination>>;
 
-/// A node's destinations, by the keys of `batch`, each with the time at which it was found.
+/// A node's destinations, by the keys of `batch`, each with the time at which it expires.
 #[derive(Default)]
 pub struct Destinations(RwLock<BTreeMap<u64, (Known, Duration)>>);
 
 impl Destinations {
     pub(in crate::pg) fn get(&self, key: u64, now: Duration) -> Option<Known> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        all.get(&key).filter(|(_, found)| now < *found + LIFETIME).map(|(it, _)| it.clone())
+        all.get(&key).filter(|(_, expiry)| now < *expiry).map(|(it, _)| it.clone())
     }
 
     pub(in crate::pg) fn insert(&self, key: u64, destination: Option<Destination>, now: Duration) {
+        self.keep(key, destination, now + LIFETIME);
+    }
+
+    /// Returns true for a key that this node has not met before. Its destination stays unknown.
+    pub(in crate::pg) fn meet(&self, key: u64) -> bool {
+        let is_new = !self.0.read().unwrap_or_else(PoisonError::into_inner).contains_key(&key);
+        if is_new {
+            self.keep(key, None, Duration::ZERO);
+        }
+        is_new
+    }
+
+    fn keep(&self, key: u64, destination: Option<Destination>, expiry: Duration) {
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= MAX_STATEMENTS {
             // The keys are hashes, so the next one is a random victim.
             let victim = all.range(key..).chain(all.iter()).next().map(|(key, _)| *key);
             victim.iter().for_each(|victim| drop(all.remove(victim)));
         }
-        all.insert(key, (destination.map(Arc::new), now));
+        all.insert(key, (destination.map(Arc::new), expiry));
     }
 }

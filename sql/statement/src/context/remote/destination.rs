@@ -83,8 +83,10 @@ impl Destination {
         let (mut spans, known) =
             (uses.spans, |(id, _): &(TableId, u64)| open.catalog.known_by_id(*id));
         let objects = || plan.tables.iter().filter_map(known);
-        // Other values may select other partitions.
-        if uses.has_partition {
+        let named = plan.required_privileges().iter();
+        let mut named = named.filter_map(|it| open.catalog.known_by_id(it.table)?.relation());
+        // Other values may select other partitions of a parent.
+        if uses.has_partition && named.any(|table| table.is_partitioned()) {
             let tables = objects().filter_map(|object| object.relation());
             let partitions = tables.filter(|table| table.family.is_partition && table.is_stored());
             spans.extend(partitions.map(|table| row::table_span(table.place())));
