@@ -141,10 +141,10 @@ mutants! {
     LatchesOffBeforeReads "latches-off-before-reads" Keys 30;
     /// A latch-free read is recorded only after reading (breaks FAST-READ-1). Needs multiple
     /// threads: see `server::tests::threads`.
-    GlanceRememberedLate "glance-remembered-late" Nowhere 0;
+    FastReadRememberedLate "fast-read-remembered-late" Nowhere 0;
     /// A latch-free read skips the intent check when no intents are known (breaks
     /// FAST-READ-3). Also needs multiple threads.
-    GlanceOverIntents "glance-over-intents" Nowhere 0;
+    FastReadOverIntents "fast-read-over-intents" Nowhere 0;
     /// A read reuses a snapshot of a range that has changed (breaks FAST-READ-4). Also needs
     /// multiple threads.
     ResumedReadIsStale "resumed-read-is-stale" Nowhere 0;
@@ -609,7 +609,7 @@ mutants! {
     BackupLeavesGap "backup-leaves-gap" Backup 10;
     /// A coordinator drops the results of its helpers (breaks DIVISION-1).
     DivisionDropsResults "division-drops-results" Backup 10;
-    /// A backup fails if it cannot delete its marker.
+    /// A backup fails if it cannot delete its pending file.
     BackupNeedsDeletion "backup-needs-deletion" Backup 10;
     /// A chunk is cached without its newer writes (breaks COLUMN-CACHE-1).
     StaleChunkCached "stale-chunk-cached" Keys 10;

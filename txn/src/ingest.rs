@@ -96,7 +96,7 @@ pub enum IngestError {
 pub struct Ingester {
     sender: Sender,
     options: IngestOptions,
-    fence: Option<Timestamp>,
+    source_ts: Option<Timestamp>,
     source: Option<RunSource>,
     current: RunBuilder,
     /// The weight at which `current` is full.
@@ -118,7 +118,7 @@ impl Ingester {
         Ingester {
             sender,
             options,
-            fence: None,
+            source_ts: None,
             source: None,
             current: RunBuilder::default(),
             limit: RUN_BYTES,
@@ -133,8 +133,8 @@ impl Ingester {
 
     /// Makes later runs fail if one of their keys was deleted at or after `ts`, or if garbage
     /// collection has passed `ts`. A job uses this so that a replaced runner cannot restore keys.
-    pub fn fence_at(&mut self, ts: Timestamp) {
-        self.fence = Some(ts);
+    pub fn set_source_ts(&mut self, ts: Timestamp) {
+        self.source_ts = Some(ts);
     }
 
     /// Marks later runs as one part of a divided load. The caller makes the promises of
@@ -221,7 +221,7 @@ impl Ingester {
             let (env, existing) = (&self.sender.env, self.options.existing);
             let (sender, source) = (self.sender.clone(), self.source.clone());
             let work =
-                delivery::deliver(sender, run, env.clock.now(), self.fence, existing, source);
+                delivery::deliver(sender, run, env.clock.now(), self.source_ts, existing, source);
             let work = Background::Writes.meter().measure(Box::pin(work));
             self.in_flight.push_back(spawn_owned(env, "ingest", work));
             // Remove the run only once its task exists, so that a cancelled call loses none.

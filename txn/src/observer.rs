@@ -22,7 +22,7 @@ pub enum TxnEvent {
     /// A replica answered a batch under read leases.
     ReadLeased(Box<BatchRequest>, Vec<Response>),
     /// A lease holder read one key without latches.
-    Glanced {
+    ReadDirectly {
         /// The reader.
         txn: TxnMeta,
         /// The key.

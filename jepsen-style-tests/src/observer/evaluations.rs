@@ -21,7 +21,7 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
     match event {
         TxnEvent::Began(id) => model.txn(txn_id(id)).began = model.step,
         TxnEvent::Evaluated(batch) => evaluated(model, node, batch)?,
-        TxnEvent::Glanced { txn, key, value } => {
+        TxnEvent::ReadDirectly { txn, key, value } => {
             let row = value.as_ref().map(|value| (&key[..], &value[..]));
             let end = successor(key);
             check_rows(model, txn, txn.read_ts, (key, &end), row.as_slice())?;

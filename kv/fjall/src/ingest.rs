@@ -4,7 +4,7 @@
 //!   atomic, and Raft never replays a part of it.
 //! - FJALL-INGEST-2. An ingestion first flushes the memtables, so batches still become durable in
 //!   order.
-//! - FJALL-INGEST-3. Each ingestion writes [`MARKER`], which is never deleted. Recovery replays the
+//! - FJALL-INGEST-3. Each ingestion writes [`SENTINEL`], which is never deleted. Recovery replays the
 //!   journal above the tables' highest sequence number. If compaction removed all that an ingestion
 //!   wrote, that number would fall, and the replay would restore deleted keys.
 
@@ -20,7 +20,7 @@ use crate::tiers::Shape;
 
 /// See FJALL-INGEST-3. Its value is empty, or a sequence number (8 bytes, little endian) between
 /// those of the batches before and after the ingestion (FJALL-REBUILD-2).
-pub(crate) const MARKER: &[u8] = &[Space::Store as u8, b'~'];
+pub(crate) const SENTINEL: &[u8] = &[Space::Store as u8, b'~'];
 /// The largest memtable that the writer flushes itself. Other batches wait meanwhile.
 const FLUSH_BYTES_MAX: u64 = 32 << 20;
 /// An ingestion adds up to two runs to level 0, and fjall halts writes at 30.
@@ -106,7 +106,7 @@ pub(crate) fn write(
         EngineOp::Delete(key) => (&key[..], None),
     });
     let sequence = sequence.to_le_bytes();
-    let mut sorted = BTreeMap::from([(MARKER, Some(&sequence[..]))]);
+    let mut sorted = BTreeMap::from([(SENTINEL, Some(&sequence[..]))]);
     sorted.extend(points);
     let mut points = sorted.into_iter().peekable();
     for group in bulk {

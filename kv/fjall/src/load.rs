@@ -14,7 +14,7 @@ use kv::engine::{EngineBatch, EngineError, EngineOp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::failure;
-use crate::ingest::MARKER;
+use crate::ingest::SENTINEL;
 
 /// The weight at which an ingestion ends, if the tree has room for it.
 const FULL_WEIGHT: usize = 128 << 20;
@@ -77,8 +77,8 @@ impl Drop for Load {
 
 fn write(space: &Keyspace, queued: Receiver<Option<EngineBatch>>) -> Result<(), EngineError> {
     let mut tables = space.tree.ingestion().map_err(failure)?;
-    let mut last = Bytes::from_static(MARKER);
-    tables.write(MARKER, &b""[..]).map_err(failure)?;
+    let mut last = Bytes::from_static(SENTINEL);
+    tables.write(SENTINEL, &b""[..]).map_err(failure)?;
     for batch in queued {
         let Some(batch) = batch else { return tables.finish().map_err(failure) };
         for op in batch.ops() {

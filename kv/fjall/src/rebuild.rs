@@ -6,7 +6,7 @@
 //! - FJALL-REBUILD-1. Unless a loss is reported, the copy has a prefix of the applied batches.
 //! - FJALL-REBUILD-2. Only the manifest has the sequence number of an ingested table, and tells
 //!   obsolete tables from current ones. Its loss is therefore reported, although the number is
-//!   derived from the table's [`MARKER`], or else from the tables before it.
+//!   derived from the table's [`SENTINEL`], or else from the tables before it.
 //!
 //! HAZARD: the search for the next block or batch after a destroyed one can find an imitation in a
 //! stored value. It then always reports a loss, since the destroyed one is missing.
@@ -26,7 +26,7 @@ use kv::engine::{Engine, EngineBatch, EngineError};
 use kv::torn::{end_of_data, read_sparse};
 use lsm_tree::{InternalValue, SeqNo, TableId, ValueType};
 
-use crate::ingest::MARKER;
+use crate::ingest::SENTINEL;
 use crate::manifest;
 use crate::reclaim::LAST_KEY;
 use crate::repair::{Item, LINK_KEY, SEQUENCE_MAX, batch, journals};
@@ -81,8 +81,8 @@ struct TableFile {
     highest: SeqNo,
     /// What fjall adds to the stored sequence numbers.
     base: SeqNo,
-    /// The value of its [`MARKER`].
-    marker: Option<SeqNo>,
+    /// The value of its [`SENTINEL`].
+    sentinel: Option<SeqNo>,
 }
 
 impl TableFile {
@@ -92,16 +92,16 @@ impl TableFile {
         if !repair.corrected.is_empty() {
             repair.write(&path, repair.corrected.iter())?;
         }
-        let (mut highest, mut marker) = (0, None);
+        let (mut highest, mut sentinel) = (0, None);
         for at in &blocks.extents {
             for entry in repair.items(at.clone(), blocks.codec).unwrap_or_default() {
                 highest = highest.max(entry.key.seqno);
-                if *entry.key.user_key == *MARKER {
-                    marker = (*entry.value).try_into().ok().map(u64::from_le_bytes);
+                if *entry.key.user_key == *SENTINEL {
+                    sentinel = (*entry.value).try_into().ok().map(u64::from_le_bytes);
                 }
             }
         }
-        Ok(TableFile { path, blocks, highest, base: 0, marker })
+        Ok(TableFile { path, blocks, highest, base: 0, sentinel })
     }
 
     /// Opens the file for each block, because a store can have more tables than descriptors.
@@ -143,7 +143,7 @@ fn read_tables(keyspace: &Path, loss: &mut Option<String>) -> Result<Vec<TableFi
         table.base = match &listed {
             Some(listed) => listed[&id],
             // FJALL-REBUILD-2. Among equal numbers, the later table wins.
-            None if table.highest == 0 => table.marker.unwrap_or(newest),
+            None if table.highest == 0 => table.sentinel.unwrap_or(newest),
             None => 0,
         };
         newest = newest.max(table.base + table.highest);
@@ -275,8 +275,8 @@ fn merge(mut sources: Vec<Entries<'_>>, copy: &dyn Engine) -> Result<(), EngineE
     while let Some((Reverse(key), _, source, value)) = heads.pop() {
         heads.extend(next(source)?);
         let is_newest = last.replace(key.clone()).is_none_or(|last| last != key);
-        // The copy has markers of its own.
-        let is_kept = is_newest && ![MARKER, LINK_KEY, LAST_KEY].contains(&&key[..]);
+        // The copy has sentinels of its own.
+        let is_kept = is_newest && ![SENTINEL, LINK_KEY, LAST_KEY].contains(&&key[..]);
         if let Some(value) = value.filter(|_| is_kept) {
             bytes += key.len() + value.len();
             batch.put(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value));

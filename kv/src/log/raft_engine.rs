@@ -14,11 +14,11 @@
 //! Hazards, from the source of raft-engine 0.4.2:
 //!
 //! - Neither an *empty* write nor `sync()` syncs anything. To sync earlier writes, this module
-//!   writes a *marker*: an empty entry in a hidden group.
+//!   writes a *sentinel*: an empty entry in a hidden group.
 //! - Each thread caches its last block, keyed only by file number, offset and length. Two logs in
 //!   one process can collide, return each other's entries and persist them in a purge. A thread
-//!   that switches logs first reads the marker, whose unique zero-length block evicts the cache.
-//!   The marker is rewritten before each purge so that it is never packed into another block.
+//!   that switches logs first reads the sentinel, whose unique zero-length block evicts the cache.
+//!   The sentinel is rewritten before each purge so that it is never packed into another block.
 //! - Recovery does not check the entries of all batches: see `raft_engine_repair`.
 //! - A gap in the entries or an append below the compacted index panics. `group::check` rejects
 //!   both first.
@@ -68,12 +68,12 @@ const TRUNCATED: &[u8] = b"t";
 const DURABLE_APPLIED: &[u8] = b"d";
 const REPLICA_FLOOR: &[u8] = b"f";
 
-/// A key of the marker's group that keeps a file from being deleted while the log shrinks.
+/// A key of the sentinel's group that keeps a file from being deleted while the log shrinks.
 const PIN: &[u8] = b"p";
-/// The marker's group ID, which no range uses.
-const MARKER_GROUP: u64 = u64::MAX;
-/// The marker's index, chosen so that the entry encodes to zero bytes.
-const MARKER_INDEX: u64 = 0;
+/// The sentinel's group ID, which no range uses.
+const SENTINEL_GROUP: u64 = u64::MAX;
+/// The sentinel's index, chosen so that the entry encodes to zero bytes.
+const SENTINEL_INDEX: u64 = 0;
 
 /// Numbers the logs opened by this process. See the hazard of the cache.
 static OPENED: AtomicU64 = AtomicU64::new(0);
@@ -208,14 +208,14 @@ impl RaftEngineLog {
         let mut states = BTreeMap::new();
         for number in log.engine.raft_groups() {
             let range = RangeId(number);
-            if number != MARKER_GROUP
+            if number != SENTINEL_GROUP
                 && let Some(state) = load(&log.engine, range)?
             {
                 states.insert(range, state);
             }
         }
         log.states = RwLock::new(states);
-        let mut records = marker()?;
+        let mut records = sentinel()?;
         log.files.guard(|| log.engine.write(&mut records, false))??;
         Ok(log)
     }
@@ -232,7 +232,7 @@ impl RaftEngineLog {
             if !sync || !writer.is_unsynced {
                 return Ok(());
             }
-            *records = marker()?;
+            *records = sentinel()?;
         }
         let written = self.files.guard(|| self.engine.write(records, sync))?;
         let written = written.inspect_err(|error| self.files.stop(error))?;
@@ -261,7 +261,7 @@ impl RaftEngineLog {
         }
         self.since_purge.store(0, Ordering::Relaxed);
         let mut writer = self.writer();
-        let mut records = marker()?;
+        let mut records = sentinel()?;
         self.files.guard(|| self.engine.write(&mut records, true))??;
         (writer.is_unsynced, writer.is_purging) = (false, true);
         drop(writer);
@@ -290,8 +290,8 @@ impl RaftEngineLog {
         // Step 1 only seals the active file and copies the `Clean` records.
         self.files
             .guard(|| self.engine.purge_manager().must_rewrite_append_queue(None, Some(1)))?;
-        let mut records = marker()?;
-        records.put(MARKER_GROUP, PIN.to_vec(), Vec::new())?;
+        let mut records = sentinel()?;
+        records.put(SENTINEL_GROUP, PIN.to_vec(), Vec::new())?;
         self.files.guard(|| self.engine.write(&mut records, true))??;
         writer.is_unsynced = false;
         Ok(())
@@ -397,9 +397,9 @@ impl RaftEngineLog {
     /// Evicts another log's block from this thread's cache. Call this before reading entries.
     fn claim_cache(&self) -> Result<(), LogError> {
         if LAST_READ.get() != self.number {
-            let read = || self.engine.get_entry::<Entries>(MARKER_GROUP, MARKER_INDEX);
+            let read = || self.engine.get_entry::<Entries>(SENTINEL_GROUP, SENTINEL_INDEX);
             if !matches!(read(), Ok(Some(_))) {
-                // Another thread is replacing the marker.
+                // Another thread is replacing the sentinel.
                 let _writer = self.writer();
                 read()?.ok_or_else(|| LogError::Corrupt("the marker is gone".into()))?;
             }
@@ -433,11 +433,11 @@ fn read_beside_purge<T>(read: impl Fn() -> raft_engine::Result<T>) -> Result<T, 
     Ok(read()?)
 }
 
-/// A batch with the marker alone, in the place of the former one.
-fn marker() -> Result<Records, LogError> {
+/// A batch with the sentinel alone, in the place of the former one.
+fn sentinel() -> Result<Records, LogError> {
     let mut records = Records::default();
-    records.add_command(MARKER_GROUP, Command::Compact { index: MARKER_INDEX + 1 });
-    records.add_entries::<Entries>(MARKER_GROUP, &[Entry::default()])?;
+    records.add_command(SENTINEL_GROUP, Command::Compact { index: SENTINEL_INDEX + 1 });
+    records.add_entries::<Entries>(SENTINEL_GROUP, &[Entry::default()])?;
     Ok(records)
 }
 

@@ -53,7 +53,7 @@ pub enum Work {
     Discard(RangeId),
     /// Deletes the data of a removed replica whose log is already deleted.
     Remove(RangeId),
-    /// Deletes the installation marker after the log has been reset.
+    /// Deletes the installation record after the log has been reset.
     Forget(RangeId),
 }
 

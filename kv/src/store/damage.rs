@@ -73,7 +73,7 @@ pub(super) fn save(lost: &SpanSet, batch: &mut EngineBatch) {
     batch.put(keys::store_key(KEY), [vec![VERSION], record.encode_to_vec()].concat().into());
 }
 
-/// The engine keys of the store's and the ranges' own records, without the engine's markers.
+/// The engine keys of the store's and the ranges' own records, without the engine's sentinels.
 pub(super) fn metadata() -> [Range<Bytes>; 2] {
     let space = |space: Space| Bytes::from(vec![space as u8]);
     [space(Space::Store)..keys::store_key(b"~"), space(Space::RangeId)..space(Space::RangeLocal)]

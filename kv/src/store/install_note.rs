@@ -1,4 +1,4 @@
-//! Storage for staged snapshot parts and installation markers (STORE-SNAPSHOT-2 to
+//! Storage for staged snapshot parts and installation records (STORE-SNAPSHOT-2 to
 //! STORE-SNAPSHOT-4).
 
 use std::ops::Range;
@@ -14,7 +14,7 @@ use crate::range::descriptor::RangeDescriptor;
 const VERSION: u8 = 1;
 /// Key prefix of staged parts, followed by range ID and part number.
 pub(super) const PART: &[u8] = b"p";
-/// Key prefix of installation markers, followed by range ID.
+/// Key prefix of installation records, followed by range ID.
 const NOTE: &[u8] = b"n";
 /// Key prefix of the descriptors of snapshots that arrive in place, followed by range ID.
 const ARRIVING: &[u8] = b"a";
@@ -72,7 +72,7 @@ impl InstallNote {
         batch.put(store_key(kind, self.descriptor.id(), &[]), value.freeze());
     }
 
-    /// Loads all installation markers.
+    /// Loads all installation records.
     pub fn load_all(view: &dyn EngineSnapshot) -> Result<Vec<InstallNote>, EngineError> {
         InstallNote::load_kind(view, NOTE)
     }

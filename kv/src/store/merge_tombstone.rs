@@ -1,4 +1,4 @@
-//! Merge tombstones: markers for subsumed ranges whose logs must still be deleted.
+//! Merge tombstones: records for subsumed ranges whose logs must still be deleted.
 //!
 //! One batch deletes the range's state and writes the tombstone, so a crash leaves exactly one of
 //! them. Once that is durable, the log and then the tombstone are deleted (MERGE-6). Startup

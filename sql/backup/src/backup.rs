@@ -208,11 +208,11 @@ impl Worker for Exporter<'_> {
     }
 }
 
-/// Writes parts for another node's runner, if this node sees the backup's marker.
+/// Writes parts for another node's runner, if this node sees the backup's pending file.
 pub(crate) async fn help(state: &JobState<'_>, helper: &Helper) -> SqlResult<()> {
-    let marker = pending_path(&state.header()?.id);
+    let pending_file = pending_path(&state.header()?.id);
     if helper.round.arguments != fingerprint(state)
-        || !state.repository(Retries::Short)?.exists(&marker).await?
+        || !state.repository(Retries::Short)?.exists(&pending_file).await?
     {
         return Ok(());
     }
@@ -340,7 +340,7 @@ pub(crate) async fn complete(state: &JobState<'_>, txn: &mut TxnHandle) -> SqlRe
     txn.put(key, header.id.clone().into()).or_sql()
 }
 
-/// Deletes a failed backup's data if it can. The marker stays, so expiry removes what is left.
+/// Deletes a failed backup's data if it can. The pending file stays, so expiry removes what is left.
 pub(crate) async fn revert(state: &JobState<'_>, txn: &mut TxnHandle) -> SqlResult<()> {
     if !state.job.progress.is_through
         && let Ok(repository) = state.repository(Retries::Short)

@@ -121,7 +121,7 @@ pub(crate) async fn expire(
     manifests.retain(|manifest| !spared.contains(manifest.header.chain()));
     let oldest = id_prefix(now.saturating_sub(ABANDONED_AFTER));
     let is_abandoned = |id: &str| id < oldest.as_str() && in_use.iter().all(|used| used.id != id);
-    if let Err(error) = remove_markers(repository, &is_abandoned).await {
+    if let Err(error) = remove_pending_files(repository, &is_abandoned).await {
         warnings.push(warning(error.message));
     }
     // The oldest chain goes first, because a bucket may still lock newer files. Within a chain the
@@ -133,7 +133,7 @@ pub(crate) async fn expire(
         repository.put(&pending_path(id), Bytes::new()).await?;
         repository.delete(&manifest_path(id)).await?;
         repository.delete_data(id, &[]).await?;
-        // Such a bucket also locks the new marker. A later expiry removes it.
+        // Such a bucket also locks the new pending file. A later expiry removes it.
         if let Err(error) = repository.delete(&pending_path(id)).await {
             warnings.push(warning(error.message));
         }
@@ -145,8 +145,8 @@ pub(crate) async fn expire(
     Ok(manifests)
 }
 
-/// Deletes old markers, and the data of those whose backups were never finished.
-async fn remove_markers(
+/// Deletes old pending files, and the data of those whose backups were never finished.
+async fn remove_pending_files(
     repository: &Repository,
     is_abandoned: &(dyn Fn(&str) -> bool + Sync),
 ) -> SqlResult<()> {

@@ -150,7 +150,7 @@ pub(crate) fn manifest_path(id: &str) -> String {
     format!("manifests/{id}")
 }
 
-/// The marker of a backup that is being written or deleted.
+/// The pending file of a backup that is being written or deleted.
 pub(crate) fn pending_path(id: &str) -> String {
     format!("pending/{id}")
 }

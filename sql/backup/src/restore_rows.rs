@@ -1,6 +1,6 @@
 //! Ingests the rows of a restore or a copy, on one node or on several (`sql_schema::division`).
 //!
-//! A repeated part writes equal rows, which the leaseholders accept. A late one is fenced.
+//! A repeated part writes equal rows, which the leaseholders accept. A late one is checked for deletions.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -71,7 +71,7 @@ struct Loader<'a> {
     placement: &'a Placement,
     plan: &'a RestorePlan,
     /// A time at which the job was unpublished.
-    fence: Timestamp,
+    source_ts: Timestamp,
     /// The weight from which a part starts a range of its own.
     large_part: u64,
     /// The job as of the current round.
@@ -109,7 +109,7 @@ impl Loader<'_> {
     ) -> SqlResult<Totals> {
         let (engine, placement) = (self.source.engine, self.placement);
         let mut ingester = engine.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
-        ingester.fence_at(self.fence);
+        ingester.set_source_ts(self.source_ts);
         if has_own_range {
             ingester.start_own_range();
         }
@@ -237,13 +237,13 @@ pub(crate) async fn transfer(
     // returns.
     let mut txn = engine.db.begin(TxnOptions::default());
     state.check_runner(jobs::read_in(&mut txn, state.job.key()).await.or_sql()?.as_ref())?;
-    let fence = txn.read_ts();
+    let source_ts = txn.read_ts();
     let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
     check_format(plan, &placement)?;
     let team = Team::new(&engine.db, &engine.env);
     let (large_part, job) = (u64::MAX, state.job.clone());
     let mut loader =
-        Loader { source: &source, placement: &placement, plan, fence, large_part, job };
+        Loader { source: &source, placement: &placement, plan, source_ts, large_part, job };
     if let Some((team, (_, first))) = team.as_ref().zip(placement.tables().first()) {
         // Files are compressed to about half. A template's size is unknown.
         let files: u64 = source.largest_layer(&loader.spans()).iter().map(|file| file.bytes).sum();

@@ -254,7 +254,7 @@ impl Rewriter {
 
     fn definition(&mut self, definition: &mut ObjectDefinition) -> SqlResult<()> {
         match definition {
-            ObjectDefinition::Extension(..) | ObjectDefinition::Marker => {}
+            ObjectDefinition::Extension(..) | ObjectDefinition::FeatureFlag => {}
             ObjectDefinition::Cast(UserCast { types, context: _, conversion, label: _ }) => {
                 self.each(types);
                 if let Conversion::Function(function) = conversion {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::descriptor::layout::MARK;
-use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::descriptor::unscoped::FeatureFlag;
 use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
 use sql_schema::image::Contents;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -165,13 +165,14 @@ pub(crate) fn with_dependencies(
             }
         }
     }
-    let needs_marker = |object: &Descriptor| match object.search_object() {
-        Some(_) => Some(Marker::TextSearch.name()),
-        None => object.is_operator_group().then(|| Marker::Operators.name()),
+    let needs_feature_flag = |object: &Descriptor| match object.search_object() {
+        Some(_) => Some(FeatureFlag::TextSearch.name()),
+        None => object.is_operator_group().then(|| FeatureFlag::Operators.name()),
     };
-    let markers: BTreeSet<&str> =
-        found.iter().filter_map(|id| needs_marker(all.get(id)?)).collect();
-    found.extend(all.values().filter(|it| markers.contains(it.name.as_str())).map(|it| it.id));
+    let feature_flags: BTreeSet<&str> =
+        found.iter().filter_map(|id| needs_feature_flag(all.get(id)?)).collect();
+    found
+        .extend(all.values().filter(|it| feature_flags.contains(it.name.as_str())).map(|it| it.id));
     Ok(found)
 }
 

@@ -168,8 +168,8 @@ pub enum ObjectDefinition {
     EventTrigger(event_trigger::EventTrigger),
     /// A text search configuration or dictionary.
     TextSearch(SearchObject),
-    /// An [`unscoped::Marker`].
-    Marker,
+    /// An [`unscoped::FeatureFlag`].
+    FeatureFlag,
     /// An extended statistics object.
     Statistics(statistics_object::StatisticsObject),
     /// All publications of a database, in OID order.
@@ -410,7 +410,7 @@ impl Descriptor {
             ObjectDefinition::Collation(_) => ObjectKind::Collation,
             ObjectDefinition::Extension(..) => ObjectKind::Extension,
             ObjectDefinition::Cast(_)
-            | ObjectDefinition::Marker
+            | ObjectDefinition::FeatureFlag
             | ObjectDefinition::Publications(_) => ObjectKind::Unscoped,
             ObjectDefinition::TextSearch(SearchObject::Configuration(_)) => {
                 ObjectKind::SearchConfiguration

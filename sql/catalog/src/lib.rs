@@ -123,7 +123,7 @@ pub trait CatalogView: Send + Sync {
         let schema = installed.as_ref().map_or("pg_catalog", |found| &found.schema);
         Ok(format!("{}.{name}", quoted_identifier(schema)))
     }
-    /// Looks up a cast or a marker by its descriptor name. A plan stays cacheable if it is absent.
+    /// Looks up a cast or a feature flag by its descriptor name. A plan stays cacheable if it is absent.
     fn unscoped(&self, _name: &str) -> Option<Descriptor> {
         None
     }

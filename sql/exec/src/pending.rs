@@ -37,7 +37,7 @@ struct Known {
 pub(crate) struct Pending {
     entries: BTreeMap<Bytes, Option<Bytes>>,
     /// Deletions that nothing looks up, packed until the writes leave the buffer.
-    markers: Option<RowsBuilder>,
+    tombstones: Option<RowsBuilder>,
     bytes: usize,
     held: Reservation,
     /// Results of locking reads, which the locks keep valid. Cleared per batch to save memory.
@@ -115,7 +115,7 @@ impl Pending {
         let [held, known_held, contested_held, own_held] = [(); 4].map(|()| pool.reserve());
         Pending {
             entries: BTreeMap::new(),
-            markers: None,
+            tombstones: None,
             bytes: 0,
             held,
             known: HashTable::new(),
@@ -169,7 +169,7 @@ impl Pending {
 
     /// Lends the buffered writes to a trigger or function. `table` is the table being written.
     pub(crate) fn lend(&mut self, table: Option<TableId>) -> BufferedWrites {
-        self.unpack_markers();
+        self.unpack_tombstones();
         BufferedWrites {
             entries: std::mem::take(&mut self.entries),
             through: self.through.take(),
@@ -268,18 +268,19 @@ impl Pending {
         txn.make_room().await.or_sql()
     }
 
-    /// Deletes the marker of a moved row, whose own writes are buffered too.
-    pub(crate) fn delete_marker(&mut self, key: &[u8]) -> SqlResult<()> {
+    /// Deletes the move tombstone of a moved row, whose own writes are buffered too.
+    pub(crate) fn delete_tombstone(&mut self, key: &[u8]) -> SqlResult<()> {
         self.held.grow(key.len())?;
         self.bytes += key.len();
-        self.markers.get_or_insert_default().push(key, &[]);
+        self.tombstones.get_or_insert_default().push(key, &[]);
         Ok(())
     }
 
-    fn unpack_markers(&mut self) {
-        if let Some(markers) = self.markers.take() {
-            let markers = markers.finish();
-            self.entries.extend(markers.iter().map(|(key, _)| (Bytes::copy_from_slice(key), None)));
+    fn unpack_tombstones(&mut self) {
+        if let Some(tombstones) = self.tombstones.take() {
+            let tombstones = tombstones.finish();
+            self.entries
+                .extend(tombstones.iter().map(|(key, _)| (Bytes::copy_from_slice(key), None)));
         }
     }
 
@@ -380,7 +381,7 @@ impl Pending {
     }
 
     fn take_entries(&mut self) -> BTreeMap<Bytes, Option<Bytes>> {
-        self.unpack_markers();
+        self.unpack_tombstones();
         self.bytes = 0;
         self.held.clear();
         std::mem::take(&mut self.entries)

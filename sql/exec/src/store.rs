@@ -193,19 +193,19 @@ pub(crate) fn changes_key(table: &TableDescriptor, old: &[Datum], new: &[Datum])
     key_columns(table).any(|at| old.get(at) != new.get(at))
 }
 
-/// The part of a table's span that holds its markers (`changed::moves`). No index has this ID.
-pub(crate) const MARKERS: IndexId = IndexId(0);
+/// The part of a table's span that holds its move tombstones (`changed::moves`). No index has this ID.
+pub(crate) const TOMBSTONES: IndexId = IndexId(0);
 
-/// Returns the marker of a row's key. Markers have the order of their keys.
-pub(crate) fn marker(key: &[u8]) -> Option<Bytes> {
+/// Returns the move tombstone of a row's key. Move tombstones have the order of their keys.
+pub(crate) fn tombstone(key: &[u8]) -> Option<Bytes> {
     let table = row::table_of_key(key)?;
     let rest = key.get(row::table_prefix(table).len()..)?;
-    Some([&row::index_prefix(table, MARKERS), rest].concat().into())
+    Some([&row::index_prefix(table, TOMBSTONES), rest].concat().into())
 }
 
-/// Returns the marker which says that another row has taken a key (MOVES-6).
-pub fn reuse_marker(key: &[u8]) -> Option<Bytes> {
-    marker(&marker(key)?)
+/// Returns the move tombstone which says that another row has taken a key (MOVES-6).
+pub fn reuse_tombstone(key: &[u8]) -> Option<Bytes> {
+    tombstone(&tombstone(key)?)
 }
 
 /// The error that makes the session run a statement again.

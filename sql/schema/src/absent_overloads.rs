@@ -39,7 +39,7 @@ impl AbsentOverloads {
     }
 
     /// Returns whether a descriptor name is that of the user-defined overloads of a built-in
-    /// function, or of a function-style cast. User-defined casts, operators and markers follow the same rules.
+    /// function, or of a function-style cast. User-defined casts, operators and feature flags follow the same rules.
     pub(crate) fn applies_to(&self, descriptor_name: &str) -> bool {
         if [unscoped::NAME_SUFFIX, operator::NAME_SUFFIX]
             .iter()

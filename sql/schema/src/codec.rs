@@ -64,7 +64,7 @@ pub(crate) struct NextId {
 
 /// Locks a table against writers that hold no schema lease.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Fence {
+pub(crate) struct Cutoff {
     /// The owner of the corresponding schema lock.
     #[prost(fixed64, tag = "1")]
     pub(crate) owner: u64,

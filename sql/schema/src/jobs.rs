@@ -9,7 +9,7 @@
 //! - JOBS-1. A job is created atomically with the table version that needs it, and finished
 //!   atomically with the version that no longer does.
 //! - JOBS-2. A job's row names at most one *runner*. Every transaction in which a runner writes
-//!   locks the row and checks that name. This fences a replaced or paused runner regardless of its
+//!   locks the row and checks that name. This stops a replaced or paused runner regardless of its
 //!   clock.
 //! - JOBS-3. Progress commits atomically with the work it records.
 //! - JOBS-4. The runner's separate claim (`claim`) only determines when another node may adopt the

@@ -7,7 +7,7 @@
 //! | `i` | next ID |
 //! | `g` + cluster id | schema lock of a running schema change |
 //! | `h` + cluster id | heartbeat of that change |
-//! | `m` + cluster id | fence against unleased writers |
+//! | `m` + cluster id | cutoff against unleased writers |
 //! | `m` + cluster id + `01` | none; a change that adds a child deletes this key (`store::children`) |
 //! | `j` + table id + job id | active job |
 //! | `r` + job id | heartbeat of its runner |
@@ -239,8 +239,8 @@ pub fn locked_table_in(key: &[u8]) -> Option<ClusterId> {
     object_in(b"a\x03", key).or_else(|| object_in(b"a\x04", key))
 }
 
-/// Returns the key of the fence that LOCK TABLE writes (SCHEMA-LOCK-7).
-pub fn fence(id: ClusterId) -> Bytes {
+/// Returns the key of the cutoff that LOCK TABLE writes (SCHEMA-LOCK-7).
+pub fn cutoff(id: ClusterId) -> Bytes {
     object_key(b"m", id, &[])
 }
 
@@ -249,8 +249,8 @@ pub(crate) fn children(id: ClusterId) -> Bytes {
     object_key(b"m", id, &[1])
 }
 
-/// Returns the span of all fences and markers of new children.
-pub(crate) fn markers() -> (Bytes, Bytes) {
+/// Returns the span of all cutoffs and watch keys of new children.
+pub(crate) fn watch_keys() -> (Bytes, Bytes) {
     (key(b'm', &[]), key(b'n', &[]))
 }
 
@@ -387,7 +387,7 @@ pub(crate) fn waiters() -> (Bytes, Bytes) {
 
 /// A key that is never written. Reading it binds a transaction to its snapshot and cannot conflict.
 pub fn never_written() -> Bytes {
-    fence(ClusterId::original(TableId(0)))
+    cutoff(ClusterId::original(TableId(0)))
 }
 
 /// All schema locks.

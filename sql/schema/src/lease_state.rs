@@ -304,7 +304,7 @@ mod tests {
         let (mut held, level) = (Held::default(), Level::Structure);
         let taken = |number: u32| {
             let (id, name) = (TableId(100_000 + number), format!("t{number}"));
-            let table = Descriptor::object(id, "public", &name, ObjectDefinition::Marker);
+            let table = Descriptor::object(id, "public", &name, ObjectDefinition::FeatureFlag);
             let start = Timestamp::ZERO.saturating_add(Duration::from_millis(number.into()));
             let end = start.saturating_add(Duration::from_millis(500));
             Taken { table, level, start, end, shared: Some(level) }

@@ -47,8 +47,9 @@ fn login_spans() -> [Range<Bytes>; 2] {
 pub(crate) fn catalog_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
     let mut spans = Vec::with_capacity(7);
     spans.extend(login_spans());
-    spans
-        .extend([keys::comments(comments::SHARED), keys::markers()].map(|(start, end)| start..end));
+    spans.extend(
+        [keys::comments(comments::SHARED), keys::watch_keys()].map(|(start, end)| start..end),
+    );
     let (start, names) = (keys::comments(database).0, keys::all_own(database, b'n', &[]));
     if database == DatabaseId::FIRST {
         // The roles have a lease of their own, so that this database's changes do not slow logins.

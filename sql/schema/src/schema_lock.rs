@@ -23,8 +23,8 @@
 //!   it. The wait is bounded ([`STANDOFF`]) if the owner may be waiting for it, directly or
 //!   indirectly.
 //! - SCHEMA-LOCK-7. A change excludes unleased writers by writing the descriptor. LOCK TABLE writes
-//!   a *fence* instead, which unleased writers include in their read set. They commit below the
-//!   fence or abort, and the lock's owner reads above it. A fence is valid while its owner holds
+//!   a *cutoff* instead, which unleased writers include in their read set. They commit below the
+//!   cutoff or abort, and the lock's owner reads above it. A cutoff is valid while its owner holds
 //!   the schema lock, and is deleted with the schema lock.
 //! - SCHEMA-LOCK-8. A schema lock affects only the leases that its level does (`level`). Its owner
 //!   can raise it or lower it, which rewrites the row. The owner's transaction therefore neither
@@ -44,7 +44,7 @@ use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use crate::claim::{self, Claim, Kind};
-use crate::codec::{self, Fence};
+use crate::codec::{self, Cutoff};
 use crate::deadlock::{Detector, Holder, Verdict, Waiter};
 use crate::keys;
 use crate::lease::{Leases, MAX_LEASES, Release};
@@ -288,8 +288,8 @@ pub struct SchemaLockGuard {
     claim: Arc<Claim>,
     /// The level at which it is shut.
     level: Level,
-    /// A fence may have been written.
-    is_fenced: bool,
+    /// A cutoff may have been written.
+    is_cut_off: bool,
     /// Set if other transactions may have joined it.
     pub(crate) share: Option<sharing::Share>,
 }
@@ -299,7 +299,7 @@ impl SchemaLockGuard {
         let owner = leases.env().rng.next_u64();
         let claim = leases.claims.claim(Kind::SCHEMA_LOCK, keys::heartbeat(table), owner);
         let leases = leases.clone();
-        SchemaLockGuard { leases, table, claim, level, is_fenced: false, share: None }
+        SchemaLockGuard { leases, table, claim, level, is_cut_off: false, share: None }
     }
 
     /// Takes the schema lock if it is free, without draining any lease. The caller must drop it or
@@ -510,34 +510,36 @@ impl SchemaLockGuard {
         self.claim.deadline.extend(Timestamp::MAX);
     }
 
-    /// Writes the fence against unleased writers (SCHEMA-LOCK-7) and waits for the local clock to
+    /// Writes the cutoff against unleased writers (SCHEMA-LOCK-7) and waits for the local clock to
     /// pass it.
-    pub async fn fence(&mut self) -> Result<(), TxnError> {
-        self.is_fenced = true;
+    pub async fn cutoff(&mut self) -> Result<(), TxnError> {
+        self.is_cut_off = true;
         let (table, owner) = (self.table, self.claim.owner);
-        let fenced = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
+        let cut_off = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
             Box::pin(async move {
-                // Reading the schema lock orders the fence after it, as validity requires. An owner
+                // Reading the schema lock orders the cutoff after it, as validity requires. An owner
                 // that lost the schema lock cannot commit.
                 if held_lock(txn, table)
                     .await?
                     .is_some_and(|schema_lock| schema_lock.owner == owner)
                 {
-                    txn.put(keys::fence(table), codec::encode(&Fence { owner }))?;
+                    txn.put(keys::cutoff(table), codec::encode(&Cutoff { owner }))?;
                 }
                 Ok::<_, TxnError>(())
             })
         });
-        let ((), at) = fenced.await?;
+        let ((), at) = cut_off.await?;
         self.leases.env().clock.reach(at).await;
         Ok(())
     }
 }
 
-/// Returns whether the table has a valid fence at the read timestamp (SCHEMA-LOCK-7).
-pub async fn is_fenced(txn: &mut TxnHandle, table: ClusterId) -> Result<bool, TxnError> {
-    let Some(fence) = codec::get::<Fence>(txn, keys::fence(table)).await? else { return Ok(false) };
-    Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
+/// Returns whether the table has a valid cutoff at the read timestamp (SCHEMA-LOCK-7).
+pub async fn is_cut_off(txn: &mut TxnHandle, table: ClusterId) -> Result<bool, TxnError> {
+    let Some(cutoff) = codec::get::<Cutoff>(txn, keys::cutoff(table)).await? else {
+        return Ok(false);
+    };
+    Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == cutoff.owner))
 }
 
 /// Releases the schema lock atomically with the change, which must commit next.
@@ -547,7 +549,7 @@ pub fn release_in(txn: &mut TxnHandle, table: ClusterId) -> SqlResult<()> {
 
 impl Drop for SchemaLockGuard {
     fn drop(&mut self) {
-        let (table, is_fenced) = (self.table, self.is_fenced);
+        let (table, is_cut_off) = (self.table, self.is_cut_off);
         // Another change may hold the schema lock by now, so each row's owner is checked.
         self.claim.release(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
@@ -562,9 +564,9 @@ impl Drop for SchemaLockGuard {
                 if schema_lock.is_some() {
                     txn.delete(keys::schema_lock(table))?;
                 }
-                let fence = Some(Fence { owner: term.owner });
-                if is_fenced && codec::get::<Fence>(txn, keys::fence(table)).await? == fence {
-                    txn.delete(keys::fence(table))?;
+                let cutoff = Some(Cutoff { owner: term.owner });
+                if is_cut_off && codec::get::<Cutoff>(txn, keys::cutoff(table)).await? == cutoff {
+                    txn.delete(keys::cutoff(table))?;
                 }
                 if term.own_heartbeat(txn).await?.is_some() {
                     txn.delete(term.key)?;

@@ -171,8 +171,8 @@ pub struct TxnCatalog {
     role_changes: RoleChanges,
     /// The schema locks of the roles and the publications, if the commit has taken them.
     commit_locks: Vec<SchemaLockGuard>,
-    /// Tables whose fences are deleted at commit.
-    fenced: BTreeSet<TableId>,
+    /// Tables whose cutoffs are deleted at commit.
+    cut_off: BTreeSet<TableId>,
     created: BTreeSet<TableId>,
     /// Tables whose schema locks this session holds from an earlier attempt and must not wait for.
     locked: BTreeSet<TableId>,
@@ -247,7 +247,7 @@ impl TxnCatalog {
             mark: LockMark::default(),
             role_changes: RoleChanges::default(),
             commit_locks: Vec::new(),
-            fenced: BTreeSet::new(),
+            cut_off: BTreeSet::new(),
             created: BTreeSet::new(),
             locked: BTreeSet::new(),
             snapshot: None,

@@ -8,7 +8,7 @@
 //!   node removes the schema (`sweep`).
 //! - TEMPORARY-2. A transaction that creates an object there reads the schema's name and commits
 //!   before the heartbeat expires, so no object appears in a removed schema. If its snapshot
-//!   predates the schema, it reads the fence key instead, which only the removal writes.
+//!   predates the schema, it reads the cutoff key instead, which only the removal writes.
 //! - TEMPORARY-3. Its relations count against the login role's share of the node. Drops and rollbacks
 //!   are not tracked, so the schema is counted again whenever its holding has doubled.
 
@@ -101,7 +101,7 @@ impl TemporarySchema {
     #[txn::boxed]
     pub async fn enter(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         if txn.read_ts() < self.born {
-            txn.rely_on(&fence(self.oid));
+            txn.rely_on(&cutoff(self.oid));
         } else if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
             let text = "the session's temporary tables were dropped because its heartbeat expired";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
@@ -186,7 +186,7 @@ async fn remove_some(
     let is_last = found.len() <= BATCH_ROWS;
     if is_last {
         txn.delete(keys::schema(database, &name)).or_sql()?;
-        txn.delete(fence(oid)).or_sql()?;
+        txn.delete(cutoff(oid)).or_sql()?;
         txn.delete(keys::temporary(database, oid)).or_sql()?;
     }
     catalog.bind_commit(&mut txn).await?;
@@ -244,7 +244,7 @@ pub(crate) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     Ok(())
 }
 
-/// Returns the fence of a temporary schema. A copy has none of its template's, so the OID suffices.
-fn fence(schema: u32) -> bytes::Bytes {
-    keys::fence(ClusterId::original(TableId(schema)))
+/// Returns the cutoff of a temporary schema. A copy has none of its template's, so the OID suffices.
+fn cutoff(schema: u32) -> bytes::Bytes {
+    keys::cutoff(ClusterId::original(TableId(schema)))
 }

@@ -46,7 +46,7 @@ const PERIOD_BITS: u32 = 42;
 const PERIOD: Duration = Duration::from_millis(1 << (PERIOD_BITS - MILLISECOND_SHIFT));
 
 const MILLISECOND_SHIFT: u32 = 22;
-const MARKER: u64 = 1 << 21;
+const FIXED_BIT: u64 = 1 << 21;
 const COUNTERS: u64 = 1 << 6;
 const COUNTER_SHIFT: u32 = 15;
 const TRACKED: u64 = 1 << 14;
@@ -123,7 +123,7 @@ fn expiry_of(id: u64) -> Timestamp {
 }
 
 fn is_tracked(id: u64) -> bool {
-    id & MARKER != 0 && id & TRACKED != 0 && id & SLOTS != SLOTS
+    id & FIXED_BIT != 0 && id & TRACKED != 0 && id & SLOTS != SLOTS
 }
 
 fn millisecond_of(id: u64) -> u64 {
@@ -132,7 +132,7 @@ fn millisecond_of(id: u64) -> u64 {
 
 /// Returns an ID without its last two parts.
 fn stem(millisecond: u64, counter: u64) -> u64 {
-    millisecond << MILLISECOND_SHIFT | MARKER | counter << COUNTER_SHIFT
+    millisecond << MILLISECOND_SHIFT | FIXED_BIT | counter << COUNTER_SHIFT
 }
 
 fn outcomes_prefix(database: DatabaseId, period: u32) -> Bytes {

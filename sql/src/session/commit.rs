@@ -216,8 +216,8 @@ impl Session {
             Ok(()) => self.prepare_notifications().await,
             failed => failed,
         };
-        let prepared = match (prepared, self.fence) {
-            (Ok(()), Some(fence)) => Box::pin(fence.mark(self)).await,
+        let prepared = match (prepared, self.run_identity) {
+            (Ok(()), Some(run_identity)) => Box::pin(run_identity.mark(self)).await,
             (prepared, _) => prepared,
         };
         let prepared = match prepared {

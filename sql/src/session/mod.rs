@@ -224,7 +224,7 @@ pub struct Session {
     /// Set for a replication connection.
     replication: Option<Box<replication::Connection>>,
     /// Set if the session executes a schedule's statement.
-    fence: Option<job::scheduled::Fence>,
+    run_identity: Option<job::scheduled::RunIdentity>,
 }
 
 impl Session {
@@ -286,7 +286,7 @@ impl Session {
             slots: replication::SessionSlots::new(audit_log.clone()),
             nested_ddl: nested_ddl::NestedDdl::new(audit_log),
             replication: None,
-            fence: None,
+            run_identity: None,
         })
     }
 

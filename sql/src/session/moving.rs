@@ -119,7 +119,7 @@ impl Session {
             portals,
             slots,
             replication,
-            fence,
+            run_identity,
         } = self;
         resources.are_anchored()
             || defaults.is_pending()
@@ -128,7 +128,7 @@ impl Session {
             || portals.values().any(|portal| portal.hold)
             || slots.changes() > 0
             || replication.is_some()
-            || fence.is_some()
+            || run_identity.is_some()
     }
 
     /// Returns the open block, if it can begin again on another node.

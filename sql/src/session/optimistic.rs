@@ -11,8 +11,8 @@ impl Session {
     /// True if the running statement is its whole transaction, and can simply run again.
     fn is_repeatable(&self, sink: &dyn ResultSink) -> bool {
         let State::Open(open) = &self.state else { return false };
-        // A job writes its fence in the same transaction.
-        open.alone && !self.retry.follows_set && self.fence.is_none() && sink.can_discard()
+        // A job writes its run identity in the same transaction.
+        open.alone && !self.retry.follows_set && self.run_identity.is_none() && sink.can_discard()
     }
 
     /// Lets an UPDATE that could run again skip its lock, which the commit then replaces.

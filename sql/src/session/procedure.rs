@@ -34,7 +34,7 @@ pub(super) fn may_commit(session: &Session, statement: &Statement) -> bool {
     };
     is_call
         && !session.query.is_block
-        && session.fence.is_none()
+        && session.run_identity.is_none()
         && match &session.state {
             State::Open(open) => !open.explicit && open.past().is_none(),
             State::Idle => true,

@@ -246,7 +246,7 @@ async fn no_row_arrives_in_a_table_that_is_locked() {
     assert_eq!(rows_where(&mut behind, "b = -1").await, before);
 }
 
-/// An unleased writer that reads above the lock has nothing to refresh, so it must see the fence.
+/// An unleased writer that reads above the lock has nothing to refresh, so it must see the cutoff.
 #[tokio::test(start_paused = true)]
 async fn a_table_that_was_locked_below_a_writers_reads_is_not_written() {
     let cluster = LocalCluster::new();

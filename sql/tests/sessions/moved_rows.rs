@@ -1,4 +1,4 @@
-//! Tests the markers that a change of a primary key leaves in its table's span.
+//! Tests the move tombstones that a change of a primary key leaves in its table's span.
 
 use sql::object_store::MemoryStore;
 use sql::session::resume_jobs;
@@ -25,7 +25,7 @@ async fn a_cascade_follows_a_long_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn backups_copies_and_truncation_ignore_markers() {
+async fn backups_copies_and_truncation_ignore_tombstones() {
     let node = attach(engine(&LocalCluster::new()), &MemoryStore::default());
     resume_jobs(&node);
     let root = &mut session(&node);

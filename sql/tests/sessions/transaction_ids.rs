@@ -122,7 +122,7 @@ async fn read_only_blocks_get_an_id_without_a_status() {
 
 /// The nodes of this cluster cannot reach each other's sessions, like nodes that are cut off.
 #[tokio::test(start_paused = true)]
-async fn an_aborted_answer_fences_a_late_commit() {
+async fn an_aborted_answer_stops_a_late_commit() {
     for (level, delay) in [
         ("serializable", 0),
         ("repeatable read", 0),
@@ -272,7 +272,7 @@ async fn an_earlier_snapshot_lists_what_has_committed_since() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_fences_the_transactions_of_a_node_that_does_not_answer() {
+async fn a_snapshot_stops_the_transactions_of_a_node_that_does_not_answer() {
     for level in ["serializable", "repeatable read", "read committed"] {
         let (mut client, mut other) = sessions_on_two_nodes();
         ok(&mut client, "create table t (id bigint primary key)").await;

@@ -6,16 +6,16 @@ use kv::range::descriptor::RangeDescriptor;
 
 /// A period in which only this node proposes a range's writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Epoch {
+pub(crate) struct LeaseEpoch {
     pub(crate) range: RangeId,
     pub(crate) lease_sequence: u64,
     pub(crate) generation: u64,
 }
 
-impl Epoch {
-    pub(crate) fn of(eval: &Eval) -> Epoch {
+impl LeaseEpoch {
+    pub(crate) fn of(eval: &Eval) -> LeaseEpoch {
         let (range, generation) = (eval.descriptor.id(), eval.descriptor.generation);
-        Epoch { range, lease_sequence: eval.lease.sequence, generation }
+        LeaseEpoch { range, lease_sequence: eval.lease.sequence, generation }
     }
 
     /// Continues on one side of a split, whose left side is `left`. Returns false if it has ended

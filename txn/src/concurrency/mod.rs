@@ -25,7 +25,7 @@ mod watchers;
 
 pub use dead_spans::{DeadSpan, DeadSpans, without};
 pub use ended::EndedTxns;
-pub(crate) use epoch::Epoch;
+pub(crate) use epoch::LeaseEpoch;
 pub(crate) use latches::{Guards, Predecessor};
 pub use latches::{LatchGuard, LatchSpan, Latches};
 pub use lock_table::{Blocked, GrantHistory, Holder, LockTable, QueueGuard, TxnLocks, owned};

@@ -5,7 +5,7 @@
 //! A statement that is about to write a key leaves the version that it has read in the record, so
 //! its commit needs no lookup. For that it takes a [`Slot`], reads the engine, and fills the slot.
 //!
-//! - KEY-RECORDS-1. A record's version is the newest stored one, in the [`Epoch`] that it was read
+//! - KEY-RECORDS-1. A record's version is the newest stored one, in the [`LeaseEpoch`] that it was read
 //!   in. Only local proposals write in an epoch. Each empties the slots of its keys while it holds
 //!   their latches.
 //! - KEY-RECORDS-2. A reader fills a slot only if it found no write in flight on the key after it
@@ -22,7 +22,7 @@ use kv::clock::Timestamp;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::epoch::Epoch;
+use super::epoch::LeaseEpoch;
 
 /// The versions that a shard keeps. A new one replaces the oldest.
 const SLOTS: usize = 1_024;
@@ -109,7 +109,7 @@ struct Slots {
 struct SlotState {
     /// Zero once it is emptied.
     number: u64,
-    version: Option<(Epoch, Option<Bytes>)>,
+    version: Option<(LeaseEpoch, Option<Bytes>)>,
 }
 
 impl Slots {
@@ -118,7 +118,7 @@ impl Slots {
         self.ring.get_mut(index as usize % SLOTS).filter(|slot| slot.number == number)
     }
 
-    fn known(&mut self, number: u64, epoch: Epoch) -> Option<Option<Bytes>> {
+    fn known(&mut self, number: u64, epoch: LeaseEpoch) -> Option<Option<Bytes>> {
         let (read_in, version) = self.live(number)?.version.as_ref()?;
         (*read_in == epoch).then(|| version.clone())
     }
@@ -202,7 +202,7 @@ impl<L> Records<L> {
     }
 
     /// Returns all that is known of a key: its locks, its latest read and its newest version.
-    pub(super) fn view(&mut self, key: &[u8], epoch: Epoch) -> (Option<&L>, Read, Newest) {
+    pub(super) fn view(&mut self, key: &[u8], epoch: LeaseEpoch) -> (Option<&L>, Read, Newest) {
         // Evicted reads have lost their owners, so the low-water mark has none (TIMESTAMP-CACHE-2).
         let mut read = Read::new(self.low_water, None);
         let Some(record) = self.table.find(hash(key), |it| *it.key == *key) else {
@@ -253,12 +253,12 @@ impl<L> Records<L> {
     }
 
     /// Returns the key's newest version, or else a slot for it.
-    pub(super) fn newest_or_slot(&mut self, key: &[u8], epoch: Epoch) -> Newest {
+    pub(super) fn newest_or_slot(&mut self, key: &[u8], epoch: LeaseEpoch) -> Newest {
         let slot = self.take_slot(key);
         self.slots.known(slot.0, epoch).map_or(Newest::Unknown(Some(slot)), Newest::Known)
     }
 
-    pub(super) fn fill(&mut self, slot: Slot, epoch: Epoch, version: Option<&Bytes>) {
+    pub(super) fn fill(&mut self, slot: Slot, epoch: LeaseEpoch, version: Option<&Bytes>) {
         if version.is_none_or(|version| version.len() <= MAX_VERSION_BYTES)
             && let Some(slot) = self.slots.live(slot.0)
         {
@@ -335,10 +335,10 @@ mod tests {
 
     use super::*;
 
-    const EPOCH: Epoch = Epoch { range: RangeId(1), lease_sequence: 1, generation: 1 };
+    const EPOCH: LeaseEpoch = LeaseEpoch { range: RangeId(1), lease_sequence: 1, generation: 1 };
     const VERSION: Bytes = Bytes::from_static(b"version");
 
-    fn newest(records: &mut Records<u8>, epoch: Epoch) -> Newest {
+    fn newest(records: &mut Records<u8>, epoch: LeaseEpoch) -> Newest {
         records.view(b"k", epoch).2
     }
 
@@ -349,7 +349,7 @@ mod tests {
         assert_eq!(newest(&mut records, EPOCH), Newest::Unknown(None));
         records.fill(slot, EPOCH, Some(&VERSION));
         assert_eq!(newest(&mut records, EPOCH), Newest::Known(Some(VERSION)));
-        let next_lease = Epoch { lease_sequence: 2, ..EPOCH };
+        let next_lease = LeaseEpoch { lease_sequence: 2, ..EPOCH };
         assert_eq!(newest(&mut records, next_lease), Newest::Unknown(None));
         records.empty_slot(b"k");
         assert_eq!(newest(&mut records, EPOCH), Newest::Unknown(None));

@@ -25,7 +25,7 @@ pub(super) async fn deliver(
     sender: Sender,
     run: Run,
     stamp: Timestamp,
-    fixed_fence: Option<Timestamp>,
+    fixed_source_ts: Option<Timestamp>,
     existing: Existing,
     source: Option<RunSource>,
 ) -> Result<Ingested, IngestError> {
@@ -33,7 +33,7 @@ pub(super) async fn deliver(
     let id = new_id(env);
     let (mut deadline, mut backoff) = (sender.deadline_in(time_limit), Backoff::new());
     let (mut pending, mut totals) = (vec![run], Ingested::default());
-    let mut fence = fixed_fence.unwrap_or(stamp);
+    let mut source_ts = fixed_source_ts.unwrap_or(stamp);
     while let Some(run) = pending.pop() {
         let range = sender.lookup(&run.start, deadline).await.map_err(TxnError::from_send)?;
         // A request goes to one range. All pieces keep the stamp, so each recognises what an
@@ -49,7 +49,7 @@ pub(super) async fn deliver(
         let accept_equal = existing == Existing::AcceptEqual;
         let source = source.clone();
         let ingest = Ingest { run: run.clone(), stamp: stamp.raw(), accept_equal, source };
-        let batch = Arc::new(batch(&sender, &id, fence, ingest));
+        let batch = Arc::new(batch(&sender, &id, source_ts, ingest));
         let failure = match sender.send(range, batch, true, deadline).await {
             // Resending is safe even after an unknown outcome (COMMAND-INGEST-3).
             Err(SendError::Moved | SendError::Unknown) => TxnError::Unavailable,
@@ -77,13 +77,13 @@ pub(super) async fn deliver(
                 }
                 Some(error) if error.kind() == ErrorKind::Waiting => TxnError::LockTimeout,
                 Some(error) if error.kind() == ErrorKind::RetryAt => {
-                    // Garbage collection has passed the fence. A caller's fence must hold, because
+                    // Garbage collection has passed the source timestamp. A caller's source timestamp must hold, because
                     // it stops a replaced runner. The run's own only stops late deliveries, so a
                     // new attempt can take a new one.
-                    if fixed_fence.is_some() {
+                    if fixed_source_ts.is_some() {
                         return Err(TxnError::TooOld.into());
                     }
-                    fence = env.clock.now();
+                    source_ts = env.clock.now();
                     TxnError::TooOld
                 }
                 Some(error) => return Err(TxnError::from_server(&error).into()),
@@ -122,8 +122,8 @@ fn divide(run: &Run, starts_piece: impl FnMut(&[u8]) -> bool) -> Result<Vec<Run>
     run.split(starts_piece).map_err(|error| TxnError::Invalid(error.to_string()))
 }
 
-fn batch(sender: &Sender, id: &Bytes, fence: Timestamp, ingest: Ingest) -> BatchRequest {
-    let (id, ts, write_ts) = (id.clone(), fence.raw(), ingest.stamp);
+fn batch(sender: &Sender, id: &Bytes, source_ts: Timestamp, ingest: Ingest) -> BatchRequest {
+    let (id, ts, write_ts) = (id.clone(), source_ts.raw(), ingest.stamp);
     BatchRequest {
         txn: Some(TxnMeta { id, min_ts: ts, read_ts: ts, write_ts, ..TxnMeta::default() }),
         requests: vec![request(RequestKind::Ingest(Box::new(ingest)))],

@@ -17,7 +17,7 @@ use kv::rpc::RangeError;
 
 use super::ServerState;
 use super::column_cache::{
-    CHUNK_BYTES, Chunk, Epoch, Lookup, MAX_GROWTH, Patch, Sight, max_patches,
+    CHUNK_BYTES, Chunk, LeaseEpoch, Lookup, MAX_GROWTH, Patch, Sight, max_patches,
 };
 use super::view::{Leased, View};
 use crate::api::{BatchRequest, Span, TxnMeta};
@@ -96,10 +96,10 @@ impl ChunkReader<'_> {
         writer.filter(|writer| writer > start).unwrap_or(end)
     }
 
-    fn epoch(&self, eval: &Eval) -> Epoch {
+    fn epoch(&self, eval: &Eval) -> LeaseEpoch {
         let is_ignored = self.server.env.mutation(Mutant::ChunkSurvivesLease);
         let lease_sequence = if is_ignored { 0 } else { eval.lease.sequence };
-        Epoch { range: self.range, lease_sequence, generation: eval.descriptor.generation }
+        LeaseEpoch { range: self.range, lease_sequence, generation: eval.descriptor.generation }
     }
 
     fn reader<'e>(&'e self, eval: &'e Leased) -> Reader<'e> {

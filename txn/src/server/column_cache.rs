@@ -14,7 +14,7 @@
 //!   the write is applied, and otherwise removes those chunks first. COLUMN-CACHE-1 thus holds for
 //!   the keys that a request has latched, and no scan sees a patch that can still be lost.
 //! - COLUMN-CACHE-3. A chunk is used only under the lease and descriptor that it was read under
-//!   ([`Epoch`]), because COLUMN-CACHE-2 covers only local proposals. Lease changes, snapshots and
+//!   ([`LeaseEpoch`]), because COLUMN-CACHE-2 covers only local proposals. Lease changes, snapshots and
 //!   merges end the epoch. A split continues the lease, so its two sides inherit the chunks.
 //! - COLUMN-CACHE-4. The base of a chunk ID never changes, so columns may be added without a latch.
 //!   A fold makes a new ID. It uses only patches that were taken with the whole chunk latched, and
@@ -48,7 +48,7 @@ pub(super) use self::assembly::Assembler;
 use self::keys::Keys;
 use self::patches::Patches;
 pub(super) use self::patches::{Patch, Sight, max_patches};
-pub(super) use crate::concurrency::Epoch;
+pub(super) use crate::concurrency::LeaseEpoch;
 use crate::mvcc::{Intent, Version};
 use crate::processor::Column;
 use crate::rows::Rows;
@@ -177,7 +177,7 @@ struct Fold {
 struct Entry {
     id: ChunkId,
     end: Bytes,
-    epoch: Epoch,
+    epoch: LeaseEpoch,
     valid_from: Timestamp,
     max_rows: usize,
     /// A new chunk on its left may absorb it, which keeps inserts from fragmenting the cache.
@@ -440,7 +440,7 @@ impl ColumnCache {
         &self,
         (start, end): (&Bytes, &Bytes),
         lookup: Lookup<'_>,
-        epoch: Epoch,
+        epoch: LeaseEpoch,
     ) -> Vec<Chunk> {
         let chunk = |(first, entry): (&Bytes, &Entry)| {
             if !entry.is_idle() {
@@ -489,7 +489,7 @@ impl ColumnCache {
         chunk: &mut Chunk,
         later: Vec<Patch>,
         lookup: Lookup<'_>,
-        epoch: Epoch,
+        epoch: LeaseEpoch,
     ) {
         let Lookup { read_ts, max_rows, columns } = lookup;
         if let Some(entry) = self.state_mut().by_start.get_mut(start)
@@ -635,7 +635,7 @@ mod tests {
 
     use super::*;
 
-    const EPOCH: Epoch = Epoch { range: RangeId(1), lease_sequence: 1, generation: 1 };
+    const EPOCH: LeaseEpoch = LeaseEpoch { range: RangeId(1), lease_sequence: 1, generation: 1 };
     const LOOKUP: Lookup<'static> = Lookup { read_ts: Timestamp::ZERO, max_rows: 4, columns: &[] };
 
     fn key(number: u8) -> Bytes {
@@ -671,7 +671,7 @@ mod tests {
             add(&cache, start, start + 10, start == 20);
         }
         let all = (&key(0), &key(99));
-        assert!(cache.get(all, LOOKUP, Epoch { generation: 2, ..EPOCH }).is_empty());
+        assert!(cache.get(all, LOOKUP, LeaseEpoch { generation: 2, ..EPOCH }).is_empty());
         assert!(write(&cache, 50, 1, 0).0.is_none(), "an uncached key needs no bookkeeping");
         write(&cache, 0, 1, 0).settle(true);
         drop(write(&cache, 10, 1, 0));

@@ -36,7 +36,7 @@ use super::{Attempt, ServerState, backpressure, command, invalid, prefetch, prov
 use crate::api::{
     BatchError, Commit, Committed, ErrorKind, Put, Receipt, TxnMeta, TxnRecord, TxnStatus,
 };
-use crate::concurrency::{Epoch, Guards, Newest, Passes, ProposedCommit, ProposedWrite};
+use crate::concurrency::{Guards, LeaseEpoch, Newest, Passes, ProposedCommit, ProposedWrite};
 use crate::mvcc::{self, Version, record};
 
 /// The evaluation of one range's part of a commit.
@@ -388,7 +388,7 @@ impl Evaluation<'_> {
     /// Returns true if the records of many keys have all that a prefetch would find, as after their
     /// locking reads. A record that forgets its version meanwhile costs only a lookup.
     fn has_versions_of(&self, writes: &[Put]) -> bool {
-        let (locks, epoch) = (&self.server.locks, Epoch::of(self.eval));
+        let (locks, epoch) = (&self.server.locks, LeaseEpoch::of(self.eval));
         writes.len() >= prefetch::LEAST
             && !(self.eval.has_intents || self.has_spilled)
             && writes.iter().all(|put| matches!(locks.newest(&put.key, epoch).1, Newest::Known(_)))

@@ -43,7 +43,7 @@ use crate::api::{
     LockStrength, MustWait, ReadBy, ReadFor, ReadSeries, RequestKind, Scan, Scanned, Span, TxnMeta,
     Values,
 };
-use crate::concurrency::{Epoch, LatchGuard, LatchSpan, Newest, Passes};
+use crate::concurrency::{LatchGuard, LatchSpan, LeaseEpoch, Newest, Passes};
 use crate::mvcc::{Order, Outcome, Reader};
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
@@ -82,7 +82,7 @@ impl Leaseholder for ServerState {
             Some(slot) => {
                 // A fence that has missed this read had its latch by then, or has its lock now
                 // (FENCE-2).
-                let (is_locked, newest) = self.locks.newest(key, Epoch::of(&eval));
+                let (is_locked, newest) = self.locks.newest(key, LeaseEpoch::of(&eval));
                 require(!is_locked && !self.locks.may_be_spilled(key))?;
                 let newest = match newest {
                     Newest::Unknown(_) => Newest::Unknown(Some(slot)),
@@ -176,7 +176,7 @@ impl Leaseholder for ServerState {
         require(
             found.len() + count <= FEW_LOCKS || !(txn.stores_locks && self.is_storing_locks()),
         )?;
-        let (strength, epoch) = (mode.strength(), Epoch::of(&eval));
+        let (strength, epoch) = (mode.strength(), LeaseEpoch::of(&eval));
         let reader = Reader { lock: Some(strength), ..self.reader(View::Leased(&eval, None), txn) };
         found.reserve(count);
         for key in &keys[..count] {
@@ -305,7 +305,7 @@ impl ServerState {
         let (id, ts) = (&by.txn.id, Timestamp::from_raw(by.txn.read_ts));
         if records_span {
             self.reads.add(start, end, ts, Some(id));
-        } else if !self.env.mutation(Mutant::GlanceRememberedLate) {
+        } else if !self.env.mutation(Mutant::FastReadRememberedLate) {
             wanted.iter().for_each(|key| self.reads.add_key(key, ts, Some(id)));
         }
         let is_free = records_span && self.latches.written_within(start, end).is_none();
@@ -313,7 +313,7 @@ impl ServerState {
         let findings = self.intents.findings();
         let mut eval = self.admit_latched(by.txn, (start, end), by.series.as_deref_mut())?;
         eval.has_intents |=
-            self.intents.findings() != findings && !self.env.mutation(Mutant::GlanceOverIntents);
+            self.intents.findings() != findings && !self.env.mutation(Mutant::FastReadOverIntents);
         if eval.has_intents && wanted.len() > 1 {
             self.intents.count_reads(eval.descriptor.id(), wanted.len() - 1);
         }
@@ -333,7 +333,8 @@ impl ServerState {
         let rows = reader.rows(span, keys)?.ok_or(MustWait)?;
         eval.pause(by.series);
         let mut found = rows.iter().peekable();
-        if self.env.tasks.observer().is_some() || self.env.mutation(Mutant::GlanceRememberedLate) {
+        if self.env.tasks.observer().is_some() || self.env.mutation(Mutant::FastReadRememberedLate)
+        {
             for key in keys {
                 self.note_served(by.txn, key, found.next_if(|row| row.0 == *key).map(|row| row.1));
             }
@@ -342,10 +343,10 @@ impl ServerState {
     }
 
     fn note_served(&self, txn: &TxnMeta, key: &[u8], value: Option<&[u8]>) {
-        if self.env.mutation(Mutant::GlanceRememberedLate) {
+        if self.env.mutation(Mutant::FastReadRememberedLate) {
             self.reads.add_key(key, Timestamp::from_raw(txn.read_ts), Some(&txn.id));
         }
-        observer::report(&self.env, || TxnEvent::Glanced {
+        observer::report(&self.env, || TxnEvent::ReadDirectly {
             txn: txn.clone(),
             key: Bytes::copy_from_slice(key),
             value: value.map(Bytes::copy_from_slice),

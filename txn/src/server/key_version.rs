@@ -7,7 +7,7 @@ use kv::keys::Space;
 
 use super::ServerState;
 use super::view::Leased;
-use crate::concurrency::{Epoch, Newest, Predecessor};
+use crate::concurrency::{LeaseEpoch, Newest, Predecessor};
 use crate::mvcc::{self, Version};
 
 /// A batch with more operations empties all slots, which is cheaper than finding its own.
@@ -26,7 +26,7 @@ impl ServerState {
             Newest::Unknown(slot) => {
                 let stored = mvcc::newest_encoded(&eval.snapshot, key)?;
                 if let Some(slot) = slot {
-                    self.locks.fill(key, slot, Epoch::of(eval), stored.as_ref());
+                    self.locks.fill(key, slot, LeaseEpoch::of(eval), stored.as_ref());
                 }
                 stored
             }
@@ -44,7 +44,7 @@ impl ServerState {
         // KEY-RECORDS-2.
         let newest = match passed.iter().any(|it| it.commit().write_of(key).is_some()) {
             true => Newest::Unknown(None),
-            false => self.locks.newest_or_slot(key, Epoch::of(eval)),
+            false => self.locks.newest_or_slot(key, LeaseEpoch::of(eval)),
         };
         self.version(eval, key, newest)
     }

@@ -11,7 +11,7 @@
 //!   is. It may still commit at any later timestamp, and it counts as a change before it is
 //!   resolved. A request lists an open transaction's many intents as one [`IntentSpan`], so that an
 //!   idle transaction costs later requests one read.
-//! - RECENT-WRITES-3. A section is used only in the [`Epoch`] that it was read in, because only
+//! - RECENT-WRITES-3. A section is used only in the [`LeaseEpoch`] that it was read in, because only
 //!   local proposals are listed. Lease changes, snapshots and merges end it. A split passes it to
 //!   both sides.
 //! - RECENT-WRITES-4. A writer lists its keys before it proposes, and keeps its latches while it
@@ -35,7 +35,7 @@ use kv::mutant::Mutant;
 use kv::range::bulk::Bulk;
 use kv::range::descriptor::RangeDescriptor;
 
-use super::column_cache::{Epoch, OPS_PER_LOCK};
+use super::column_cache::{LeaseEpoch, OPS_PER_LOCK};
 use super::newest::{SLOTS, slot_of, ts_of};
 use crate::mvcc::{Candidates, IntentSpan, MAX_CHANGED_KEYS, Seen};
 use crate::sync::{Mutex, MutexGuard};
@@ -50,7 +50,7 @@ const MAX_UNREAD: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 struct Section {
     end: Bytes,
-    epoch: Epoch,
+    epoch: LeaseEpoch,
     complete_from: Timestamp,
     /// No listed write is above it, including intents and range tombstones.
     newest: Timestamp,
@@ -245,10 +245,10 @@ impl RecentWrites {
         &self.followed[slot_of(range)]
     }
 
-    fn epoch(&self, eval: &Eval) -> Epoch {
+    fn epoch(&self, eval: &Eval) -> LeaseEpoch {
         let is_ignored = self.env.mutation(Mutant::ListSurvivesLease);
         let lease_sequence = if is_ignored { 0 } else { eval.lease.sequence };
-        Epoch {
+        LeaseEpoch {
             range: eval.descriptor.id(),
             lease_sequence,
             generation: eval.descriptor.generation,

@@ -148,7 +148,7 @@ async fn feed_matches_reads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn feed_that_does_not_fence_writers_misses_commits() {
+async fn feed_that_does_not_stop_writers_misses_commits() {
     let mut missed = 0;
     for seed in 0..20 {
         missed += usize::from(!run(seed, Some(Mutant::FeedWithoutReads)).await);

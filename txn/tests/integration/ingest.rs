@@ -113,10 +113,10 @@ async fn a_late_run_does_not_undo_a_deletion_even_after_collection() {
     load(&db, "ab", b"v", Existing::Reject).await.unwrap();
     let late = cluster.sent().pop().unwrap();
     let cleared = db.clear_span(everything()).await.unwrap();
-    let mut fenced = db.ingester(IngestOptions::default());
-    fenced.fence_at(cleared);
-    fenced.push(b"a", b"v").unwrap();
-    assert!(matches!(fenced.finish().await, Err(IngestError::Txn(TxnError::Retry { .. }))));
+    let mut checked = db.ingester(IngestOptions::default());
+    checked.set_source_ts(cleared);
+    checked.push(b"a", b"v").unwrap();
+    assert!(matches!(checked.finish().await, Err(IngestError::Txn(TxnError::Retry { .. }))));
     assert!(cluster.try_send(b"a", late.clone()).await.unwrap().error.is_some());
     cluster.keep_since(cleared);
     cluster.server().collect_erased(&cluster.range_of(b"a")).await.unwrap();

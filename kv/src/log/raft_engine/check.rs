@@ -12,7 +12,7 @@ use std::path::Path;
 use raft_engine::Command;
 use raft_engine::internals::LogQueue;
 
-use super::{Entries, LAST_READ, MARKER_GROUP, RaftEngineLog};
+use super::{Entries, LAST_READ, RaftEngineLog, SENTINEL_GROUP};
 use crate::ids::RangeId;
 use crate::log::raft_engine_repair::examine;
 use crate::log::raft_engine_shrink::has_room_for_copy;
@@ -62,7 +62,8 @@ impl RaftEngineLog {
         LAST_READ.set(0);
         self.claim_cache()?;
         let mut found = Vec::new();
-        for group in self.engine.raft_groups().into_iter().filter(|group| *group != MARKER_GROUP) {
+        for group in self.engine.raft_groups().into_iter().filter(|group| *group != SENTINEL_GROUP)
+        {
             let stored = self.engine.first_index(group).zip(self.engine.last_index(group));
             for index in stored.into_iter().flat_map(|(first, last)| first..=last).rev() {
                 match self.engine.get_entry::<Entries>(group, index).map_err(LogError::from) {

@@ -83,7 +83,7 @@ impl Applier {
         old.map(RangeDescriptor::id).collect()
     }
 
-    /// Unpublishes a superseded range. The caller must record it in the installation marker.
+    /// Unpublishes a superseded range. The caller must record it in the installation record.
     pub(super) fn unpublish_superseded(&mut self, range: RangeId) -> Option<RangeDescriptor> {
         let RangeState { descriptor, lease, .. } = self.states.remove(&range)?;
         self.shared.hide(range);

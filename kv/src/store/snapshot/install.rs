@@ -19,7 +19,7 @@ const WIPED_MAX: usize = 1_000;
 /// Bytes of parts that the engine ingests together.
 pub(super) const INGESTED_BYTES: usize = 8 << 20;
 
-/// Deletes the installation marker after the log reset.
+/// Deletes the installation record after the log reset.
 pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineError> {
     let mut batch = EngineBatch::default();
     batch.delete(note_key(range));
@@ -64,7 +64,7 @@ pub(crate) struct Install {
 }
 
 impl Install {
-    /// Writes the marker and starts the installation.
+    /// Writes the record and starts the installation.
     pub(crate) fn begin(engine: &dyn Engine, note: InstallNote) -> Result<Install, EngineError> {
         let mut batch = EngineBatch::default();
         note.save(&mut batch);
@@ -78,10 +78,10 @@ impl Install {
         Ok(Install::resume(note))
     }
 
-    /// Resumes an installation from its marker.
+    /// Resumes an installation from its record.
     pub(crate) fn resume(note: InstallNote) -> Install {
         let mut wipes = Vec::new();
-        // Before the completion marker, a crash may have left any mix of old and new data, so start
+        // Before the completion record, a crash may have left any mix of old and new data, so start
         // over. After it, the staged parts may already be partly deleted. The old data is also
         // gone once a part has moved.
         let starts_over = !note.is_done && note.moved == 0;

@@ -14,12 +14,12 @@
 //! - STORE-SNAPSHOT-1. All parts come from one engine snapshot, at one applied index.
 //! - STORE-SNAPSHOT-2. Parts are checksummed and staged by number. The replica is unchanged until
 //!   all are durable, so a broken stream wastes only the transfer.
-//! - STORE-SNAPSHOT-3. Installation writes a marker, wipes the old and new spans, copies the parts
+//! - STORE-SNAPSHOT-3. Installation writes a record, wipes the old and new spans, copies the parts
 //!   and marks completion, in separate batches. After a crash, the store either has the old replica
 //!   or resumes from the staged parts. A batch that deletes the parts that it copies records that
-//!   in the marker.
-//! - STORE-SNAPSHOT-4. The log belongs to the old replica until the completion marker is durable.
-//!   It is then reset, and the marker deleted.
+//!   in the record.
+//! - STORE-SNAPSHOT-4. The log belongs to the old replica until the completion record is durable.
+//!   It is then reset, and the record deleted.
 //! - STORE-SNAPSHOT-5. A replica accepts a snapshot only if its last entry is beyond the commit
 //!   index and absent from the log. Resetting the log then loses no acknowledged data (Raft section
 //!   7). A damaged replica also accepts other snapshots, but then keeps its log (DAMAGE-4).

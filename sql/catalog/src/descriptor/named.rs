@@ -25,7 +25,7 @@ pub enum ObjectKind {
     Collation,
     /// An extension, in a separate namespace ([`super::extension::descriptor_name`]).
     Extension,
-    /// A cast, a marker or the list of publications, which are in no schema ([`super::unscoped`]).
+    /// A cast, a feature flag or the list of publications, which are in no schema ([`super::unscoped`]).
     Unscoped,
     /// A text search configuration, in a separate namespace
     /// ([`super::text_search::descriptor_name`]).

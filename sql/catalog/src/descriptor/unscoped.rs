@@ -1,4 +1,4 @@
-//! Descriptors that belong to no schema: casts, event triggers, markers and the list of publications.
+//! Descriptors that belong to no schema: casts, event triggers, feature flags and the list of publications.
 //!
 //! The binder looks for these in many statements, and most databases have none. Nodes therefore
 //! remember their absence, as they do that of overloads of built-in functions.
@@ -12,7 +12,7 @@ pub const NAME_SUFFIX: &str = "\0k";
 /// A descriptor that exists from the creation of a database's first object of some kind. It never
 /// changes, so that looking for it waits for no schema change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Marker {
+pub enum FeatureFlag {
     /// The database may have user-defined casts.
     Casts,
     /// The database may have user-defined text search configurations or dictionaries.
@@ -23,14 +23,14 @@ pub enum Marker {
     Operators,
 }
 
-impl Marker {
+impl FeatureFlag {
     /// Returns the descriptor's name.
     pub fn name(self) -> &'static str {
         match self {
-            Marker::Casts => "casts\0k",
-            Marker::TextSearch => "text search\0k",
-            Marker::EventTriggers => "event triggers\0k",
-            Marker::Operators => "operators\0k",
+            FeatureFlag::Casts => "casts\0k",
+            FeatureFlag::TextSearch => "text search\0k",
+            FeatureFlag::EventTriggers => "event triggers\0k",
+            FeatureFlag::Operators => "operators\0k",
         }
     }
 }

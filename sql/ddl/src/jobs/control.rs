@@ -53,7 +53,7 @@ fn set_if_active(job: &mut Job, status: Status) -> bool {
     is_active
 }
 
-/// Changes a job's status; `change` returns false if that is not allowed. Fences the current
+/// Changes a job's status; `change` returns false if that is not allowed. Stops the current
 /// runner (JOBS-2). Any new runner starts on this node.
 async fn steer(
     cx: &mut CatalogEditor<'_>,

@@ -4,7 +4,7 @@
 //! Further rounds read the index back.
 //!
 //! - DIVIDED-SCAN-1. A repeated part writes equal entries, which the leaseholders accept. A late
-//!   one cannot undo a round of changes, because its writes are fenced at the snapshot.
+//!   one cannot undo a round of changes, because its writes are checked for deletions at the snapshot.
 //! - DIVIDED-SCAN-2. The scan succeeds only if the index has exactly the entries that the parts
 //!   produced, by count and checksum. A unique key in two parts therefore fails it.
 //! - DIVIDED-SCAN-3. Parts with one load ID have no row in common, so leaseholders need not compare

@@ -15,7 +15,7 @@
 //!   one timestamp. A repeated unique key is therefore a true duplicate.
 //! - REBUILD-2. The first snapshot follows version n + 1, so every later write is in the log.
 //!   TRUNCATE instead deletes the log, including a token that the job checks.
-//! - REBUILD-3. The last round reads above a fence (SCHEMA-LOCK-7), so no write commits between it
+//! - REBUILD-3. The last round reads above a cutoff (SCHEMA-LOCK-7), so no write commits between it
 //!   and the publication.
 //!
 //! The state lives in the runner's memory, and a new runner starts over. Writers also maintain the

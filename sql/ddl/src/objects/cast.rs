@@ -5,7 +5,7 @@
 
 use sql_catalog::descriptor::cast::{Conversion, UserCast, descriptor_name};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights};
-use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
+use sql_catalog::descriptor::unscoped::{FeatureFlag, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId, table_of_row_type};
 use sql_catalog::function::{
     Body, Callable, CastContext, CastMethod, Function, FunctionRef, ParamType,
@@ -250,7 +250,7 @@ impl Run for CreateCast {
             _ => CastContext::Explicit,
         };
         let label = format!("cast from {} to {}", types[0].name(), types[1].name());
-        unscoped::mark(cx, Marker::Casts).await?;
+        unscoped::mark(cx, FeatureFlag::Casts).await?;
         let cast = UserCast { types: oids, context, conversion, label };
         let id = unscoped::create(cx, &name, ObjectDefinition::Cast(cast)).await?;
         // Only between these types is there a conversion without the cast.

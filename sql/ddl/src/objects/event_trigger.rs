@@ -3,7 +3,7 @@
 
 use sql_catalog::descriptor::event_trigger::{EventTrigger, TriggerEvent, descriptor_name};
 use sql_catalog::descriptor::trigger::Enabled;
-use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
+use sql_catalog::descriptor::unscoped::{FeatureFlag, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::function::{Callable, ParamType};
 use sql_parse::{
@@ -83,7 +83,7 @@ impl Run for CreateEventTrigger {
             let text = format!("a database may have at most {MAX_TRIGGERS} event triggers");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        unscoped::mark(cx, Marker::EventTriggers).await?;
+        unscoped::mark(cx, FeatureFlag::EventTriggers).await?;
         let trigger = EventTrigger { event, tags, function, enabled: Enabled::Origin };
         let id = TableId(Catalog::of(cx).allocate(1).await?);
         let kind = ObjectDefinition::EventTrigger(trigger);

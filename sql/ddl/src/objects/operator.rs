@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::operator::{OperatorDescriptor, PG_OPERATOR, routine_name};
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::routine::{Parameter, ParameterMode, RoutineDescriptor};
-use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::descriptor::unscoped::FeatureFlag;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{Body, Callable, ParamType};
 use sql_catalog::system::{is_temporary_schema, is_virtual_schema};
@@ -164,7 +164,7 @@ impl Run for CreateOperator {
             }),
             ..RoutineDescriptor::without_body(types.into_iter().map(operand).collect(), result)
         };
-        unscoped::mark(cx, Marker::Operators).await?;
+        unscoped::mark(cx, FeatureFlag::Operators).await?;
         add_routine(cx, &schema, &routine_name(symbol), false, routine).await?;
         let warning = |option: &String| {
             let mut warning =

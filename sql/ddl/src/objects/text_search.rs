@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::text_search::{
     Mappings, SearchDictionary, SearchObject, TEMPLATES, descriptor_name,
 };
-use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::descriptor::unscoped::FeatureFlag;
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::system;
 use sql_exec::sink::Notice;
@@ -172,7 +172,7 @@ impl Run for CreateSearchObject {
                 }
             },
         )?;
-        unscoped::mark(cx, Marker::TextSearch).await?;
+        unscoped::mark(cx, FeatureFlag::TextSearch).await?;
         let (id, name) = (
             TableId(Catalog::of(cx).allocate(1).await?),
             descriptor_name(self.kind, &self.name.name),

@@ -3,7 +3,7 @@
 use crate::catalog::Catalog;
 use crate::change;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
+use sql_catalog::descriptor::unscoped::{FeatureFlag, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
@@ -21,7 +21,7 @@ pub(super) async fn create(
     created.map(|()| id)
 }
 
-/// Creates a marker unless it exists.
-pub(super) async fn mark(cx: &mut CatalogEditor<'_>, marker: Marker) -> SqlResult<()> {
-    cx.open.catalog.draft_marker(&mut cx.open.txn, marker).await
+/// Creates a feature flag unless it exists.
+pub(super) async fn mark(cx: &mut CatalogEditor<'_>, feature_flag: FeatureFlag) -> SqlResult<()> {
+    cx.open.catalog.draft_feature_flag(&mut cx.open.txn, feature_flag).await
 }

@@ -85,12 +85,12 @@ impl IndexWriter {
     pub(super) fn make_repeatable(
         &mut self,
         span: Range<Bytes>,
-        fence: Timestamp,
+        source_ts: Timestamp,
         source: Option<RunSource>,
     ) {
         self.unaligned = Some(span);
         self.ingester = self.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
-        self.ingester.fence_at(fence);
+        self.ingester.set_source_ts(source_ts);
         if let Some(source) = source {
             self.ingester.set_source(source);
         }

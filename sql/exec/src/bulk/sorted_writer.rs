@@ -64,7 +64,7 @@ struct Part {
     bytes: usize,
 }
 
-/// Enforces MOVES-6 for new rows. The marker of a key that had no row is harmless.
+/// Enforces MOVES-6 for new rows. The move tombstone of a key that had no row is harmless.
 pub(super) async fn mark_reused_keys(
     rows: &[(Bytes, Option<Bytes>)],
     txn: &mut TxnHandle,
@@ -73,11 +73,11 @@ pub(super) async fn mark_reused_keys(
     if !txn.may_have_deleted(first, last) {
         return Ok(());
     }
-    let mut markers = Vec::with_capacity(rows.len());
+    let mut tombstones = Vec::with_capacity(rows.len());
     for (key, _) in rows {
-        markers.extend(store::reuse_marker(key).map(|marker| (marker, None)));
+        tombstones.extend(store::reuse_tombstone(key).map(|tombstone| (tombstone, None)));
     }
-    txn.write_sorted(markers).await.or_sql()
+    txn.write_sorted(tombstones).await.or_sql()
 }
 
 /// Sorts and sends the entries of some indexes of a table. It is unusable after an error.

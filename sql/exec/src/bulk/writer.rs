@@ -84,7 +84,7 @@ pub struct BulkWriter {
     /// For each index, a buffer that begins with its prefix, and the length of that.
     keys: Vec<(Vec<u8>, usize)>,
     /// See [`BulkWriter::make_repeatable`].
-    fence: Option<Timestamp>,
+    source_ts: Option<Timestamp>,
     value: Vec<u8>,
     pool: Pool,
     held: Reservation,
@@ -104,20 +104,20 @@ impl BulkWriter {
         }
         let (db, value) = (db.clone(), Vec::new());
         let held = pool.reserve();
-        BulkWriter { db, table, indexes, keys, fence: None, value, pool, held, kept: 0 }
+        BulkWriter { db, table, indexes, keys, source_ts: None, value, pool, held, kept: 0 }
     }
 
     /// Prepares a new writer for some of the rows, whose entries another attempt may also write. A
-    /// late write does not restore an entry that was deleted since `fence`. A unique key that
+    /// late write does not restore an entry that was deleted since `source_ts`. A unique key that
     /// another writer has stored for a different row causes an internal error. `source` names
     /// the rows, which no other part of its load may have.
-    pub fn make_repeatable(&mut self, fence: Timestamp, source: Option<&RunSource>) {
-        self.fence = Some(fence);
+    pub fn make_repeatable(&mut self, source_ts: Timestamp, source: Option<&RunSource>) {
+        self.source_ts = Some(source_ts);
         for (index, writer) in &mut self.indexes {
             // Only a key that includes its row's primary key is certain to be in no other part.
             let is_distinct = !index.unique && !self.table.holds_rows(index);
             let span = row::index_span(self.table.place(), index.id);
-            writer.make_repeatable(span, fence, source.filter(|_| is_distinct).cloned());
+            writer.make_repeatable(span, source_ts, source.filter(|_| is_distinct).cloned());
         }
     }
 
@@ -196,8 +196,8 @@ impl BulkWriter {
                 self.indexes[own.ok_or_else(|| SqlError::internal("no such index"))?].0.side();
             let span = row::index_span(self.table.place(), index.id);
             let mut writer = IndexWriter::new(&self.db, span.start.len());
-            if let Some(fence) = self.fence {
-                writer.make_repeatable(span, fence, None);
+            if let Some(source_ts) = self.source_ts {
+                writer.make_repeatable(span, source_ts, None);
             }
             self.indexes.push((index, writer));
         }

@@ -5,18 +5,18 @@
 //! A row that is *replaced*, by a deletion and a new row with its key, looks updated. The statement
 //! skips it, as in PostgreSQL.
 //!
-//! - MOVES-1. A write that moves a row deletes the *marker* of its old key. Markers never have a
+//! - MOVES-1. A write that moves a row deletes the *move tombstone* of its old key. Move tombstones never have a
 //!   value, so only a refresh sees the deletion, and garbage collection removes it like any other.
 //! - MOVES-2. A statement that locks rows at a later timestamp than it selected them checks their
-//!   markers in between. A true deletion therefore restarts nothing.
+//!   move tombstones in between. A true deletion therefore restarts nothing.
 //! - MOVES-3. A referential action has no snapshot, so the spans of its locking scans are in no read
 //!   set. If its timestamp advances, a row may have moved into the part already scanned, so all
-//!   markers of the table are checked.
+//!   move tombstones of the table are checked.
 //! - MOVES-5. A locking read yields no row for a key whose row was replaced after the snapshot, and
 //!   releases that lock. A statement that may as well have begun after the replacement is exempt.
 //! - MOVES-6. The key's versions show a deletion by an earlier transaction. A transaction that reuses
-//!   a key which it has freed itself leaves no such version, and deletes the marker of the key's
-//!   marker instead.
+//!   a key which it has freed itself leaves no such version, and deletes the move tombstone of the key's
+//!   move tombstone instead.
 //! - MOVES-7. A statement does not block the key of a row that it has lost. It releases the key of a
 //!   deleted row, if it has locked that. A restart releases the batch that causes it,
 //!   whose rows the next attempt may not select.
@@ -36,7 +36,7 @@ use txn::Timestamp;
 use txn::db::{Isolation, KeyChange, LockBatch, TxnError, TxnHandle};
 
 use crate::context::Run;
-use crate::store::{self, MARKERS, marker, reuse_marker};
+use crate::store::{self, TOMBSTONES, reuse_tombstone, tombstone};
 
 /// After this many attempts, a statement omits the check of MOVES-3, which steady moves of other
 /// rows would always fail.
@@ -44,8 +44,8 @@ pub const MAX_WATCHED_ATTEMPTS: u32 = 3;
 
 /// Records that the statement moves the row with this key (MOVES-1).
 pub(crate) fn record_move(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
-    match marker(key) {
-        Some(marker) => run.shared.pending.delete_marker(&marker),
+    match tombstone(key) {
+        Some(tombstone) => run.shared.pending.delete_tombstone(&tombstone),
         None => Ok(()),
     }
 }
@@ -53,8 +53,8 @@ pub(crate) fn record_move(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
 /// Call when a row takes a primary key (MOVES-6). `is_freed` says that the statement itself frees it.
 pub(crate) fn record_reuse(key: &Bytes, is_freed: bool, run: &mut Run<'_>) -> SqlResult<()> {
     let is_reused = run.txn.take_own_deletion(key) || is_freed;
-    match is_reused.then(|| marker(key)).flatten() {
-        Some(marker) => record_move(&marker, run),
+    match is_reused.then(|| tombstone(key)).flatten() {
+        Some(tombstone) => record_move(&tombstone, run),
         None => Ok(()),
     }
 }
@@ -97,18 +97,18 @@ struct Lost {
 /// locked keys with values.
 async fn find_lost(keys: Vec<Bytes>, since: Timestamp, txn: &mut TxnHandle) -> SqlResult<Lost> {
     let changes = txn.find_changes(keys, since).await.or_sql()?;
-    // A deletion in the key's versions needs no marker, which an open transaction may be writing.
-    let markers = changes.iter().flat_map(|(key, change)| {
-        [marker(key), reuse_marker(key).filter(|_| *change != KeyChange::Deleted)]
+    // A deletion in the key's versions needs no move tombstone, which an open transaction may be writing.
+    let tombstones = changes.iter().flat_map(|(key, change)| {
+        [tombstone(key), reuse_tombstone(key).filter(|_| *change != KeyChange::Deleted)]
     });
-    let markers: Vec<Bytes> = markers.flatten().collect();
-    let written = txn.find_written(markers, since).await.or_sql()?;
+    let tombstones: Vec<Bytes> = tombstones.flatten().collect();
+    let written = txn.find_written(tombstones, since).await.or_sql()?;
     let is_written = |key: Option<Bytes>| key.is_some_and(|it| written.binary_search(&it).is_ok());
     let mut lost = Lost::default();
     for (key, change) in changes {
-        if is_written(marker(&key)) {
+        if is_written(tombstone(&key)) {
             lost.moved.insert(key);
-        } else if change == KeyChange::Deleted || is_written(reuse_marker(&key)) {
+        } else if change == KeyChange::Deleted || is_written(reuse_tombstone(&key)) {
             lost.deleted.insert(key);
         }
     }
@@ -202,7 +202,7 @@ pub(super) async fn find_deleted(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult
     let Some(since) = since else { return Ok(BTreeSet::new()) };
     let deleted = match find_lost(keys.to_vec(), since, run.txn).await {
         Ok(lost) => lost.deleted,
-        // The holder of a key may be writing its marker, which fails the request like a refresh.
+        // The holder of a key may be writing its move tombstone, which fails the request like a refresh.
         Err(error) if allows_restart(&error, run.txn) => BTreeSet::new(),
         Err(error) => return Err(error),
     };
@@ -250,9 +250,9 @@ pub(crate) async fn check_watched(run: &mut Run<'_>) -> SqlResult<()> {
     {
         return Ok(());
     }
-    // The markers of MOVES-6 come first, and move no row.
-    let all = run.shared.watched.iter().map(|table| row::index_span(*table, MARKERS));
-    let spans = all.filter_map(|span| Some(marker(&span.end)?..span.end)).collect();
+    // The move tombstones of MOVES-6 come first, and move no row.
+    let all = run.shared.watched.iter().map(|table| row::index_span(*table, TOMBSTONES));
+    let spans = all.filter_map(|span| Some(tombstone(&span.end)?..span.end)).collect();
     run.txn.ensure_unchanged(spans, since, now).await.or_sql()
 }
 
@@ -273,9 +273,9 @@ pub(super) async fn check_keys(
     let absent = keys.iter().zip(values).filter(|it| it.1.is_none()).map(|it| it.0);
     let checked: Vec<Bytes> = if skips_replaced(lock, run) {
         // `skip_replaced` has checked the others.
-        absent.filter_map(|key| marker(key)).collect()
+        absent.filter_map(|key| tombstone(key)).collect()
     } else {
-        keys.iter().filter_map(|key| marker(key)).collect()
+        keys.iter().filter_map(|key| tombstone(key)).collect()
     };
     let spans = checked.iter().map(|key| key.clone()..row::after(key)).collect();
     let now = run.txn.read_ts();
@@ -291,7 +291,9 @@ pub(super) async fn check_span(
     let Some(since) = selected_at(lock, run) else {
         return Ok(());
     };
-    let (Some(start), Some(end)) = (marker(&span.start), marker(&span.end)) else { return Ok(()) };
+    let (Some(start), Some(end)) = (tombstone(&span.start), tombstone(&span.end)) else {
+        return Ok(());
+    };
     let now = run.txn.read_ts();
     run.txn.ensure_unchanged(std::iter::once(start..end).collect(), since, now).await
 }

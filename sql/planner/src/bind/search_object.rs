@@ -6,7 +6,7 @@
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::descriptor::unscoped::FeatureFlag;
 use sql_catalog::function::Function;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
@@ -16,7 +16,7 @@ use super::{Resolver, fold};
 
 /// Notes that the statement may name or show any configuration or dictionary when it runs.
 fn may_use_any(resolver: &mut Resolver<'_>) {
-    if resolver.catalog.unscoped(Marker::TextSearch.name()).is_some() {
+    if resolver.catalog.unscoped(FeatureFlag::TextSearch.name()).is_some() {
         resolver.look_up(CatalogPreload::Objects);
     }
 }

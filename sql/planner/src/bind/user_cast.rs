@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::cast::descriptor_name;
-use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::descriptor::unscoped::FeatureFlag;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{
     Body, Callable, CastContext, Function, FunctionRef, Operator, ParamType,
@@ -32,7 +32,7 @@ fn find(resolver: &Resolver<'_>, from: SqlType, to: SqlType) -> Option<Descripto
     {
         return None;
     }
-    resolver.catalog.unscoped(Marker::Casts.name())?;
+    resolver.catalog.unscoped(FeatureFlag::Casts.name())?;
     resolver.catalog.unscoped(&descriptor_name([from.oid(), to.oid()]))
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::descriptor::unscoped::FeatureFlag;
 use sql_catalog::descriptor::{Descriptor, TableId, operator};
 use sql_catalog::function::{FunctionRef, ParamType};
 use sql_catalog::resolve;
@@ -134,7 +134,7 @@ impl Resolver<'_> {
         if schema == Some(resolve::CORE)
             || schema.is_none()
                 && self.find_operator(name, types, None).is_ok_and(|it| is_decided(&params_of(&it)))
-            || self.catalog.unscoped(Marker::Operators.name()).is_none()
+            || self.catalog.unscoped(FeatureFlag::Operators.name()).is_none()
         {
             return Ok(None);
         }

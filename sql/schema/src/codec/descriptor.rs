@@ -137,7 +137,7 @@ struct Table {
     search_object: Option<text_search::StoredSearchObject>,
     /// Since version 22.
     #[prost(bool, tag = "332")]
-    is_marker: bool,
+    is_feature_flag: bool,
     /// Since version 15.
     #[prost(message, optional, tag = "100")]
     layout: Option<StoredLayout>,
@@ -275,7 +275,7 @@ fn message(
         cast: descriptor.cast().map(cast::encode),
         event_trigger: descriptor.event_trigger().map(|(_, it)| event_trigger::encode(it)),
         search_object: descriptor.search_object().map(|(_, it)| text_search::encode(it)),
-        is_marker: matches!(descriptor.definition(), Some(ObjectDefinition::Marker)),
+        is_feature_flag: matches!(descriptor.definition(), Some(ObjectDefinition::FeatureFlag)),
         extension: installed_by(descriptor).map(|extension| extension.name().to_owned()),
         extension_version: recorded_version(descriptor).map(str::to_owned),
         database: Some(descriptor.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
@@ -311,8 +311,8 @@ fn take_definition(
         ObjectDefinition::TextSearch(text_search::decode(object))
     } else if let Some(all) = stored.publications.take() {
         ObjectDefinition::Publications(publication::decode(all))
-    } else if stored.is_marker {
-        ObjectDefinition::Marker
+    } else if stored.is_feature_flag {
+        ObjectDefinition::FeatureFlag
     } else if let Some(name) = &stored.extension {
         let extension = Extension::named(name).ok_or_else(|| corrupted("an unknown extension"))?;
         ObjectDefinition::Extension(extension, stored.extension_version.take())

@@ -2,7 +2,7 @@
 //!
 //! - SHARING-1. The *members* have one owner number, and a heartbeat each. The schema lock is held
 //!   while any of those is unexpired, and the last member deletes it.
-//! - SHARING-2. A transaction joins only a schema lock that is shut and fenced, and that its first
+//! - SHARING-2. A transaction joins only a schema lock that is shut and cut off, and that its first
 //!   member has made *joinable*.
 //! - SHARING-3. Before a member writes or changes the table, it waits until it is the only one, and
 //!   closes the schema lock to others. It is then an ordinary owner.
@@ -139,7 +139,7 @@ async fn set_joinable(
 }
 
 impl SchemaLockGuard {
-    /// Makes a schema lock that is shut and fenced joinable (SHARING-2), unless it has members.
+    /// Makes a schema lock that is shut and cut off joinable (SHARING-2), unless it has members.
     pub(crate) async fn offer(&mut self) -> SqlResult<Share> {
         if let Some(share) = self.share {
             return Ok(share);
@@ -178,7 +178,7 @@ impl SchemaLockGuard {
             table,
             claim: leases.claims.claim(Kind::SCHEMA_LOCK, share.key(table), share.owner),
             level: Level::Writes,
-            is_fenced: true,
+            is_cut_off: true,
             share: Some(share),
         };
         let written = guard.claim.write(TxnOptions::default(), move |txn, term| {

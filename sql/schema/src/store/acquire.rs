@@ -73,8 +73,8 @@ impl TxnCatalog {
     /// Returns the descriptor of this name, leased or read.
     #[txn::boxed]
     pub async fn descriptor(&mut self, txn: &mut TxnHandle, schema: &str, name: &str) -> Found {
-        if let Some(marker) = self.enter_marker(schema, name) {
-            return Ok(Some(marker));
+        if let Some(feature_flag) = self.enter_feature_flag(schema, name) {
+            return Ok(Some(feature_flag));
         }
         self.complete_names();
         let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
@@ -732,7 +732,7 @@ impl TxnCatalog {
     }
 
     /// Makes the commit depend on the unleased table versions that a statement writes with, at
-    /// every isolation level (SCHEMA-STORE-1). Fails with 40001 if LOCK TABLE has fenced one of the
+    /// every isolation level (SCHEMA-STORE-1). Fails with 40001 if LOCK TABLE has cut off one of the
     /// `written` tables (SCHEMA-LOCK-7).
     pub async fn rely_on(
         &mut self,
@@ -764,7 +764,7 @@ impl TxnCatalog {
             if is_written && self.read_with_other_domains(id).next().is_some() {
                 Box::pin(self.check_domains(txn, id)).await?;
             }
-            let fenced = self.place(id).cluster_id();
+            let cut_off = self.place(id).cluster_id();
             let Some(used) = self.used.get_mut(&id) else { continue };
             used.is_in_use = true;
             if self.changing.contains(&id) {
@@ -773,17 +773,19 @@ impl TxnCatalog {
             if used.lease.is_none() {
                 txn.rely_on(&keys::descriptor(self.database, id));
             }
-            // No other fence is valid while this session holds the schema lock.
+            // No other cutoff is valid while this session holds the schema lock.
             if !is_written || used.write_lease.is_some() || self.locked.contains(&id) {
                 continue;
             }
-            if !used.is_unfenced && Box::pin(schema_lock::is_fenced(txn, fenced)).await.or_sql()? {
+            if !used.is_not_cut_off
+                && Box::pin(schema_lock::is_cut_off(txn, cut_off)).await.or_sql()?
+            {
                 let text =
                     format!("could not serialize access: \"{}\" has been locked", used.table.name);
                 return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
             }
-            used.is_unfenced = true;
-            txn.rely_on(&keys::fence(fenced));
+            used.is_not_cut_off = true;
+            txn.rely_on(&keys::cutoff(cut_off));
         }
         Ok(())
     }

@@ -5,9 +5,9 @@
 //!
 //! - CHILDREN-1. Before a plan runs, its list is compared with the one at the read timestamp. Under
 //!   a `Structure` lease the list's generation only rises, and so identifies it.
-//! - CHILDREN-2. A change that raises the generation also writes a marker key, which a query of all
+//! - CHILDREN-2. A change that raises the generation also writes a watch key, which a query of all
 //!   children adds to its read set. The read timestamp therefore cannot pass the change unnoticed.
-//! - CHILDREN-3. The markers of all tables would send every refresh to the catalog's range. A first
+//! - CHILDREN-3. The watch keys of all tables would send every refresh to the catalog's range. A first
 //!   child therefore drains the table's users once, and then lowers its schema lock. A transaction
 //!   is exempt from CHILDREN-1 and CHILDREN-2 if, while it held its lease, its node had a
 //!   `Privileges` lease on a version without children: no such change can have been past its drain
@@ -55,7 +55,7 @@ fn adds_no_child(known: &TableDescriptor, other: &Descriptor) -> bool {
     others.all(|child| known.any(|it| it == child))
 }
 
-/// Writes the marker if a change has raised the generation (CHILDREN-2).
+/// Writes the watch key if a change has raised the generation (CHILDREN-2).
 pub(super) fn mark_growth(
     txn: &mut TxnHandle,
     old: &Descriptor,
@@ -122,8 +122,8 @@ impl TxnCatalog {
             }
             // A write to one partition needs only its own bound, which a new sibling leaves alone.
             if has_all {
-                let marker = keys::children(table.place().cluster_id());
-                txn.track_read((marker.clone(), sql_rows::row::after(&marker)));
+                let watch_key = keys::children(table.place().cluster_id());
+                txn.track_read((watch_key.clone(), sql_rows::row::after(&watch_key)));
             }
         }
         Ok(())

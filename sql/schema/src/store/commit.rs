@@ -97,7 +97,7 @@ impl TxnCatalog {
             // This may wait for open DDL, so it precedes the locks that must be brief.
             Box::pin(self.write_groups(txn)).await?;
             Box::pin(self.write_roles(txn)).await?;
-            Box::pin(self.write_markers(txn)).await?;
+            Box::pin(self.write_feature_flags(txn)).await?;
             Box::pin(self.write_publications(txn)).await?;
             Box::pin(self.write_homes(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;
@@ -114,8 +114,8 @@ impl TxnCatalog {
         while let Some((table, _)) = self.entered.pop_first() {
             schema_lock::release_in(txn, self.place(table).cluster_id())?;
         }
-        while let Some(table) = self.fenced.pop_first() {
-            txn.delete(keys::fence(self.place(table).cluster_id())).or_sql()?;
+        while let Some(table) = self.cut_off.pop_first() {
+            txn.delete(keys::cutoff(self.place(table).cluster_id())).or_sql()?;
         }
         let mut read_at: Option<Timestamp> = None;
         for used in self.used.values_mut() {

@@ -1,10 +1,10 @@
-//! Creates markers and the list of publications at the commit.
+//! Creates feature flags and the list of publications at the commit.
 //!
 //! A database gets each of them with its first object of some kind, and all roles share them. A
 //! transaction therefore keeps a *draft* in memory, so that no other creator waits for it.
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
+use sql_catalog::descriptor::unscoped::{FeatureFlag, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, Object, ObjectDefinition, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
@@ -14,32 +14,36 @@ use super::role_scope::Scope;
 use super::{TxnCatalog, Used, find_name};
 
 impl TxnCatalog {
-    /// Makes the transaction see a marker, and the commit create it unless it exists by then.
+    /// Makes the transaction see a feature flag, and the commit create it unless it exists by then.
     #[txn::boxed]
-    pub async fn draft_marker(&mut self, txn: &mut TxnHandle, marker: Marker) -> SqlResult<()> {
-        let name = marker.name();
-        if self.enter_marker(NO_SCHEMA, name).is_none()
+    pub async fn draft_feature_flag(
+        &mut self,
+        txn: &mut TxnHandle,
+        feature_flag: FeatureFlag,
+    ) -> SqlResult<()> {
+        let name = feature_flag.name();
+        if self.enter_feature_flag(NO_SCHEMA, name).is_none()
             && self.peek_name(txn, NO_SCHEMA, name).await?.is_none()
         {
-            let draft = self.new_draft(txn, name, ObjectDefinition::Marker).await?;
+            let draft = self.new_draft(txn, name, ObjectDefinition::FeatureFlag).await?;
             self.changing.insert(draft.id);
-            self.role_changes.draft_markers.push(draft);
-            self.enter_marker(NO_SCHEMA, name);
+            self.role_changes.draft_feature_flags.push(draft);
+            self.enter_feature_flag(NO_SCHEMA, name);
         }
         Ok(())
     }
 
-    /// Makes the statement see the drafted marker of this name, if there is one.
-    pub(super) fn enter_marker(&mut self, schema: &str, name: &str) -> Option<Descriptor> {
-        let mut drafts = self.role_changes.draft_markers.iter();
+    /// Makes the statement see the drafted feature flag of this name, if there is one.
+    pub(super) fn enter_feature_flag(&mut self, schema: &str, name: &str) -> Option<Descriptor> {
+        let mut drafts = self.role_changes.draft_feature_flags.iter();
         let draft = drafts.find(|it| it.schema == schema && it.name == name)?.clone();
         self.enter(Used::of(draft.clone()));
         Some(draft)
     }
 
-    /// Before the commit: writes the drafted markers that are still missing.
-    pub(super) async fn write_markers(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
-        for draft in self.role_changes.draft_markers.clone() {
+    /// Before the commit: writes the drafted feature flags that are still missing.
+    pub(super) async fn write_feature_flags(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
+        for draft in self.role_changes.draft_feature_flags.clone() {
             if self.lock_draft(txn, &draft).await?.is_none() {
                 self.store_draft(txn, draft)?;
             }

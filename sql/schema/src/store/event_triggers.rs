@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
+use sql_catalog::descriptor::unscoped::{FeatureFlag, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
@@ -35,7 +35,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn event_triggers(&mut self, txn: &mut TxnHandle) -> SqlResult<Vec<Descriptor>> {
         let mut found = Vec::new();
-        if !self.has_marker(txn, Marker::EventTriggers).await? {
+        if !self.has_feature_flag(txn, FeatureFlag::EventTriggers).await? {
             return Ok(found);
         }
         let (start, end) = keys::names_in(self.database, NO_SCHEMA);
@@ -49,11 +49,15 @@ impl TxnCatalog {
         Ok(found)
     }
 
-    /// Looks for a marker without making the commit depend on it. Only a commit writes one, so the
+    /// Looks for a feature flag without making the commit depend on it. Only a commit writes one, so the
     /// node's memory of its absence holds whatever the transaction has changed (ABSENT-OVERLOADS-2).
-    async fn has_marker(&mut self, txn: &TxnHandle, marker: Marker) -> SqlResult<bool> {
-        let name = marker.name();
-        if self.enter_marker(NO_SCHEMA, name).is_some() {
+    async fn has_feature_flag(
+        &mut self,
+        txn: &TxnHandle,
+        feature_flag: FeatureFlag,
+    ) -> SqlResult<bool> {
+        let name = feature_flag.name();
+        if self.enter_feature_flag(NO_SCHEMA, name).is_some() {
             return Ok(true);
         }
         let key = (self.database, NO_SCHEMA.to_owned(), name.to_owned());

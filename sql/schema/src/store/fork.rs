@@ -28,7 +28,7 @@ impl TxnCatalog {
             mark: self.mark,
             role_changes: self.role_changes.clone(),
             commit_locks: Vec::new(),
-            fenced: self.fenced.clone(),
+            cut_off: self.cut_off.clone(),
             created: self.created.clone(),
             locked: self.locked.clone(),
             snapshot: self.snapshot.clone(),

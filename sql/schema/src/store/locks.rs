@@ -454,11 +454,11 @@ impl TxnCatalog {
         id: TableId,
         level: Level,
     ) -> SqlResult<Descriptor> {
-        let is_kept = self.has_exclusive_use(id) || self.fenced.contains(&id);
+        let is_kept = self.has_exclusive_use(id) || self.cut_off.contains(&id);
         let table = self.begin_change_at(txn, schema_locks, id, level).await?;
         if !is_kept && let Some(schema_lock) = schema_locks.0.get_mut(&id) {
-            self.fenced.insert(id);
-            schema_lock.fence().await.or_sql()?;
+            self.cut_off.insert(id);
+            schema_lock.cutoff().await.or_sql()?;
             txn.catch_up().await.or_sql()?;
         }
         Ok(table)

@@ -88,8 +88,8 @@ impl TxnCatalog {
                 && (table.name != publication::DESCRIPTOR_NAME || self.created.contains(&table.id))
         });
         // Another transaction may have stored its draft just now, and still be waiting.
-        let RoleChanges { draft_list, draft_markers, .. } = &self.role_changes;
-        let must_wait = must_wait || draft_list.is_some() || !draft_markers.is_empty();
+        let RoleChanges { draft_list, draft_feature_flags, .. } = &self.role_changes;
+        let must_wait = must_wait || draft_list.is_some() || !draft_feature_flags.is_empty();
         must_wait.then(|| self.leases.env().clock.sleep(LIFETIME))
     }
 }

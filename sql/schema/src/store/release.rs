@@ -72,7 +72,7 @@ impl TxnCatalog {
         let later = self.entered.extract_if(.., |_, entered| entered.since >= mark);
         for id in later.map(|(id, _)| id).collect::<Vec<_>>() {
             self.changing.remove(&id);
-            self.fenced.remove(&id);
+            self.cut_off.remove(&id);
             self.searches.forget_change(id);
             self.forget(id);
             if let Some(schema_lock) = schema_locks.0.remove(&id) {

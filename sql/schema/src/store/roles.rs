@@ -53,8 +53,8 @@ pub struct RoleChanges {
     pub(super) publication_list: Option<TableId>,
     /// The empty list that has stood in for that descriptor, if the database had none.
     pub(super) draft_list: Option<Descriptor>,
-    /// The markers that the commit creates.
-    pub(super) draft_markers: Vec<Descriptor>,
+    /// The feature flags that the commit creates.
+    pub(super) draft_feature_flags: Vec<Descriptor>,
     /// The changes of routines that have overloads, which the commit merges too.
     pub(super) groups: BTreeMap<TableId, GroupEdit>,
 }

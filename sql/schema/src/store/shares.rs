@@ -63,7 +63,7 @@ impl TxnCatalog {
     /// Keeps the commit from releasing the schema locks that others may still hold (SHARING-1).
     pub(super) fn leave_shares(&mut self) {
         for (id, _) in self.entered.extract_if(.., |_, entered| entered.share.is_some()) {
-            self.fenced.remove(&id);
+            self.cut_off.remove(&id);
         }
     }
 }

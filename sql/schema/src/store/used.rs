@@ -33,8 +33,8 @@ pub(super) struct Used {
     pub(super) is_rechecked: bool,
     /// The transaction may have accessed rows with it, rather than only looked it up.
     pub(super) is_in_use: bool,
-    /// The transaction found no fence on the table, and its commit depends on that.
-    pub(super) is_unfenced: bool,
+    /// The transaction found no cutoff on the table, and its commit depends on that.
+    pub(super) is_not_cut_off: bool,
     /// A first child of the table would have to wait for this transaction (CHILDREN-3).
     pub(super) stays_childless: bool,
     /// While this lasts, the table has no newer version (`shared`).
@@ -58,7 +58,7 @@ impl Used {
             is_stale: false,
             is_rechecked: false,
             is_in_use: false,
-            is_unfenced: false,
+            is_not_cut_off: false,
             stays_childless: false,
             period: None,
         }

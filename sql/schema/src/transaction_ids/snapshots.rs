@@ -60,7 +60,7 @@ pub(super) struct Issuer {
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-struct Epoch {
+struct SealEpoch {
     #[prost(uint64, tag = "1")]
     seals: u64,
 }
@@ -99,7 +99,7 @@ pub(super) fn issuer_key(database: DatabaseId, period: u32, slot: u16) -> Bytes 
     [&issuers_prefix(database, period)[..], &slot.to_be_bytes()].concat().into()
 }
 
-/// Returns the seal of an ID's slot. No ID has this key, because it lacks the marker bit.
+/// Returns the seal of an ID's slot. No ID has this key, because it lacks the fixed bit.
 pub(super) fn seal_key(database: DatabaseId, id: u64) -> Bytes {
     outcome_key(database, id >> PERIOD_BITS << PERIOD_BITS | id & SLOTS)
 }
@@ -309,7 +309,7 @@ impl TransactionIds {
         let ((epoch, issuers), scanned) = without_ambiguity(scan.await)?;
         env.clock.reach(scanned).await;
         let mut past = db.begin(TxnOptions { as_of: Some(at), ..TxnOptions::default() });
-        let earlier = codec::get::<Epoch>(&mut past, epoch_key(database)).await.or_sql()?;
+        let earlier = codec::get::<SealEpoch>(&mut past, epoch_key(database)).await.or_sql()?;
         if earlier.unwrap_or_default() != epoch {
             return Ok(None);
         }
@@ -349,10 +349,10 @@ impl TransactionIds {
 async fn read_issuers(
     txn: &mut TxnHandle,
     database: DatabaseId,
-) -> Result<(Epoch, Vec<(Bytes, Issuer)>), TxnError> {
-    let epoch = codec::get::<Epoch>(txn, epoch_key(database)).await?;
+) -> Result<(SealEpoch, Vec<(Bytes, Issuer)>), TxnError> {
+    let epoch = codec::get::<SealEpoch>(txn, epoch_key(database)).await?;
     if epoch.is_none() {
-        txn.put(epoch_key(database), codec::encode(&Epoch::default()))?;
+        txn.put(epoch_key(database), codec::encode(&SealEpoch::default()))?;
     }
     let mut issuers = Vec::new();
     for row in txn.scan(issuers_prefix(database, 0), epoch_key(database), ALL_ROWS).await? {
@@ -368,8 +368,8 @@ async fn seal(txn: &mut TxnHandle, database: DatabaseId, keys: Vec<Bytes>) -> Re
     if keys.is_empty() {
         return Ok(());
     }
-    let epoch = codec::get::<Epoch>(txn, epoch_key(database)).await?.unwrap_or_default();
-    txn.put(epoch_key(database), codec::encode(&Epoch { seals: epoch.seals + 1 }))?;
+    let epoch = codec::get::<SealEpoch>(txn, epoch_key(database)).await?.unwrap_or_default();
+    txn.put(epoch_key(database), codec::encode(&SealEpoch { seals: epoch.seals + 1 }))?;
     for (key, _) in keys {
         let damaged = || TxnError::Invalid("the key of a transaction slot is unreadable".into());
         txn.put(seal_of_issuer(database, &key).ok_or_else(damaged)?, Bytes::from_static(ABORTED))?;

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_schema::level::Level;
 use sql_schema::schema_lock::{
-    SchemaLockGuard, WaitOptions, WaitOutcome, is_fenced, pass, release_in,
+    SchemaLockGuard, WaitOptions, WaitOutcome, is_cut_off, pass, release_in,
 };
 use sql_schema::store::{SchemaLocks, TxnCatalog};
 use sql_schema::{codec, keys};
@@ -228,32 +228,32 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     assert_eq!(table.version, Level::Structure.next_version(world.table.version));
 }
 
-/// SCHEMA-LOCK-7: a dead owner's fence is invalid, even while the next owner holds the schema lock.
+/// SCHEMA-LOCK-7: a dead owner's cutoff is invalid, even while the next owner holds the schema lock.
 #[tokio::test(start_paused = true)]
-async fn a_fence_counts_while_its_owner_has_the_lock() {
+async fn a_cutoff_counts_while_its_owner_has_the_lock() {
     let world = World::new().await;
-    let counts = async || is_fenced(&mut world.begin(), world.cluster_id()).await;
+    let counts = async || is_cut_off(&mut world.begin(), world.cluster_id()).await;
     let mut dead = world.close(&world.here).await;
-    dead.fence().await.unwrap();
+    dead.cutoff().await.unwrap();
     assert_eq!(counts().await, Ok(true));
     world.tasks.set_frozen(true);
     let mut next = world.close(&world.there).await;
     assert_eq!(counts().await, Ok(false));
-    next.fence().await.unwrap();
+    next.cutoff().await.unwrap();
     drop(dead);
     world.sleep(Duration::from_millis(10)).await;
     assert_eq!(counts().await, Ok(true), "each removes only its own");
     drop(next);
     world.sleep(Duration::from_millis(10)).await;
-    assert_eq!(world.begin().get(keys::fence(world.cluster_id())).await, Ok(None));
+    assert_eq!(world.begin().get(keys::cutoff(world.cluster_id())).await, Ok(None));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fence_of_an_unknown_version_is_not_taken_for_none() {
+async fn a_cutoff_of_an_unknown_version_is_not_taken_for_none() {
     let world = World::new().await;
     let mut txn = world.begin();
-    txn.put(keys::fence(world.cluster_id()), Bytes::from_static(&[0xff])).unwrap();
-    is_fenced(&mut txn, world.cluster_id()).await.unwrap_err();
+    txn.put(keys::cutoff(world.cluster_id()), Bytes::from_static(&[0xff])).unwrap();
+    is_cut_off(&mut txn, world.cluster_id()).await.unwrap_err();
 }
 
 /// SCHEMA-LOCK-8: writers stay out while the owner of a schema lock that is shut for them waits for

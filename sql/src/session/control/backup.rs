@@ -48,11 +48,11 @@ async fn run_in_location(
     as_of: Option<Timestamp>,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<Option<Vec<Vec<Datum>>>> {
-    let has_succeeded = match session.fence {
-        Some(fence) => Box::pin(fence.has_succeeded_before(&session.engine)).await?,
+    let has_succeeded = match session.run_identity {
+        Some(run_identity) => Box::pin(run_identity.has_succeeded_before(&session.engine)).await?,
         None => false,
     };
-    let is_scheduled = session.fence.is_some();
+    let is_scheduled = session.run_identity.is_some();
     let mut execution = {
         let mut cx = session.statement_context()?;
         let started = Box::pin(Execution::start(&mut cx, command, as_of, has_succeeded)).await;
@@ -80,7 +80,7 @@ async fn undo(
     as_of: Option<Timestamp>,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<Option<Vec<Vec<Datum>>>> {
-    let is_scheduled = session.fence.is_some();
+    let is_scheduled = session.run_identity.is_some();
     let mut cx = session.statement_context()?;
     let mut undo = Undo::start(&mut cx, command, as_of).await?;
     if is_scheduled && undo.keys_job.is_some() {

@@ -29,15 +29,15 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Identifies the attempt that a session executes (SCHEDULED-2).
 #[derive(Clone, Copy, PartialEq)]
-pub(in crate::session) struct Fence {
+pub(in crate::session) struct RunIdentity {
     key: JobKey,
     runner: Option<u64>,
     attempt: u32,
 }
 
-impl Fence {
-    fn of(job: &Job) -> Fence {
-        Fence { key: job.key(), runner: job.runner, attempt: run_of(job).attempts }
+impl RunIdentity {
+    fn of(job: &Job) -> RunIdentity {
+        RunIdentity { key: job.key(), runner: job.runner, attempt: run_of(job).attempts }
     }
 
     /// Returns whether one of the schedule's remembered runs has succeeded.
@@ -66,7 +66,7 @@ impl Fence {
             return Ok(());
         }
         let job = jobs::lock(&mut open.txn.with(Validate::AtCommit), self.key).await.or_sql()?;
-        let job = job.filter(|job| Fence::of(job) == self).ok_or_else(superseded)?;
+        let job = job.filter(|job| RunIdentity::of(job) == self).ok_or_else(superseded)?;
         let mut run = ScheduledRun { is_committed: true, ..run_of(&job) };
         for (key, is_awaited) in &mut open.jobs {
             // The run waits instead of the statement, so losing the runner cancels nothing.
@@ -228,7 +228,7 @@ async fn execute(engine: &Arc<SqlEngine>, job: &Job, name: &str) -> SqlResult<u6
         .ok_or_else(|| dropped("schedule"))?;
     let settings = Vec::from_iter(schedule.settings);
     let mut session = connect(engine, job, &settings).await?.with_stored_defaults().await;
-    session.fence = Some(Fence::of(job));
+    session.run_identity = Some(RunIdentity::of(job));
     let mut count = RowCount(0);
     let result = session.simple_query(&schedule.statement, &mut count).await;
     session.close();

@@ -18,7 +18,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::db::{At, Isolation, StatementOptions, TxnHandle, TxnOptions};
 
-use super::epoch::Epoch;
+use super::epoch::CheckEpoch;
 use super::short::{self, Caller};
 use super::transaction::{OpenTxn, of_txn};
 use super::{SessionContext, StatementContext, epoch, requirements, row_security, variants};
@@ -68,7 +68,7 @@ pub async fn remember(
         tables.push((ROLES, version));
     }
     let Some(period) = cx.open.catalog.epoch(&tables, &plan.absent_names) else { return Ok(()) };
-    let epoch = Epoch::new(cx, roles);
+    let epoch = CheckEpoch::new(cx, roles);
     let authorized = requirements::authorize(cx, plan).await?;
     epoch::note_period(cx, authorized, epoch, period);
     Ok(())

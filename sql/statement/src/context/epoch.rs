@@ -1,5 +1,5 @@
 //! Remembers the checks of roles, privileges and policies that a session has made for a plan, so that
-//! a repeated execution compares one [`Epoch`] instead.
+//! a repeated execution compares one [`CheckEpoch`] instead.
 //!
 //! - EPOCH-1. Nothing announces a change. An epoch is computed from what the running statement
 //!   sees: the session's roles, and the versions of the plan's descriptors and of the roles. A
@@ -73,16 +73,16 @@ impl Actor {
 
 /// All that the checks of a plan depend on, apart from the descriptors of the plan's own versions.
 #[derive(PartialEq)]
-pub(super) struct Epoch {
+pub(super) struct CheckEpoch {
     actor: Actor,
     /// The version of the roles, which also have the privileges on schemas.
     roles: Option<u64>,
 }
 
-impl Epoch {
+impl CheckEpoch {
     /// Returns the epoch of a statement that sees this version of the roles.
-    pub(super) fn new(cx: &StatementContext<'_>, roles: Option<u64>) -> Epoch {
-        Epoch { actor: Actor::of(&cx.session, cx.exemption), roles }
+    pub(super) fn new(cx: &StatementContext<'_>, roles: Option<u64>) -> CheckEpoch {
+        CheckEpoch { actor: Actor::of(&cx.session, cx.exemption), roles }
     }
 }
 
@@ -97,7 +97,7 @@ struct Key {
 struct Passed {
     /// Keeps the address of the plan's program from being reused.
     program: Weak<dyn Any + Send + Sync>,
-    epoch: Epoch,
+    epoch: CheckEpoch,
     resolves_alike: bool,
     /// With the current role's privileges, or `None` for a superuser.
     privileges: Option<(Approval, Option<Arc<Authority>>)>,
@@ -114,12 +114,17 @@ impl PassedChecks {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn find<T>(&self, plan: &Plan, epoch: &Epoch, read: impl FnOnce(&Passed) -> T) -> Option<T> {
+    fn find<T>(
+        &self,
+        plan: &Plan,
+        epoch: &CheckEpoch,
+        read: impl FnOnce(&Passed) -> T,
+    ) -> Option<T> {
         self.lock().get(&epoch.actor.key(plan)?).filter(|passed| passed.epoch == *epoch).map(read)
     }
 
     /// True if the role would bind the plan in the same way.
-    pub(super) fn resolves_alike(&self, plan: &Plan, epoch: &Epoch) -> bool {
+    pub(super) fn resolves_alike(&self, plan: &Plan, epoch: &CheckEpoch) -> bool {
         self.find(plan, epoch, |passed| passed.resolves_alike) == Some(true)
     }
 
@@ -127,7 +132,7 @@ impl PassedChecks {
     pub(super) fn authorized<'p>(
         &self,
         plan: &'p Plan,
-        epoch: &Epoch,
+        epoch: &CheckEpoch,
     ) -> Option<(Authorized<'p>, Option<Arc<Authority>>)> {
         self.find(plan, epoch, |passed| {
             let (approval, bound) = passed.privileges.as_ref()?;
@@ -137,21 +142,24 @@ impl PassedChecks {
 }
 
 /// Returns the statement's epoch for a plan that has run before, unless it has none (EPOCH-2).
-pub(super) async fn of(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<Option<Epoch>> {
+pub(super) async fn of(
+    cx: &mut StatementContext<'_>,
+    plan: &Plan,
+) -> SqlResult<Option<CheckEpoch>> {
     if lacks_epoch(cx, plan) {
         return Ok(None);
     }
     let roles = cx.open.catalog.roles_version(&mut cx.open.txn).await?;
-    Ok(Some(Epoch::new(cx, roles)))
+    Ok(Some(CheckEpoch::new(cx, roles)))
 }
 
 /// Like [`of`], but also returns `None` if the version of the roles needs a read.
-pub(super) fn at_once(cx: &mut StatementContext<'_>, plan: &Plan) -> Option<Epoch> {
+pub(super) fn at_once(cx: &mut StatementContext<'_>, plan: &Plan) -> Option<CheckEpoch> {
     if lacks_epoch(cx, plan) {
         return None;
     }
     let roles = cx.open.catalog.shared_roles_version()?;
-    Some(Epoch::new(cx, Some(roles)))
+    Some(CheckEpoch::new(cx, Some(roles)))
 }
 
 fn lacks_epoch(cx: &StatementContext<'_>, plan: &Plan) -> bool {
@@ -186,7 +194,7 @@ pub(super) fn without_transaction(
 pub(super) fn note_period(
     cx: &StatementContext<'_>,
     (plan, bound): (Authorized<'_>, Option<Arc<Authority>>),
-    epoch: Epoch,
+    epoch: CheckEpoch,
     period: CatalogEpoch,
 ) {
     note(cx, &plan, epoch, |passed| {
@@ -205,7 +213,7 @@ pub(super) fn forget_period(session: &SessionContext<'_>, plan: &Plan) {
 }
 
 /// Records that the role would bind the plan in the same way.
-pub(super) fn note_resolved(cx: &StatementContext<'_>, plan: &Plan, epoch: Epoch) {
+pub(super) fn note_resolved(cx: &StatementContext<'_>, plan: &Plan, epoch: CheckEpoch) {
     note(cx, plan, epoch, |passed| passed.resolves_alike = true);
 }
 
@@ -214,12 +222,17 @@ pub(super) fn note_authorized(
     cx: &StatementContext<'_>,
     plan: Authorized<'_>,
     bound: Option<Arc<Authority>>,
-    epoch: Epoch,
+    epoch: CheckEpoch,
 ) {
     note(cx, &plan, epoch, |passed| passed.privileges = plan.approval().map(|it| (it, bound)));
 }
 
-fn note(cx: &StatementContext<'_>, plan: &Plan, epoch: Epoch, change: impl FnOnce(&mut Passed)) {
+fn note(
+    cx: &StatementContext<'_>,
+    plan: &Plan,
+    epoch: CheckEpoch,
+    change: impl FnOnce(&mut Passed),
+) {
     let Some(program) = plan.compiled.identity().filter(|_| lists_inputs(cx, plan)) else { return };
     let Some(key) = epoch.actor.key(plan) else { return };
     let mut all = cx.session.resources.checks.lock();

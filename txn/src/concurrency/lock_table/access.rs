@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::{KeyState, LockTable, QueueGuard};
 use crate::api::{LockStrength, TxnMeta};
-use crate::concurrency::epoch::Epoch;
+use crate::concurrency::epoch::LeaseEpoch;
 use crate::concurrency::records::{Newest, Read, Slot};
 use crate::concurrency::shards::ShardSet;
 
@@ -25,7 +25,7 @@ impl LockTable {
     pub(crate) fn view(
         &self,
         key: &[u8],
-        epoch: Epoch,
+        epoch: LeaseEpoch,
         txn_id: &[u8],
         strength: LockStrength,
         place: Option<&QueueGuard>,
@@ -43,7 +43,7 @@ impl LockTable {
     pub(crate) fn prepare_lock(
         &self,
         key: &[u8],
-        epoch: Epoch,
+        epoch: LeaseEpoch,
         txn_id: &[u8],
         strength: LockStrength,
         is_bulk: bool,
@@ -70,7 +70,7 @@ impl LockTable {
     }
 
     /// Returns whether a key has a holder or a waiter, and what is known of its newest version.
-    pub(crate) fn newest(&self, key: &[u8], epoch: Epoch) -> (bool, Newest) {
+    pub(crate) fn newest(&self, key: &[u8], epoch: LeaseEpoch) -> (bool, Newest) {
         self.with(key, |state| {
             let (locks, _, newest) = state.keys.view(key, epoch);
             (locks.is_some(), newest)
@@ -78,12 +78,12 @@ impl LockTable {
     }
 
     /// Returns the newest version of a latched key that has no write in flight, or a slot for it.
-    pub(crate) fn newest_or_slot(&self, key: &[u8], epoch: Epoch) -> Newest {
+    pub(crate) fn newest_or_slot(&self, key: &[u8], epoch: LeaseEpoch) -> Newest {
         self.with(key, |state| state.keys.newest_or_slot(key, epoch))
     }
 
     /// Leaves a key's newest stored version in its record (KEY-RECORDS-2).
-    pub(crate) fn fill(&self, key: &[u8], slot: Slot, epoch: Epoch, version: Option<&Bytes>) {
+    pub(crate) fn fill(&self, key: &[u8], slot: Slot, epoch: LeaseEpoch, version: Option<&Bytes>) {
         self.with(key, |state| state.keys.fill(slot, epoch, version));
     }
 

@@ -91,7 +91,7 @@ fn admit(stamp: Timestamp, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
         let message = format!("could not write rows: the disk of {} is nearly full", shortage.node);
         return Err(refuse(ErrorKind::DiskFull, message));
     }
-    // A deletion above the fence may have been collected, and `compare` would miss it
+    // A deletion above the source timestamp may have been collected, and `compare` would miss it
     // (COMMAND-INGEST-4).
     if evaluation.read_ts <= evaluation.eval.gc_threshold {
         return Err(refuse(ErrorKind::RetryAt, "the run is older than the GC threshold".into()));
@@ -127,7 +127,7 @@ impl From<EngineError> for Refusal {
 /// Returns the pairs that remain to be written, and moves the versions that they replace to the
 /// history. Raises the write timestamp to cover the pairs that are already there.
 fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Run>, Refusal> {
-    let (eval, server, fence) = (evaluation.eval, evaluation.server, evaluation.read_ts);
+    let (eval, server, source_ts) = (evaluation.eval, evaluation.server, evaluation.read_ts);
     let is_new = match server.receipts.enter(eval, ingest)? {
         Novelty::New => true,
         Novelty::Repeated => server.env.mutation(Mutant::RunRepeatOverlooked),
@@ -135,8 +135,8 @@ fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Ru
     };
     let mut stored = StoredKeys::under(&eval.snapshot, &ingest.run)?;
     // A run needs no comparison if its span is empty, or holds only the keys of other parts.
-    if stored.is_unwritten_since(fence)
-        || is_new && !stored.is_erased_since(fence)
+    if stored.is_unwritten_since(source_ts)
+        || is_new && !stored.is_erased_since(source_ts)
         || server.env.mutation(Mutant::RunOverwritesKeys)
     {
         return Ok(Some(ingest.run.clone()));
@@ -157,7 +157,7 @@ fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Ru
         }
         // The key may have been written by an earlier delivery and deleted since
         // (COMMAND-INGEST-4).
-        if erased_at >= fence || newest.as_ref().is_some_and(|newest| newest.ts >= fence) {
+        if erased_at >= source_ts || newest.as_ref().is_some_and(|newest| newest.ts >= source_ts) {
             let message = "a key was deleted during the load";
             return Err(Refusal::Stop(error(ErrorKind::Aborted, Timestamp::ZERO, message)));
         }

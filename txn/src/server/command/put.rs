@@ -16,7 +16,7 @@ use kv::range::bootstrap::SYSTEM_PREFIX;
 
 use super::{BatchContext, Command};
 use crate::api::{ABOUT_DELETIONS, ErrorKind, HeldLock, LOCK_LOST, LockStrength, Put, Response};
-use crate::concurrency::{Epoch, Newest};
+use crate::concurrency::{LeaseEpoch, Newest};
 use crate::mvcc::{self, Intent, Version, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error, refresh_failed};
 use crate::server::plan::Plan;
@@ -119,7 +119,7 @@ impl Evaluation<'_> {
         // The window of a bulk write may have all that the key's record could tell.
         let (is_free, is_unread) = (self.ahead.is_free(key), self.ahead.is_unread(key));
         let view = (!is_free || !is_unread)
-            .then(|| server.locks.view(key, Epoch::of(eval), &txn.id, strength, self.place));
+            .then(|| server.locks.view(key, LeaseEpoch::of(eval), &txn.id, strength, self.place));
         let is_admitted = is_free || view.as_ref().is_some_and(|it| it.admits) && !self.has_spilled;
         if !is_admitted
             && !server.env.mutation(Mutant::WriteOverLocks)

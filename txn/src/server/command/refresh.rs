@@ -13,7 +13,7 @@ use kv::mutant::Mutant;
 
 use super::{BatchContext, Command};
 use crate::api::{KeyChange, LOCK_LOST, LockStrength, NumberedLock, Refresh, Response};
-use crate::concurrency::{Epoch, Newest};
+use crate::concurrency::{LeaseEpoch, Newest};
 use crate::mvcc::{self, Refreshed, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, refresh_failed};
 use crate::server::newest::ts_of;
@@ -199,7 +199,7 @@ impl Refresh {
         let is_older = |stored: Option<Bytes>| stored.is_none_or(|stored| ts_of(&stored) <= from);
         server.newest.bound(evaluation.eval) <= from
             || self.span.end == after(key)[..]
-                && match server.locks.newest(key, Epoch::of(evaluation.eval)).1 {
+                && match server.locks.newest(key, LeaseEpoch::of(evaluation.eval)).1 {
                     Newest::Known(stored) => is_older(stored),
                     Newest::Unknown(_) => false,
                 }

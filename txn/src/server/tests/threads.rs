@@ -155,8 +155,8 @@ fn reads_see_all_commits_up_to_their_timestamp() {
 fn concurrency_mutants_are_detected() {
     let [plain, _, held, _] = ALL;
     for (mutant, how) in [
-        (Mutant::GlanceRememberedLate, plain),
-        (Mutant::GlanceOverIntents, held),
+        (Mutant::FastReadRememberedLate, plain),
+        (Mutant::FastReadOverIntents, held),
         (Mutant::IntentsUnderWay, held),
     ] {
         assert!(finds_wrong_read(Some(mutant), how), "{mutant:?}");

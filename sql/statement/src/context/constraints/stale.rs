@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::{Deferral, IndexDescriptor, TableDescriptor, TableId};
-use sql_exec::store::reuse_marker;
+use sql_exec::store::reuse_tombstone;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, tid};
@@ -169,7 +169,7 @@ impl StatementContext<'_> {
         if !own.iter().all(|row| committed.contains(row)) {
             return Ok(false);
         }
-        let markers: Vec<Bytes> = own.iter().filter_map(|row| reuse_marker(row)).collect();
-        Ok(self.open.txn.written_since_pin(&markers).await.or_sql()?.is_empty())
+        let tombstones: Vec<Bytes> = own.iter().filter_map(|row| reuse_tombstone(row)).collect();
+        Ok(self.open.txn.written_since_pin(&tombstones).await.or_sql()?.is_empty())
     }
 }
