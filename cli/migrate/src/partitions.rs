@@ -3,6 +3,10 @@
 //! The comparison of schemas and the follower ignore a new one until it is *adopted*. One commit then
 //! creates it in the target and stores the new definitions, which makes it a table without a copy.
 //! The target drops an *outdated* one. If the source still has that table, it is then new.
+//!
+//! Drops precede all copying and following, because a default partition takes over their rows. An
+//! adoption first follows the stream to its snapshot, so that a default partition has lost the rows
+//! that were moved out of it.
 
 use std::fmt;
 

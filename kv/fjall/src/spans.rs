@@ -9,6 +9,9 @@
 //!   present. A snapshot ignores chunks newer than itself.
 //! - FJALL-SPANS-2. A scan adds a chunk only if no batch after its snapshot wrote to the span.
 //! - FJALL-SPANS-3. A batch that bypasses [`SpanCache::write`] empties the cache.
+//!
+//! Point reads do not use this cache, in which a single row costs 256 bytes more than its data
+//! instead of 96.
 
 mod rows;
 

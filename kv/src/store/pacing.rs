@@ -10,6 +10,9 @@
 //! - PACING-3. A backlog counts as [slowness](super::slowness) once it needs a lower rate than that,
 //!   or has lasted for [`PATIENCE`]. Beside a healthy majority, the node then gives its leases away
 //!   before its engine halts, and falls behind as if it were down.
+//!
+//! Loads do not also wait for a follower's level 0 to shrink. That backlog is frequent, and often
+//! shorter than the half second in which a leader learns of it.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! The backups in one location. Every read checks its file, and names it if it is damaged.
+//!
+//! A path determines its file's meaning, so a failed upload to a bucket counts as done if the file
+//! exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -7,6 +7,9 @@
 //!   timestamp have been read, the sequence's history up to the present includes every value in
 //!   them.
 //! - BACKUP-SEQUENCES-2. A restored sequence stands at the furthest position in that history.
+//!
+//! No other counter needs this: hidden row IDs and large object OIDs are random, and objects get
+//! new IDs.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,4 +1,9 @@
 //! The records that let any node resume a job. SQL cannot read them, and backups omit them.
+//!
+//! Their keys follow `02 B`. With a job's ID, `p` holds the plan, `s` the URL with its credentials
+//! and the derived key, and `f` the files of one checkpoint, by entry count. With the hash of a
+//! location and its targets, `c` holds the last backup's ID. A job's or chain's protection is
+//! stored under `02 01 ff` and its `p` or `c` key.
 
 use std::ops::Range;
 use std::time::Duration;

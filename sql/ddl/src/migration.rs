@@ -2,6 +2,9 @@
 //!
 //! A step may find that another node has taken it, so it decides by the locked descriptor. A user's
 //! code runs as the table's owner.
+//!
+//! The migration does not bind a function body that was stored unbound, because the wrong search
+//! path would make it write to another table.
 
 mod partitions;
 

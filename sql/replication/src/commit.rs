@@ -7,6 +7,10 @@
 //! - DECODED-COMMIT-1. The feed covers the tables that were followed just before a commit. If the commit
 //!   makes a table followed, marks it or replaces its primary index, the reader ignores the feed's
 //!   rows of that table and reads the table's part of the commit separately.
+//!
+//! A new table or a load becomes inserts, and a rewrite or backfill sends nothing. Unlike
+//! PostgreSQL, the decoder never omits a value as unchanged TOAST data, and streams nothing before
+//! its commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

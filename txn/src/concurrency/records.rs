@@ -12,6 +12,10 @@
 //!   took the slot. A later write empties the slot, and an empty slot stays empty.
 //! - KEY-RECORDS-3. A record stays while its key has a holder or a waiter. The others are evicted
 //!   by the age of their reads, which a low-water mark then covers (TIMESTAMP-CACHE-3).
+//!
+//! A new index entry still costs one lookup, even if its row is new. The entry may have a tombstone
+//! although the row has none, as after a partial collection or a failed load, and the commit must
+//! move that tombstone to the history.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

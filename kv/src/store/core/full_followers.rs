@@ -2,6 +2,8 @@
 //!
 //! The follower still gets heartbeats, so it keeps fortifying the leader and does not campaign. Its
 //! range stays awake until it has caught up.
+//!
+//! The leader decides this, because only it knows whether the quorum needs that follower.
 
 use std::cmp::Reverse;
 

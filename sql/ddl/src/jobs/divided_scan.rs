@@ -12,6 +12,8 @@
 //!
 //! Which part meets an error depends on timing. The build therefore reports none that the rows
 //! cause, and starts over on one node, which finds the first.
+//!
+//! A build has few parts, because each of them writes to every range of the index.
 
 use std::ops::Range;
 

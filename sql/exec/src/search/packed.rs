@@ -7,6 +7,9 @@
 //!
 //! Close integer keys take one byte. Every 32nd key is written whole, so a search can skip to it.
 //! The format is cached and sent, but never stored.
+//!
+//! A batch of fetched candidates is one span in the timestamp cache, but separate keys in the read
+//! set, so writes to other rows do not abort the search.
 
 use prost::encoding::{decode_varint, encode_varint};
 

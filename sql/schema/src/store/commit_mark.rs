@@ -17,6 +17,8 @@
 //!   the commit.
 //! - COMMIT-MARK-5. A transaction that records its changes describes the same steps in
 //!   `schema_notes`, with their order. If those have all its steps, the reader ignores the mark.
+//!
+//! Jobs write no mark, because a batch may share its timestamp with a user's commit.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -13,6 +13,8 @@
 //! - STORE-ROLES-4. The descriptor is written under its schema lock, which drains the nodes'
 //!   caches. The commit takes that lock after it has stored its other writes, so it waits for no
 //!   client meanwhile.
+//!
+//! DROP ROLE's search of all databases is outside its read set, so unrelated DDL cannot abort it.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

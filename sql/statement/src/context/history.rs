@@ -11,6 +11,11 @@
 //! - CONTEXT-HISTORY-4. A privilege that is newer than the snapshot reaches no relation that has
 //!   been truncated or restructured since, even through a SECURITY DEFINER function. The statement
 //!   fails with 40001.
+//!
+//! A historical read would also see old rows of a user's membership table. It therefore fails with
+//! 42501 if a present policy, another role's SECURITY DEFINER function, or another role's view that
+//! can tell its readers apart reads a further table or tests a privilege. Every user-defined
+//! function in the query counts as theirs.
 
 pub(super) mod guards;
 
