@@ -8,7 +8,7 @@
 //!  ResultSink ◀── session (transactions, retry, portals) ◀── sql-exec ◀─────────────────┘
 //!                   │                                         │ rows as keys and values
 //!                   ├── sql-statement, sql-ddl                ▼ txn
-//!                   └── sql-schema (descriptors, leases, schema locks)
+//!                   └── sql-catalog-store (descriptors, leases, schema locks)
 //! ```
 //!
 //! Each crate imports only earlier ones, which the compiler enforces:
@@ -24,11 +24,11 @@
 //! | `sql-planner` | syntax trees to plans: binder, rules, EXPLAIN |
 //! | `sql-rows` | the row and key codec |
 //! | `sql-exec` | plan execution in a transaction |
-//! | `sql-schema` | the stored catalog, schema leases and locks, job records |
+//! | `sql-catalog-store` | the stored catalog, schema leases and locks, job records |
 //! | `sql-monitoring` | activity, statement statistics and the event log |
-//! | `sql-system` | settings and a statement's view of the catalog |
+//! | `sql-settings` | settings and a statement's view of the catalog |
 //! | `sql-statement` | the statement context: privileges, constraints, triggers, PL/pgSQL |
-//! | `sql-tables` | the rows of system tables |
+//! | `sql-system-tables` | the rows of system tables |
 //! | `sql-ddl` | schema changes |
 //! | `sql-backup` | backups, restores and database copies |
 //! | `sql-replication` | logical decoding and its output plugins |
@@ -43,10 +43,10 @@ pub mod session;
 /// The parts of the catalog that the node and the test harness use.
 pub mod catalog {
     pub use sql_catalog::descriptor;
-    pub use sql_schema::databases::all as all_databases;
-    pub use sql_schema::keys::roles as roles_key;
-    pub use sql_schema::store::{descriptors_of, roles_now};
-    pub use sql_schema::{damaged_catalog, decode_table, is_readable, restart, salvage};
+    pub use sql_catalog_store::databases::all as all_databases;
+    pub use sql_catalog_store::keys::roles as roles_key;
+    pub use sql_catalog_store::store::{descriptors_of, roles_now};
+    pub use sql_catalog_store::{damaged_catalog, decode_table, is_readable, restart, salvage};
 }
 
 /// The interface to backup locations, and its simulated implementation.
@@ -57,15 +57,15 @@ pub mod object_store {
 }
 
 pub use sql_auth as auth;
+pub use sql_catalog_store::credentials;
 pub use sql_exec::bulk::entries as index_entries;
 pub use sql_monitoring as monitoring;
 pub use sql_monitoring::events;
 pub use sql_plan as plan;
 pub use sql_rows::row;
-pub use sql_schema::credentials;
+pub use sql_settings::settings::cluster as cluster_settings;
+pub use sql_settings::settings::fixed as fixed_settings;
 pub use sql_statement::admission::AdmissionStats;
-pub use sql_system::settings::cluster as cluster_settings;
-pub use sql_system::settings::fixed as fixed_settings;
 pub use sql_values::{
     accounts, encoding, error, interrupt, loaded, memory, recode, stack, temp, types,
 };

@@ -83,10 +83,10 @@ mod tests {
 
     #[test]
     fn text_is_redacted_unless_it_is_known_to_be_safe() {
-        assert!(is_safe("sql_schema::staging", "message", true));
+        assert!(is_safe("sql_catalog_store::staging", "message", true));
         assert!(is_safe("kv::service::merges", "range", true));
         for (module, field) in [
-            ("sql_schema::staging", "error"),
+            ("sql_catalog_store::staging", "error"),
             ("kv::service::merges", "end"),
             ("kv::store::consistency", "message"),
             ("meridian::logging::library", "message"),

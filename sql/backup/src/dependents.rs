@@ -8,8 +8,8 @@ use sql_catalog::descriptor::{
     ColumnId, Deferral, Descriptor, ObjectDefinition, TableDescriptor, TableId,
 };
 use sql_catalog::partition::bound_text;
-use sql_schema::jobs::RestoredKey;
-use sql_statement::context::authority::{name_in_errors, noun};
+use sql_catalog_store::jobs::RestoredKey;
+use sql_statement::context::roles::authority::{name_in_errors, noun};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;

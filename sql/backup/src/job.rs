@@ -1,8 +1,8 @@
 //! The interface to a job's runner, which retries failed steps and records the outcome.
 
+use sql_catalog_store::division::Helper;
+use sql_catalog_store::jobs::{self, Job, JobKey, Status, Task};
 use sql_rows::OrSql;
-use sql_schema::division::Helper;
-use sql_schema::jobs::{self, Job, JobKey, Status, Task};
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -12,10 +12,10 @@ use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::{Rights, Securable};
 use sql_catalog::descriptor::roles::{Authority, Roles};
-use sql_schema::databases;
-use sql_schema::image::{self, Contents};
-use sql_schema::store::roles_now;
-use sql_statement::context::authority::{denied, name_in_errors};
+use sql_catalog_store::databases;
+use sql_catalog_store::image::{self, Contents};
+use sql_catalog_store::store::roles_now;
+use sql_statement::context::roles::authority::{denied, name_in_errors};
 use sql_values::error::SqlResult;
 use txn::db::TxnHandle;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
+use sql_catalog_store::codec;
+use sql_catalog_store::image::{self, Contents};
+use sql_catalog_store::store::commit_mark;
 use sql_rows::{OrSql, row};
-use sql_schema::codec;
-use sql_schema::image::{self, Contents};
-use sql_schema::store::commit_mark;
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlResult, SqlState};

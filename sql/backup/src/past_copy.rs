@@ -8,11 +8,11 @@ use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::system::LARGE_OBJECT_HEADERS;
+use sql_catalog_store::image;
 use sql_exec::large_object::{Header, span};
-use sql_schema::image;
 use sql_statement::context::StatementContext;
-use sql_statement::context::authority::{denied, name_in_errors, noun};
-use sql_statement::context::usage::check_routine_options;
+use sql_statement::context::privileges::usage::check_routine_options;
+use sql_statement::context::roles::authority::{denied, name_in_errors, noun};
 use sql_values::error::SqlResult;
 
 use crate::source::Source;

@@ -6,10 +6,10 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::ttl::Ttl;
+use sql_catalog_store::image;
+use sql_catalog_store::jobs::{self, Job};
+use sql_catalog_store::store::roles_now;
 use sql_rows::{OrSql, row};
-use sql_schema::image;
-use sql_schema::jobs::{self, Job};
-use sql_schema::store::roles_now;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::shares::Tenant;
@@ -205,7 +205,7 @@ pub(crate) async fn complete(
     if placement.roles != before {
         Box::pin(cx.change_roles(|roles| {
             let is_current = std::mem::replace(roles, placement.roles.clone()) == before;
-            if is_current { Ok(()) } else { Err(sql_schema::store::concurrent_change()) }
+            if is_current { Ok(()) } else { Err(sql_catalog_store::store::concurrent_change()) }
         }))
         .await?;
     }

@@ -11,7 +11,7 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::text_search::{SearchObject, search_objects_in};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::ParamType;
-use sql_statement::context::authority::{name_in_errors, noun};
+use sql_statement::context::roles::authority::{name_in_errors, noun};
 use sql_values::error::SqlResult;
 
 use crate::errors::refused;

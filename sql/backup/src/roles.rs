@@ -8,7 +8,7 @@ use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{
     DatabaseRights, DefaultRights, Membership, Role, RoleOptions, Roles, StoredSetting,
 };
-use sql_statement::context::authority::denied;
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::SqlResult;
 
 use crate::errors::refused;

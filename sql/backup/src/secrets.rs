@@ -4,9 +4,9 @@
 //! bucket's keys or the passphrase of other backups in plain text, so it also needs encryption.
 
 use bytes::Bytes;
+use sql_catalog_store::schedules::Schedule;
+use sql_catalog_store::{codec, image};
 use sql_rows::row::SYSTEM_PREFIX;
-use sql_schema::schedules::Schedule;
-use sql_schema::{codec, image};
 use sql_values::error::SqlResult;
 
 use crate::manifest::Header;

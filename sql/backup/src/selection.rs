@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sql_catalog::descriptor::layout::MARK;
 use sql_catalog::descriptor::unscoped::FeatureFlag;
 use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
-use sql_schema::image::Contents;
+use sql_catalog_store::image::Contents;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::cut_bytes;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog_store::image::{self, Image};
 use sql_rows::OrSql;
-use sql_schema::image::{self, Image};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::SqlResult;
 use txn::db::{Db, TxnOptions};

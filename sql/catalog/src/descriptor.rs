@@ -82,7 +82,7 @@ pub fn collation_name(collation: &str) -> String {
     format!("{collation}\0c")
 }
 
-/// How far the migration (`sql_schema::migration`) has brought a descriptor. No other code depends
+/// How far the migration (`sql_catalog_store::migration`) has brought a descriptor. No other code depends
 /// on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {

@@ -1,5 +1,5 @@
 //! Catalog data types and interfaces: tables, columns, indexes, functions, operators and casts.
-//! Descriptor storage, schema leases and schema locks belong to `sql-schema`, and function bodies
+//! Descriptor storage, schema leases and schema locks belong to `sql-catalog-store`, and function bodies
 //! to `sql-functions`. The modules are listed in reading order.
 
 pub mod function;

@@ -1,5 +1,5 @@
 //! Definitions of the `pg_catalog` and `information_schema` tables, and synthetic OIDs for objects
-//! without a stored one. `sql_tables` produces the rows.
+//! without a stored one. `sql_system_tables` produces the rows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::definition::{ObjectRef, map_references};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
+use sql_catalog_store::links;
 use sql_parse::AlterAction;
 use sql_planner::bind::{self, BoundDefinition, ConstantMode, Rename};
-use sql_schema::links;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult};
 

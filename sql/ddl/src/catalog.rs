@@ -2,8 +2,8 @@
 
 use sql_catalog::descriptor::routine::group_name;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor, TableId};
-use sql_schema::comments;
-use sql_schema::store::{Binding, Confirmation, Definitions, TxnCatalog, concurrent_change};
+use sql_catalog_store::comments;
+use sql_catalog_store::store::{Binding, Confirmation, Definitions, TxnCatalog, concurrent_change};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;

@@ -6,8 +6,8 @@
 
 use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system;
+use sql_catalog_store::level::Level;
 use sql_plan::Expr;
-use sql_schema::level::Level;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{CompositeType, Datum, Handle, SqlType, UserType};

@@ -13,9 +13,9 @@ use sql_catalog::descriptor::publication::{
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::system::is_temporary_schema;
+use sql_catalog_store::store::event_triggers::{Address, Journal};
 use sql_functions::address::{CLASS, NAMESPACE, Object, TRIGGERS, TYPE, objects_in};
 use sql_parse::{AlterAction, AlterPublicationAction, Ddl, TEMPORARY_SCHEMA};
-use sql_schema::store::event_triggers::{Address, Journal};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;

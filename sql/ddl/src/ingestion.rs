@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
+use sql_catalog_store::staging::Staging;
+use sql_catalog_store::store::commit_mark::Step;
+use sql_catalog_store::store::concurrent_change;
 use sql_exec::bulk::{BulkWriter, KeyColumns, KeyPage};
 use sql_plan::Expr;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, row};
-use sql_schema::staging::Staging;
-use sql_schema::store::commit_mark::Step;
-use sql_schema::store::concurrent_change;
-use sql_statement::context::backfill::TableScan;
+use sql_statement::context::editor::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::SqlResult;
 

@@ -1,10 +1,10 @@
 //! Which transactions a schema change has to wait for.
 
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
+use sql_catalog_store::level::Level;
 use sql_parse::{
     AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, DetachMode, Name, Refresh,
 };
-use sql_schema::level::Level;
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::monitoring;
 use sql_values::error::SqlResult;

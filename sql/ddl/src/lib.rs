@@ -2,12 +2,12 @@
 //! [`sql_parse::changes`] must implement `Run`, or the crate does not compile.
 //!
 //! Changes are transactional: immediately visible to their transaction and undone on rollback.
-//! Dropped data is deleted in the background after the commit (`sql_schema::pending_drops`). Adding
+//! Dropped data is deleted in the background after the commit (`sql_catalog_store::pending_drops`). Adding
 //! a column with a constant default or widening an integer touches no row. A standalone statement
 //! on a large table processes rows online, in a job (`backfill`, `transition`). In a transaction
 //! block, the block does that work and fails with 54000 beyond the transaction write limit.
 //!
-//! - DDL-1. A transaction changes a table only while holding its schema lock (`sql_schema::lease`),
+//! - DDL-1. A transaction changes a table only while holding its schema lock (`sql_catalog_store::lease`),
 //!   unless it created the table.
 //! - DDL-2. Rows are read after the schema lock is acquired, so no write under the old descriptor
 //!   is missed.

@@ -7,6 +7,7 @@ use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, Object, ObjectKind, TableDescriptor};
 use sql_catalog::function::ParamType;
 use sql_catalog::{FoundCollation, resolve, system};
+use sql_catalog_store::databases;
 use sql_parse::types::NamedType;
 use sql_parse::{
     ColumnSpec, Name, ParameterModeSpec, RoutineKind, RoutineName, TypeSpec, no_collation,
@@ -14,7 +15,6 @@ use sql_parse::{
 };
 use sql_planner::bind::{self, Environment};
 use sql_rows::OrSql;
-use sql_schema::databases;
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -1,4 +1,4 @@
-//! Takes the steps that [`sql_schema::migration`] plans for the descriptors of earlier releases.
+//! Takes the steps that [`sql_catalog_store::migration`] plans for the descriptors of earlier releases.
 //!
 //! A step may find that another node has taken it, so it decides by the locked descriptor. A user's
 //! code runs as the table's owner.
@@ -12,11 +12,11 @@ use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::subobject::Subobject;
 use sql_catalog::descriptor::{Descriptor, Format, TableDescriptor, TableId};
+use sql_catalog_store::level::Level;
+use sql_catalog_store::migration::{self, Names, Plan, Step};
+use sql_catalog_store::store::concurrent_change;
+use sql_catalog_store::{comments, links};
 use sql_planner::bind::{self, BoundDefinition, ConstantMode};
-use sql_schema::level::Level;
-use sql_schema::migration::{self, Names, Plan, Step};
-use sql_schema::store::concurrent_change;
-use sql_schema::{comments, links};
 use sql_statement::context::editor::{CatalogEditor, DataEditor, QueryEditor, WithRows};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};

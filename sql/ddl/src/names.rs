@@ -5,8 +5,8 @@ use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_catalog::system;
 pub(crate) use sql_catalog::system::generated_name;
 use sql_parse::{CommitAction, Name, PersistenceSpec};
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::Tenant;
 

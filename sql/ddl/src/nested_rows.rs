@@ -8,7 +8,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system;
-use sql_schema::level::Level;
+use sql_catalog_store::level::Level;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, UserType};

@@ -7,9 +7,9 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnId, Descriptor, Header, IndexId, TableDescriptor};
 use sql_catalog::system::{check_oid, default_oid, part_oids};
+use sql_catalog_store::store::event_triggers::Address;
 use sql_functions::address;
-use sql_schema::store::event_triggers::Address;
-use sql_statement::context::authority::name_in_errors;
+use sql_statement::context::roles::authority::name_in_errors;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::UserType;
 

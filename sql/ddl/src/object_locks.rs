@@ -4,7 +4,7 @@
 //! looked the object up, which counts as a writer of it (OBJECTS-1).
 
 use sql_catalog::descriptor::Descriptor;
-use sql_schema::level::Level;
+use sql_catalog_store::level::Level;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 

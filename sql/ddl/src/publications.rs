@@ -7,10 +7,10 @@ use sql_catalog::descriptor::publication::{DESCRIPTOR_NAME, Publication, Publica
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{ColumnId, Descriptor, TableDescriptor, TableId};
-use sql_schema::level::Level;
-use sql_schema::store::{PublicationLock, concurrent_change};
-use sql_statement::context::authority::denied;
+use sql_catalog_store::level::Level;
+use sql_catalog_store::store::{PublicationLock, concurrent_change};
 use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;

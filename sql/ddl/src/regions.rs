@@ -3,10 +3,10 @@
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::locality::REGIONS_LABEL;
+use sql_catalog_store::store::descriptors_of;
+use sql_catalog_store::{comments, regions};
 use sql_parse::{AlterRegions, RegionChange};
 use sql_rows::{OrSql, row};
-use sql_schema::store::descriptors_of;
-use sql_schema::{comments, regions};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Db, Isolation, TxnHandle, TxnOptions};

@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::system;
-use sql_schema::level::Level;
+use sql_catalog_store::level::Level;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -32,7 +32,7 @@ pub(crate) async fn set_schema(
         return Err(not_supported("cannot move objects into or out of temporary schemas"));
     }
     let mut all = vec![old.clone()];
-    for (_, id) in sql_schema::links::owned(&mut cx.open.txn, old.place()).await? {
+    for (_, id) in sql_catalog_store::links::owned(&mut cx.open.txn, old.place()).await? {
         all.extend(Catalog::of(cx).descriptor_by_id(id).await?);
     }
     for table in all {

@@ -6,11 +6,11 @@ use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::rights::{Rights, Securable};
 use sql_catalog::descriptor::roles::{RoleOptions, Roles};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
+use sql_catalog_store::store::TxnCatalog;
 use sql_parse::RoleSpec;
-use sql_schema::store::TxnCatalog;
-use sql_statement::context::authority::{CurrentRole, denied};
+use sql_settings::settings::Settings;
 use sql_statement::context::editor::CatalogEditor;
-use sql_system::settings::Settings;
+use sql_statement::context::roles::authority::{CurrentRole, denied};
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;

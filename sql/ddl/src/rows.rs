@@ -7,15 +7,15 @@ use bytes::Bytes;
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor,
 };
+use sql_catalog_store::level::Level;
+use sql_catalog_store::store::commit_mark::Step;
+use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_exec::{bulk, search, store};
 use sql_plan::Expr;
 use sql_rows::large::Loader;
 use sql_rows::recorder::Recorder;
 use sql_rows::{OrSql, Row, notes, pages, row};
-use sql_schema::level::Level;
-use sql_schema::store::commit_mark::Step;
-use sql_schema::store::schema_notes::SchemaNote;
-use sql_statement::context::backfill::TableScan;
+use sql_statement::context::editor::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -3,8 +3,8 @@
 use sql_catalog::descriptor::family::{Bound, BoundValue, Partitioning};
 use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableDescriptor, TableId};
 use sql_catalog::system;
-use sql_schema::links;
-use sql_schema::store::{concurrent_change, copies_in};
+use sql_catalog_store::links;
+use sql_catalog_store::store::{concurrent_change, copies_in};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, Weak};
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_schema::presence::LocalSessions;
-use sql_schema::table_lock::{TableLock, TableLocks};
+use sql_catalog_store::presence::LocalSessions;
+use sql_catalog_store::table_lock::{TableLock, TableLocks};
 
 pub use sql_catalog::function::Addresses;
 

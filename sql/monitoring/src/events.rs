@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use prost::Message;
 pub use sql_auth::audit::AuditLog;
+use sql_catalog_store::{codec, keys, share};
 use sql_rows::OrSql;
-use sql_schema::{codec, keys, share};
 use sql_values::error::SqlResult;
 use txn::Env;
 use txn::db::{Db, TxnOptions};

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
+use sql_catalog_store::keys;
+use sql_catalog_store::table_lock::TableLock;
 use sql_rows::row;
-use sql_schema::keys;
-use sql_schema::table_lock::TableLock;
 use txn::db::{ContendedLock, LockStrength};
 
 /// A table lock, or a lock on a key that somebody waits for.

@@ -1,6 +1,6 @@
 //! Turns the keys that were committed at one timestamp into a [`Transaction`].
 //!
-//! A feed returns them in key order: descriptors, the tables' marks (`sql_schema::store::commit_mark`),
+//! A feed returns them in key order: descriptors, the tables' marks (`sql_catalog_store::store::commit_mark`),
 //! schema notes, logical messages, and then each table's row notes and rows. The commit therefore
 //! knows how to treat a row when it arrives, even if it comes in many batches.
 //!
@@ -18,12 +18,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexId, TableDescriptor, TableId};
+use sql_catalog_store::store::commit_mark::{self, Reading};
+use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_rows::large::{self, Chunks, Loader};
 use sql_rows::notes::{self, CommitNote, MessageNote, Place, Stamp};
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::{OrSql, row};
-use sql_schema::store::commit_mark::{self, Reading};
-use sql_schema::store::schema_notes::SchemaNote;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;

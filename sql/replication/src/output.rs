@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use sql_catalog_store::store::commit_mark::Truncation;
 use sql_exec::bulk::Merge;
-use sql_schema::store::commit_mark::Truncation;
 use sql_statement::engine::EPOCH_MS;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::TextFormat;

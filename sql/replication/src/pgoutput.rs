@@ -3,8 +3,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog_store::store::commit_mark::Truncation;
 use sql_rows::notes::MessageNote;
-use sql_schema::store::commit_mark::Truncation;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, UserType};
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
+use sql_catalog_store::image;
 use sql_rows::OrSql;
-use sql_schema::image;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::feed::{Feed, FeedBatch, FeedOptions};
 use txn::{Mutant, Timestamp};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::descriptor::{Descriptor, IndexId, TableId};
+use sql_catalog_store::store::commit_mark::Truncation;
+use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_rows::notes::Place;
-use sql_schema::store::commit_mark::Truncation;
-use sql_schema::store::schema_notes::SchemaNote;
 
 use crate::catalog::Catalog;
 

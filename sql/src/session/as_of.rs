@@ -5,12 +5,12 @@
 //!   multi-statement query or pipeline.
 //! - AS-OF-2. The transaction is read-only.
 //! - AS-OF-3. INSERT and CREATE TABLE AS stay in the present, and only their query is such a
-//!   transaction (`sql_statement::context::past_rows`).
+//!   transaction (`sql_statement::context::editor::past_rows`).
 
 use std::sync::Arc;
 
 use sql_parse::{AsOf, Control, CreateTableAs, Ddl, Parsed, Query, Statement};
-use sql_statement::context::past_rows::{self, PastQuery};
+use sql_statement::context::editor::past_rows::{self, PastQuery};
 use sql_statement::context::transaction::{HistoricalRead, OpenTxn, State};
 use sql_statement::engine::EPOCH_MS;
 use sql_statement::sinks::Collected;

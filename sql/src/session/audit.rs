@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 use sql_auth::audit::{AuditEvent, AuditLog, Source};
 use sql_auth::redact;
 use sql_parse::{Control, Ddl, Parsed, Statement};
+use sql_settings::settings::Settings;
 use sql_statement::LoggedChange;
-use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Clock;
 

@@ -1,12 +1,12 @@
 //! Runs a prepared query that is a whole transaction with only a snapshot
-//! (`sql_statement::context::autocommit`). The session stays idle meanwhile.
+//! (`sql_statement::context::execute::autocommit`). The session stays idle meanwhile.
 
 use std::pin::pin;
 
 use sql_exec::sink::ResultSink;
 use sql_parse::{Query, Statement};
 use sql_plan::Plan;
-use sql_statement::context::autocommit::{self, LoneQuery};
+use sql_statement::context::execute::autocommit::{self, LoneQuery};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 

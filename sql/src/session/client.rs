@@ -1,7 +1,7 @@
 //! Who a session serves.
 
 use sql_monitoring::activity::ActivityEntry;
-use sql_statement::context::authority::{LoginIdentity, SessionIdentity};
+use sql_statement::context::roles::authority::{LoginIdentity, SessionIdentity};
 
 /// A session's login role, database and connection.
 pub(super) struct Client {

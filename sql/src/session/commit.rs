@@ -5,7 +5,7 @@ use std::time::Duration;
 use sql_auth::redact;
 use sql_parse::IsolationLevel;
 use sql_rows::notes::{self, CommitNote};
-use sql_statement::context::conflict;
+use sql_statement::context::privileges::conflict;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_values::accounts;
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -6,7 +6,7 @@ macro_rules! session_context {
         sql_statement::context::SessionContext {
             engine: &$session.engine,
             settings: &$session.settings,
-            system_rows: sql_tables::rows,
+            system_rows: sql_system_tables::rows,
             identity: $session.client.identity(),
             database: &$session.client.database,
             connection_id: $session.client.connection_id,

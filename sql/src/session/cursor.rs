@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use sql_parse::{DeclareCursor, FetchDirection, Statement};
 use sql_planner::bind;
-use sql_statement::context::paused;
+use sql_statement::context::routines::paused;
 use sql_statement::context::transaction::State;
 use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use sql_catalog::descriptor::roles::role_of_name;
+use sql_catalog_store::store::roles_now;
 use sql_exec::sink::ResultSink;
 use sql_rows::OrSql;
-use sql_schema::store::roles_now;
 use sql_statement::context::transaction::State;
 use sql_values::error::SqlResult;
 use txn::zone_config::load_settings;

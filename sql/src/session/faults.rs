@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_settings::settings::FaultRates;
 use sql_statement::context::transaction::State;
-use sql_system::settings::FaultRates;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

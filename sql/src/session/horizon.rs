@@ -11,9 +11,9 @@
 use std::time::Duration;
 
 use sql_parse::IsolationLevel;
+use sql_settings::settings::StableReads;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::engine::SqlEngine;
-use sql_system::settings::StableReads;
 use sql_values::error::{SqlError, SqlState};
 use txn::db::EarlyMove;
 

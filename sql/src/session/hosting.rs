@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_exec::sink::ResultSink;
 use sql_plan::Plan;
-use sql_statement::context::remote::{Changes, Destination, Draws, Identity, Tape};
+use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity, Tape};
 use sql_statement::context::transaction::State;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::SqlResult;

@@ -1,4 +1,4 @@
-//! Job runners (`sql_schema::jobs`): internal sessions that run a job one transaction at a time.
+//! Job runners (`sql_catalog_store::jobs`): internal sessions that run a job one transaction at a time.
 //!
 //! The statement that creates a job runs it, or waits for it if another runner takes over. Every
 //! node periodically adopts jobs whose runners died and resumes from their checkpoints.
@@ -22,13 +22,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog_store::databases;
+use sql_catalog_store::jobs::{self, Job, JobKey, Progress, Status};
+use sql_catalog_store::survey::Work;
 use sql_ddl::Rebuild;
 use sql_rows::OrSql;
-use sql_schema::databases;
-use sql_schema::jobs::{self, Job, JobKey, Progress, Status};
-use sql_schema::survey::Work;
+use sql_settings::settings::MAINTENANCE_PATH;
 use sql_statement::sinks::Collected;
-use sql_system::settings::MAINTENANCE_PATH;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{StatementOptions, Txn, TxnError, TxnHandle, TxnOptions};
@@ -71,7 +71,7 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
             survey.refresh().await;
             // The next scan retries on failure.
             if survey.may_have(Work::Staging) {
-                let _ = sql_schema::staging::sweep(&engine.leases).await;
+                let _ = sql_catalog_store::staging::sweep(&engine.leases).await;
             }
             Box::pin(replication::patrol(&engine)).await;
             if !survey.may_have(Work::Jobs) {

@@ -66,20 +66,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_catalog_store::store::SchemaLocks;
+use sql_catalog_store::temporary::TemporarySchema;
 use sql_monitoring::Recorder;
 use sql_monitoring::activity::ActivityState;
 use sql_parse::Parsed;
-use sql_schema::store::SchemaLocks;
-use sql_schema::temporary::TemporarySchema;
+use sql_settings::settings::Settings;
 use sql_statement::admission::SessionScheduler;
 use sql_statement::boxed::pin_in_place;
 use sql_statement::context::SessionResources;
-use sql_statement::context::authority::LoginIdentity;
-use sql_statement::context::autocommit::BlankState;
+use sql_statement::context::execute::autocommit::BlankState;
+use sql_statement::context::roles::authority::LoginIdentity;
 use sql_statement::context::spare::SpareTxn;
 use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
-use sql_system::settings::Settings;
 use sql_values::accounts::Payer;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -111,12 +111,12 @@ pub use sql_exec::sink::{Notice, ResultSink, always_ready, check_row_size};
 pub use sql_monitoring::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
-pub use sql_statement::context::authority::{Login, login};
-pub use sql_statement::context::remote::{Changes, Destination, Draws, Identity};
+pub use sql_settings::settings::Keepalive;
+pub use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity};
+pub use sql_statement::context::roles::authority::{Login, login};
 pub use sql_statement::context::sequences::return_reserves;
 pub use sql_statement::engine::SqlEngine;
 pub use sql_statement::notify::Notification;
-pub use sql_system::settings::Keepalive;
 
 /// The transaction status in ReadyForQuery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use sql_parse::Statement;
 use sql_plan::Plan;
-use sql_statement::context::remote::{Block, Changes, Destination, Draws, Identity};
+use sql_settings::settings::{Change, SettingsEpoch};
+use sql_statement::context::forwarding::{Block, Changes, Destination, Draws, Identity};
 use sql_statement::context::sequences::UsedSequences;
 use sql_statement::context::transaction::State;
 use sql_statement::engine::SqlEngine;
-use sql_system::settings::{Change, SettingsEpoch};
 use sql_values::error::SqlResult;
 use txn::NodeId;
 use txn::db::{Replay, Trace};

@@ -5,10 +5,10 @@ use std::sync::OnceLock;
 
 use futures::future::BoxFuture;
 use sql_auth::redact;
+use sql_catalog_store::temporary::TemporarySchema;
 use sql_parse::{Control, Ddl, Discard, Parsed, Statement};
-use sql_schema::temporary::TemporarySchema;
 use sql_statement::LoggedChange;
-use sql_statement::context::schema_change::DdlRunner;
+use sql_statement::context::routines::schema_change::DdlRunner;
 use sql_statement::context::transaction::State;
 use sql_statement::context::{StatementContext, statistics};
 use sql_values::error::{SqlError, SqlResult, SqlState};

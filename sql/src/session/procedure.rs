@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use sql_parse::{Ddl, Parsed, QueryKind, Statement};
+use sql_settings::settings::Modes;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::plpgsql::procedure::{self, Checkpoint, Progress};
-use sql_system::settings::Modes;
 use sql_values::error::{SqlError, SqlResult};
 
 use super::reply::report_parameters;

@@ -24,10 +24,10 @@
 
 use std::time::Duration;
 
+use sql_catalog_store::store::SchemaLocks;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Close, Control, IsolationLevel, Statement};
 use sql_rows::from_txn;
-use sql_schema::store::SchemaLocks;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;

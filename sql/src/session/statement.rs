@@ -1,22 +1,24 @@
 //! Runs and retries one statement, dispatching to `control`, `copy_in`, `copy_out`, `sql_ddl` or
 //! [`StatementContext`].
 
+use sql_catalog_store::store;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
-use sql_schema::store;
 use sql_statement::context::footprint::needs_values;
+use sql_statement::context::routines::{nested, paused};
 use sql_statement::context::transaction::{OpenTxn, State};
-use sql_statement::context::{StatementContext, loads, nested, paused, prepared};
+use sql_statement::context::{StatementContext, loads, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{OnDeadlock, StatementOptions, Validate, WithPolicy};
 
 use super::context::session_context;
 use super::cursor::plpgsql;
-use super::event_triggers;
 use super::portal::{self, check_same, current_of, listing, returns_rows};
 use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
-use super::{Mode, Session, Step, admission, as_of, control, explain, nested_ddl, procedure};
+use super::{
+    Mode, Session, Step, admission, as_of, control, event_triggers, explain, nested_ddl, procedure,
+};
 
 impl Session {
     /// Runs a statement.

@@ -29,7 +29,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_system::settings::cluster::{self, ClusterSettings};
+use sql_settings::settings::cluster::{self, ClusterSettings};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::{Interrupt, Scheduler};
 use sql_values::memory::Memory;

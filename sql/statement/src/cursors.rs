@@ -1,5 +1,5 @@
 //! The cursors that PL/pgSQL uses. OPEN computes all rows, unless that has side effects
-//! (`context::paused`). The rows count against the node's SQL memory until the cursor is closed or
+//! (`context::routines::paused`). The rows count against the node's SQL memory until the cursor is closed or
 //! the transaction ends. The session lends the client's cursors to a statement once it has buffered
 //! or paused them.
 
@@ -11,7 +11,7 @@ use sql_exec::Execution;
 use sql_parse::{FetchDirection, Script};
 use sql_plan::{CursorSource, Node, OutputColumn, Plan, node};
 use sql_rows::Row;
-use sql_system::settings::Settings;
+use sql_settings::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Pool, Reservation};
 use sql_values::types::Datum;

@@ -5,6 +5,10 @@ use std::sync::{Arc, OnceLock, PoisonError};
 use crossbeam_utils::sync::ShardedLock;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_catalog_store::lease::Leases;
+use sql_catalog_store::presence::{LocalSessions, Presence, Presences};
+use sql_catalog_store::sequence_queue::SequenceQueues;
+use sql_catalog_store::{databases, nearby};
 use sql_monitoring::Monitor;
 use sql_monitoring::activity::Activities;
 use sql_monitoring::events::{AuditLog, EventLog};
@@ -13,10 +17,6 @@ use sql_parse::template::{MAX_SHARED_BYTES, SplitText, Template, without_blanks}
 use sql_parse::{Parsed, Script};
 use sql_plan::Plan;
 use sql_rows::OrSql;
-use sql_schema::lease::Leases;
-use sql_schema::presence::{LocalSessions, Presence, Presences};
-use sql_schema::sequence_queue::SequenceQueues;
-use sql_schema::{databases, nearby};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
@@ -139,8 +139,12 @@ pub struct SqlEngine {
 impl SqlEngine {
     /// Creates an engine from a gateway, the node's environment and its SQL memory pool.
     pub fn new(db: Db, env: Env, memory: Memory) -> Arc<Self> {
-        let leases =
-            Leases::new(db.clone(), env.clone(), sql_schema::sweep, sql_functions::registry());
+        let leases = Leases::new(
+            db.clone(),
+            env.clone(),
+            sql_catalog_store::sweep,
+            sql_functions::registry(),
+        );
         db.set_spill_storage(Arc::new(FeedSpace(memory.temp().clone())));
         let hub = Hub::new(db.clone(), env.clone());
         let (activities, plans) = (Arc::default(), Arc::default());

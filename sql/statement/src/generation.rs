@@ -6,7 +6,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::scalar::{self, NoCatalog};
 use sql_plan::Expr;
 use sql_planner::bind::{bind_any, bind_generated};
-use sql_system::view::for_definitions;
+use sql_settings::view::for_definitions;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::Roles;
-use sql_system::settings::Settings;
+use sql_settings::settings::Settings;
 use sql_values::error::SqlResult;
 use sql_values::memory::Memory;
 use sql_values::shares::{Limit, Limits, Share, Tenant, UNLIMITED};

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor};
-use sql_schema::nearby::KEEP_WARM;
+use sql_catalog_store::nearby::KEEP_WARM;
 
 /// How long a block is issued without a read. Another node's `setval` applies after this.
 pub(crate) const TRUSTED: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::sequence::SequenceState;
-use sql_schema::sequence::Place;
+use sql_catalog_store::sequence::Place;
 
 /// The latest state after each creation or reset.
 #[derive(Default)]

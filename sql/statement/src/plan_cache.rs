@@ -115,7 +115,7 @@ impl PlanKey {
     pub(crate) fn describe(
         &mut self,
         source_map: &sql_parse::source_map::SourceMap,
-        present: &sql_system::settings::ParsedSettings,
+        present: &sql_settings::settings::ParsedSettings,
     ) {
         self.is_bound = !source_map.is_written;
         if let Some(format) = source_map.earlier_format(&present.time_zone, present.style) {

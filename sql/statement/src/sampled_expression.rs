@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog_store::statistics::CompiledExpression;
 use sql_exec::scalar::{self, NoCatalog};
 use sql_plan::Expr;
 use sql_planner::bind::bind_any;
-use sql_schema::statistics::CompiledExpression;
-use sql_system::view::for_definitions;
+use sql_settings::view::for_definitions;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
@@ -22,7 +22,7 @@ const MAX_BYTES: usize = 1 << 20;
 /// An expression whose parameters are the columns of a row.
 struct Compiled(Expr);
 
-/// The [`sql_schema::statistics::Compiler`].
+/// The [`sql_catalog_store::statistics::Compiler`].
 pub(crate) fn compile(
     table: &Arc<TableDescriptor>,
     text: &str,

@@ -10,7 +10,7 @@ use prost::Message;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor};
-use sql_schema::{nearby, regions};
+use sql_catalog_store::{nearby, regions};
 use sql_values::types::SqlType;
 use txn::db::{Db, TxnOptions};
 use txn::leaseholder_call::LeaseholderCall;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
-use sql_system::settings::cluster::SEQUENCE_BUSY_AFTER;
+use sql_settings::settings::cluster::SEQUENCE_BUSY_AFTER;
 use txn::db::{Db, TxnOptions};
 
 use crate::sequence_steps::{Request, draw, return_stock, top_up};

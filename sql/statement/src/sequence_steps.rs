@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor, SequenceState};
-use sql_schema::sequence::{self, Place, Stocked, Stored, not_a_sequence};
+use sql_catalog_store::sequence::{self, Place, Stocked, Stored, not_a_sequence};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Mutant;
 use txn::api::Restock;

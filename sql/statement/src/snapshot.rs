@@ -6,8 +6,8 @@
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::function::AdvisoryKey;
+use sql_catalog_store::keys;
 use sql_rows::{OrSql, row};
-use sql_schema::keys;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Db, Isolation, LockStrength, RowLock, SessionLocks, Txn, TxnHandle};

@@ -63,7 +63,9 @@ impl World {
 
     /// Makes the writers record their changes, and moves the slot's start to the present.
     pub(crate) async fn recording(mut self) -> World {
-        sql_schema::recording::start(&self.engine.leases, self.engine.database).await.unwrap();
+        sql_catalog_store::recording::start(&self.engine.leases, self.engine.database)
+            .await
+            .unwrap();
         self.position = Position::new(self.now().await);
         self
     }

@@ -137,8 +137,9 @@ async fn protect_for_covers_later_tables_and_databases_but_no_other_database() {
     }
     let mut covered = Vec::new();
     for name in ["defaultdb", "other", "other_copy", "later", "later_copy"] {
-        let all =
-            sql_schema::databases::all(&mut engine.db.begin(TxnOptions::default())).await.unwrap();
+        let all = sql_catalog_store::databases::all(&mut engine.db.begin(TxnOptions::default()))
+            .await
+            .unwrap();
         let database = all.iter().find(|it| it.name == name).unwrap().id;
         let key = table_prefix(database.place(TableId(1 << 20)));
         covered.push(bounds.chunks(2).any(|span| span[0] <= key && key < span[1]));

@@ -42,7 +42,9 @@ async fn it_is_refused_or_understood() {
     for prefix in [&b"\x02d"[..], b"\x02n", b"\x03"] {
         let span = sql::row::prefix_span(prefix);
         let mut rows = txn.scan(span.start, span.end, usize::MAX).await.unwrap();
-        rows.retain(|row| row.key[0] == 2 || sql_schema::image::sequence_of(&row.key).is_some());
+        rows.retain(|row| {
+            row.key[0] == 2 || sql_catalog_store::image::sequence_of(&row.key).is_some()
+        });
         assert!(!rows.is_empty());
         for whole in rows.into_iter().map(|row| row.value) {
             assert!(is_readable(&whole));

@@ -8,7 +8,7 @@ use sql::catalog::descriptor::TableId;
 use sql::catalog::descriptor::database::DatabaseId;
 use sql::session::{Session, SqlEngine};
 use sql::types::SqlType;
-use sql_schema::store::TxnCatalog;
+use sql_catalog_store::store::TxnCatalog;
 use tokio::time::Instant;
 use txn::db::TxnOptions;
 use txn_testing::LocalCluster;
@@ -72,7 +72,7 @@ async fn a_dropped_database_leaves_no_lease_rows_or_plans() {
         plans.push(node.cached_plans());
     }
     let leases = async |table| {
-        let (start, end) = sql_schema::keys::leases(table);
+        let (start, end) = sql_catalog_store::keys::leases(table);
         node.db.begin(TxnOptions::default()).scan(start, end, 10).await.unwrap().len()
     };
     pause(10).await;

@@ -20,7 +20,7 @@ async fn add_regions(node: &Arc<SqlEngine>) {
     let regions = vec!["us".into(), "eu".into()];
     let config = RegionConfig { primary: "us".into(), regions, survives_region: false };
     let mut txn = node.db.begin(TxnOptions::default());
-    sql_schema::regions::write(&mut txn, node.database, Some(config))
+    sql_catalog_store::regions::write(&mut txn, node.database, Some(config))
         .await
         .expect("the write succeeds");
     txn.commit().await.expect("the commit succeeds");

@@ -22,7 +22,7 @@ async fn loader(engine: &Arc<SqlEngine>) -> Session {
 pub(super) async fn ingested(cluster: &Arc<LocalCluster>) -> usize {
     let mut txn = db(cluster).begin(TxnOptions::default());
     let tables =
-        sql_schema::store::descriptors_of(&mut txn, DatabaseId::FIRST).await.expect("reads");
+        sql_catalog_store::store::descriptors_of(&mut txn, DatabaseId::FIRST).await.expect("reads");
     let table = tables
         .iter()
         .find(|table| table.name == "t")

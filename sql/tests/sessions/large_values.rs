@@ -53,7 +53,8 @@ async fn traffic(engine: &SqlEngine, client: &mut Session, text: &str) -> (usize
 async fn check_keys(engine: &SqlEngine, after: &str) {
     pause(1_000).await;
     let mut txn = engine.db.begin(TxnOptions::default());
-    let all = sql_schema::store::descriptors_of(&mut txn, DatabaseId::FIRST).await.expect("reads");
+    let all =
+        sql_catalog_store::store::descriptors_of(&mut txn, DatabaseId::FIRST).await.expect("reads");
     for table in all.iter().filter_map(|it| it.relation()) {
         let span = row::table_span(table.place());
         let found = txn.scan(span.start, span.end, 100_000).await.expect("reads");

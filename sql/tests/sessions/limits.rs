@@ -7,7 +7,7 @@ use futures::future::join_all;
 use sql::memory::Memory;
 use sql::object_store::MemoryStore;
 use sql::session::{Session, SqlEngine, login};
-use sql_schema::store::TxnCatalog;
+use sql_catalog_store::store::TxnCatalog;
 use sql_values::shares::Tenant;
 use tokio::time::Instant;
 use txn_testing::LocalCluster;

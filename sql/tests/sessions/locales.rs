@@ -6,7 +6,7 @@ use sql::catalog::descriptor::TableDescriptor;
 use sql::object_store::MemoryStore;
 use sql::session::{Session, SqlEngine};
 use sql::types::{COLLATION_VERSION, DatabaseLocale};
-use sql_schema::{codec, image};
+use sql_catalog_store::{codec, image};
 use txn::db::TxnOptions;
 use txn_testing::LocalCluster;
 

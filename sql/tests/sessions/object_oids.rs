@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql::session::{Session, SqlEngine};
-use sql_schema::store::TxnCatalog;
+use sql_catalog_store::store::TxnCatalog;
 use txn_testing::LocalCluster;
 
 use super::{engine, first, ok, rows, session};

@@ -10,8 +10,8 @@ use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::family::Child;
 use sql_catalog::descriptor::subobject::Subobject;
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
-use sql_schema::comments::{self, Comment};
-use sql_schema::{codec, image};
+use sql_catalog_store::comments::{self, Comment};
+use sql_catalog_store::{codec, image};
 use sql_values::types::{DomainType, SqlType, UserType};
 use txn::db::TxnOptions;
 use txn::version::ClusterVersion;
@@ -293,7 +293,7 @@ async fn earlier_indexes_are_rebuilt_unless_they_hold_duplicates() {
     ok(&mut client, "alter table two drop constraint two_q_key, add unique (q)").await;
     assert_eq!(state(&mut client, "insert into two values ('a:C')").await, "23505");
     let mut txn = node.db.begin(TxnOptions::default());
-    let all = sql_schema::migration::read(&mut txn, DatabaseId::FIRST).await.unwrap();
+    let all = sql_catalog_store::migration::read(&mut txn, DatabaseId::FIRST).await.unwrap();
     assert!(
         all.iter()
             .flat_map(Descriptor::indexes)
@@ -404,7 +404,7 @@ async fn an_index_build_without_a_job_is_undone() {
     .await;
     let node = engine(&cluster);
     let mut txn = node.db.begin(TxnOptions::default());
-    let prefix = [sql_schema::keys::never_written()[0], b'b'];
+    let prefix = [sql_catalog_store::keys::never_written()[0], b'b'];
     let key = prefix.into_iter().chain(build.get().into_iter().flat_map(u32::to_be_bytes));
     txn.put(key.collect::<Bytes>(), Bytes::from_static(&[0])).unwrap();
     txn.commit().await.unwrap();

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog_store::{databases, image};
 use sql_parse::BackupTargets;
 use sql_rows::row;
-use sql_schema::{databases, image};
 use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
 use txn::{Timestamp, zone_config};

@@ -2,10 +2,10 @@
 
 use sql_catalog::descriptor::database::{Database, TEMPLATES};
 
+use sql_catalog_store::databases::{self, MAX_DATABASES};
+use sql_catalog_store::image;
 use sql_parse::BackupTargets;
 use sql_rows::row;
-use sql_schema::databases::{self, MAX_DATABASES};
-use sql_schema::image;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::Rights;
+use sql_catalog_store::databases;
+use sql_catalog_store::image::{self, Contents};
+use sql_catalog_store::jobs::{self, Job, JobKey, RestoredKey, RestoredKeys, Task};
 use sql_parse::{BackupCommand, BackupTargets, Name};
-use sql_schema::databases;
-use sql_schema::image::{self, Contents};
-use sql_schema::jobs::{self, Job, JobKey, RestoredKey, RestoredKeys, Task};
-use sql_statement::context::authority::name_in_errors;
+use sql_statement::context::roles::authority::name_in_errors;
 use sql_statement::context::{StatementContext, undefined};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};

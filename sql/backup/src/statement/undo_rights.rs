@@ -8,11 +8,11 @@ use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::{Authority, Roles};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_catalog::system::ZONE_LABEL;
+use sql_catalog_store::image::Contents;
 use sql_plan::RequiredPrivilege;
-use sql_schema::image::Contents;
 use sql_statement::context::StatementContext;
-use sql_statement::context::authority::{denied, name_in_errors, noun};
-use sql_statement::context::usage::{check_language, check_routine_options};
+use sql_statement::context::privileges::usage::{check_language, check_routine_options};
+use sql_statement::context::roles::authority::{denied, name_in_errors, noun};
 use sql_values::error::SqlResult;
 
 use crate::kept_rights::owns;

@@ -37,7 +37,7 @@ pub struct Layout {
     /// ingestion (`sql_ddl::jobs::rebuild`).
     pub change_logs: Vec<IndexId>,
     /// The database has a replication slot, so writers record the order of their changes
-    /// (`sql_schema::recording`).
+    /// (`sql_catalog_store::recording`).
     pub is_recorded: bool,
     /// The ID of the next hidden column. Without one, hidden columns take IDs
     /// like others, and leave gaps in `attnum`.

@@ -10,8 +10,8 @@ use sql_parse::{
     DefaultPrivileges, Grant, GrantSpec, GrantSubject, GrantTarget, Name, PrivilegeSpec, Revoke,
     RoleSpec,
 };
-use sql_statement::context::authority::{CurrentRole, denied, denied_for};
 use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::roles::authority::{CurrentRole, denied, denied_for};
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;

@@ -4,12 +4,12 @@ use sql_catalog::descriptor::rights::TableRights;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{Descriptor, TableId, publication};
 use sql_catalog::system;
+use sql_catalog_store::level::Level;
+use sql_catalog_store::links;
+use sql_catalog_store::store::concurrent_change;
 use sql_parse::{DropOwned, ReassignOwned, RoleSpec};
-use sql_schema::level::Level;
-use sql_schema::links;
-use sql_schema::store::concurrent_change;
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::SqlResult;
 
 use super::{large_object, schedule};

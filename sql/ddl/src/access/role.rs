@@ -6,10 +6,10 @@ use sql_catalog::descriptor::roles::{
     Membership, ROLES, Role, RoleOptions, Roles, predefined_name,
 };
 use sql_catalog::descriptor::{Descriptor, Header};
+use sql_catalog_store::store::MAX_ROLES;
 use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
-use sql_schema::store::MAX_ROLES;
-use sql_statement::context::authority::{name_in_errors, noun};
 use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::roles::authority::{name_in_errors, noun};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::login::set_role_login;

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use sql_auth::redact;
+use sql_catalog_store::schedules::{self, Schedule, TTL_PREFIX};
 use sql_exec::sink::Notice;
 use sql_parse::{
     Control, CreateSchedule, DropSchedule, PauseSchedule, ResumeSchedule, Script, Statement,
 };
-use sql_schema::schedules::{self, Schedule, TTL_PREFIX};
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::roles::authority::denied;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
@@ -137,7 +137,7 @@ async fn check_statement(cx: &mut CatalogEditor<'_>, text: &str) -> SqlResult<()
             | Control::Listen(_),
         ) => Err(SqlError::unsupported("scheduling a statement that needs a client session")),
         // A failed run of a backup raises the operator's alert.
-        _ if sql_schema::jobs::is_backup_statement(text) => {
+        _ if sql_catalog_store::jobs::is_backup_statement(text) => {
             cx.current_role.check_superuser("schedule a backup")
         }
         _ => Ok(()),

@@ -3,12 +3,12 @@
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::{Roles, StoredSetting};
+use sql_catalog_store::databases;
 use sql_parse::{
     AlterDatabaseSettings, AlterRoleSettings, Reset, RoleSpec, SetValue, SettingClause,
 };
-use sql_schema::databases;
+use sql_settings::settings::is_for_superusers;
 use sql_statement::context::editor::CatalogEditor;
-use sql_system::settings::is_for_superusers;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::Limit;
 use txn::db::TxnOptions;

@@ -10,7 +10,7 @@ use sql_catalog::descriptor::view::ViewName;
 use sql_catalog::descriptor::{ColumnId, Descriptor, IndexId, TableDescriptor, TableId};
 use sql_catalog::function::Callable;
 use sql_catalog::system;
-use sql_system::operator_classes::extensions_of;
+use sql_settings::operator_classes::extensions_of;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{CollationDef, UserType};

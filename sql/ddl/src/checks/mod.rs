@@ -19,7 +19,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_schema::store::Definitions;
+use sql_catalog_store::store::Definitions;
 
 use crate::change::Table;
 

@@ -5,7 +5,7 @@ use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::{
     DATABASE_OWNER, Membership, RoleOptions, Roles, name_of_role, predefined_name,
 };
-use sql_statement::context::authority::{CurrentRole, denied};
+use sql_statement::context::roles::authority::{CurrentRole, denied};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::errors::notice;

@@ -13,9 +13,9 @@ use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Deferral, Descriptor, FIRST_INDEX, IndexDescriptor, RelationKind,
     TableDescriptor, TableId,
 };
+use sql_catalog_store::snapshot::Snapshot;
 use sql_parse::{Ddl, Statement};
-use sql_schema::snapshot::Snapshot;
-use sql_statement::context::authority::CurrentRole;
+use sql_statement::context::roles::authority::CurrentRole;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 

@@ -31,14 +31,14 @@ use sql_catalog::descriptor::layout::{MARK, Transition};
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, TableDescriptor,
 };
+use sql_catalog_store::jobs::progress::Phase;
+use sql_catalog_store::jobs::{Job, NamedCheck, Progress, Task};
+use sql_catalog_store::level::Level;
+use sql_catalog_store::staging::change_log_of;
 use sql_exec::store;
 use sql_plan::Expr;
 use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
-use sql_schema::jobs::progress::Phase;
-use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
-use sql_schema::level::Level;
-use sql_schema::staging::change_log_of;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};

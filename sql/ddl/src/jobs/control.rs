@@ -1,10 +1,10 @@
 //! PAUSE JOB, RESUME JOB and CANCEL JOB.
 
+use sql_catalog_store::jobs::{self, Job, Status};
 use sql_parse::{CancelJob, PauseJob, ResumeJob};
 use sql_rows::OrSql;
-use sql_schema::jobs::{self, Job, Status};
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::change::{Done, Run};

@@ -1,4 +1,4 @@
-//! Divides the scan of an online index build among nodes (`sql_schema::division`).
+//! Divides the scan of an online index build among nodes (`sql_catalog_store::division`).
 //!
 //! Each part sorts and ingests the entries of its own rows, so the runs of different parts overlap.
 //! Further rounds read the index back.
@@ -20,15 +20,17 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, IndexId};
+use sql_catalog_store::codec;
+use sql_catalog_store::division::{
+    Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker,
+};
+use sql_catalog_store::jobs::Job;
+use sql_catalog_store::jobs::progress::Phase;
+use sql_catalog_store::staging::Staging;
 use sql_exec::bulk::{self, BulkWriter, KeyColumns};
 use sql_rows::large::Loader;
 use sql_rows::pages::{self, Pages};
 use sql_rows::row;
-use sql_schema::codec;
-use sql_schema::division::{Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker};
-use sql_schema::jobs::Job;
-use sql_schema::jobs::progress::Phase;
-use sql_schema::staging::Staging;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;

@@ -7,13 +7,13 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::ttl::Ttl;
+use sql_catalog_store::jobs::Progress;
 use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RowLock, WaitPolicy, node};
 use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
-use sql_schema::jobs::Progress;
 use sql_statement::context::editor::{QueryEditor, WithRows};
-use sql_statement::context::exemption::Exemption;
 use sql_statement::context::quoted;
+use sql_statement::context::roles::exemption::Exemption;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Mutant;

@@ -10,7 +10,7 @@
 //!
 //! Each action thus has one implementation, shared with small tables and transaction blocks.
 //! Columns keep their numbers and indexes their OIDs, so references stay valid. Two table versions
-//! are never in use together (`sql_schema::lease`), so the intermediate states of TRANSITION-1's
+//! are never in use together (`sql_catalog_store::lease`), so the intermediate states of TRANSITION-1's
 //! online schema change (Rae et al., 2013) are unnecessary.
 //!
 //! - TRANSITION-1. No other change to the table is allowed during a transition (55006). The
@@ -32,10 +32,10 @@ use std::sync::Arc;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::layout::MARK;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_catalog_store::jobs::{Alteration, Task};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTable, Ddl, Parsed, Statement};
 use sql_rows::{OrSql, row};
-use sql_schema::jobs::{Alteration, Task};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::dry_run::{DryRun, Origin};
 use sql_values::error::{SqlError, SqlResult, SqlState};

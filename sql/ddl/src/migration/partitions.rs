@@ -4,7 +4,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::family::{Bound, Family};
 use sql_catalog::partition::condition;
 use sql_statement::context::editor::{CatalogEditor, QueryEditor};
-use sql_statement::context::exemption::Exemption;
+use sql_statement::context::roles::exemption::Exemption;
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 

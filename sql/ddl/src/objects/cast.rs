@@ -12,8 +12,8 @@ use sql_catalog::function::{
 };
 use sql_catalog::system;
 use sql_parse::{CastMethodSpec, CastTypes, CreateCast, DropCast, RoutineKind, RoutineName};
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_catalog_store::level::Level;
+use sql_catalog_store::links;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTypeAction, ColumnSpec, Name};
-use sql_schema::level::Level;
-use sql_schema::links;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Field, Handle, UserType};

@@ -1,7 +1,7 @@
 //! CREATE DATABASE, DROP DATABASE and ALTER DATABASE.
 //!
 //! A new database is a single catalog row. DROP deletes that row once no session remains
-//! (`sql_schema::presence`), and the database's keys after the commit.
+//! (`sql_catalog_store::presence`), and the database's keys after the commit.
 
 mod locale;
 
@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::roles::StoredSetting;
+use sql_catalog_store::databases::{self, MAX_DATABASES};
+use sql_catalog_store::presence::{announce_eviction, is_unused, is_unused_now};
 use sql_parse::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase, RoleSpec,
 };
 use sql_rows::{OrSql, row};
-use sql_schema::databases::{self, MAX_DATABASES};
-use sql_schema::presence::{announce_eviction, is_unused, is_unused_now};
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DatabaseLocale, Datum, SqlType, TextFormat};
 use txn::db::TxnHandle;
@@ -48,7 +48,7 @@ impl Run for CreateDatabase {
         let new = Database { locale, ..prepare(cx, self).await? };
         databases::put(&mut cx.open.txn, &new)?;
         if !self.regions.is_empty() {
-            let config = sql_schema::regions::with_clauses(None, &self.regions)?;
+            let config = sql_catalog_store::regions::with_clauses(None, &self.regions)?;
             Box::pin(regions::set(cx, new.id, None, Some(config))).await?;
         }
         Ok((Self::NAME.into(), Vec::new()))
@@ -212,7 +212,7 @@ impl Run for DropDatabase {
             forgotten.await?;
         }
         crate::access::schedule::drop_all_in(cx, database.id.0).await?;
-        sql_schema::slots::drop_all_in(&mut cx.open.txn, database.id).await?;
+        sql_catalog_store::slots::drop_all_in(&mut cx.open.txn, database.id).await?;
         cx.open.catalog.drop_database(&mut cx.open.txn, &database)?;
         Box::pin(regions::forget(cx, database.id)).await?;
         cx.session.engine.forget_database(database.id);

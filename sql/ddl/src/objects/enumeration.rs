@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
+use sql_catalog_store::level::Level;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
-use sql_schema::level::Level;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{EnumType, Label, UserType, place_between, places};

@@ -10,8 +10,8 @@ use sql_parse::{
     AlterEventTrigger, AlterEventTriggerAction, CreateEventTrigger, DropEventTrigger, Name,
     RoutineKind, RoutineName,
 };
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 

@@ -5,8 +5,8 @@ mod row_filter;
 
 use sql_catalog::descriptor::publication::{Action, Actions, Publication};
 use sql_catalog::descriptor::rights::Rights;
+use sql_catalog_store::store::{MAX_PUBLICATIONS, PublicationLock};
 use sql_parse::{AlterPublication, AlterPublicationAction, CreatePublication, DropPublication};
-use sql_schema::store::{MAX_PUBLICATIONS, PublicationLock};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 

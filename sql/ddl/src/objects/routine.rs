@@ -13,6 +13,8 @@ use sql_catalog::descriptor::routine::{
 };
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::function::{Callable, ParamType, Volatility};
+use sql_catalog_store::level::Level;
+use sql_catalog_store::store::TxnCatalog;
 use sql_exec::sink::Notice;
 use sql_functions::address;
 use sql_parse::procedural::Block;
@@ -21,14 +23,13 @@ use sql_parse::{
     Reset, RoutineBody, RoutineKind, RoutineOptions, Set, SetValue, SettingClause,
 };
 use sql_planner::bind::{self, Environment};
-use sql_schema::level::Level;
-use sql_schema::store::TxnCatalog;
+use sql_settings::settings::Settings;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
-use sql_statement::context::nested::is_utility;
-use sql_statement::context::routines::{arguments_of, is_row, query_of, statements_of};
-use sql_statement::context::schema_change;
+use sql_statement::context::routines::nested::is_utility;
+use sql_statement::context::routines::{
+    arguments_of, is_row, query_of, schema_change, statements_of,
+};
 use sql_statement::plpgsql::validate_function;
-use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 

@@ -3,8 +3,8 @@
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::system;
+use sql_catalog_store::level::Level;
 use sql_parse::{AlterSchema, AlterSchemaAction, CreateSchema, Ddl, DropSchema, RoleSpec};
-use sql_schema::level::Level;
 use sql_statement::context::editor::{DataEditor, QueryEditor, WithQuery, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 

@@ -7,9 +7,9 @@
 use std::borrow::Cow;
 
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
+use sql_catalog_store::level::Level;
 use sql_exec::sink::Notice;
 use sql_parse::{Drop, DropDomain, DropType, Name};
-use sql_schema::level::Level;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::SqlResult;
 use sql_values::types::{Identity, UserType};

@@ -11,11 +11,10 @@ use sql_parse::{
     Refresh, Statement,
 };
 use sql_plan::{Expr, Node, OutputColumn, node};
-use sql_planner::bind::Arguments;
-use sql_planner::bind::{Environment, QueryDescription};
+use sql_planner::bind::{Arguments, Environment, QueryDescription};
+use sql_statement::context::editor::past_rows::PastQuery;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, QueryEditor, WithQuery, WithRows};
-use sql_statement::context::exemption::Exemption;
-use sql_statement::context::past_rows::PastQuery;
+use sql_statement::context::roles::exemption::Exemption;
 use sql_statement::context::transaction::HistoricalRead;
 use sql_statement::context::{quoted, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};

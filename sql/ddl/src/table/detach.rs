@@ -5,8 +5,8 @@
 
 use sql_catalog::descriptor::family::Bound;
 use sql_catalog::partition;
+use sql_catalog_store::level::Level;
 use sql_parse::{AlterAction, AlterTable, ConstraintKind, DetachMode, Name};
-use sql_schema::level::Level;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 

@@ -3,11 +3,11 @@
 use sql_catalog::descriptor::ObjectKind;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::{Event, Timing};
+use sql_catalog_store::links;
+use sql_catalog_store::store::commit_mark::{Step, Truncation};
+use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_parse::{Drop, DropSequence, DropTable, Truncate};
 use sql_rows::notes;
-use sql_schema::links;
-use sql_schema::store::commit_mark::{Step, Truncation};
-use sql_schema::store::schema_notes::SchemaNote;
 use sql_statement::context::editor::{DataEditor, QueryEditor, WithQuery, WithRows};
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult};

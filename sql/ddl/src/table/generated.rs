@@ -2,10 +2,10 @@
 
 use sql_catalog::descriptor::sequence::{SequenceOwner, bounds_of, relations_in};
 use sql_catalog::descriptor::{ColumnId, Identity, TableDescriptor, TableId};
+use sql_catalog_store::links;
 use sql_exec::sink::Notice;
 use sql_parse::{Generated, IdentityChange, SequenceOption};
 use sql_planner::bind::Usage;
-use sql_schema::links;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;

@@ -3,8 +3,8 @@
 use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_rows::row::key_column;
+use sql_settings::operator_classes;
 use sql_statement::context::editor::CatalogEditor;
-use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 

@@ -7,10 +7,10 @@
 
 use sql_catalog::descriptor::family::Child;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, RelationKind, TableDescriptor, TableId};
+use sql_catalog_store::level::Level;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Name};
 use sql_planner::bind::Usage;
-use sql_schema::level::Level;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;

@@ -8,13 +8,13 @@ use sql_catalog::descriptor::{
     ColumnDescriptor, Deferral, Identity, IndexDescriptor, TableDescriptor, TableId,
 };
 use sql_catalog::system::{KEY_COMMENT, check_oid};
+use sql_catalog_store::comments::{self, Place};
 use sql_parse::{
     ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Ddl, DeferrableInitial, Generated,
     Like, LikePart, SequenceOption, Statement,
 };
-use sql_schema::comments::{self, Place};
-use sql_statement::context::authority::denied_for;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::roles::authority::denied_for;
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult};
 

@@ -6,9 +6,9 @@
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::locality::{PARAMETER, TableLocality};
 use sql_catalog::descriptor::ttl::parameter;
+use sql_catalog_store::regions;
 use sql_exec::sink::Notice;
 use sql_parse::LOCALITY_CLAUSE;
-use sql_schema::regions;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 

@@ -5,7 +5,7 @@ use crate::errors::duplicate_constraint;
 use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor};
 use sql_catalog::system::{PostgresVersion, not_null_name};
 use sql_parse::{AlterAction, AlterTable};
-use sql_system::settings::Settings;
+use sql_settings::settings::Settings;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 

@@ -12,16 +12,16 @@ use sql_catalog::descriptor::family::{
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::partition;
+use sql_catalog_store::level::Level;
+use sql_catalog_store::store::concurrent_change;
 use sql_parse::{
     ColumnSpec, CreateTable, Name, PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart,
     PartitionOf,
 };
 use sql_planner::bind::{self, Environment};
-use sql_schema::level::Level;
-use sql_schema::store::concurrent_change;
+use sql_settings::operator_classes;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quoted;
-use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Derivation};
 use txn::Mutant;

@@ -7,9 +7,9 @@
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog_store::level::Level;
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, Name};
-use sql_schema::level::Level;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};

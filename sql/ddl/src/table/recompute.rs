@@ -1,8 +1,8 @@
 //! Computes generated columns and index expressions again after a restore has changed their inputs.
 
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
-use sql_statement::context::authority::denied;
 use sql_statement::context::editor::DataEditor;
+use sql_statement::context::roles::authority::denied;
 use sql_values::error::SqlResult;
 
 use super::{column_type, reindex};

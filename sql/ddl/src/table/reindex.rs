@@ -11,7 +11,7 @@ use sql_plan::Expr;
 use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, row};
-use sql_statement::context::backfill::TableScan;
+use sql_statement::context::editor::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -5,11 +5,11 @@ use sql_catalog::descriptor::sequence::{
 };
 use sql_catalog::descriptor::{OnCommit, Persistence, RelationKind, TableDescriptor, TableId};
 use sql_catalog::system;
+use sql_catalog_store::sequence::{self, Place, Stored, not_a_sequence};
 use sql_parse::{
     AlterSequence, AlterSequenceAction, CreateSequence, Name, OwnedBy, SequenceOption,
 };
 use sql_rows::OrSql;
-use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::statistics_object::{StatisticsObject, descriptor_name};
 use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableId};
-use sql_schema::links;
+use sql_catalog_store::links;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 

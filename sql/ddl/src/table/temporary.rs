@@ -1,7 +1,7 @@
 //! Temporary and unlogged relations.
 
 use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
-use sql_schema::links;
+use sql_catalog_store::links;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 

@@ -2,8 +2,8 @@
 
 use crate::catalog::Catalog;
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog_store::staging::Staging;
 use sql_rows::{OrSql, row};
-use sql_schema::staging::Staging;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::{RowLock, TxnHandle, WaitPolicy};

@@ -5,9 +5,9 @@ use sql_catalog::descriptor::ttl::{
     BATCH_SIZE, COLUMN, EXPIRE_AFTER, EXPRESSION, PARAMETERS, Ttl, is_reserved, parameter,
 };
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
+use sql_catalog_store::schedules;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec};
 use sql_planner::bind::Usage;
-use sql_schema::schedules;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;

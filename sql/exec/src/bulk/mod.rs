@@ -1,7 +1,7 @@
 //! Writes index entries by ingestion instead of intents.
 //!
 //! The target is always a *staged* index: a fresh index ID that no descriptor names yet
-//! (`sql_schema::staging`). Nobody else reads or writes its span, so entries need no locks. The
+//! (`sql_catalog_store::staging`). Nobody else reads or writes its span, so entries need no locks. The
 //! indexes of a table in use take sorted runs of intents instead (`sorted_writer`).
 //!
 //! - BULK-1. A writer reports the duplicate that row-by-row insertion would have met first.

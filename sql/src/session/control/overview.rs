@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor};
+use sql_catalog_store::jobs;
+pub use sql_catalog_store::jobs::{Job, Status};
+use sql_catalog_store::store::descriptors_of;
+use sql_catalog_store::{databases, schedules, statistics};
 use sql_rows::row;
-use sql_schema::jobs;
-pub use sql_schema::jobs::{Job, Status};
-use sql_schema::store::descriptors_of;
-use sql_schema::{databases, schedules, statistics};
 pub use sql_statement::context::monitoring::{check_may_signal, signal_request};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableDescriptor};
+use sql_catalog_store::store::descriptors_of;
 use sql_ddl::zone;
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowRanges, ZoneTarget};
 use sql_plan::OutputColumn;
 use sql_rows::row;
-use sql_schema::store::descriptors_of;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TextFormat};
 

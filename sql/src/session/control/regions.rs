@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog_store::regions;
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowRegions, ShowSurvivalGoal};
 use sql_plan::OutputColumn;
 use sql_rows::{OrSql, row};
-use sql_schema::regions;
 use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};

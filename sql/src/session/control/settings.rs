@@ -3,10 +3,10 @@
 use sql_exec::sink::ResultSink;
 use sql_parse::{Reset, Set, SetValue, Show, TransactionModes};
 use sql_plan::OutputColumn;
+use sql_settings::settings::fixed;
+use sql_settings::settings::{Settings, level_named};
 use sql_statement::context::set_config::{authorize_role, check_may_set};
 use sql_statement::context::transaction::State;
-use sql_system::settings::fixed;
-use sql_system::settings::{Settings, level_named};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 

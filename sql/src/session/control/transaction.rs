@@ -5,9 +5,9 @@ use sql_parse::{
     Begin, Commit, FinishPrepared, PrepareTransaction, Release, Rollback, RollbackTo, Savepoint,
     SetConstraints, SetSnapshot, SetTransaction, TransactionModes,
 };
+use sql_settings::settings::{level_name, on_or_off};
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::snapshot;
-use sql_system::settings::{level_name, on_or_off};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{Run, Tag};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use sql_catalog_store::zone::PARAMETERS;
 use sql_ddl::zone;
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowZone, ZoneTarget};
 use sql_plan::OutputColumn;
 use sql_rows::{OrSql, row};
-use sql_schema::zone::PARAMETERS;
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use sql_parse::{FetchDirection, Statement};
-use sql_statement::context::paused;
+use sql_statement::context::routines::paused;
 use sql_statement::context::transaction::State;
 use sql_statement::cursors::{CursorRows, PausedQuery};
 use sql_statement::sinks::send_row;

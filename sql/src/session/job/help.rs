@@ -1,13 +1,13 @@
-//! Accepts invitations to the work that other nodes have divided (`sql_schema::division`).
+//! Accepts invitations to the work that other nodes have divided (`sql_catalog_store::division`).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
+use sql_catalog_store::division::{Helper, INVITATION, Work};
+use sql_catalog_store::jobs::{self, Job, JobKey, Status};
+use sql_catalog_store::statistics::help_sample;
 use sql_rows::OrSql;
-use sql_schema::division::{Helper, INVITATION, Work};
-use sql_schema::jobs::{self, Job, JobKey, Status};
-use sql_schema::statistics::help_sample;
 use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
 

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
+use sql_catalog_store::jobs::{self, Job, JobKey, ScheduledRun, StartedJob, Status, Task};
+use sql_catalog_store::{databases, schedules};
 use sql_exec::sink::ResultSink;
 use sql_rows::OrSql;
-use sql_schema::jobs::{self, Job, JobKey, ScheduledRun, StartedJob, Status, Task};
-use sql_schema::{databases, schedules};
 use sql_statement::context::transaction::State;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::roles::{BOOTSTRAP_NAME, Roles, name_of_role};
+use sql_catalog_store::jobs::{self, JobKey};
+use sql_catalog_store::schedules::{self, Schedule};
+use sql_catalog_store::store::roles_now;
 use sql_rows::OrSql;
-use sql_schema::jobs::{self, JobKey};
-use sql_schema::schedules::{self, Schedule};
-use sql_schema::store::roles_now;
 use sql_values::error::SqlResult;
 use txn::db::TxnOptions;
 

@@ -1,4 +1,4 @@
-//! Runs the migration of the catalog ([`sql_schema::migration`]): for all databases when the node
+//! Runs the migration of the catalog ([`sql_catalog_store::migration`]): for all databases when the node
 //! starts and when the cluster version rises, and for one when the node has restored objects in it.
 
 use std::collections::BTreeSet;
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog_store::databases;
+use sql_catalog_store::migration::{self, Plan, Step};
 use sql_ddl::definition::is_permanent;
 use sql_ddl::migration::report;
-use sql_schema::databases;
-use sql_schema::migration::{self, Plan, Step};
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::TxnOptions;

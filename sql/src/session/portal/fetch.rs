@@ -6,7 +6,7 @@ use sql_exec::Execution;
 use sql_parse::{Query, Statement};
 use sql_plan::Plan;
 use sql_rows::Row;
-use sql_statement::context::paused;
+use sql_statement::context::routines::paused;
 use sql_statement::context::transaction::State;
 use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};

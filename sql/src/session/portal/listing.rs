@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use sql_catalog::system::{CURSORS, PREPARED};
 use sql_plan::Plan;
+use sql_settings::session_objects::{CursorInfo, SessionObjects};
 use sql_statement::context::prepared::SessionStatements;
 use sql_statement::context::transaction::State;
-use sql_system::session_objects::{CursorInfo, SessionObjects};
 
 use crate::session::Session;
 use crate::session::row_buffer::Scroll;

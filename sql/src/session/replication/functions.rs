@@ -1,10 +1,10 @@
 //! The SQL functions that create, read, move and drop slots.
 
 use sql_catalog::function::{LogicalMessage, PendingRows, SetRows, SlotCall, SlotFunction};
+use sql_catalog_store::slots::Slot;
 use sql_replication::{Decoder, Event, Lsn, Options, Plugin, Position, Request, Until};
 use sql_rows::OrSql;
 use sql_rows::notes::MessageNote;
-use sql_schema::slots::Slot;
 use sql_statement::context::SessionContext;
 use sql_statement::context::slots::{SlotCaller, SlotFunctions, wants_messages};
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use sql_catalog_store::survey::Work;
+use sql_catalog_store::{recording, slots};
 use sql_replication::Lsn;
-use sql_schema::survey::Work;
-use sql_schema::{recording, slots};
+use sql_settings::settings::cluster::{MAX_SLOTS, SLOT_RETENTION};
 use sql_statement::engine::SqlEngine;
-use sql_system::settings::cluster::{MAX_SLOTS, SLOT_RETENTION};
 
 use super::holdings::{DEFAULT_LIMITS, limits};
 

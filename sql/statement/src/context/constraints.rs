@@ -25,8 +25,12 @@
 //!   its turns at once: if it passes, a trigger could break it only by a write that is checked too.
 
 mod actions;
+mod constraint_keys;
+mod derived_constraints;
 pub(super) mod moved;
+pub(super) mod parents;
 pub(super) mod queue;
+mod removals;
 mod stale;
 mod unique;
 
@@ -38,26 +42,26 @@ use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::{
     ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
 };
+use sql_catalog_store::level::Level;
+use sql_catalog_store::store::TableUse;
 use sql_exec::changes::{AffectedConstraint, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
 use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
 use sql_rows::{OrSql, Row};
-use sql_schema::level::Level;
-use sql_schema::store::TableUse;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
 use txn::db::{At, Isolation, Validate, WithPolicy, Writers};
 
 use self::actions::{by_partition, conditions, listed, most_listed, pick};
-use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
-use super::derived_constraints::add_partition_constraints;
-use super::exemption::{Exemption, exempt};
-use super::removals::{is_easy_to_validate, row_spans};
+use super::roles::exemption::{Exemption, exempt};
 use super::{RunMode, StatementContext, by_id, quote};
 use crate::plan_cache::Shape;
 use crate::sinks::Collected;
+use constraint_keys::{CheckedKeys, Key, arrays, encoded};
+use derived_constraints::add_partition_constraints;
+use removals::{is_easy_to_validate, row_spans};
 
 /// Maximum keys per check query.
 const BATCH_ROWS: usize = 1_000;
@@ -447,7 +451,7 @@ impl StatementContext<'_> {
             ReferentialAction::NoAction | ReferentialAction::Restrict => None,
             _ => {
                 let (referring, referred) = (&link.referring.table, &link.referred.table);
-                Box::pin(super::restricted::for_action(self, referring, referred)).await?
+                Box::pin(super::roles::restricted::for_action(self, referring, referred)).await?
             }
         };
         let role = restriction.as_ref().map(|restriction| restriction.role());
@@ -620,7 +624,7 @@ impl StatementContext<'_> {
         let Sides { referring, key, referred } = sides;
         let may_be_stale = holds && self.may_be_stale(referring.id, key, keys.len());
         let tables = (&**referring, key, &**referred);
-        if holds && super::parents::lock(self, tables, keys, !may_be_stale).await? {
+        if holds && parents::lock(self, tables, keys, !may_be_stale).await? {
             return Ok(());
         }
         Box::pin(self.query_referred(&sides.link(), keys, checked, holds, may_be_stale)).await

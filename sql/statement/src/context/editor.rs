@@ -6,6 +6,11 @@
 //! They take expressions or the clauses of a SELECT. Only a statement that contains a query or fires
 //! triggers holds a [`QueryEditor`]. The statement context behind them is private to this crate.
 
+pub mod backfill;
+mod fill;
+pub mod past_rows;
+pub(super) mod table_locks;
+
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::DatabaseId;
@@ -14,33 +19,35 @@ use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, Object, TableDescriptor, TableId};
+use sql_catalog_store::store::SchemaLocks;
+use sql_catalog_store::temporary::TemporarySchema;
 use sql_exec::large_object::LargeObject;
 use sql_parse::{Expression, Maintained, Name, Query};
 use sql_plan::{Expr, OutputColumn, Plan, RequiredPrivilege};
 use sql_planner::bind::{Arguments, Environment};
 use sql_rows::Row;
-use sql_schema::store::SchemaLocks;
-use sql_schema::temporary::TemporarySchema;
-use sql_system::settings::Settings;
+use sql_settings::settings::Settings;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 use txn::db::TxnHandle;
 
-use super::authority::{CurrentRole, Definer, SessionIdentity};
-use super::backfill::{self, TableScan};
-use super::exemption::{Exemption, exempt};
-use super::past_rows::{self, PastQuery};
-use super::restricted::{self, Restriction};
+use super::privileges::usage;
+use super::roles::authority::{CurrentRole, Definer, SessionIdentity};
+use super::roles::exemption::{Exemption, exempt};
+use super::roles::restricted::{self, Restriction};
+use super::routines::schema_change;
 use super::routines::{self, Depth};
 use super::transaction::{HistoricalRead, OpenTxn};
 use super::{
-    SessionContext, SessionResources, StatementContext, fill, large_objects, loads, monitoring,
-    schema_change, set_config, statistics, usage,
+    SessionContext, SessionResources, StatementContext, large_objects, loads, monitoring,
+    set_config, statistics,
 };
 use crate::engine::SqlEngine;
 use crate::sinks::Collected;
+use backfill::TableScan;
+use past_rows::PastQuery;
 
 /// The right to process rows. It is an array because that coerces to the slice [`CatalogOnly`]: a
 /// `&mut DataEditor` serves as a `&mut CatalogEditor`, and nothing converts it back.

@@ -1,6 +1,10 @@
 //! Runs a plan: checks its privileges, lends the session and the transaction to the executor, and
 //! collects the effects of its function calls.
 
+pub mod autocommit;
+mod internal_queries;
+mod short;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -15,25 +19,25 @@ use sql_exec::sink::ResultSink;
 use sql_exec::{self as exec, Authorized, ExecContext, Execution};
 use sql_plan::{Node, Plan, node};
 use sql_rows::{OrSql, Row};
-use sql_system::view::StatementCatalog;
+use sql_settings::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Tenant, UNLIMITED};
 use sql_values::types::Datum;
 use txn::db::{At, OwnWrites, StatementSnapshot, TxnHandle};
 
 use super::constraints::moved::order_checks;
-use super::exemption::Exemption;
 use super::footprint::Footprint;
-use super::plan_writes::{needing_children, verb, writes_itself};
-use super::reached::{self, Reached};
+use super::footprint::plan_writes::{needing_children, verb, writes_itself};
+use super::footprint::reached::{self, Reached};
+use super::planning::descriptors;
+use super::privileges::requirements;
+use super::roles::exemption::Exemption;
+use super::roles::restricted;
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
 use super::session_view::{SessionView, next_time};
 use super::snapshots::{self, SnapshotSource};
-use super::{
-    RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted, short,
-    system_tables,
-};
+use super::{RunMode, RunResult, StatementContext, loads, system_tables};
 use crate::sinks::{Named, append_current_names};
 
 impl StatementContext<'_> {
@@ -279,7 +283,7 @@ impl StatementContext<'_> {
         changes.continue_events(outer.constraints.begun());
         changes.set_replica(session.settings.is_replica());
         if plan.writes && txn.may_lock_ahead() {
-            changes.parents = super::parents::of(
+            changes.parents = super::constraints::parents::of(
                 engine,
                 |key| outer.constraints.is_deferred(key.oid, key.deferral),
                 plan,

@@ -8,7 +8,7 @@ use sql_parse::{ExplainOptions, ExplainSerialize};
 use sql_plan::{Node, Plan};
 use sql_planner::Estimates;
 use sql_rows::Row;
-use sql_system::settings::Settings;
+use sql_settings::settings::Settings;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, TextFormat};
 use txn::db::WithPolicy;

@@ -1,13 +1,19 @@
 //! What a cached plan does to its tables, which each execution would otherwise find by walking it.
 
-use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_plan::Plan;
-use sql_schema::level::Level;
-use sql_schema::store::TableUse;
+pub(super) mod narrowed;
+pub(super) mod plan_writes;
+pub(super) mod pruned;
+pub(super) mod reached;
+pub(super) mod variants;
 
-use super::plan_writes::may_cascade;
-use super::pruned::Locked;
-use super::reached::{self, Reached};
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog_store::level::Level;
+use sql_catalog_store::store::TableUse;
+use sql_plan::Plan;
+
+use plan_writes::may_cascade;
+use pruned::Locked;
+use reached::Reached;
 
 /// The summary of a plan without partitions to choose from.
 pub(super) struct Footprint {

@@ -6,15 +6,15 @@ use bytes::Bytes;
 use sql_catalog::descriptor::rights::{Privileges, Rights, Securable};
 use sql_catalog::function::{LargeObjectRequest as Request, MAX_VALUE_LEN};
 use sql_catalog::system::LARGE_OBJECT_COMMENT;
+use sql_catalog_store::comments;
 use sql_exec::large_object::{Header, LargeObject, MAX_BYTES, undefined};
 use sql_rows::OrSql;
-use sql_schema::comments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::Tenant;
 use sql_values::types::Datum;
 use txn::db::{Txn, TxnOptions, WithPolicy};
 
-use super::authority::denied;
+use super::roles::authority::denied;
 use super::{StatementContext, set_config};
 use crate::open_objects::{Descriptor, Replaced};
 
@@ -212,7 +212,7 @@ async fn check_privileges(
 ) -> SqlResult<()> {
     let Some(role) = cx.current_role.bound.clone() else { return Ok(()) };
     let mut rights = object.header.rights.clone();
-    let then = super::history::authority_then(cx.open, &role).await?;
+    let then = super::privileges::history::authority_then(cx.open, &role).await?;
     let was_allowed = then.privileges(&rights, Securable::LargeObject).has(Privileges::SELECT);
     if cx.open.past().is_some() {
         let mut now = Box::new(cx.session.engine.db.begin(TxnOptions::default()));

@@ -1,7 +1,7 @@
 //! Loads: large INSERT and COPY statements. A load into a table in use writes sorted runs of intents
 //! (`sql_exec::bulk::Inserter`). A load into an empty table ingests its rows.
 //!
-//! The latter fills staged indexes (`sql_schema::staging`) and takes no lock on the table. It is then
+//! The latter fills staged indexes (`sql_catalog_store::staging`) and takes no lock on the table. It is then
 //! *pending* until its transaction applies it in one of two ways:
 //!
 //! | Way | When |
@@ -21,13 +21,13 @@ use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog_store::staging::Staging;
+use sql_catalog_store::store::commit_mark::Step;
+use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_exec::bulk::{self, BulkWriter, Inserter, Load, Phase, Stager};
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::pages::snapshot;
 use sql_rows::{OrSql, Row, notes, row};
-use sql_schema::staging::Staging;
-use sql_schema::store::commit_mark::Step;
-use sql_schema::store::schema_notes::SchemaNote;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
@@ -130,7 +130,7 @@ impl Loader {
             && insert.rules.demands.is_empty()
             && insert.rules.policies.is_empty()
             && !cx.calls.is_nested()
-            && !plan.ctes.iter().any(super::plan_writes::writes_itself)
+            && !plan.ctes.iter().any(super::footprint::plan_writes::writes_itself)
             && plan.ctes.iter().chain([&plan.root]).all(|node| node.effects() <= Effects::Sequence);
         let is_ready = table.primary().is_some()
             && table.building.is_empty()

@@ -4,79 +4,41 @@
 //! - CONTEXT-1. A plan runs only in a transaction that sees the table versions it was built for.
 
 pub mod advisory;
-pub mod authority;
-pub mod autocommit;
-pub mod backfill;
-mod called_objects;
-mod change_lock;
-pub mod conflict;
-mod constraint_keys;
 mod constraints;
-mod crosstab;
-mod derived_constraints;
-mod descriptors;
 pub mod editor;
-mod epoch;
-mod event_triggers;
-mod execute;
-pub mod exemption;
+pub mod execute;
 pub mod explain;
-mod fill;
 pub mod footprint;
-mod history;
-mod internal_queries;
+pub mod forwarding;
 pub mod large_objects;
 pub mod loads;
-mod lookup;
 pub mod monitoring;
 mod names;
-mod narrowed;
-pub mod nested;
-mod parents;
-pub mod past_rows;
-pub mod paused;
-mod plan_cache;
-mod plan_writes;
 mod planning;
 pub mod prepared;
-mod pruned;
-mod reached;
-mod redact;
-pub mod remote;
-mod removals;
-mod requirements;
-pub mod restricted;
+pub mod privileges;
+pub mod roles;
 pub mod routines;
-mod row_security;
-pub(crate) mod scalars;
-pub mod schema_change;
-mod search_trigger;
 pub mod sequences;
 mod session_view;
 pub mod set_config;
-mod short;
 pub mod slots;
 pub mod snapshots;
 pub mod spare;
-mod sql_result;
 pub mod statistics;
 pub mod system_tables;
-mod table_locks;
 pub mod transaction;
 pub mod transaction_id;
 pub(crate) mod triggers;
-mod unattended;
-pub mod usage;
 pub mod user_schemas;
-mod validity;
-mod variants;
-mod warm_up;
 
 use std::sync::{Arc, Mutex};
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::function::Generator;
+use sql_catalog_store::store::SchemaLocks;
+use sql_catalog_store::temporary::TemporarySchema;
 use sql_exec::Execution;
 use sql_exec::bulk::Load;
 use sql_exec::profile::Profile;
@@ -85,10 +47,8 @@ use sql_exec::store::Encoder;
 use sql_planner::bind::Arguments;
 use sql_rows::Row;
 use sql_rows::row::EntryBuffer;
-use sql_schema::store::SchemaLocks;
-use sql_schema::temporary::TemporarySchema;
-use sql_system::settings::{ParsedSettings, Settings};
-use sql_system::view::{Identity, StatementCatalog};
+use sql_settings::settings::{ParsedSettings, Settings};
+use sql_settings::view::{Identity, StatementCatalog};
 use sql_values::error::SqlError;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
@@ -98,9 +58,9 @@ use crate::engine::SqlEngine;
 use crate::notify::Listening;
 use crate::plpgsql_code::Functions;
 use advisory::SessionAdvisory;
-use authority::{CurrentRole, SessionIdentity};
-use exemption::Exemption;
 pub use names::{by_id, quote, quoted, undefined};
+use roles::authority::{CurrentRole, SessionIdentity};
+use roles::exemption::Exemption;
 use routines::Depth;
 use sequences::SessionSequences;
 use system_tables::SystemRows;
@@ -153,10 +113,10 @@ pub struct SessionResources {
     /// The space in which statements encode their writes.
     entries: Mutex<EntryBuffer>,
     /// The checks that plans have passed.
-    checks: epoch::PassedChecks,
+    checks: privileges::epoch::PassedChecks,
     /// Compiled PL/pgSQL functions.
     pub functions: Functions,
-    /// Set if the client is connected to another node (`remote`).
+    /// Set if the client is connected to another node (`forwarding`).
     guest: Option<Guest>,
 }
 
@@ -180,7 +140,7 @@ impl SessionResources {
             row_aliases: Default::default(),
             user_schemas: Default::default(),
             entries: Mutex::default(),
-            checks: epoch::PassedChecks::default(),
+            checks: privileges::epoch::PassedChecks::default(),
             functions: Functions::new(memory),
             guest: None,
         }
@@ -215,7 +175,7 @@ pub struct SessionContext<'a> {
     /// The session's temporary schema, if any.
     pub temporary: Option<&'a TemporarySchema>,
     /// Runs the schema changes of functions.
-    pub ddl: &'a dyn schema_change::DdlRunner,
+    pub ddl: &'a dyn routines::schema_change::DdlRunner,
     /// The session's prepared statements.
     pub statements: &'a dyn prepared::SessionStatements,
     /// Runs the functions for replication slots.
@@ -253,7 +213,7 @@ pub struct StatementContext<'a> {
     pub arguments: Option<Arc<Arguments>>,
     /// The enclosing function calls.
     pub(crate) calls: Depth,
-    /// Set by [`exemption::exempt`]. Derived contexts do not inherit it.
+    /// Set by [`roles::exemption::exempt`]. Derived contexts do not inherit it.
     pub(crate) exemption: Exemption,
     /// Set by [`Self::defer_leaves`]. Derived contexts do not inherit it.
     pub(crate) defers_leaves: bool,

@@ -10,15 +10,15 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::{Authority, ROLES, Roles, SIGNAL_BACKEND};
 use sql_catalog::function::MonitorRequest;
 use sql_catalog::system;
+use sql_catalog_store::store::TxnCatalog;
 use sql_monitoring::{
     Command, Request, SQL_ADDRESS_REPORT, SessionInfo, Signal, Snapshot, StatementFilter,
 };
 use sql_plan::Plan;
-use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::authority::denied;
+use super::roles::authority::denied;
 use super::{SessionContext, StatementContext};
 use crate::engine::SqlEngine;
 

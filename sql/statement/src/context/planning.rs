@@ -1,25 +1,32 @@
 //! Plans and binds queries, and checks that a cached plan still fits the catalog.
 
+mod called_objects;
+pub(super) mod descriptors;
+mod lookup;
+mod plan_cache;
+mod validity;
+mod warm_up;
+
 use std::sync::Arc;
 
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{Descriptor, Header, TableDescriptor, TableId};
+use sql_catalog_store::store::concurrent_change;
 use sql_parse::{self as parse, Query};
 use sql_plan::{Expr, Plan, PlanOptions};
 use sql_planner::Output;
 use sql_planner::bind::{self, Environment};
-use sql_schema::store::concurrent_change;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 
+use super::StatementContext;
 use super::footprint::Footprint;
+use super::footprint::pruned::{Acquisition, Selection};
+use super::footprint::reached::Reached;
 use super::names::has_names;
-use super::pruned::{Acquisition, Selection};
-use super::reached::Reached;
 use super::transaction::OpenTxn;
-use super::{StatementContext, descriptors, plan_cache, warm_up};
 use crate::boxed::pin_in_place;
 use crate::plan_cache::Shape;
 

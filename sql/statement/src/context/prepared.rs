@@ -12,13 +12,14 @@ use sql_parse::{CreateTableAs, Ddl, Expression, Parsed, Prepare, Query, QueryKin
 use sql_plan::{Effects, Expr, Plan};
 use sql_planner::bind::{self, Environment};
 use sql_rows::OrSql;
-use sql_system::session_objects::{PreparedInfo, SessionObjects};
+use sql_settings::session_objects::{PreparedInfo, SessionObjects};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use txn::db::{OwnWrites, Savepoint};
 
-use super::{StatementContext, loads, restricted};
+use super::roles::restricted;
+use super::{StatementContext, loads};
 
 /// A session's prepared statements, which a higher crate keeps.
 pub trait SessionStatements: Sync {

@@ -8,6 +8,13 @@
 //!   ends.
 //! - ROUTINES-4. Call depth is limited (54001).
 
+mod crosstab;
+pub mod nested;
+pub mod paused;
+pub(crate) mod scalars;
+pub mod schema_change;
+mod sql_result;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -19,33 +26,33 @@ use sql_catalog::function::{
     Body, EvalContext, LargeObjectRequest, ParamType, SettingChange, UserFunctionCall, Volatility,
 };
 use sql_catalog::{CatalogPreload, system};
+use sql_catalog_store::store::{SchemaLocks, concurrent_change};
 use sql_exec::changes::TriggerCall;
 use sql_exec::{BufferedWrites, OpenSet, Routines};
 use sql_parse::{Parsed, Statement};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
 use sql_rows::OrSql;
-use sql_schema::store::{SchemaLocks, concurrent_change};
-use sql_system::view::StatementCatalog;
+use sql_settings::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Array, Datum, Names, SqlType};
 use txn::db::{At, OwnWrites, Savepoint, Scope, TxnHandle};
 
-use super::authority::Definer;
-use super::nested::{self, Wanted};
+use super::roles::authority::Definer;
 use super::sequences::StatementSequences;
 use super::set_config::{self, Clauses};
 use super::snapshots::SnapshotSource;
-pub(crate) use super::sql_result::columns_of;
-pub use super::sql_result::is_row;
-use super::sql_result::{self, PausedSet, ResultShape, UntypedRows};
 use super::transaction::{OpenTxn, Outer};
-use super::{SessionContext, StatementContext, schema_change};
+use super::{SessionContext, StatementContext};
 use crate::boxed::pin_in_place;
 use crate::call_state::Location;
 use crate::plan_cache::Shape;
+use nested::Wanted;
+pub(crate) use sql_result::columns_of;
+pub use sql_result::is_row;
+use sql_result::{PausedSet, ResultShape, UntypedRows};
 
 /// Maximum call depth. Each wait of the innermost call unwinds and rebuilds the stack of all levels,
 /// so the time of a recursion that reads tables grows with the square of its depth.
@@ -434,7 +441,7 @@ impl StatementContext<'_> {
                     check_quotes(&self, text)?;
                 }
             }
-            return Box::pin(super::crosstab::run(&mut self, &call)).await;
+            return Box::pin(crosstab::run(&mut self, &call)).await;
         }
         let id = TableId(written.group);
         let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, id).await?;

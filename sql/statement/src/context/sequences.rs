@@ -15,7 +15,7 @@
 //! - CONTEXT-SEQUENCES-4. A transaction that created, altered or restarted a sequence reserves
 //!   values itself. A separate one would block on it and must not see the change.
 //! - CONTEXT-SEQUENCES-5. Concurrent calls that each need one value share a reservation
-//!   ([`sql_schema::sequence_queue`]).
+//!   ([`sql_catalog_store::sequence_queue`]).
 //! - CONTEXT-SEQUENCES-6. A busy sequence has a stock ([`crate::sequence_reserve`]). A statement
 //!   cannot return values to it, so it draws only those that it is about to use.
 //! - CONTEXT-SEQUENCES-7. With `sequence_node_cache`, a node's sessions share a block
@@ -44,18 +44,18 @@ use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::{Block, SequenceState};
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::SequenceRequest;
+use sql_catalog_store::sequence::{self, Place, Stored, not_a_sequence};
+use sql_catalog_store::store::TxnCatalog;
 use sql_exec::Sequences;
 use sql_plan::Plan;
 use sql_rows::{OrSql, from_txn};
-use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
-use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 
 pub use self::moved::UsedSequences;
-use super::plan_writes::may_assign;
+use super::footprint::plan_writes::may_assign;
 use super::transaction::Outer;
 use super::{SessionContext, SessionResources};
 use crate::call_state::CallState;
@@ -90,7 +90,7 @@ struct SequenceCache {
     sequences: BTreeMap<TableId, Used>,
     /// The most recently used sequence, for `lastval`.
     latest: Option<TableId>,
-    /// The session runs for another node's client, and notes its values in `drawn` (`remote`).
+    /// The session runs for another node's client, and notes its values in `drawn` (`forwarding`).
     is_recording: bool,
     /// The values that the session has drawn since its last report.
     drawn: DrawnValues,
@@ -312,7 +312,7 @@ impl<'a> StatementSequences<'a> {
         let known = authority.privileges(&table.rights.own, Securable::Sequence);
         match is_part || wanted.into_iter().any(|one| known.has(one)) {
             true => Ok(()),
-            false => Err(super::authority::denied_for(&table)),
+            false => Err(super::roles::authority::denied_for(&table)),
         }
     }
 

@@ -10,8 +10,8 @@ use sql_catalog::function::{
     SlotCall,
 };
 use sql_monitoring::Snapshot;
-use sql_system::settings::fixed;
-use sql_system::view::StatementCatalog;
+use sql_settings::settings::fixed;
+use sql_settings::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
@@ -156,7 +156,7 @@ impl SessionState for SessionView<'_> {
     fn is_remote(&self, region: Option<&str>) -> Option<bool> {
         let engine = self.session.engine;
         let own = engine.env.regions.own()?;
-        let regions = sql_schema::regions::cached(&engine.db, engine.database)?;
+        let regions = sql_catalog_store::regions::cached(&engine.db, engine.database)?;
         Some(regions.home(region) != &*own)
     }
 

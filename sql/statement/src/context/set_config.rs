@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use sql_catalog::function::SettingChange;
-use sql_system::settings::{Assignment, Settings, is_for_superusers};
+use sql_settings::settings::{Assignment, Settings, is_for_superusers};
 use sql_values::error::SqlResult;
 
 use super::StatementContext;
-use super::authority::denied;
+use super::roles::authority::denied;
 
 /// Returns the settings for a nested statement, or none if they are those of `cx`.
 pub(crate) async fn current(cx: &mut StatementContext<'_>) -> SqlResult<Option<Arc<Settings>>> {
@@ -94,7 +94,7 @@ pub async fn authorize_role(
 /// The SET clauses of a running function. Dropping it restores the caller's settings.
 pub(crate) struct Clauses<'c> {
     clauses: &'c [(String, String)],
-    assignments: sql_system::settings::Assignments,
+    assignments: sql_settings::settings::Assignments,
     before: Vec<Assignment>,
 }
 

@@ -2,9 +2,9 @@
 //! messages of a transaction.
 
 use sql_catalog::function::{LogicalMessage, PendingRows, SlotCall};
+use sql_catalog_store::recording;
 use sql_rows::OrSql;
 use sql_rows::notes::MessageNote;
-use sql_schema::recording;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::Datum;

@@ -11,7 +11,7 @@ use sql_values::types::Datum;
 use txn::Timestamp;
 use txn::db::{At, EarlyMove, StatementSnapshot, TxnHandle};
 
-use super::pruned::{Selection, scanned_by};
+use super::footprint::pruned::{Selection, scanned_by};
 use super::transaction::OpenTxn;
 use crate::engine::SqlEngine;
 
@@ -69,7 +69,7 @@ async fn check_tables(open: &mut OpenTxn, plan: &Plan, ts: Timestamp) -> SqlResu
             continue;
         }
         if ts > open.txn.read_ts() {
-            return Err(sql_schema::store::concurrent_change());
+            return Err(sql_catalog_store::store::concurrent_change());
         }
         return open.txn.with(At::Snapshot).advance_snapshot().await.or_sql();
     }

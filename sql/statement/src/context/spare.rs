@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql_system::settings::Modes;
+use sql_settings::settings::Modes;
 
 use super::transaction::{OpenTxn, Parts};
 use crate::engine::SqlEngine;

@@ -7,16 +7,17 @@ use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::Statistic;
 use sql_catalog::system;
+use sql_catalog_store::statistics::{DEFAULT_TARGET, Record, Sampler, has_rows};
 use sql_parse::Maintained;
 use sql_plan::{Expr, Node, Plan};
-use sql_schema::statistics::{DEFAULT_TARGET, Record, Sampler, has_rows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Memory;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
+use super::privileges::history;
 use super::transaction::OpenTxn;
-use super::{StatementContext, history, undefined};
+use super::{StatementContext, undefined};
 use crate::sampled_expression::compile;
 
 /// The columns of system tables that show a table's summary.

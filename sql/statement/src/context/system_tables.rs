@@ -8,27 +8,27 @@ use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::{CatalogPreload, system};
+use sql_catalog_store::keys;
+use sql_catalog_store::slots::{self, Slot};
+use sql_catalog_store::statistics::Record;
 use sql_exec::{ScanHints, VirtualTables};
 use sql_monitoring::Snapshot;
 use sql_plan::Plan;
 use sql_rows::{OrSql, Row};
-use sql_schema::keys;
-use sql_schema::slots::{self, Slot};
-use sql_schema::statistics::Record;
-use sql_system::session_objects::SessionObjects;
-use sql_system::settings::Settings;
+use sql_settings::session_objects::SessionObjects;
+use sql_settings::settings::Settings;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::db::LockInfo;
 
-use super::history::readable_states;
+use super::privileges::history::readable_states;
 use super::transaction::OpenTxn;
 use super::{SessionContext, monitoring, statistics};
 
 /// The ID of `pg_replication_slots`.
 const REPLICATION_SLOTS: TableId = TableId(12_030);
 
-/// Makes the rows of a system table. The session supplies `sql_tables::rows`, so that this crate
+/// Makes the rows of a system table. The session supplies `sql_system_tables::rows`, so that this crate
 /// does not wait for that one to compile.
 pub type SystemRows =
     fn(&SystemData<'_>, &TableDescriptor, &ScanHints, &EvalContext<'_>) -> SqlResult<Vec<Row>>;

@@ -17,16 +17,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::{Descriptor, OnCommit, Persistence, TableId};
+use sql_catalog_store::jobs::JobKey;
+use sql_catalog_store::statistics::TxnStatistics;
+use sql_catalog_store::store::{CatalogBuffers, LockMark, RoleChanges, SchemaLocks, TxnCatalog};
 use sql_exec::BufferedWrites;
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
 use sql_rows::OrSql;
 use sql_rows::row::DATA_PREFIX;
-use sql_schema::jobs::JobKey;
-use sql_schema::statistics::TxnStatistics;
-use sql_schema::store::{CatalogBuffers, LockMark, RoleChanges, SchemaLocks, TxnCatalog};
-use sql_system::session_objects::SessionObjects;
-use sql_system::settings::{Assignment, Assignments, Modes, Saved};
+use sql_settings::session_objects::SessionObjects;
+use sql_settings::settings::{Assignment, Assignments, Modes, Saved};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
@@ -179,7 +179,7 @@ pub struct OpenTxn {
     pub temporary: BTreeSet<TableId>,
     /// The transaction created or used a temporary object.
     pub uses_temporary: bool,
-    /// The transaction holds an exclusive table lock (`sql_statement::context::table_locks`).
+    /// The transaction holds an exclusive table lock (`sql_statement::context::editor::table_locks`).
     pub(crate) has_locked_table: bool,
     /// Its first statement was the victim of a deadlock.
     pub is_deadlock_victim: bool,
@@ -253,13 +253,13 @@ impl OpenTxn {
         let options = TxnOptions {
             priority: restarts,
             isolation: of_txn(modes.isolation),
-            scope: Some(sql_schema::scope::of_database(engine.database)),
+            scope: Some(sql_catalog_store::scope::of_database(engine.database)),
             ..TxnOptions::default()
         };
         let mut txn = engine.db.begin(options);
         txn.set_buffer_budget(engine.limits.clone());
         if engine.regions().is_some() {
-            sql_schema::nearby::declare_catalog(&mut txn, engine.database);
+            sql_catalog_store::nearby::declare_catalog(&mut txn, engine.database);
         }
         if restarts >= STABLE_AFTER_RESTARTS {
             txn.require_stable_snapshot();
@@ -669,7 +669,7 @@ impl OpenTxn {
         }
     }
 
-    /// True if the transaction holds something that a [`Block`](super::remote::Block) would lose.
+    /// True if the transaction holds something that a [`Block`](super::forwarding::Block) would lose.
     pub(super) fn has_pending_work(&self) -> bool {
         // No `..` here: each new field needs a decision.
         let OpenTxn {
@@ -764,7 +764,7 @@ impl OpenTxn {
         self.call_state.lock().schema_changes.truncate(self.savepoints[at].schema_changes);
         let used = self.call_state.lock().sequences.roll_back(self.savepoints[at].sequences);
         for (place, state) in used {
-            sql_schema::sequence::put(&mut self.txn, place, state).or_sql()?;
+            sql_catalog_store::sequence::put(&mut self.txn, place, state).or_sql()?;
         }
         self.txn.all_released().await;
         Ok(at)

@@ -12,6 +12,9 @@
 //! - TRIGGERS-4. A STABLE or IMMUTABLE trigger function does not see the statement's writes, unless
 //!   it is deferred.
 
+mod event_triggers;
+mod search_trigger;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -27,11 +30,12 @@ use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::{Datum, SqlType, Zone};
 use txn::db::{OwnWrites, WithPolicy, WriteView};
 
+use super::StatementContext;
 use super::footprint::Footprint;
-use super::plan_writes::may_cascade;
-use super::restricted::Restriction;
+use super::footprint::plan_writes::may_cascade;
+use super::roles::restricted::Restriction;
+use super::roles::unattended;
 use super::set_config::Clauses;
-use super::{StatementContext, search_trigger, unattended};
 
 /// `suppress_redundant_updates_trigger`.
 const SUPPRESS: u32 = 1_291;
@@ -322,7 +326,7 @@ impl StatementContext<'_> {
         match catalog.descriptor_by_id(txn, TableId(moved.group)).await? {
             Some(group) if group.routine(moved.oid).is_some() => Ok(Some(group)),
             // The statement has acquired that descriptor before the move.
-            _ => Err(sql_schema::store::concurrent_change()),
+            _ => Err(sql_catalog_store::store::concurrent_change()),
         }
     }
 

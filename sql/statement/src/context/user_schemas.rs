@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use sql_schema::schema_notices::SchemaWatch;
-use sql_schema::store::schema_exists;
+use sql_catalog_store::schema_notices::SchemaWatch;
+use sql_catalog_store::store::schema_exists;
 use sql_values::error::SqlResult;
 
 use crate::engine::SqlEngine;

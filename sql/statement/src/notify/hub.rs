@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use sql_catalog_store::{codec, keys};
 use sql_rows::OrSql;
-use sql_schema::{codec, keys};
 use sql_values::error::SqlResult;
 use tokio::sync::Notify;
 use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};

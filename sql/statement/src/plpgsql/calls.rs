@@ -1,7 +1,7 @@
 //! Calls the user-defined functions in an expression, without running the expression as a query.
 //!
 //! Such a query reads no table, so a volatile function can run as if its statements were the
-//! caller's own. The others need the rules of `context::nested`.
+//! caller's own. The others need the rules of `context::routines::nested`.
 
 use sql_catalog::function::Volatility;
 use sql_exec::scalar::{Attempt, Evaluation};
@@ -12,7 +12,7 @@ use sql_values::types::Datum;
 
 use super::{Interpreter, pace};
 use crate::context::routines::call_within;
-use crate::context::scalars::with_scalars;
+use crate::context::routines::scalars::with_scalars;
 use crate::context::set_config;
 use crate::context::snapshots::SnapshotSource;
 use crate::plpgsql_code::bindings::Bound;

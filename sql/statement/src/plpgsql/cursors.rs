@@ -8,8 +8,8 @@ use sql_values::types::{Datum, SqlType};
 
 use super::Interpreter;
 use super::state::{Control, CursorLoop, Items};
-use crate::context::nested::{Outcome, Wanted};
-use crate::context::paused;
+use crate::context::routines::nested::{Outcome, Wanted};
+use crate::context::routines::paused;
 use crate::cursors::{CursorRows, Rest};
 use crate::plan_cache::Shape;
 use crate::plpgsql_code::program::{Cursor, Direction, Rows, Source, Target};

@@ -19,7 +19,7 @@ use super::plans::Fragment;
 use super::state::Control;
 use crate::boxed::pin_in_place;
 use crate::call_state::Location;
-use crate::context::nested::{self, Wanted};
+use crate::context::routines::nested::{self, Wanted};
 use crate::plan_cache::Shape;
 use crate::plpgsql_code::program::Op;
 

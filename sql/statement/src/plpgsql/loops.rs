@@ -7,8 +7,8 @@ use sql_values::types::{Array, Datum};
 
 use super::Interpreter;
 use super::state::{Control, Items, loop_bound};
-use crate::context::nested::Wanted;
-use crate::context::paused;
+use crate::context::routines::nested::Wanted;
+use crate::context::routines::paused;
 use crate::plan_cache::Shape;
 use crate::plpgsql_code::program::{Rows, Source, Target};
 

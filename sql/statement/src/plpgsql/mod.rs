@@ -39,7 +39,7 @@ use sql_catalog::descriptor::routine::{ParameterMode, RoutineDescriptor};
 use sql_catalog::function::{Body, ParamType, UserFunctionCall};
 use sql_parse::Script;
 use sql_parse::procedural::{Block, VariableConflict};
-use sql_system::settings::Settings;
+use sql_settings::settings::Settings;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Reservation;
@@ -169,7 +169,7 @@ impl StatementContext<'_> {
     /// DO.
     #[txn::boxed]
     pub async fn run_block(&mut self, text: &str) -> SqlResult<()> {
-        crate::context::usage::check_language(self, "plpgsql").await?;
+        crate::context::privileges::usage::check_language(self, "plpgsql").await?;
         let mut interpreter = Interpreter::for_block(self, text)?;
         GrowStack::new(interpreter.body()).await.map(drop)
     }

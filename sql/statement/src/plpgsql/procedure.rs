@@ -22,7 +22,8 @@ use super::plans::{Fragment, FunctionId};
 use super::state::{self, Items};
 use super::variables::Stack;
 use crate::call_state::Location;
-use crate::context::{StatementContext, paused, set_config};
+use crate::context::routines::paused;
+use crate::context::{StatementContext, set_config};
 use crate::plan_cache::Shape;
 use crate::plpgsql_code::cache::Instance;
 use crate::plpgsql_code::program::{Program, Sql};
@@ -143,7 +144,7 @@ pub async fn start_call(
 /// Starts a DO block.
 #[txn::boxed]
 pub async fn start_block(cx: &mut StatementContext<'_>, text: &str) -> SqlResult<Progress> {
-    crate::context::usage::check_language(cx, "plpgsql").await?;
+    crate::context::privileges::usage::check_language(cx, "plpgsql").await?;
     GrowStack::new(run(Interpreter::for_block(cx, text)?, None)).await
 }
 

@@ -8,7 +8,7 @@ use sql_values::memory::row_bytes;
 use sql_values::types::{Datum, Names, Record, SqlType};
 
 use super::{Interpreter, pace};
-use crate::context::nested::Wanted;
+use crate::context::routines::nested::Wanted;
 use crate::plan_cache::Shape;
 use crate::plpgsql_code::bindings::is_same;
 use crate::plpgsql_code::program::{Rows, Source};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId, table_of_row_type};
 use sql_catalog::system::type_of_rows;
-use sql_schema::store::TxnCatalog;
+use sql_catalog_store::store::TxnCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::{CompositeType, Datum, Handle, SqlType, UserType};
 

@@ -9,8 +9,8 @@ use super::procedure::{self, Suspension};
 use super::state::{Control, Items};
 use super::{Interpreter, conditions, pace, raise};
 use crate::call_state::Location;
-use crate::context::nested::Wanted;
-use crate::context::scalars::with_scalars;
+use crate::context::routines::nested::Wanted;
+use crate::context::routines::scalars::with_scalars;
 use crate::plan_cache::Shape;
 use crate::plpgsql_code::program::{Label, Op, Program, Variable};
 

@@ -7,7 +7,7 @@ use sql_values::memory::{Reservation, datum_bytes};
 use sql_values::types::{Array, Datum, Dimension, SqlType};
 
 use super::variables::Variables;
-use crate::context::nested::Outcome;
+use crate::context::routines::nested::Outcome;
 use crate::cursors::Cursor;
 use crate::plpgsql_code::bindings::{Bindings, is_same};
 use crate::plpgsql_code::program::{Exit, Source};

@@ -12,8 +12,8 @@ use sql_values::types::Datum;
 use super::extra_checks::ExtraCheck;
 use super::{Interpreter, pace, procedure};
 use crate::call_state::Location;
-use crate::context::nested::{self, Outcome, Wanted};
 use crate::context::routines::check_quotes;
+use crate::context::routines::nested::{self, Outcome, Wanted};
 use crate::plan_cache::Shape;
 use crate::plpgsql_code::program::{Destination, Rows, Source, Sql};
 

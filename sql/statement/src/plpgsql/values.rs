@@ -11,7 +11,7 @@ use super::Interpreter;
 use super::assignment::{field_of, store_part};
 use super::extra_checks::check_assignment;
 use super::plans::Fragment;
-use crate::context::nested::Wanted;
+use crate::context::routines::nested::Wanted;
 use crate::context::routines::query_of;
 use crate::context::set_config;
 use crate::plan_cache::Shape;

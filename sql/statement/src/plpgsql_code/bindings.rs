@@ -17,7 +17,7 @@ use sql_parse::QueryKind;
 use sql_parse::procedural::VariableConflict;
 use sql_plan::{Expr, Plan};
 use sql_planner::DisabledOptimization;
-use sql_system::settings::ParsedSettings;
+use sql_settings::settings::ParsedSettings;
 use sql_values::types::{CompositeType, Handle, SqlType, TextStyle};
 
 use super::program::Input;

@@ -28,7 +28,8 @@ async fn stored(node: &SqlEngine, session: &mut Session) -> (usize, bool) {
         (node.db.begin(TxnOptions::default()), row::database_prefix(node.database));
     let span = row::prefix_span(&data);
     let keys = txn.scan(span.start, span.end, 100).await.expect("reads").len();
-    let all = sql_schema::store::descriptors_of(&mut txn, node.database).await.expect("reads");
+    let all =
+        sql_catalog_store::store::descriptors_of(&mut txn, node.database).await.expect("reads");
     let table = all.iter().find(|it| it.id == id).and_then(|it| it.relation()).expect("exists");
     (keys, table.layout.is_recorded)
 }

@@ -4,8 +4,8 @@
 use sql_catalog::descriptor::publication::{Publication, PublicationEntry, PublishedSchema};
 use sql_catalog::descriptor::{ColumnId, ObjectKind, Persistence, TableDescriptor};
 use sql_catalog::system;
+use sql_catalog_store::store::PublicationLock;
 use sql_parse::{PublishedObjects, PublishedTableSpec};
-use sql_schema::store::PublicationLock;
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};

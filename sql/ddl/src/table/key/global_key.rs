@@ -5,7 +5,7 @@
 
 use sql_catalog::descriptor::family::{KeySource, Strategy};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableId};
-use sql_schema::store::concurrent_change;
+use sql_catalog_store::store::concurrent_change;
 use sql_statement::context::editor::DataEditor;
 use sql_statement::context::{quote, quoted};
 use sql_values::error::SqlResult;
@@ -38,7 +38,9 @@ pub(crate) async fn check_new(
     });
     if !is_list
         || !only
-            && sql_schema::regions::read(catalog.txn, catalog.store.database()).await?.is_none()
+            && sql_catalog_store::regions::read(catalog.txn, catalog.store.database())
+                .await?
+                .is_none()
     {
         return Err(uncovered);
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use sql_parse::{Parsed, Script, Statement};
 use sql_plan::OutputColumn;
+use sql_settings::session_objects::PreparedInfo;
 use sql_statement::context::StatementContext;
+use sql_statement::context::forwarding::{Changes, MovedStatement};
 use sql_statement::context::prepared::type_with_oid;
-use sql_statement::context::remote::{Changes, MovedStatement};
-use sql_system::session_objects::PreparedInfo;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{SqlType, TextStyle};

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::TableId;
+use sql_catalog_store::store::TxnCatalog;
 use sql_exec::changes::ChangeLog;
-use sql_schema::store::TxnCatalog;
 use sql_values::error::SqlResult;
 use txn::db::TxnHandle;
 

@@ -1,4 +1,4 @@
-//! Moves a session's values of sequences to another node (`remote`).
+//! Moves a session's values of sequences to another node (`forwarding`).
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::sequence::Block;

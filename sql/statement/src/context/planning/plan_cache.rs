@@ -1,0 +1,234 @@
+//! Finds a statement's plan in the node's cache, by its text or by its template.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_parse::{Literals, Query, Script, Statement};
+use sql_plan::{Expr, Plan, PlanOptions};
+use sql_planner::bind::{Environment, literal_constants, literal_type};
+use sql_planner::template::{self, Sharing};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{Held, SqlType};
+
+use super::descriptors;
+use crate::context::StatementContext;
+use crate::context::footprint::narrowed;
+use crate::plan_cache::{PlanKey, Shape};
+
+/// A template without a shared plan is tried at doubling intervals of up to this many statements.
+const MAX_RETRY_INTERVAL: u32 = 1_024;
+
+pub(in crate::context) fn key(
+    cx: &StatementContext<'_>,
+    text: &str,
+    parameters: &[SqlType],
+    shape: Shape,
+) -> PlanKey {
+    let present = cx.session.settings.present();
+    // The binder checks `xml` literals. No statement's own text contains a NUL.
+    let mut text = [text, if present.style.xml_documents { "\0document" } else { "" }].concat();
+    if let stamp @ 1.. = present.planning.stamp() {
+        text += &format!("\0options {stamp}");
+    }
+    PlanKey {
+        database: cx.session.engine.database,
+        text,
+        is_bound: false,
+        search_path: present.search_path.clone(),
+        shadows: present.shadows,
+        dates: present.style.order,
+        version: present.version,
+        shape,
+        parameters: parameters.to_vec(),
+        arguments: cx.arguments.clone(),
+    }
+}
+
+/// Returns the settings and hints for a statement.
+pub(in crate::context) fn options(cx: &StatementContext<'_>, text: &str) -> PlanOptions {
+    let query_id = || sql_auth::normalize::planned_query_id(text);
+    let options = cx.session.settings.present().planning.options(cx.session.database, &query_id);
+    PlanOptions {
+        time: Some(cx.session.statement_time),
+        trusts_checks: true,
+        tolerates_stale_entries: tolerates_stale_entries(cx),
+        ..options
+    }
+}
+
+/// See [`PlanOptions::tolerates_stale_entries`]. A function may have been called from a block.
+pub(in crate::context) fn tolerates_stale_entries(cx: &StatementContext<'_>) -> bool {
+    cx.open.txn.isolation() != txn::db::Isolation::Serializable
+        || !(cx.open.explicit || cx.calls.is_nested())
+}
+
+/// Binds a plan, and also returns the owner of its types and of those in its key.
+pub(super) fn owning<T>(
+    parameters: &[SqlType],
+    shape: &Shape,
+    bind: impl FnOnce() -> T,
+) -> (T, Held) {
+    Held::collect(|| {
+        parameters.iter().chain(shape.results()).for_each(|ty| ty.hold());
+        bind()
+    })
+}
+
+fn for_role(cx: &StatementContext<'_>, key: &PlanKey) -> PlanKey {
+    let role = cx.session.identity.name(cx.session.settings.present()).to_owned();
+    PlanKey { shape: Shape::ForRole(role, Box::new(key.shape.clone())), ..key.clone() }
+}
+
+/// Caches a plan. A plan over a table with row security gets a second entry for the current role,
+/// so that roles with different policies do not evict each other's plans.
+pub(in crate::context) fn keep(cx: &StatementContext<'_>, key: PlanKey, plan: Arc<Plan>) {
+    if !plan.row_security.is_empty() {
+        cx.session.engine.keep(for_role(cx, &key), plan.clone());
+    }
+    cx.session.engine.keep(key, plan);
+}
+
+/// Returns the cached plan if it is valid for this transaction and role.
+pub(in crate::context) async fn find(
+    cx: &mut StatementContext<'_>,
+    key: &PlanKey,
+) -> SqlResult<Option<Arc<Plan>>> {
+    let Some(mut plan) = cx.session.engine.cached(key) else { return Ok(None) };
+    if !plan.row_security.is_empty() {
+        plan = cx.session.engine.cached(&for_role(cx, key)).unwrap_or(plan);
+    }
+    let has_other_types =
+        plan.parameters.iter().zip(&key.parameters).any(|(old, new)| old.is_other_version_of(*new));
+    let is_template = matches!(key.shape, Shape::Template(_));
+    let is_valid = !has_other_types && cx.may_reuse_as(&plan, is_template).await?;
+    Ok(is_valid.then_some(plan))
+}
+
+/// Plans a query that has the syntax tree of its template. The result has no parameters.
+pub(super) async fn plan_with_literals(
+    cx: &mut StatementContext<'_>,
+    query: &Query,
+    literals: &Literals,
+    text: &str,
+) -> SqlResult<Arc<Plan>> {
+    let types = literals.values.iter().map(literal_type).collect::<SqlResult<Vec<_>>>()?;
+    let mut key = key(cx, &literals.template, &types, Shape::Plain);
+    if cx.session.settings.present().without.is_some() {
+        return Box::pin(plan_original(cx, query, literals, None)).await;
+    }
+    for sharing in [Sharing::Optimized, Sharing::Bound] {
+        key.shape = Shape::Template(sharing);
+        if let Some(shared) = find(cx, &key).await? {
+            return match instantiate(cx, &shared, sharing, query, text).await? {
+                Some(plan) => Ok(plan),
+                None => {
+                    // Only an instance shows that one of the template's partitions has changed.
+                    let key = shared.variants.common_tables.is_some().then_some(key);
+                    Box::pin(plan_original(cx, query, literals, key)).await
+                }
+            };
+        }
+    }
+    Box::pin(plan_original(cx, query, literals, Some(key))).await
+}
+
+async fn instantiate(
+    cx: &mut StatementContext<'_>,
+    shared: &Plan,
+    sharing: Sharing,
+    query: &Query,
+    text: &str,
+) -> SqlResult<Option<Arc<Plan>>> {
+    // A statement that repeats with the same values is optimized once.
+    let own_key = (sharing == Sharing::Bound).then(|| key(cx, text, &[], Shape::Plain));
+    if let Some(key) = &own_key
+        && let Some(plan) = find(cx, key).await?
+    {
+        return Ok(Some(plan));
+    }
+    let (engine, is_tolerant) = (cx.session.engine, tolerates_stale_entries(cx));
+    let instance = |environment: &Environment<'_>| {
+        let (plan, types) = Held::collect(|| {
+            shared.types.hold();
+            let mut variant = None;
+            if sharing == Sharing::Optimized && shared.variants.common_tables.is_some() {
+                let values = literal_constants(shared, query, environment)?.into_iter();
+                let values = values.map_while(|it| {
+                    if let Expr::Const(value, _) = it { Some(value) } else { None }
+                });
+                variant = narrowed::variant(engine, shared, &values.collect::<Vec<_>>());
+            }
+            let plan = template::instantiate(
+                variant.as_deref().unwrap_or(shared),
+                sharing,
+                query,
+                is_tolerant,
+                environment,
+            )?;
+            // An instance runs with these literals only, so it needs no other partition.
+            Some(narrowed::without_parameters(plan))
+        });
+        Ok(plan.map(|mut plan| {
+            plan.types = types;
+            plan.statistics = environment.catalog.statistics_used();
+            Arc::new(plan)
+        }))
+    };
+    let plan = cx.bind_with(&[], instance).await?;
+    let is_related = |(id, _): &(TableId, u64)| {
+        let table = cx.open.catalog.known_by_id(*id).and_then(Descriptor::relation);
+        table.is_some_and(|table| table.has_family() || table.family.is_partition)
+    };
+    // Only the literals decide which partitions the statement uses.
+    if let Some(plan) = &plan
+        && plan.tables.len() > 1
+        && plan.tables.iter().any(is_related)
+        && !cx.is_current(plan).await?
+    {
+        return Ok(None);
+    }
+    if let (Some(key), Some(plan)) = (own_key, &plan)
+        && !cx.open.catalog.is_changing()
+    {
+        keep(cx, key, plan.clone());
+    }
+    Ok(plan)
+}
+
+/// Plans a query from its own text. With `template_key`, also tries to cache its template's plan.
+async fn plan_original(
+    cx: &mut StatementContext<'_>,
+    query: &Query,
+    literals: &Literals,
+    template_key: Option<PlanKey>,
+) -> SqlResult<Arc<Plan>> {
+    let parsed = Script::read_one(&literals.source)?;
+    let Statement::Query(original) = &parsed.statement else {
+        return Err(SqlError::internal("a statement differs from its template"));
+    };
+    let (plan, is_reusable) = cx.plan_shaped(original, &parsed.text, &[], Shape::Plain).await?;
+    let is_reusable = is_reusable && !cx.open.catalog.is_changing();
+    let Some(key) = template_key.filter(|_| is_reusable) else { return Ok(plan) };
+    let misses = literals.misses.fetch_add(1, Ordering::Relaxed) % MAX_RETRY_INTERVAL;
+    if !(misses + 1).is_power_of_two() {
+        return Ok(plan);
+    }
+    let share = |environment: &Environment<'_>| {
+        let (shared, types) =
+            Held::collect(|| template::plan(query, original, &plan.options, environment));
+        Ok(shared.map(|(mut shared, sharing)| {
+            shared.types = types;
+            shared.statistics = environment.catalog.statistics_used();
+            (shared, sharing)
+        }))
+    };
+    cx.load_named(&parsed.text).await?;
+    let (shared, absent_names) = descriptors::bind(cx, &key.parameters, share).await?;
+    if let (Some((mut shared, sharing)), Some(absent_names)) = (shared, absent_names) {
+        shared.absent_names = absent_names;
+        literals.misses.store(0, Ordering::Relaxed);
+        keep(cx, PlanKey { shape: Shape::Template(sharing), ..key }, Arc::new(shared));
+    }
+    Ok(plan)
+}
