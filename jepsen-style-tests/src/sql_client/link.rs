@@ -11,6 +11,7 @@ use tokio_postgres::error::Error;
 
 use super::log::Log;
 use super::outcome::{AttemptError, HUNG_UP, describe, is_tolerated, judge};
+use super::renaming::Renaming;
 use super::servers::Servers;
 use super::statement::{Param, Reply, Statements};
 use crate::activity::Activity;
@@ -72,7 +73,7 @@ impl Link {
             let pipe = servers.dial(node).await?;
             let mut config = servers.config();
             config.application_name(name);
-            Some(config.connect_raw(pipe, NoTls).await)
+            Some(config.connect_raw(Renaming::new(pipe), NoTls).await)
         };
         let opened = tokio::time::timeout(CONNECT_TIMEOUT, opening).await;
         let (client, connection) = match opened.ok()?? {

@@ -30,6 +30,7 @@ mod outcome;
 mod pairs;
 mod queue;
 mod register;
+mod renaming;
 mod rows;
 mod servers;
 mod statement;

@@ -80,8 +80,7 @@ impl Reply {
 /// A session that takes statements. Every column of every result is a number, or a list of them.
 pub(super) struct Statements {
     client: Client,
-    /// Prepared statements by text. Their names come from a process-wide counter and differ between
-    /// runs, so nothing may depend on them.
+    /// Prepared statements by text.
     prepared: BTreeMap<String, Statement>,
 }
 
