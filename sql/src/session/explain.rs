@@ -55,9 +55,9 @@ pub(super) async fn run(
     }
     let arguments = call.as_ref().map(|(_, arguments)| arguments);
     let column = sql_statement::explain::column(options);
-    let node = session.node_for(&plan);
+    let node = session.node_for(&plan, params);
     if options.analyze {
-        session.note_route(&plan);
+        session.note_route(&plan, params);
     }
     let cx = &mut session.statement_context()?;
     let explained = explain(cx, &plan, params, arguments, options, planning_time).await?;

@@ -112,7 +112,7 @@ pub use sql_monitoring::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
 pub use sql_settings::settings::Keepalive;
-pub use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity};
+pub use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity, SentValue};
 pub use sql_statement::context::roles::authority::{Login, login};
 pub use sql_statement::context::sequences::return_reserves;
 pub use sql_statement::engine::SqlEngine;

@@ -16,6 +16,7 @@ use sql_statement::context::sequences::UsedSequences;
 use sql_statement::context::transaction::State;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::SqlResult;
+use sql_values::types::Datum;
 use txn::NodeId;
 use txn::db::{Replay, Trace};
 
@@ -324,7 +325,7 @@ impl Session {
     }
 
     /// Returns the node that runs a transaction which begins with `plan`, or why that is the client's.
-    pub(super) fn node_for(&self, plan: &Plan) -> Result<NodeId, &'static str> {
+    pub(super) fn node_for(&self, plan: &Plan, params: &[Datum]) -> Result<NodeId, &'static str> {
         let own = self.engine.env.node_id;
         let State::Open(open) = &self.state else { return Err("no transaction is open") };
         if self.hosting.is_some() {
@@ -341,13 +342,16 @@ impl Session {
         } else if open.explicit && open.statements > 0 {
             return Err("the block has begun here");
         }
-        let destination = Destination::of(&session_context!(self), open, plan)?;
-        let node = destination.leaseholder(&self.engine.db)?;
+        let destination = Destination::of(&session_context!(self), open, plan, params)?;
+        let node = destination.leaseholder(&self.engine.db).or_else(|reason| {
+            let row = destination.of_own_row().filter(|_| !open.explicit);
+            row.ok_or(reason)?.leaseholder(&self.engine.db)
+        })?;
         if node == own { Err("this node is the leaseholder") } else { Ok(node) }
     }
 
     /// Notes a plan that is about to run as a statement of the client.
-    pub(super) fn note_route(&mut self, plan: &Plan) {
+    pub(super) fn note_route(&mut self, plan: &Plan, params: &[Datum]) {
         if self.hosting.is_some() {
             return self.name_transaction_for(plan);
         }
@@ -356,7 +360,8 @@ impl Session {
             Survey::Off | Survey::Stays => {}
             _ if Destination::draws_from_node(session, plan) => self.survey = Survey::Stays,
             Survey::Found(found) => found.writes |= Destination::is_writer(plan),
-            Survey::Searching { has_planned } => match Destination::of(session, open, plan) {
+            Survey::Searching { has_planned } => match Destination::of(session, open, plan, params)
+            {
                 Ok(found) => self.survey = Survey::Found(Box::new(found)),
                 Err(_) => *has_planned = true,
             },

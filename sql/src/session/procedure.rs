@@ -64,7 +64,7 @@ pub(super) async fn run(
         }
         (None, Statement::Query(query)) => {
             let plan = session.statement_context()?.plan(query, &parsed.text, mode.types).await?;
-            session.note_route(&plan);
+            session.note_route(&plan, mode.params);
             let started =
                 procedure::start_call(&mut session.statement_context()?, &plan, mode.params)
                     .await?;

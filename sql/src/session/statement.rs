@@ -461,7 +461,7 @@ impl Session {
         }
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
-        self.note_route(&plan);
+        self.note_route(&plan, params);
         self.spare_lock(&plan, sink);
         let affected = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;

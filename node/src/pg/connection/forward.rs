@@ -7,7 +7,7 @@ use std::time::Duration;
 use kv::env::RpcError;
 use kv::ids::NodeId;
 use kv::version::Gate;
-use sql::session::{Changes, Destination, Placement, Remote, Session, TxnStatus};
+use sql::session::{Changes, Destination, Placement, Remote, SentValue, Session, TxnStatus};
 use tokio::io::{AsyncRead, AsyncWrite};
 use txn::db::CommitTicket;
 
@@ -15,7 +15,7 @@ use super::{Connection, End, Role, terminated};
 use crate::pg::codec::{Frame, messages};
 use crate::pg::forwarding::Destinations;
 use crate::pg::forwarding::away::{Away, Exchange};
-use crate::pg::forwarding::batch::{Batch, Verb};
+use crate::pg::forwarding::batch::{Batch, Verb, values};
 use crate::pg::forwarding::messages::{
     Action, CHUNK_BYTES, HEARTBEAT, Opening, PARKED_LIFETIME, Progress, Reply, Request,
 };
@@ -45,8 +45,8 @@ pub(super) struct Forwarding {
     seed: u64,
     /// The most recently used one is last.
     mirrors: Vec<Mirror>,
-    /// The key of the running batch, if its destination is unknown.
-    surveyed: Option<u64>,
+    /// The key of the running batch if its destination is unknown, and the values of a write.
+    surveyed: Option<(u64, Vec<SentValue>)>,
     /// The next batch has failed to reach its host.
     pub(super) stays: bool,
 }
@@ -94,9 +94,10 @@ where
         {
             return None;
         }
-        let rest = messages(self.wire.reader.buffered());
-        let all = std::iter::once((first.tag, &first.body[..])).chain(rest);
-        let batch @ Batch { key, .. } = Batch::read(all, session, Some(forwarding.seed));
+        let rest = self.wire.reader.buffered();
+        let all = || std::iter::once((first.tag, &first.body[..])).chain(messages(rest));
+        let batch @ Batch { key, .. } = Batch::read(all(), session, Some(forwarding.seed));
+        let is_write = batch.first == Verb::Write;
         let (engine, now) = (session.engine(), self.clock.monotonic());
         if placement == Placement::AnyHost && first.tag != b'X' {
             let destination = Arc::new(Destination::of_database(engine.database));
@@ -105,7 +106,7 @@ where
         }
         let Some(destination) = forwarding.destinations.get(key?, now) else {
             // Each step of a cold write would cross the regions, so its first run follows a guess.
-            if batch.first == Verb::Write
+            if is_write
                 && session.status() == TxnStatus::Idle
                 && engine.env.regions.are_several()
                 && engine.regions().is_none()
@@ -117,12 +118,19 @@ where
             {
                 return Some(Route { host, destination: Arc::new(destination), key });
             }
-            forwarding.surveyed = key;
+            forwarding.surveyed = Some((key?, if is_write { values(all()) } else { Vec::new() }));
             session.begin_survey();
             return None;
         };
-        let destination = destination?;
-        let host = destination.leaseholder(&engine.db).ok()?;
+        let mut destination = destination?;
+        let mut host = destination.leaseholder(&engine.db);
+        // Only a lone statement is sure to need no other row.
+        if host.is_err() && is_write && batch.statements == 1 && session.status() == TxnStatus::Idle
+        {
+            destination = Arc::new(destination.of_row(|| values(all()))?);
+            host = destination.leaseholder(&engine.db);
+        }
+        let host = host.ok()?;
         // A block's later statements may use the data of the client's region, or its node's sequences.
         let is_whole = batch.last == Verb::Commit
             || session.status() == TxnStatus::Idle && batch.first != Verb::Prepare;
@@ -134,9 +142,10 @@ where
     /// Remembers the destination of the batch that has just run here, if that was unknown.
     pub(super) fn learn_destination(&mut self) {
         if let Role::Gateway(forwarding) = &mut self.role
-            && let Some(key) = forwarding.surveyed.take()
-            && let Some(destination) = sql_of(&mut self.session).end_survey()
+            && let Some((key, values)) = forwarding.surveyed.take()
+            && let Some(mut destination) = sql_of(&mut self.session).end_survey()
         {
+            destination.iter_mut().for_each(|it| it.find_key(&values));
             forwarding.destinations.insert(key, destination, self.clock.monotonic());
         }
     }

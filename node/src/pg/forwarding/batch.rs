@@ -3,7 +3,12 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
-use sql::session::Session;
+use bytes::Buf;
+use sql::session::{SentValue, Session};
+
+/// A key is looked for among this many values, and is no longer than this.
+const MAX_VALUES: usize = 64;
+const MAX_VALUE_BYTES: usize = 256;
 
 /// What a statement does to its transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,18 +46,73 @@ impl Verb {
     }
 }
 
+/// Passes on the pieces of a text, and whether each is a number or a string.
+fn split_literals(text: &[u8], mut take: impl FnMut(&[u8], bool)) {
+    let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'$';
+    for (at, mut piece) in text.split(|byte| *byte == b'\'').enumerate() {
+        let is_string = at % 2 == 1;
+        let begins_number = |pair: &[u8; 2]| pair[1].is_ascii_digit() && !is_in_name(pair[0]);
+        while !is_string && let Some(before) = piece.array_windows().position(begins_number) {
+            let digits =
+                piece[before + 1..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+            let (start, end) = (before + usize::from(piece[before] != b'-'), before + 1 + digits);
+            take(&piece[..start], false);
+            take(&piece[start..end], true);
+            piece = &piece[end..];
+        }
+        take(piece, is_string);
+    }
+}
+
 /// Hashes a text without its numbers and strings.
 fn hash_shape(text: &[u8], hasher: &mut DefaultHasher) {
-    let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'$';
-    for mut code in text.split(|byte| *byte == b'\'').step_by(2) {
-        let begins_number = |pair: &[u8; 2]| pair[1].is_ascii_digit() && !is_in_name(pair[0]);
-        while let Some(before) = code.array_windows().position(begins_number) {
-            let (kept, rest) = code.split_at(before + 1);
-            hasher.write(kept.strip_suffix(b"-").unwrap_or(kept));
-            code = &rest[rest.iter().take_while(|byte| byte.is_ascii_digit()).count()..];
+    split_literals(text, |piece, is_literal| {
+        if !is_literal {
+            hasher.write(piece);
         }
-        hasher.write(code);
+    });
+}
+
+/// Passes on the parameters of a Bind message, and whether each is binary. Stops at a malformed one.
+fn split_parameters(body: &[u8], mut take: impl FnMut(&[u8], bool)) -> Option<()> {
+    let mut rest = body.splitn(3, |byte| *byte == 0).nth(2)?;
+    let count = usize::from(rest.try_get_u16().ok()?);
+    let formats = rest.split_off(..2 * count)?;
+    for at in 0..usize::from(rest.try_get_u16().ok()?).min(MAX_VALUES) {
+        // NULL has a negative length.
+        let length = usize::try_from(rest.try_get_i32().ok()?).unwrap_or(0);
+        // A single format applies to all.
+        take(rest.split_off(..length)?, formats.get(2 * at + 1).or(formats.get(1)) == Some(&1));
     }
+    Some(())
+}
+
+/// Returns the parameters of a batch's first statement, and then the literals of a text that comes with it.
+pub(crate) fn values<'a>(messages: impl Iterator<Item = (u8, &'a [u8])>) -> Vec<SentValue> {
+    let (mut all, mut text) = (Vec::new(), None);
+    let mut add = |value: &[u8], is_binary: bool| {
+        if all.len() < MAX_VALUES {
+            let value = if value.len() <= MAX_VALUE_BYTES { value.to_vec() } else { Vec::new() };
+            all.push((value, is_binary));
+        }
+    };
+    for (tag, body) in messages {
+        match tag {
+            b'P' => text = body.split(|byte| *byte == 0).nth(1),
+            b'Q' => text = Some(body),
+            b'B' => _ = split_parameters(body, &mut add),
+            _ => {}
+        }
+        if matches!(tag, b'Q' | b'B') {
+            break;
+        }
+    }
+    split_literals(text.unwrap_or_default(), |piece, is_literal| {
+        if is_literal {
+            add(piece, false);
+        }
+    });
+    all
 }
 
 /// The received messages of one batch.
@@ -153,6 +213,16 @@ mod tests {
         assert_eq!(first, shape("SELECT v FROM t1 WHERE k = -123 AND s = 'it''s' AND p = $1"));
         assert_ne!(first, shape("SELECT v FROM t2 WHERE k = 7 AND s = 'a' AND p = $1"));
         assert_ne!(first, shape("SELECT v FROM t1 WHERE k = 7 AND s = 'a' AND p = $2"));
+    }
+
+    #[test]
+    fn parameters_precede_literals() {
+        let parse = b"\0UPDATE t1 SET s = 'a', v = v + -2 WHERE k = $1 AND n = $2\0\0\0";
+        let bind = b"\0\0\0\x01\0\x01\0\x02\0\0\0\x02\0\x07\xff\xff\xff\xff\0\0";
+        let found = values([(b'P', &parse[..]), (b'B', &bind[..])].into_iter());
+        let expected = [(&b"\0\x07"[..], true), (b"", true), (b"a", false), (b"-2", false)];
+        assert_eq!(found, expected.map(|(value, is_binary)| (value.to_vec(), is_binary)));
+        assert!(values([(b'B', &bind[..13])].into_iter()).is_empty());
     }
 
     #[test]

@@ -90,7 +90,7 @@ impl Session {
         check_same(prepared, query, &plan)?;
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
-        self.note_route(&plan);
+        self.note_route(&plan, params);
         if plan.writes {
             self.read_ahead().await?;
         }

@@ -11,9 +11,11 @@ use sql_plan::node::Insert;
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::row;
 use sql_values::stack::grow_stack;
+use sql_values::types::Datum;
 use txn::NodeId;
 use txn::db::{Db, Leaseholders};
 
+use super::one_row::{OneRow, SentValue};
 use crate::context::SessionContext;
 use crate::context::transaction::OpenTxn;
 
@@ -28,13 +30,15 @@ pub struct Destination {
     pub cover: Range<Bytes>,
     /// The transaction has locked or written rows.
     pub writes: bool,
+    /// Set if the statement writes one row, and uses no other key.
+    row: Option<OneRow>,
 }
 
 impl Destination {
     /// Returns all keys of a database.
     pub fn of_database(database: DatabaseId) -> Destination {
         let cover = row::prefix_span(&row::database_prefix(database));
-        Destination { spans: vec![cover.clone()], cover, writes: true }
+        Destination { spans: vec![cover.clone()], cover, writes: true, row: None }
     }
 
     /// True if a plan may lock or write rows.
@@ -64,6 +68,7 @@ impl Destination {
         session: &SessionContext<'_>,
         open: &OpenTxn,
         plan: &Plan,
+        params: &[Datum],
     ) -> Result<Destination, &'static str> {
         let (engine, writes) = (session.engine, Destination::is_writer(plan));
         if open.past().is_some() {
@@ -99,7 +104,29 @@ impl Destination {
         }
         let cover = spans.iter().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
         let cover = cover.ok_or("the statement uses no table with a home")?;
-        Ok(Destination { spans, cover, writes })
+        let row = OneRow::of(plan, params).filter(|_| spans.len() == 1 && !uses.has_partition);
+        Ok(Destination { spans, cover, writes, row })
+    }
+
+    /// Learns which of the first run's `values` name the written row.
+    pub fn find_key(&mut self, values: &[SentValue]) {
+        self.row = self.row.take().and_then(|row| row.found_in(values));
+    }
+
+    /// Returns the destination of the one row that a later run writes, if its `values` show that.
+    pub fn of_row(&self, values: impl FnOnce() -> Vec<SentValue>) -> Option<Destination> {
+        self.row.as_ref()?.key(&values()).map(Destination::of_key)
+    }
+
+    /// Like [`Destination::of_row`], for the run that has given this destination.
+    pub fn of_own_row(&self) -> Option<Destination> {
+        self.row.as_ref()?.first_key().map(Destination::of_key)
+    }
+
+    fn of_key(key: Bytes) -> Destination {
+        let (end, start) = (row::after(&key), key);
+        let cover = start..end;
+        Destination { spans: vec![cover.clone()], cover, writes: true, row: None }
     }
 
     /// Returns the node that has all the leases, or why there is none.
