@@ -99,7 +99,9 @@ impl Session {
     /// Takes the session over from its gateway. Returns true if the settings have changed.
     pub fn arrive(&mut self, changes: Changes) -> SqlResult<bool> {
         let Some(mut hosting) = self.hosting.take() else { return Ok(false) };
+        let has_user_schema = changes.has_user_schema;
         let imported = self.import(changes, &mut hosting.peer);
+        self.resources.user_schemas.adopt(&self.engine, self.settings.user(), has_user_schema);
         self.hosting = Some(hosting);
         self.client.activity.iter().for_each(|entry| entry.set_away(false));
         imported

@@ -194,7 +194,8 @@ impl Session {
     /// Applies the changes of the node that has run the session, in place of the open block. Returns
     /// true if they include the settings.
     pub fn import(&mut self, changes: Changes, peer: &mut Peer) -> SqlResult<bool> {
-        let Changes { settings, statements, closed, sequences, seed, block } = changes;
+        let Changes { settings, statements, closed, sequences, seed, block, has_user_schema: _ } =
+            changes;
         let has_settings = !settings.is_empty();
         if has_settings {
             self.settings.import(settings)?;
@@ -222,7 +223,8 @@ impl Session {
 
     /// Leaves the session to a host, after [`Session::may_leave`]. Returns the state that it lacks.
     pub fn leave(&mut self, peer: &mut Peer) -> Changes {
-        let changes = self.export(peer);
+        let has_user_schema = self.resources.user_schemas.known(self.settings.user());
+        let changes = Changes { has_user_schema, ..self.export(peer) };
         // A Parse message may have taken leases, for which the block's own DDL would wait.
         self.replace_block(changes.block);
         self.client.activity.iter().for_each(|entry| entry.set_away(true));
@@ -362,7 +364,14 @@ impl Session {
             Survey::Found(found) => found.writes |= Destination::is_writer(plan),
             Survey::Searching { has_planned } => match Destination::of(session, open, plan, params)
             {
-                Ok(found) => self.survey = Survey::Found(Box::new(found)),
+                Ok(found) => {
+                    // The host can take its leases before the next run arrives there.
+                    if let Ok(node) = found.leaseholder(&self.engine.db) {
+                        let ids: Vec<_> = plan.tables.iter().map(|(id, _)| *id).collect();
+                        self.engine.leases.announce(node, self.engine.database, &ids, &[]);
+                    }
+                    self.survey = Survey::Found(Box::new(found));
+                }
                 Err(_) => *has_planned = true,
             },
         }

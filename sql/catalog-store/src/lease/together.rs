@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use prost::Message;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
-use txn::Timestamp;
 use txn::db::Leaseholders;
+use txn::{NodeId, Timestamp};
 
 use super::{Leases, RENEW_BELOW, State, Taken};
 use crate::claim::Kind;
@@ -110,6 +110,23 @@ impl Leases {
         self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
     }
 
+    /// Asks another node to lease descriptors by ID and by name key, and does not wait.
+    pub fn announce(&self, node: NodeId, database: DatabaseId, ids: &[TableId], names: &[Bytes]) {
+        if node == self.env().node_id {
+            return;
+        }
+        let announcement = Announcement {
+            database: database.0,
+            ids: ids.iter().take(MAX_REQUESTED).map(|id| id.0).collect(),
+            names: names.iter().take(MAX_REQUESTED).cloned().collect(),
+        };
+        let (reports, encoded) = (self.db().reports().clone(), announcement.encode_to_vec());
+        let task = async move {
+            drop(reports.ask(node, ANNOUNCE, encoded.into(), ANNOUNCE_TIMEOUT).await);
+        };
+        self.env().tasks.spawn("lease announcement", Box::pin(task));
+    }
+
     /// Leases descriptors by ID and by name key, and waits briefly for that. The leaseholder of the
     /// database's rows takes its leases meanwhile, and not after the statement has arrived there.
     pub(crate) async fn take_and_announce(
@@ -118,19 +135,8 @@ impl Leases {
         ids: &[TableId],
         names: &[Bytes],
     ) {
-        if let Leaseholders::One(node) = self.db().leaseholders(&nearby::rows_of(database))
-            && node != self.env().node_id
-        {
-            let announcement = Announcement {
-                database: database.0,
-                ids: ids.iter().take(MAX_REQUESTED).map(|id| id.0).collect(),
-                names: names.iter().take(MAX_REQUESTED).cloned().collect(),
-            };
-            let (reports, encoded) = (self.db().reports().clone(), announcement.encode_to_vec());
-            let task = async move {
-                drop(reports.ask(node, ANNOUNCE, encoded.into(), ANNOUNCE_TIMEOUT).await);
-            };
-            self.env().tasks.spawn("lease announcement", Box::pin(task));
+        if let Leaseholders::One(node) = self.db().leaseholders(&nearby::rows_of(database)) {
+            self.announce(node, database, ids, names);
         }
         self.want_together(database, ids);
         self.want_named(database, names);

@@ -15,11 +15,15 @@ const MAX_ROLES: usize = 256;
 
 /// By role name, whether a committed schema has that name. An answer lasts until a notice ends it.
 #[derive(Default)]
-pub struct UserSchemas(Mutex<BTreeMap<String, (bool, SchemaWatch)>>);
+pub struct UserSchemas {
+    answers: Mutex<BTreeMap<String, (bool, SchemaWatch)>>,
+    /// The role whose answer has come from the session's gateway.
+    adopted: Option<String>,
+}
 
 impl UserSchemas {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (bool, SchemaWatch)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the answer if it needs no read.
@@ -41,6 +45,22 @@ impl UserSchemas {
         }
         all.insert(role.to_owned(), (exists, watch));
         Ok(exists)
+    }
+
+    /// Takes the gateway's `answer`, which saves a new host its own read. This node may have missed the
+    /// notice that ends that answer, so it lasts only until the session arrives again.
+    pub fn adopt(&mut self, engine: &SqlEngine, role: &str, answer: Option<bool>) {
+        if self.adopted.as_deref() == Some(role) && answer.is_some() && self.known(role) == answer {
+            return;
+        }
+        if let Some(earlier) = self.adopted.take() {
+            self.lock().remove(&earlier);
+        }
+        if let Some(exists) = answer.filter(|_| self.known(role).is_none()) {
+            let watch = engine.leases.watch_schema(engine.database, role);
+            self.lock().insert(role.to_owned(), (exists, watch));
+            self.adopted = Some(role.to_owned());
+        }
     }
 
     /// Forgets all answers.

@@ -110,6 +110,9 @@ pub struct Changes {
     /// The open block, if it can begin again on another node.
     #[prost(message, optional, tag = "6")]
     pub block: Option<Block>,
+    /// From a gateway that knows it, whether the schema `$user` exists.
+    #[prost(bool, optional, tag = "7")]
+    pub has_user_schema: Option<bool>,
 }
 
 /// A prepared statement. The recipient parses it when it is first used.
