@@ -14,6 +14,9 @@
 //! - SEQUENCE-4. The last values of a marked state may be a *stock* at its leaseholder, which no
 //!   call has drawn yet. A writer that needs the exact position withdraws them first. Any other
 //!   skips them.
+//! - SEQUENCE-5. A new state has the mark `UNUSED`, which any later write replaces. While it lasts, all
+//!   committed versions of the descriptor have the same definition, so any of them may mark the state.
+//!   For all other purposes it counts as no mark.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
@@ -25,6 +28,9 @@ use txn::api::{Draw, Drawn};
 use txn::db::{RowLock, TxnError, TxnHandle, WaitPolicy};
 
 use crate::{ALL_ROWS, codec, keys};
+
+/// See SEQUENCE-5. No descriptor has this version.
+const UNUSED: Mark = Mark { version: 0, since: 0 };
 
 /// Where a sequence's state is stored.
 #[derive(Clone, Copy)]
@@ -69,7 +75,8 @@ pub struct Stored {
 impl Stored {
     fn new(table: Descriptor, state: Option<&Bytes>) -> SqlResult<Stored> {
         let state = state.map(|bytes| codec::decode_marked_state(bytes)).transpose()?;
-        Ok(Stored { table, state: state.map(|it| it.0), mark: state.and_then(|it| it.1) })
+        let mark = state.and_then(|it| it.1).filter(|mark| *mark != UNUSED);
+        Ok(Stored { table, state: state.map(|it| it.0), mark })
     }
 }
 
@@ -170,6 +177,21 @@ pub async fn lock_marked(
     Ok(marked(found).filter(|(_, mark)| mark.version == version))
 }
 
+/// Like [`lock_marked`], but also returns an unused state, with the mark that its first reservation must
+/// write. `version` must be committed (SEQUENCE-5).
+#[txn::boxed]
+pub async fn lock_marked_or_unused(
+    txn: &mut TxnHandle,
+    place: Place,
+    version: u64,
+) -> Result<Option<(SequenceState, Mark)>, TxnError> {
+    let found = txn.get_for_update(place.key()).await?;
+    Ok(match found.as_ref().map(|bytes| codec::decode_marked_state(bytes)) {
+        Some(Ok((state, Some(UNUSED)))) => Some((state, Mark { version, since: state.stamp + 1 })),
+        _ => marked(found).filter(|(_, mark)| mark.version == version),
+    })
+}
+
 /// Locks those states that no other transaction holds, and returns the ones with a mark.
 #[txn::boxed]
 pub async fn lock_free_marked(
@@ -192,7 +214,7 @@ pub async fn read_marked(
 fn marked(stored: Option<Bytes>) -> Option<(SequenceState, Mark)> {
     // The caller falls back to `lock` or `read`, which report a malformed state.
     let (state, mark) = codec::decode_marked_state(&stored?).ok()?;
-    Some((state, mark?))
+    Some((state, mark.filter(|mark| *mark != UNUSED)?))
 }
 
 /// The result of a draw from a stock (SEQUENCE-4).
@@ -289,6 +311,11 @@ pub fn put_marked(
     mark: Option<Mark>,
 ) -> Result<(), TxnError> {
     txn.put(place.key(), codec::encode_marked_state(state, mark))
+}
+
+/// Writes the state of a sequence that the transaction has just created (SEQUENCE-5).
+pub fn put_new(txn: &mut TxnHandle, place: Place, state: SequenceState) -> Result<(), TxnError> {
+    put_marked(txn, place, state, Some(UNUSED))
 }
 
 /// Writes a sequence's state without a mark (SEQUENCE-2).

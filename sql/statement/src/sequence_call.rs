@@ -134,7 +134,7 @@ fn serve(db: Db, order: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         let request = request_of(&Order::decode(order).ok()?)?;
         let has_regions = regions::cached(&db, request.database).is_some();
         let taken = db.run(TxnOptions::waiting_at_most(request.lock_timeout), move |txn| {
-            // The first reservation reads the descriptor.
+            // The first reservation after a change reads the descriptor.
             if has_regions {
                 nearby::declare_catalog(txn, request.database);
             }

@@ -239,7 +239,7 @@ async fn take_marked(
 ) -> Result<Option<ReservedBlock>, TxnError> {
     let Some(known) = request.known else { return Ok(None) };
     let place = request.place(known);
-    let found = sequence::lock_marked(txn, place, known.version).await?;
+    let found = sequence::lock_marked_or_unused(txn, place, known.version).await?;
     let Some((mut state, mark)) = found else { return Ok(None) };
     // Another call may have filled the stock while this one waited. Nodes' blocks leave gaps anyway.
     if !request.is_for_node && request.empty_at != Some(state.stamp) {

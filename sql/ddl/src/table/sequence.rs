@@ -112,7 +112,7 @@ pub(super) async fn make_sequence(
     cx.open.catalog.set_creator(role, roles);
     created?;
     let place = Place { id: cx.session.engine.database.place(id), is_with_data: true };
-    sequence::put(&mut cx.open.txn, place, state).or_sql()?;
+    sequence::put_new(&mut cx.open.txn, place, state).or_sql()?;
     cx.open.call_state.lock().sequences.note_reset(place, state);
     Ok(id)
 }
