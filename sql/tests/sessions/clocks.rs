@@ -202,7 +202,7 @@ async fn change_beside(commit: impl AsyncFn(&Arc<LocalCluster>, LocalBoxFuture<'
 /// (BACKFILL-6).
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_change_has_been() {
-    change_beside(async |cluster, change| commit_late(cluster, change).await).await;
+    Box::pin(change_beside(async |cluster, change| commit_late(cluster, change).await)).await;
 }
 
 /// The scan timestamp rule (BACKFILL-6) also holds without a lease to wait for. The test loses each
