@@ -47,6 +47,8 @@ pub(super) struct Forwarding {
     mirrors: Vec<Mirror>,
     /// The key of the running batch if its destination is unknown, and the values of a write.
     surveyed: Option<(u64, Vec<SentValue>)>,
+    /// The last host had to find out by itself whether the schema `$user` exists.
+    lacks_user_schema: bool,
     /// The next batch has failed to reach its host.
     pub(super) stays: bool,
 }
@@ -60,7 +62,15 @@ impl Forwarding {
         let role = session.identity().login().role();
         let seed = u64::from(session.engine().database.0) << 32 | u64::from(role);
         let mirrors = Vec::new();
-        Box::new(Forwarding { destinations, client, seed, mirrors, surveyed: None, stays: false })
+        Box::new(Forwarding {
+            destinations,
+            client,
+            seed,
+            mirrors,
+            surveyed: None,
+            lacks_user_schema: false,
+            stays: false,
+        })
     }
 }
 
@@ -136,6 +146,12 @@ where
             || session.status() == TxnStatus::Idle && batch.first != Verb::Prepare;
         let is_worth = host != engine.env.node_id
             && (is_whole || !(engine.env.regions.is_remote(host) || session.has_node_blocks()));
+        // Each further host would read the catalog for that answer. One run here finds it for all.
+        let is_further = !forwarding.mirrors.is_empty()
+            && forwarding.mirrors.iter().all(|mirror| mirror.host != host);
+        if is_further && std::mem::take(&mut forwarding.lacks_user_schema) {
+            return None;
+        }
         is_worth.then_some(Route { host, destination, key })
     }
 
@@ -163,8 +179,9 @@ where
         let opening = (mirror.exchanges == 0)
             .then(|| Box::new(Opening::new(session, &*forwarding.client, mirror.key.clone())));
         let is_in_block = session.status() != TxnStatus::Idle;
-        let changes = Some(session.leave(&mut mirror.peer));
-        let mut request = Request { opening, changes, ..Request::default() };
+        let changes = session.leave(&mut mirror.peer);
+        forwarding.lacks_user_schema = changes.has_user_schema.is_none();
+        let mut request = Request { opening, changes: Some(changes), ..Request::default() };
         let mut away = Away::new(mirror, is_in_block);
         loop {
             let mut exchange = self.next_exchange(&mut away).await?;
