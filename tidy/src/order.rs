@@ -9,7 +9,7 @@ use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
 /// The workspace crates to check.
-const CRATES: [&str; 28] = [
+const CRATES: [&str; 29] = [
     "kv",
     "kv/fjall",
     "txn",
@@ -30,6 +30,7 @@ const CRATES: [&str; 28] = [
     "sql/planner",
     "sql/exec",
     "sql/testing",
+    "sql/records",
     "sql/catalog-store",
     "sql/monitoring",
     "sql/settings",

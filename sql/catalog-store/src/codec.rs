@@ -1,4 +1,4 @@
-//! How the catalog's records are stored: a version byte, then protobuf. Tags are never reused.
+//! The messages of descriptors and names, which [`sql_records::codec`] stores. Tags are never reused.
 
 mod cast;
 mod column;
@@ -25,12 +25,13 @@ mod types;
 mod version;
 mod view;
 
-use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{ColumnId, Deferral};
-use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{TxnError, TxnHandle};
+use sql_records::codec::{corrupted, decode_message, message_of};
+pub use sql_records::codec::{decode, encode};
+pub(crate) use sql_records::codec::{decode_in_txn, get, invalid};
+use sql_values::error::SqlResult;
 
 pub(crate) use descriptor::encode_without_lists;
 pub use descriptor::{decode_table, encode_table, read_table};
@@ -38,8 +39,6 @@ pub(crate) use name::{decode_object, encode_object};
 use routine::encode_routine;
 pub(crate) use sequence::{decode_marked_state, decode_state, encode_marked_state, encode_state};
 pub use version::check_writable;
-
-const VERSION: u8 = 1;
 
 /// Deferral modes, by stored code.
 const DEFERRALS: [Deferral; 3] = [Deferral::Never, Deferral::Allowed, Deferral::Initially];
@@ -74,48 +73,6 @@ pub(crate) struct Cutoff {
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Link {}
 
-fn corrupted(what: &str) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("the catalog holds {what}"))
-}
-
-/// Encodes a version byte followed by the message.
-pub fn encode(message: &impl Message) -> Bytes {
-    let mut bytes = BytesMut::with_capacity(1 + message.encoded_len());
-    bytes.put_u8(VERSION);
-    bytes.put_slice(&message.encode_to_vec());
-    bytes.freeze()
-}
-
-/// Checks the version byte and decodes the message.
-pub fn decode<M: Message + Default>(bytes: &[u8]) -> SqlResult<M> {
-    decode_message(message_of(VERSION, bytes)?)
-}
-
-/// Like [`decode`], for code that returns transaction errors.
-pub(crate) fn decode_in_txn<M: Message + Default>(bytes: &[u8]) -> Result<M, TxnError> {
-    decode(bytes).map_err(invalid)
-}
-
-/// Reads and decodes a record.
-pub(crate) async fn get<M: Message + Default>(
-    txn: &mut TxnHandle,
-    key: Bytes,
-) -> Result<Option<M>, TxnError> {
-    txn.get(key).await?.map(|bytes| decode_in_txn(&bytes)).transpose()
-}
-
-/// Returns the message of a record whose version is at most `newest`.
-fn message_of(newest: u8, record: &[u8]) -> SqlResult<&[u8]> {
-    match record.split_first() {
-        Some((version, message)) if (VERSION..=newest).contains(version) => Ok(message),
-        _ => Err(corrupted("a record of an unknown version")),
-    }
-}
-
-fn decode_message<M: Message + Default>(message: impl bytes::Buf) -> SqlResult<M> {
-    M::decode(message).map_err(|_| corrupted("an unreadable record"))
-}
-
 /// Returns whether `bytes` decodes as a descriptor, name record or sequence state.
 pub fn is_readable(bytes: &[u8]) -> bool {
     decode_table(bytes).is_ok() | decode_object(bytes).is_ok() | decode_state(bytes).is_ok()
@@ -136,9 +93,4 @@ fn column_ids(numbers: &[u32]) -> SqlResult<Vec<ColumnId>> {
 
 fn column_id(id: u32) -> SqlResult<ColumnId> {
     u16::try_from(id).map(ColumnId).map_err(|_| corrupted("a column number out of range"))
-}
-
-/// Converts a decoding error to a transaction error.
-pub(crate) fn invalid(error: SqlError) -> TxnError {
-    TxnError::Invalid(error.message)
 }

@@ -242,6 +242,11 @@ impl Leases {
         self.schema_notices.watch(database, name)
     }
 
+    /// Returns the node's claims.
+    pub fn claims(&self) -> &Arc<Claims> {
+        &self.claims
+    }
+
     pub(crate) fn db(&self) -> &Db {
         &self.claims.db
     }

@@ -1,4 +1,4 @@
-//! Schema storage: the stored catalog, schema leases, schema locks and job records.
+//! Schema storage: the stored catalog, schema leases and schema locks.
 //!
 //! Versioned descriptors live in the system range (`keys`). Nodes lease one version of a table at a
 //! time (`lease`), and a transaction must commit before the leases it used expire. A schema change
@@ -36,15 +36,12 @@
 //! The modules are listed in reading order.
 
 pub mod codec;
-pub mod keys;
-pub mod share;
 pub mod table_lock;
 pub mod zone;
 
 mod absent_overloads;
 pub mod colocation;
 pub mod comments;
-pub mod credentials;
 pub mod databases;
 mod ids;
 pub mod level;
@@ -61,15 +58,9 @@ pub mod snapshot;
 
 mod node_snapshot;
 
-pub mod claim;
-pub mod survey;
-pub mod transaction_ids;
-
 mod lock_notices;
 mod renewals;
 pub mod schema_notices;
-
-pub mod division;
 
 pub mod statistics;
 
@@ -87,15 +78,11 @@ mod deadlock;
 mod pending_drops;
 pub mod presence;
 
-pub mod slots;
-
-pub mod restart;
 pub mod salvage;
 
 pub mod schema_lock;
 pub mod staging;
 
-pub mod jobs;
 pub mod schedules;
 pub mod store;
 
@@ -109,20 +96,20 @@ pub mod temporary;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use sql_records::ALL_ROWS;
+use sql_records::survey::Work;
+pub use sql_records::{
+    claim, credentials, division, jobs, keys, restart, share, slots, survey, transaction_ids,
+};
 use txn::db::{TxnError, TxnOptions};
 
 use lease::Leases;
-use survey::Work;
 
 pub use codec::{decode_table, is_readable};
 
-/// Maximum number of relations that depend on one object.
+/// Maximum number of relations that depend on one object. Nothing stops a database from growing past
+/// it, so a statement that shrinks a database, such as DROP SCHEMA, reads [`ALL_ROWS`].
 const MAX_TABLES: usize = 50_000;
-
-/// The limit of a catalog read whose caller needs every row. Nothing stops a database from growing
-/// past [`MAX_TABLES`], and the statements that shrink it again, such as DROP SCHEMA, must then
-/// neither fail nor overlook an object.
-const ALL_ROWS: usize = u32::MAX as usize;
 
 /// Cleans up after interrupted schema changes and dead sessions.
 pub fn sweep(leases: &Arc<Leases>) -> BoxFuture<'_, ()> {

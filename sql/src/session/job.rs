@@ -188,7 +188,9 @@ fn run_for(
             return;
         }
         let id = engine.env.rng.next_u64();
-        let Ok(Some((job, claim))) = jobs::adopt(&engine.leases, key, id).await else { return };
+        let Ok(Some((job, claim))) = jobs::adopt(engine.leases.claims(), key, id).await else {
+            return;
+        };
         let payer = sql_values::loaded::Holder::default().scope(super::payer_of(job.role));
         let steps = pin!(async {
             if matches!(job.task, Some(jobs::Task::Scheduled(_))) {

@@ -36,14 +36,15 @@ async fn a_replaced_job_runner_stops_and_leaves_its_successor_alone() {
     let mut txn = world.begin();
     jobs::put(&mut txn, &job).unwrap();
     txn.commit().await.unwrap();
-    let (_, first) = jobs::adopt(&world.here, job.key(), 1).await.unwrap().unwrap();
+    let (_, first) = jobs::adopt(world.here.claims(), job.key(), 1).await.unwrap().unwrap();
     let mut heartbeats = first.heartbeats();
     assert!(world.env.clock.timeout(SECOND * 61, &mut heartbeats).await.is_none());
     // The first runner stalls from here on.
     world.sleep(SECOND * 7).await;
-    assert!(jobs::adopt(&world.there, job.key(), 2).await.unwrap().is_none());
+    assert!(jobs::adopt(world.there.claims(), job.key(), 2).await.unwrap().is_none());
     world.sleep(SECOND * 3).await;
-    let (adopted, _second) = jobs::adopt(&world.there, job.key(), 2).await.unwrap().unwrap();
+    let (adopted, _second) =
+        jobs::adopt(world.there.claims(), job.key(), 2).await.unwrap().unwrap();
     assert_eq!(adopted.runner, Some(2));
     world.sleep(SECOND * 5).await;
     assert!(world.env.clock.timeout(SECOND, heartbeats).await.is_some());

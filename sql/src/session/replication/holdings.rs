@@ -214,16 +214,18 @@ impl SessionSlots {
         let tables = recording::start(&engine.leases, engine.database).await?;
         await_writers(cx, &tables).await?;
         let start = Lsn::current(engine).await?;
+        let presence = engine.presence.clone();
         let new = NewSlot {
             name: name.to_owned(),
             database: engine.database,
-            presence: engine.presence.clone(),
+            keep_database: Arc::new(move |txn| presence.as_ref().map_or(Ok(()), |it| it.bind(txn))),
             plugin,
             is_temporary,
             position: stored(Position::new(start)),
         };
         let owned =
-            OwnedSlot::create(&engine.leases, new, cx.connection_id, limits(engine)).await?;
+            OwnedSlot::create(engine.leases.claims(), new, cx.connection_id, limits(engine))
+                .await?;
         exclude_earlier_commits(cx, start).await?;
         Ok(owned)
     }
@@ -254,7 +256,13 @@ impl SessionSlots {
         let until = clock.monotonic() + PATIENCE;
         loop {
             let is_last = !waits && clock.monotonic() >= until;
-            match OwnedSlot::acquire(&engine.leases, name, engine.database, cx.connection_id).await
+            match OwnedSlot::acquire(
+                engine.leases.claims(),
+                name,
+                engine.database,
+                cx.connection_id,
+            )
+            .await
             {
                 Err(error) if error.state == SqlState::OBJECT_IN_USE && !is_last => {}
                 taken => return taken.map(|owned| Arc::new(tokio::sync::Mutex::new(owned))),

@@ -69,7 +69,8 @@ pub struct Survey {
 }
 
 impl Survey {
-    pub(crate) fn new(claims: Arc<Claims>) -> Self {
+    /// Creates a survey that has ruled out nothing yet.
+    pub fn new(claims: Arc<Claims>) -> Self {
         Survey {
             claims,
             fresh_until: tokio::sync::Mutex::default(),
@@ -104,7 +105,7 @@ impl Survey {
     }
 
     /// Returns the stored values of all schedules, if the latest survey has read them.
-    pub(crate) fn schedules(&self) -> Option<Vec<Bytes>> {
+    pub fn schedules(&self) -> Option<Vec<Bytes>> {
         let rows = self.schedules.lock().unwrap_or_else(PoisonError::into_inner);
         rows.as_ref().map(|rows| rows.to_vec().into_iter().map(|row| row.value).collect())
     }

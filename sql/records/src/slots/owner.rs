@@ -11,10 +11,8 @@ use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
 
 use super::record::{Loss, Position, Progress, Slot};
 use super::rows;
-use crate::claim::{Claim, Kind, Record, Term};
+use crate::claim::{Claim, Claims, Kind, Record, Term};
 use crate::keys::{self, SlotRow};
-use crate::lease::Leases;
-use crate::presence::Presence;
 
 /// PostgreSQL's limit for names.
 const MAX_NAME_BYTES: usize = 63;
@@ -28,6 +26,9 @@ pub struct Limits {
     pub retention: Duration,
 }
 
+/// Makes a transaction commit only while its database exists.
+pub type KeepDatabase = Arc<dyn Fn(&mut TxnHandle) -> SqlResult<()> + Send + Sync>;
+
 /// A slot to create.
 #[derive(Clone)]
 pub struct NewSlot {
@@ -35,8 +36,8 @@ pub struct NewSlot {
     pub name: String,
     /// The creator's database.
     pub database: DatabaseId,
-    /// The creator's record that the database is in use, so that it cannot be dropped meanwhile.
-    pub presence: Option<Arc<Presence>>,
+    /// Keeps the database from being dropped before the slot exists.
+    pub keep_database: KeepDatabase,
     /// The output plugin's name.
     pub plugin: String,
     /// It ends with its owner.
@@ -52,9 +53,9 @@ enum Ending {
     Remove,
 }
 
-/// The exclusive right to read and move a slot. Dropping it releases the slot in the background.
+/// The exclusive right to read and move a slot. Dropping it reclaims the slot in the background.
 pub struct OwnedSlot {
-    leases: Arc<Leases>,
+    claims: Arc<Claims>,
     claim: Arc<Claim>,
     slot: Slot,
     /// A position that the next write stores, with the retention from there.
@@ -89,9 +90,9 @@ fn not_owned(name: &str) -> SqlError {
         .detail("The node could not renew its claim in time, so another may have taken the slot.")
 }
 
-fn new_claim(leases: &Leases, name: &str) -> Arc<Claim> {
+fn new_claim(claims: &Arc<Claims>, name: &str) -> Arc<Claim> {
     let key = keys::slot(SlotRow::Heartbeat, name);
-    leases.claims.claim(Kind::REPLICATION_SLOT, key, leases.env().rng.next_u64())
+    claims.claim(Kind::REPLICATION_SLOT, key, claims.env.rng.next_u64())
 }
 
 impl OwnedSlot {
@@ -99,7 +100,7 @@ impl OwnedSlot {
     /// removes the slot.
     #[txn::boxed]
     pub async fn create(
-        leases: &Arc<Leases>,
+        claims: &Arc<Claims>,
         new: NewSlot,
         pid: i32,
         limits: Limits,
@@ -119,17 +120,18 @@ impl OwnedSlot {
         };
         // If the write is cancelled or in doubt, dropping this removes what it may have created.
         let mut owned = OwnedSlot {
-            leases: leases.clone(),
-            claim: new_claim(leases, &slot.name),
+            claims: claims.clone(),
+            claim: new_claim(claims, &slot.name),
             slot: slot.clone(),
             unstored: None,
             ending: Some(Ending::Remove),
         };
-        let presence = new.presence;
+        let keep_database = new.keep_database;
         let written = owned.claim.write(TxnOptions::default(), move |txn, term| {
-            let (slot, presence) = (slot.clone(), presence.clone());
+            let slot = slot.clone();
+            let keep_database = keep_database.clone();
             Box::pin(async move {
-                if let Some(Err(error)) = presence.map(|presence| presence.bind(txn)) {
+                if let Err(error) = keep_database(txn) {
                     return Ok(Some(Err(error)));
                 }
                 insert(txn, &term, &slot, limits.slots).await.map(Some)
@@ -149,7 +151,7 @@ impl OwnedSlot {
     /// 55000 if it does not belong to `database`.
     #[txn::boxed]
     pub async fn acquire(
-        leases: &Arc<Leases>,
+        claims: &Arc<Claims>,
         name: &str,
         database: DatabaseId,
         pid: i32,
@@ -157,7 +159,7 @@ impl OwnedSlot {
         if name.len() > MAX_NAME_BYTES {
             check_name(name)?;
         }
-        let (claim, name) = (new_claim(leases, name), name.to_owned());
+        let (claim, name) = (new_claim(claims, name), name.to_owned());
         let written = claim.write(TxnOptions::default(), move |txn, term| {
             let name = name.clone();
             Box::pin(async move { take(txn, &term, &name, database, pid).await.map(Some) })
@@ -167,7 +169,7 @@ impl OwnedSlot {
         let slot = slot.ok_or_else(|| SqlError::internal("no outcome for a slot"))??;
         claim.keep_alive();
         let ending = Some(Ending::Release);
-        Ok(OwnedSlot { leases: leases.clone(), claim, slot, unstored: None, ending })
+        Ok(OwnedSlot { claims: claims.clone(), claim, slot, unstored: None, ending })
     }
 
     /// Lets a new slot outlive its owner, unless it is temporary.
@@ -207,7 +209,7 @@ impl OwnedSlot {
 
     /// True if [`OwnedSlot::store`] would move the slot, or may find it lost.
     pub fn needs_store(&self) -> bool {
-        self.unstored.is_some() || self.slot.retained_until <= self.leases.env().clock.now()
+        self.unstored.is_some() || self.slot.retained_until <= self.claims.env.clock.now()
     }
 
     /// Stores the noted position. Fails with 55006 if the slot has another owner by now (SLOTS-1),
@@ -246,7 +248,7 @@ impl OwnedSlot {
         if let Some(publications) = publications {
             slot.publications = publications.to_vec();
         }
-        let stored = self.leases.db().run(TxnOptions::default(), move |txn| {
+        let stored = self.claims.db.run(TxnOptions::default(), move |txn| {
             let (term, slot) = (term.clone(), slot.clone());
             Box::pin(async move {
                 let Some(mut progress) = own_progress(txn, &term, &slot.name).await? else {
@@ -276,7 +278,7 @@ impl OwnedSlot {
     pub async fn lose(&mut self) -> SqlError {
         (self.slot.loss, self.unstored) = (Some(Loss::Retention), None);
         let (term, slot) = (self.claim.term(Timestamp::ZERO), self.slot.clone());
-        let marked = self.leases.db().run(TxnOptions::default(), move |txn| {
+        let marked = self.claims.db.run(TxnOptions::default(), move |txn| {
             let (term, slot) = (term.clone(), slot.clone());
             Box::pin(async move {
                 let Some(progress) = own_progress(txn, &term, &slot.name).await? else {
@@ -312,7 +314,7 @@ impl OwnedSlot {
         let Some(ending) = self.ending else { return Ok(true) };
         let (term, slot, unstored) =
             (self.claim.term(Timestamp::ZERO), self.slot.clone(), self.unstored);
-        let ended = self.leases.db().run(TxnOptions::default(), move |txn| {
+        let ended = self.claims.db.run(TxnOptions::default(), move |txn| {
             Box::pin(end(txn, term.clone(), slot.clone(), unstored, ending))
         });
         let was_owned = ended.await.or_sql()?;
@@ -412,7 +414,7 @@ fn apply(txn: &mut TxnHandle, progress: &mut Progress, to: Option<(Position, Dur
     true
 }
 
-/// Releases or removes a slot. Returns false if `term` no longer owns it.
+/// Reclaims or removes a slot. Returns false if `term` no longer owns it.
 async fn end(
     txn: &mut TxnHandle,
     term: Term,

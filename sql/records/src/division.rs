@@ -274,7 +274,7 @@ impl Team {
     }
 
     /// Returns the parts of a whole span, for work that saves no progress.
-    pub(crate) async fn cut_all(&self, span: Range<Bytes>) -> SqlResult<Vec<Part>> {
+    pub async fn cut_all(&self, span: Range<Bytes>) -> SqlResult<Vec<Part>> {
         let count = self.size() * PARTS_PER_NODE;
         Ok(parts::by_range(&self.claims.db, &[span], (count, usize::MAX)).await?.parts)
     }

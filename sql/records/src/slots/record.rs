@@ -174,7 +174,7 @@ impl Slot {
 }
 
 /// Returns the value that makes a slot lost, if `key` holds the progress of one.
-pub(crate) fn invalidated(key: &[u8], value: &[u8]) -> SqlResult<Option<Bytes>> {
+pub fn invalidated(key: &[u8], value: &[u8]) -> SqlResult<Option<Bytes>> {
     if !matches!(keys::slot_in(key), Some((SlotRow::Progress, _))) {
         return Ok(None);
     }

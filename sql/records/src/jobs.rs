@@ -31,10 +31,9 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::cut_bytes;
 use txn::db::{Db, TxnError, TxnHandle, TxnMeta, TxnOptions};
 
-use crate::claim::{Claim, Heartbeat, Kind, Record};
+use crate::claim::{Claim, Claims, Heartbeat, Kind, Record};
 use crate::codec::{self, decode_in_txn};
 use crate::keys;
-use crate::lease::Leases;
 
 /// Maximum number of active jobs scanned. Each was started by a statement that waited for it.
 const MAX_ACTIVE: usize = 10_000;
@@ -572,11 +571,11 @@ pub async fn orphans(db: &Db) -> Result<Vec<JobKey>, TxnError> {
 /// Becomes a job's runner, if it waits for one. The caller runs [`Claim::heartbeats`] beside the job.
 #[txn::boxed]
 pub async fn adopt(
-    leases: &Leases,
+    claims: &Arc<Claims>,
     key: JobKey,
     runner: u64,
 ) -> Result<Option<(Job, Arc<Claim>)>, TxnError> {
-    let claim = leases.claims.claim(Kind::JOB_RUNNER, keys::runner(key.id), runner);
+    let claim = claims.claim(Kind::JOB_RUNNER, keys::runner(key.id), runner);
     let adopted = claim.write(TxnOptions::default(), move |txn, term| {
         Box::pin(async move {
             let found = codec::get::<Job>(txn, keys::job(key.table, key.id)).await?;

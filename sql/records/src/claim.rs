@@ -37,27 +37,33 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The timing of one kind of claim.
 #[derive(Clone, Copy)]
-pub(crate) struct Kind {
+pub struct Kind {
     /// Names the kind's background tasks.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// How long a write keeps the claim in force, and so how long a dead owner delays others.
-    pub(crate) lifetime: Duration,
+    pub lifetime: Duration,
     /// The age at which the claim is renewed.
-    pub(crate) interval: Duration,
+    pub interval: Duration,
 }
 
 impl Kind {
-    pub(crate) const SCHEMA_LEASE: Kind = Kind::new("schema lease", 10, 5);
-    pub(crate) const SCHEMA_LOCK: Kind = Kind::new("schema lock", 10, 2);
+    /// A node's use of a descriptor.
+    pub const SCHEMA_LEASE: Kind = Kind::new("schema lease", 10, 5);
+    /// A session's right to change a descriptor.
+    pub const SCHEMA_LOCK: Kind = Kind::new("schema lock", 10, 2);
     pub(crate) const JOB_RUNNER: Kind = Kind::new("job", 10, 2);
     pub(crate) const DIVISION: Kind = Kind::new("divided work", 10, 2);
-    pub(crate) const STAGING: Kind = Kind::new("staging", 60, 10);
-    pub(crate) const TEMPORARY_SCHEMA: Kind = Kind::new("temporary schema", 60, 20);
-    pub(crate) const PRESENCE: Kind = Kind::new("presence", 10, 3);
+    /// The indexes that a transaction fills by ingestion.
+    pub const STAGING: Kind = Kind::new("staging", 60, 10);
+    /// A session's temporary objects.
+    pub const TEMPORARY_SCHEMA: Kind = Kind::new("temporary schema", 60, 20);
+    /// A node's sessions in a database.
+    pub const PRESENCE: Kind = Kind::new("presence", 10, 3);
     pub(crate) const REPLICATION_SLOT: Kind = Kind::new("replication slot", 10, 2);
     /// Renewed before each step, so that a stalled deletion expires.
-    pub(crate) const PENDING_DROP: Kind = Kind::new("pending drop", 30, 0);
-    pub(crate) const WAIT: Kind = Kind::new("schema wait", 4, 1);
+    pub const PENDING_DROP: Kind = Kind::new("pending drop", 30, 0);
+    /// A wait for a schema lock or a schema lease.
+    pub const WAIT: Kind = Kind::new("schema wait", 4, 1);
 
     const fn new(name: &'static str, lifetime: u64, interval: u64) -> Kind {
         let (lifetime, interval) = (Duration::from_secs(lifetime), Duration::from_secs(interval));
@@ -65,13 +71,14 @@ impl Kind {
     }
 
     /// Returns the remaining lifetime at which a renewal is due.
-    pub(crate) const fn renew_below(self) -> Duration {
+    pub const fn renew_below(self) -> Duration {
         self.lifetime.saturating_sub(self.interval)
     }
 }
 
 /// The stored form of a claim.
-pub(crate) trait Record: Message + Default {
+pub trait Record: Message + Default {
+    /// Returns the time at which the claim ends.
     fn expiry(&self) -> Timestamp;
 
     /// Returns whether the claim has ended at a read timestamp (CLAIM-1).
@@ -82,12 +89,13 @@ pub(crate) trait Record: Message + Default {
 
 /// The record of a claim that names its owner (CLAIM-4).
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Heartbeat {
+pub struct Heartbeat {
+    /// Identifies the owner.
     #[prost(fixed64, tag = "1")]
-    pub(crate) owner: u64,
+    pub owner: u64,
     /// Raw timestamp.
     #[prost(fixed64, tag = "2")]
-    pub(crate) until: u64,
+    pub until: u64,
 }
 
 impl Record for Heartbeat {
@@ -98,27 +106,28 @@ impl Record for Heartbeat {
 
 /// A claim's row, as a transaction of its owner sees it.
 #[derive(Clone)]
-pub(crate) struct Term {
-    pub(crate) key: Bytes,
-    pub(crate) owner: u64,
+pub struct Term {
+    /// The key of the row.
+    pub key: Bytes,
+    /// Identifies the owner.
+    pub owner: u64,
     /// The expiry to store.
-    pub(crate) until: Timestamp,
+    pub until: Timestamp,
 }
 
 impl Term {
-    pub(crate) fn put(&self, txn: &mut TxnHandle, record: &impl Record) -> Result<(), TxnError> {
+    /// Stores the record.
+    pub fn put(&self, txn: &mut TxnHandle, record: &impl Record) -> Result<(), TxnError> {
         txn.put(self.key.clone(), codec::encode(record))
     }
 
-    pub(crate) fn put_heartbeat(&self, txn: &mut TxnHandle) -> Result<(), TxnError> {
+    /// Stores a [`Heartbeat`] as the record.
+    pub fn put_heartbeat(&self, txn: &mut TxnHandle) -> Result<(), TxnError> {
         self.put(txn, &Heartbeat { owner: self.owner, until: self.until.raw() })
     }
 
     /// Reads the heartbeat, unless another owner has replaced it.
-    pub(crate) async fn own_heartbeat(
-        &self,
-        txn: &mut TxnHandle,
-    ) -> Result<Option<Heartbeat>, TxnError> {
+    pub async fn own_heartbeat(&self, txn: &mut TxnHandle) -> Result<Option<Heartbeat>, TxnError> {
         let found = codec::get::<Heartbeat>(txn, self.key.clone()).await?;
         Ok(found.filter(|found| found.owner == self.owner))
     }
@@ -129,29 +138,32 @@ pub struct Claim {
     node: Arc<Claims>,
     kind: Kind,
     key: Bytes,
-    pub(crate) owner: u64,
+    /// Identifies the owner.
+    pub owner: u64,
     /// Bounds the commits that rely on the claim (CLAIM-2, CLAIM-3).
-    pub(crate) deadline: CommitDeadline,
+    pub deadline: CommitDeadline,
 }
 
 impl Claim {
     /// Returns false once the deadline has passed on the local clock. Only a hint: CLAIM-3 is the
     /// guard.
-    pub(crate) fn is_alive(&self) -> bool {
+    pub fn is_alive(&self) -> bool {
         self.node.env.clock.now() < self.deadline.get()
     }
 
-    pub(crate) fn is_due(&self) -> bool {
+    /// Returns whether the claim is old enough for a renewal.
+    pub fn is_due(&self) -> bool {
         self.deadline.get() <= self.node.env.clock.now().saturating_add(self.kind.renew_below())
     }
 
-    pub(crate) fn term(&self, until: Timestamp) -> Term {
+    /// Returns the row with this expiry.
+    pub fn term(&self, until: Timestamp) -> Term {
         Term { key: self.key.clone(), owner: self.owner, until }
     }
 
     /// Takes or renews the claim in a transaction of its own. `body` stores the record, or writes
     /// nothing and returns `None` to refuse. Returns its result and the commit timestamp.
-    pub(crate) async fn write<T>(
+    pub async fn write<T>(
         &self,
         options: TxnOptions,
         mut body: impl for<'t> FnMut(
@@ -170,11 +182,7 @@ impl Claim {
 
     /// Creates a heartbeat that has no rival, together with the row that it protects, and keeps it
     /// alive. Returns a local time at which both exist.
-    pub(crate) async fn create(
-        self: &Arc<Self>,
-        key: Bytes,
-        value: Bytes,
-    ) -> Result<Timestamp, TxnError> {
+    pub async fn create(self: &Arc<Self>, key: Bytes, value: Bytes) -> Result<Timestamp, TxnError> {
         let written = self.write(TxnOptions::default(), move |txn, term| {
             let put = txn.put(key.clone(), value.clone());
             Box::pin(std::future::ready(put.and_then(|()| term.put_heartbeat(txn)).map(Some)))
@@ -220,12 +228,12 @@ impl Claim {
     }
 
     /// Runs [`Claim::heartbeats`] in the background.
-    pub(crate) fn keep_alive(self: &Arc<Self>) {
+    pub fn keep_alive(self: &Arc<Self>) {
         self.node.env.tasks.spawn(self.kind.name, self.heartbeats());
     }
 
     /// Runs a transaction that deletes the claim, in the background (CLAIM-6).
-    pub(crate) fn release(
+    pub fn release(
         &self,
         options: TxnOptions,
         mut body: impl for<'t> FnMut(&'t mut TxnHandle, Term) -> BoxFuture<'t, Result<(), TxnError>>
@@ -241,30 +249,34 @@ impl Claim {
 type Cleanup = BoxFuture<'static, Result<(), TxnError>>;
 
 /// Creates a node's claims, and runs its cleanups.
-pub(crate) struct Claims {
-    pub(crate) db: Db,
-    pub(crate) env: Env,
+pub struct Claims {
+    /// The node's access to the cluster.
+    pub db: Db,
+    /// The node's clock and tasks.
+    pub env: Env,
     /// The keys of the claims that this node is cleaning up.
     reclaiming: Mutex<BTreeSet<Bytes>>,
 }
 
 impl Claims {
-    pub(crate) fn new(db: Db, env: Env) -> Arc<Self> {
+    /// Creates the one instance of a node.
+    pub fn new(db: Db, env: Env) -> Arc<Self> {
         Arc::new(Claims { db, env, reclaiming: Mutex::default() })
     }
 
     /// Returns a claim that is not in force until [`Claim::write`] succeeds.
-    pub(crate) fn claim(self: &Arc<Self>, kind: Kind, key: Bytes, owner: u64) -> Arc<Claim> {
+    pub fn claim(self: &Arc<Self>, kind: Kind, key: Bytes, owner: u64) -> Arc<Claim> {
         let deadline = CommitDeadline::new(Timestamp::ZERO);
         Arc::new(Claim { node: self.clone(), kind, key, owner, deadline })
     }
 
-    pub(crate) fn with_timeout(&self, timeout: Duration) -> TxnOptions {
+    /// Returns the options of a transaction that gives up after `timeout`.
+    pub fn with_timeout(&self, timeout: Duration) -> TxnOptions {
         TxnOptions { deadline: Some(self.env.clock.monotonic() + timeout), ..TxnOptions::default() }
     }
 
     /// Runs `cleanup` in the background. A sweep finishes the work if it fails (CLAIM-6).
-    pub(crate) fn clean_up(&self, kind: Kind, cleanup: Cleanup) {
+    pub fn clean_up(&self, kind: Kind, cleanup: Cleanup) {
         let task = async move {
             if let Err(error) = cleanup.await {
                 tracing::debug!(%error, task = kind.name, "failed to clean up a claim");
@@ -274,7 +286,7 @@ impl Claims {
     }
 
     /// Like [`Claims::clean_up`], unless this node is already reclaiming `key`.
-    pub(crate) fn reclaim(self: &Arc<Self>, kind: Kind, key: Bytes, cleanup: Cleanup) {
+    pub fn reclaim(self: &Arc<Self>, kind: Kind, key: Bytes, cleanup: Cleanup) {
         if !self.reclaiming().insert(key.clone()) {
             return;
         }
@@ -293,7 +305,7 @@ impl Claims {
 }
 
 /// Returns the expired claims among the first `limit` of a span, for the caller to clean up.
-pub(crate) async fn expired<R: Record>(
+pub async fn expired<R: Record>(
     txn: &mut TxnHandle,
     (start, end): (Bytes, Bytes),
     limit: usize,
@@ -304,10 +316,7 @@ pub(crate) async fn expired<R: Record>(
 }
 
 /// Deletes the expired claims among `rows`, which own nothing else, and returns the others.
-pub(crate) fn sweep<R: Record>(
-    txn: &mut TxnHandle,
-    rows: Vec<Row>,
-) -> Result<Vec<(Bytes, R)>, TxnError> {
+pub fn sweep<R: Record>(txn: &mut TxnHandle, rows: Vec<Row>) -> Result<Vec<(Bytes, R)>, TxnError> {
     let (mut claims, read_ts) = (decode::<R>(rows)?, txn.read_ts());
     for (key, _) in claims.extract_if(.., |(_, record)| record.has_expired(read_ts)) {
         txn.delete(key)?;

@@ -95,9 +95,12 @@ fn object_in(kind: &[u8], key: &[u8]) -> Option<ClusterId> {
 
 /// How a restore treats a kind of per-database record (`image`).
 #[derive(Clone, Copy)]
-pub(crate) enum RestoredAs {
+pub enum RestoredAs {
+    /// A descriptor.
     Descriptor,
+    /// The name of an object or a schema.
     Names,
+    /// A comment.
     Comment,
     /// Its key starts with a descriptor's ID, and its value is copied unchanged.
     Attachment,
@@ -106,7 +109,7 @@ pub(crate) enum RestoredAs {
 }
 
 /// Every kind of per-database record. Backups and database copies hold exactly these.
-pub(crate) const PER_DATABASE: &[(u8, RestoredAs)] = &[
+pub const PER_DATABASE: &[(u8, RestoredAs)] = &[
     (b'c', RestoredAs::Comment),
     (b'd', RestoredAs::Descriptor),
     (b'n', RestoredAs::Names),
@@ -118,7 +121,7 @@ pub(crate) const PER_DATABASE: &[(u8, RestoredAs)] = &[
 ];
 
 /// Builds a per-database key.
-pub(crate) fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
+pub fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
     debug_assert!(PER_DATABASE.iter().any(|known| known.0 == kind), "add it to PER_DATABASE");
     if database == DatabaseId::FIRST {
         return key(kind, rest);
@@ -127,7 +130,7 @@ pub(crate) fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
 }
 
 /// Returns the span of per-database keys with this prefix.
-pub(crate) fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
+pub fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
     let span = sql_rows::row::prefix_span(&own(database, kind, rest));
     (span.start, span.end)
 }
@@ -138,12 +141,12 @@ fn rest_of(key: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the catalog prefix of a database other than the first.
-pub(crate) fn catalog_of(database: DatabaseId) -> Bytes {
+pub fn catalog_of(database: DatabaseId) -> Bytes {
     key(b'e', &[&database.0.to_be_bytes()])
 }
 
 /// The inverse of [`catalog_of`].
-pub(crate) fn database_of_catalog(prefix: &[u8]) -> Option<DatabaseId> {
+pub fn database_of_catalog(prefix: &[u8]) -> Option<DatabaseId> {
     let id = prefix.strip_prefix(&[SYSTEM, b'e'])?.try_into().ok()?;
     Some(DatabaseId(u32::from_be_bytes(id)))
 }
@@ -154,7 +157,7 @@ pub(crate) fn first_catalog() -> (Bytes, Bytes) {
 }
 
 /// Returns the span of the catalogs of all databases but the first.
-pub(crate) fn other_catalogs() -> (Bytes, Bytes) {
+pub fn other_catalogs() -> (Bytes, Bytes) {
     (key(b'e', &[]), key(b'f', &[]))
 }
 
@@ -201,22 +204,22 @@ pub fn next_event() -> Bytes {
 }
 
 /// Returns a database's key.
-pub(crate) fn database(name: &str) -> Bytes {
+pub fn database(name: &str) -> Bytes {
     key(b'f', &[name.as_bytes()])
 }
 
 /// Returns the span of all databases.
-pub(crate) fn databases() -> (Bytes, Bytes) {
+pub fn databases() -> (Bytes, Bytes) {
     (key(b'f', &[]), key(b'g', &[]))
 }
 
 /// Returns the key that records a node's sessions in a database.
-pub(crate) fn presence(database: DatabaseId, holder: u64) -> Bytes {
+pub fn presence(database: DatabaseId, holder: u64) -> Bytes {
     key(b'p', &[&database.0.to_be_bytes(), &holder.to_be_bytes()])
 }
 
 /// Returns the span of a database's presence records.
-pub(crate) fn presences(database: DatabaseId) -> (Bytes, Bytes) {
+pub fn presences(database: DatabaseId) -> (Bytes, Bytes) {
     of_table(b'p', TableId(database.0))
 }
 
@@ -245,12 +248,12 @@ pub fn cutoff(id: ClusterId) -> Bytes {
 }
 
 /// Returns the key that marks a table's new partitions and inheritance children.
-pub(crate) fn children(id: ClusterId) -> Bytes {
+pub fn children(id: ClusterId) -> Bytes {
     object_key(b"m", id, &[1])
 }
 
 /// Returns the span of all cutoffs and watch keys of new children.
-pub(crate) fn watch_keys() -> (Bytes, Bytes) {
+pub fn watch_keys() -> (Bytes, Bytes) {
     (key(b'm', &[]), key(b'n', &[]))
 }
 
@@ -299,13 +302,13 @@ pub fn all_notes() -> (Bytes, Bytes) {
 }
 
 /// Returns a descriptor's key.
-pub(crate) fn descriptor(database: DatabaseId, id: TableId) -> Bytes {
+pub fn descriptor(database: DatabaseId, id: TableId) -> Bytes {
     // All databases share the roles.
     own(if id == ROLES { DatabaseId::FIRST } else { database }, b'd', &[&id.0.to_be_bytes()])
 }
 
 /// Returns the key that is locked for a part of the roles descriptor.
-pub(crate) fn role_lock(kind: u8, [one, other]: [u32; 2], name: &str) -> Bytes {
+pub fn role_lock(kind: u8, [one, other]: [u32; 2], name: &str) -> Bytes {
     key(b'R', &[&[kind], &one.to_be_bytes(), &other.to_be_bytes(), name.as_bytes()])
 }
 
@@ -315,7 +318,7 @@ pub fn roles() -> Bytes {
 }
 
 /// Returns the span of all descriptors.
-pub(crate) fn descriptors(database: DatabaseId) -> (Bytes, Bytes) {
+pub fn descriptors(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b'd', &[])
 }
 
@@ -330,7 +333,7 @@ pub fn schema(database: DatabaseId, schema: &str) -> Bytes {
 }
 
 /// Returns the span of user-defined schemas.
-pub(crate) fn schemas(database: DatabaseId) -> (Bytes, Bytes) {
+pub fn schemas(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b'n', &[&[0]])
 }
 
@@ -340,33 +343,33 @@ pub fn names_in(database: DatabaseId, schema: &str) -> (Bytes, Bytes) {
 }
 
 /// Returns a temporary schema's heartbeat key.
-pub(crate) fn temporary(database: DatabaseId, schema: u32) -> Bytes {
+pub fn temporary(database: DatabaseId, schema: u32) -> Bytes {
     key(b't', &[&schema.to_be_bytes(), &mark(database)])
 }
 
 /// Decodes the database and schema from that heartbeat key.
-pub(crate) fn temporary_in(key: &[u8]) -> Option<(DatabaseId, u32)> {
+pub fn temporary_in(key: &[u8]) -> Option<(DatabaseId, u32)> {
     let (schema, mark) = key.get(2..)?.split_first_chunk()?;
     Some((marked(mark)?, u32::from_be_bytes(*schema)))
 }
 
 /// Returns the span of temporary schema heartbeats.
-pub(crate) fn all_temporary() -> (Bytes, Bytes) {
+pub fn all_temporary() -> (Bytes, Bytes) {
     (key(b't', &[]), key(b'u', &[]))
 }
 
 /// Decodes the name from a schema key.
-pub(crate) fn schema_in(key: &[u8]) -> Option<String> {
+pub fn schema_in(key: &[u8]) -> Option<String> {
     std::str::from_utf8(rest_of(key)?.get(1..)?).ok().map(str::to_owned)
 }
 
 /// The counter of ids.
-pub(crate) fn next_id() -> Bytes {
+pub fn next_id() -> Bytes {
     key(b'i', &[])
 }
 
 /// The next ID of a colocation group. It is dropped with its database's catalog.
-pub(crate) fn next_in_group(database: DatabaseId, group: &str) -> Bytes {
+pub fn next_in_group(database: DatabaseId, group: &str) -> Bytes {
     key(b'e', &[&database.0.to_be_bytes(), b"i", group.as_bytes()])
 }
 
@@ -376,12 +379,12 @@ pub fn schema_lock(id: ClusterId) -> Bytes {
 }
 
 /// The record of a wait for a schema lock or a lease.
-pub(crate) fn waiter(id: u64) -> Bytes {
+pub fn waiter(id: u64) -> Bytes {
     key(b'y', &[&id.to_be_bytes()])
 }
 
 /// All records of such waits.
-pub(crate) fn waiters() -> (Bytes, Bytes) {
+pub fn waiters() -> (Bytes, Bytes) {
     (key(b'y', &[]), key(b'z', &[]))
 }
 
@@ -391,7 +394,7 @@ pub fn never_written() -> Bytes {
 }
 
 /// All schema locks.
-pub(crate) fn schema_locks() -> (Bytes, Bytes) {
+pub fn schema_locks() -> (Bytes, Bytes) {
     (key(b'g', &[]), key(b'h', &[]))
 }
 
@@ -401,17 +404,17 @@ pub(crate) fn node_claims() -> [(Bytes, Bytes); 2] {
 }
 
 /// Returns the span of schema lock heartbeats.
-pub(crate) fn heartbeats() -> (Bytes, Bytes) {
+pub fn heartbeats() -> (Bytes, Bytes) {
     (key(b'h', &[]), key(b'i', &[]))
 }
 
 /// Decodes the table from a schema lock's key.
-pub(crate) fn schema_lock_of(key: &[u8]) -> Option<ClusterId> {
+pub fn schema_lock_of(key: &[u8]) -> Option<ClusterId> {
     object_in(b"g", key)
 }
 
 /// Decodes the table ID from the key of a descriptor or a sequence's state.
-pub(crate) fn table_of(key: &[u8]) -> Option<TableId> {
+pub fn table_of(key: &[u8]) -> Option<TableId> {
     let id = rest_of(key)?.try_into().ok()?;
     Some(TableId(u32::from_be_bytes(id)))
 }
@@ -432,7 +435,7 @@ pub(crate) fn jobs(table: Option<TableId>) -> (Bytes, Bytes) {
 }
 
 /// Returns a finished job's key.
-pub(crate) fn ended_job(id: u32) -> Bytes {
+pub fn ended_job(id: u32) -> Bytes {
     key(b'k', &[&id.to_be_bytes()])
 }
 
@@ -442,7 +445,7 @@ pub(crate) fn ended_jobs() -> (Bytes, Bytes) {
 }
 
 /// Returns a schedule's key.
-pub(crate) fn schedule(database: u32, name: &str) -> Bytes {
+pub fn schedule(database: u32, name: &str) -> Bytes {
     key(b'q', &[&database.to_be_bytes(), name.as_bytes()])
 }
 
@@ -452,12 +455,12 @@ pub fn schedules() -> (Bytes, Bytes) {
 }
 
 /// Returns the key of the counter of scheduled runs.
-pub(crate) fn next_run_id() -> Bytes {
+pub fn next_run_id() -> Bytes {
     key(b'Q', &[])
 }
 
 /// Returns the key that serializes the creation of a role's schedules.
-pub(crate) fn schedule_quota(role: u32) -> Bytes {
+pub fn schedule_quota(role: u32) -> Bytes {
     key(b'Q', &[&role.to_be_bytes()])
 }
 
@@ -472,33 +475,28 @@ pub(crate) fn runner(job: u32) -> Bytes {
 }
 
 /// Returns the span of the heartbeats of index builds without a job, which only `migration` reads.
-pub(crate) fn builds() -> (Bytes, Bytes) {
+pub fn builds() -> (Bytes, Bytes) {
     (key(b'b', &[]), key(b'c', &[]))
 }
 
 /// Decodes the table and index from a key of [`builds`].
-pub(crate) fn build_in(key: &[u8]) -> Option<(TableId, IndexId)> {
+pub fn build_in(key: &[u8]) -> Option<(TableId, IndexId)> {
     let (table, index) = key.get(2..)?.split_first_chunk()?;
     Some((TableId(u32::from_be_bytes(*table)), IndexId(u32::from_be_bytes(index.try_into().ok()?))))
 }
 
 /// Returns the key of a sequence's state, if that is in the system range.
-pub(crate) fn state(database: DatabaseId, id: TableId) -> Bytes {
+pub fn state(database: DatabaseId, id: TableId) -> Bytes {
     own(database, b's', &[&id.0.to_be_bytes()])
 }
 
 /// Returns the span of sequence states.
-pub(crate) fn states(database: DatabaseId) -> (Bytes, Bytes) {
+pub fn states(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b's', &[])
 }
 
 /// Returns the key that links a column to a sequence it owns.
-pub(crate) fn owned(
-    database: DatabaseId,
-    table: TableId,
-    column: ColumnId,
-    sequence: TableId,
-) -> Bytes {
+pub fn owned(database: DatabaseId, table: TableId, column: ColumnId, sequence: TableId) -> Bytes {
     own(
         database,
         b'o',
@@ -507,24 +505,19 @@ pub(crate) fn owned(
 }
 
 /// Returns the span of a table's `owned` keys.
-pub(crate) fn all_owned(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
+pub fn all_owned(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
     all_own(database, b'o', &[&table.0.to_be_bytes()])
 }
 
 /// Decodes the column and sequence from an `owned` key.
-pub(crate) fn owned_in(key: &[u8]) -> Option<(ColumnId, TableId)> {
+pub fn owned_in(key: &[u8]) -> Option<(ColumnId, TableId)> {
     let column = rest_of(key)?.get(4..6)?.try_into().ok()?;
     let sequence = rest_of(key)?.get(6..)?.try_into().ok()?;
     Some((ColumnId(u16::from_be_bytes(column)), TableId(u32::from_be_bytes(sequence))))
 }
 
 /// Returns the key that links a sequence to a default that uses it.
-pub(crate) fn used(
-    database: DatabaseId,
-    sequence: TableId,
-    table: TableId,
-    column: ColumnId,
-) -> Bytes {
+pub fn used(database: DatabaseId, sequence: TableId, table: TableId, column: ColumnId) -> Bytes {
     own(
         database,
         b'u',
@@ -533,98 +526,103 @@ pub(crate) fn used(
 }
 
 /// Returns the span of a sequence's `used` keys.
-pub(crate) fn all_used(database: DatabaseId, sequence: TableId) -> (Bytes, Bytes) {
+pub fn all_used(database: DatabaseId, sequence: TableId) -> (Bytes, Bytes) {
     all_own(database, b'u', &[&sequence.0.to_be_bytes()])
 }
 
 /// Decodes the table and column from a `used` key.
-pub(crate) fn used_in(key: &[u8]) -> Option<(TableId, ColumnId)> {
+pub fn used_in(key: &[u8]) -> Option<(TableId, ColumnId)> {
     let table = rest_of(key)?.get(4..8)?.try_into().ok()?;
     let column = rest_of(key)?.get(8..)?.try_into().ok()?;
     Some((TableId(u32::from_be_bytes(table)), ColumnId(u16::from_be_bytes(column))))
 }
 
 /// Returns the key of a table's row count.
-pub(crate) fn table_statistics(table: QualifiedTableId) -> Bytes {
+pub fn table_statistics(table: QualifiedTableId) -> Bytes {
     own(table.database, b'w', &[&table.id.0.to_be_bytes(), &[1]])
 }
 
 /// Returns the key of a table's column distributions.
-pub(crate) fn column_statistics(table: QualifiedTableId) -> Bytes {
+pub fn column_statistics(table: QualifiedTableId) -> Bytes {
     own(table.database, b'w', &[&table.id.0.to_be_bytes(), &[2]])
 }
 
 /// Returns a comment's key.
-pub(crate) fn comment(database: DatabaseId, oid: u32, column: u16) -> Bytes {
+pub fn comment(database: DatabaseId, oid: u32, column: u16) -> Bytes {
     own(database, b'c', &[&oid.to_be_bytes(), &column.to_be_bytes()])
 }
 
 /// Returns the span of comments on an object and its columns.
-pub(crate) fn comments_on(database: DatabaseId, oid: u32) -> (Bytes, Bytes) {
+pub fn comments_on(database: DatabaseId, oid: u32) -> (Bytes, Bytes) {
     all_own(database, b'c', &[&oid.to_be_bytes()])
 }
 
 /// Returns the span of all comments.
-pub(crate) fn comments(database: DatabaseId) -> (Bytes, Bytes) {
+pub fn comments(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b'c', &[])
 }
 
 /// Decodes the OID and column from a comment key.
-pub(crate) fn commented_in(key: &[u8]) -> Option<(u32, u16)> {
+pub fn commented_in(key: &[u8]) -> Option<(u32, u16)> {
     let oid = rest_of(key)?.get(..4)?.try_into().ok()?;
     let column = rest_of(key)?.get(4..)?.try_into().ok()?;
     Some((u32::from_be_bytes(oid), u16::from_be_bytes(column)))
 }
 
 /// Returns the key that links a table to a dependent view.
-pub(crate) fn viewed(database: DatabaseId, table: TableId, view: TableId) -> Bytes {
+pub fn viewed(database: DatabaseId, table: TableId, view: TableId) -> Bytes {
     own(database, b'v', &[&table.0.to_be_bytes(), &view.0.to_be_bytes()])
 }
 
 /// All views that read a table.
-pub(crate) fn all_viewed(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
+pub fn all_viewed(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
     all_own(database, b'v', &[&table.0.to_be_bytes()])
 }
 
 /// Decodes the view from a `viewed` key.
-pub(crate) fn viewed_in(key: &[u8]) -> Option<TableId> {
+pub fn viewed_in(key: &[u8]) -> Option<TableId> {
     let view = rest_of(key)?.get(4..)?.try_into().ok()?;
     Some(TableId(u32::from_be_bytes(view)))
 }
 
 /// Returns the key of a pending deletion.
-pub(crate) fn pending_drops(prefix: &[u8]) -> Bytes {
+pub fn pending_drops(prefix: &[u8]) -> Bytes {
     key(b'x', &[prefix])
 }
 
 /// Returns the span of pending deletions.
-pub(crate) fn all_pending_drops() -> (Bytes, Bytes) {
+pub fn all_pending_drops() -> (Bytes, Bytes) {
     (key(b'x', &[]), key(b'y', &[]))
 }
 
 /// Decodes the prefix to delete.
-pub(crate) fn prefix_of_pending_drop(key: &Bytes) -> Bytes {
+pub fn prefix_of_pending_drop(key: &Bytes) -> Bytes {
     key.slice(2.min(key.len())..)
 }
 
 /// The rows of an owner of staged indexes.
 #[derive(Clone, Copy)]
-pub(crate) enum StagingRow {
+pub enum StagingRow {
+    /// The spans that it fills.
     Spans = 1,
+    /// Its claim.
     Heartbeat = 2,
+    /// Present until its transaction commits.
     Pending = 3,
 }
 
-pub(crate) fn staging(row: StagingRow, owner: u64) -> Bytes {
+/// Returns the key of a row of an owner of staged indexes.
+pub fn staging(row: StagingRow, owner: u64) -> Bytes {
     key(b'L', &[&[row as u8], &owner.to_be_bytes()])
 }
 
-pub(crate) fn staging_heartbeats() -> (Bytes, Bytes) {
+/// Returns the span of the heartbeats of all such owners.
+pub fn staging_heartbeats() -> (Bytes, Bytes) {
     (staging(StagingRow::Heartbeat, 0), staging(StagingRow::Pending, 0))
 }
 
 /// A node's lease on a table.
-pub(crate) fn lease(id: ClusterId, holder: u64) -> Bytes {
+pub fn lease(id: ClusterId, holder: u64) -> Bytes {
     object_key(b"l", id, &holder.to_be_bytes())
 }
 
@@ -659,12 +657,12 @@ pub(crate) fn slot(row: SlotRow, name: &str) -> Bytes {
 }
 
 /// Returns the span of all rows of all slots.
-pub(crate) fn all_slots() -> (Bytes, Bytes) {
+pub fn all_slots() -> (Bytes, Bytes) {
     (key(b'S', &[]), key(b'T', &[]))
 }
 
 /// Returns the key that says that a database records its changes.
-pub(crate) fn recording(database: DatabaseId) -> Bytes {
+pub fn recording(database: DatabaseId) -> Bytes {
     key(b'S', &[&[0], &database.0.to_be_bytes()])
 }
 
@@ -673,7 +671,8 @@ pub(crate) fn recordings_and_slots() -> (Bytes, Bytes) {
     (all_slots().0, slot_definitions().1)
 }
 
-pub(crate) fn slot_definitions() -> (Bytes, Bytes) {
+/// Returns the span of the definitions of all slots.
+pub fn slot_definitions() -> (Bytes, Bytes) {
     (slot(SlotRow::Definition, ""), slot(SlotRow::Progress, ""))
 }
 

@@ -282,7 +282,8 @@ pub struct TransactionIds {
 }
 
 impl TransactionIds {
-    pub(crate) fn new(claims: Arc<Claims>) -> Self {
+    /// Creates the source of a node's IDs.
+    pub fn new(claims: Arc<Claims>) -> Self {
         let swept = claims.env.clock.monotonic();
         let issued = Arc::new(Mutex::new(Issued { swept, ..Issued::default() }));
         let own = issued.clone();
@@ -459,7 +460,7 @@ impl TransactionIds {
 
     /// Returns true once in each period. A process may live for less than that, so its first slot
     /// makes a sweep due too.
-    pub(crate) fn is_sweep_due(&self) -> bool {
+    pub fn is_sweep_due(&self) -> bool {
         let (now, mut issued) = (self.claims.env.clock.monotonic(), lock(&self.issued));
         let is_due = now >= issued.swept + PERIOD || !issued.slots.is_empty() && !issued.has_swept;
         if is_due {
@@ -498,7 +499,7 @@ async fn decide(
 
 /// Deletes the first expired slots, and returns the key prefixes of their outcomes and issuers, which the same
 /// transaction must record for deletion (TRANSACTION-ID-4).
-pub(crate) async fn expire(txn: &mut TxnHandle) -> Result<BTreeSet<Bytes>, TxnError> {
+pub async fn expire(txn: &mut TxnHandle) -> Result<BTreeSet<Bytes>, TxnError> {
     let first_kept = period_of(txn.read_ts().saturating_sub(RETENTION + DELETION_DELAY).raw());
     let (start, end) = (keys::transaction_slot(0, 0), keys::transaction_slot(first_kept, 0));
     let mut prefixes = BTreeSet::new();

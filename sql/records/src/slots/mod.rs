@@ -25,9 +25,9 @@ use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};
 
-pub use owner::{Limits, NewSlot, OwnedSlot, check_name};
+pub use owner::{KeepDatabase, Limits, NewSlot, OwnedSlot, check_name};
 use record::Progress;
-pub(crate) use record::invalidated;
+pub use record::invalidated;
 pub use record::{Loss, Position, Slot};
 
 async fn read_all(db: &Db) -> Result<Vec<Slot>, TxnError> {
@@ -43,7 +43,7 @@ pub async fn list(db: &Db) -> SqlResult<Vec<Slot>> {
 }
 
 /// Returns the databases that have a slot which can be read.
-pub(crate) async fn databases(txn: &mut TxnHandle) -> Result<BTreeSet<DatabaseId>, TxnError> {
+pub async fn databases(txn: &mut TxnHandle) -> Result<BTreeSet<DatabaseId>, TxnError> {
     let slots = rows::all(txn).await?.into_iter();
     let readable = slots.filter(|slot| !slot.has_ended() && slot.loss.is_none());
     Ok(readable.map(|slot| slot.database).collect())
