@@ -8,6 +8,8 @@
 //! version | mark, page | mark, page | ... | the descriptor, with the last page of each list
 //! ```
 //!
+//! A nested message can have pages in front of it too, as the privileges of each database do.
+//!
 //! - CODEC-PAGES-1. A reader that ignores the marks, as release 0.3.0 does, finds the same descriptor.
 //!   The pages need no gate, and a record without marks needs no migration.
 //! - CODEC-PAGES-2. A page that the process has in memory is not decoded again. It stands in only for
@@ -71,6 +73,12 @@ impl<'b> StoredPages<'b> {
         Ok(StoredPages(pages))
     }
 
+    /// Takes the only page of a list that [`write_page`] has written.
+    pub(super) fn take_only(&mut self, number: u32) -> Option<&'b [u8]> {
+        let at = self.0.iter().position(|(own, _)| *own == number)?;
+        Some(self.0.remove(at).1)
+    }
+
     /// Fails if a page belongs to none of the lists that have been read.
     pub(super) fn finish(self) -> SqlResult<()> {
         if self.0.is_empty() { Ok(()) } else { Err(corrupted("a list of an unknown kind")) }
@@ -80,6 +88,14 @@ impl<'b> StoredPages<'b> {
 /// Returns the items that are stored in the descriptor's own message.
 pub(super) fn last_page<T>(list: &List<T>) -> &[T] {
     list.pages().next_back().map_or(&[], |page| page.items())
+}
+
+/// Appends a message behind its mark.
+pub(super) fn write_page(number: u32, stored: &[u8], out: &mut Vec<u8>) {
+    out.put_slice(&MARK);
+    out.put_u32_le(number);
+    out.put_u32_le(stored.len() as u32);
+    out.put_slice(stored);
 }
 
 impl<T> Paged<T> {
@@ -93,11 +109,7 @@ impl<T> Paged<T> {
         let mut pages = list.pages();
         pages.next_back();
         for page in pages {
-            let stored = page.stored(self.encode);
-            out.put_slice(&MARK);
-            out.put_u32_le(self.number);
-            out.put_u32_le(stored.len() as u32);
-            out.put_slice(stored);
+            write_page(self.number, page.stored(self.encode), out);
         }
     }
 

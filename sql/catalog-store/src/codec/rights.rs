@@ -2,8 +2,10 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
+use sql_catalog::descriptor::list::List;
 use sql_catalog::descriptor::logins::RoleLogin;
 use sql_catalog::descriptor::rights::{Grant, Privileges, Rights, Securable, TableRights};
 use sql_catalog::descriptor::roles::{
@@ -12,7 +14,7 @@ use sql_catalog::descriptor::roles::{
 use sql_values::error::SqlResult;
 
 use super::logins::{StoredLogins, decode_logins, encode_logins};
-use super::pages::{Paged, StoredPages, last_page};
+use super::pages::{Paged, StoredPages, last_page, write_page};
 use super::{decode_message, number_of, numbered};
 
 /// A grant.
@@ -131,9 +133,10 @@ pub(super) struct StoredRoles {
     database: Option<Owned>,
     #[prost(message, repeated, tag = "5")]
     defaults: Vec<Default>,
-    /// Since version 12: other databases. The three fields above cover only the first.
-    #[prost(message, repeated, tag = "6")]
-    elsewhere: Vec<StoredDatabaseRights>,
+    /// Since version 12: other databases. The three fields above cover only the first. Each is a
+    /// [`StoredDatabaseRights`] behind its pages.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    elsewhere: Vec<Bytes>,
     /// Since version 17.
     #[prost(message, repeated, tag = "130")]
     settings: Vec<Setting>,
@@ -165,7 +168,7 @@ fn decode_setting(Setting { database, role, name, value }: Setting) -> StoredSet
     StoredSetting { database: database.map(DatabaseId), role, name, value }
 }
 
-/// The privileges of one database.
+/// The privileges of one database. Its lists have the same tags as those of [`StoredRoles`].
 #[derive(Clone, PartialEq, Message)]
 struct StoredDatabaseRights {
     #[prost(uint32, tag = "1")]
@@ -301,11 +304,116 @@ static LOGINS: Paged<(u32, RoleLogin)> = Paged::new(5, |logins| {
     RolesPage { all: StoredRoles { logins, ..StoredRoles::default() } }.encode_to_vec()
 });
 
+static SETTINGS: Paged<StoredSetting> = Paged::new(6, |settings| {
+    let settings = settings.iter().cloned().map(encode_setting).collect();
+    RolesPage { all: StoredRoles { settings, ..StoredRoles::default() } }.encode_to_vec()
+});
+
+static SCHEMAS: Paged<(String, Rights)> = Paged::new(7, |schemas| {
+    let schemas = schemas.iter().map(|(name, rights)| encode_schema((name, rights))).collect();
+    StoredDatabaseRights { schemas, ..StoredDatabaseRights::default() }.encode_to_vec()
+});
+
+static DEFAULTS: Paged<DefaultRights> = Paged::new(8, |defaults| {
+    let defaults = defaults.iter().map(encode_default).collect();
+    StoredDatabaseRights { defaults, ..StoredDatabaseRights::default() }.encode_to_vec()
+});
+
+/// The number of the page that is a [`FirstDatabasePages`].
+const FIRST_DATABASE: u32 = 9;
+
+/// A descriptor with only the pages of the first database's schemas and default privileges.
+#[derive(Clone, PartialEq, Message)]
+struct FirstDatabasePages {
+    #[prost(bytes = "bytes", tag = "81")]
+    pages: Bytes,
+}
+
+fn encode_schema((name, rights): (&String, &Rights)) -> OwnedSchema {
+    OwnedSchema { name: name.clone(), rights: Some(encode_rights(rights)) }
+}
+
+fn decode_schema(schema: OwnedSchema) -> (String, Rights) {
+    (schema.name, decode_rights(schema.rights))
+}
+
+fn encode_default(known: &DefaultRights) -> Default {
+    Default {
+        role: known.role,
+        schema: known.schema.clone(),
+        kind: number_of(&Securable::ALL, &known.kind),
+        grants: encode_grants(&known.grants),
+    }
+}
+
+fn decode_default(known: Default) -> SqlResult<DefaultRights> {
+    Ok(DefaultRights {
+        role: known.role,
+        schema: known.schema,
+        kind: numbered(&Securable::ALL, known.kind)?,
+        grants: decode_grants(known.grants),
+    })
+}
+
+/// Encodes the pages of one database's lists.
+fn database_pages(schemas: &List<(String, Rights)>, defaults: &List<DefaultRights>) -> Vec<u8> {
+    let mut out = Vec::new();
+    SCHEMAS.write(schemas, &mut out);
+    DEFAULTS.write(defaults, &mut out);
+    out
+}
+
+/// Encodes one database's privileges, without the [`database_pages`].
+fn encode_database(id: DatabaseId, rights: &DatabaseRights) -> StoredDatabaseRights {
+    let schemas = last_page(&rights.schemas).iter();
+    StoredDatabaseRights {
+        id: id.0,
+        schemas: schemas.map(|(name, rights)| encode_schema((name, rights))).collect(),
+        database: Some(encode_rights(&rights.database)),
+        defaults: last_page(&rights.defaults).iter().map(encode_default).collect(),
+        languages: rights.languages.iter().map(encode_schema).collect(),
+    }
+}
+
+fn decode_database(
+    stored: StoredDatabaseRights,
+    mut pages: StoredPages<'_>,
+) -> SqlResult<DatabaseRights> {
+    let mut rights = DatabaseRights {
+        schemas: stored.schemas.into_iter().map(decode_schema).collect(),
+        database: decode_rights(stored.database),
+        languages: stored.languages.into_iter().map(decode_schema).collect(),
+        defaults: stored.defaults.into_iter().map(decode_default).collect::<SqlResult<_>>()?,
+    };
+    let decode = |page: &[u8]| decode_message::<StoredDatabaseRights>(page);
+    SCHEMAS.read(&mut pages, &mut rights.schemas, &[], |page| {
+        Ok(decode(page)?.schemas.into_iter().map(decode_schema).collect())
+    })?;
+    DEFAULTS.read(&mut pages, &mut rights.defaults, &[], |page| {
+        decode(page)?.defaults.into_iter().map(decode_default).collect()
+    })?;
+    pages.finish().map(|()| rights)
+}
+
+/// Returns the roles as they are stored: with the first database as the current one.
+fn from_first(roles: &Roles) -> Cow<'_, Roles> {
+    match roles.here {
+        DatabaseId::FIRST => Cow::Borrowed(roles),
+        _ => Cow::Owned(roles.seen_from(&Database::new(DatabaseId::FIRST, FIRST_NAME))),
+    }
+}
+
 /// Appends the pages that [`encode_roles`] leaves out.
 pub(super) fn write_role_pages(roles: &Roles, out: &mut Vec<u8>) {
+    let roles = from_first(roles);
     ROLES.write(&roles.roles, out);
     MEMBERS.write(&roles.members, out);
     LOGINS.write(&roles.logins.roles.0, out);
+    SETTINGS.write(&roles.settings, out);
+    let pages = Bytes::from(database_pages(&roles.schemas, &roles.defaults));
+    if !pages.is_empty() {
+        write_page(FIRST_DATABASE, &FirstDatabasePages { pages }.encode_to_vec(), out);
+    }
 }
 
 fn read_role_pages(roles: &mut Roles, pages: &mut StoredPages<'_>) -> SqlResult<()> {
@@ -318,75 +426,62 @@ fn read_role_pages(roles: &mut Roles, pages: &mut StoredPages<'_>) -> SqlResult<
     })?;
     LOGINS.read(pages, &mut roles.logins.roles.0, &[], |page| {
         Ok(decode_logins(decode(page)?.logins.unwrap_or_default()).roles.0.into_iter().collect())
+    })?;
+    SETTINGS.read(pages, &mut roles.settings, &[], |page| {
+        Ok(decode(page)?.settings.into_iter().map(decode_setting).collect())
     })
 }
 
 pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
-    let schema = |(name, rights): &(String, Rights)| OwnedSchema {
-        name: name.clone(),
-        rights: Some(encode_rights(rights)),
+    let elsewhere = |(id, there): (&DatabaseId, &DatabaseRights)| {
+        let mut stored = database_pages(&there.schemas, &there.defaults);
+        stored.extend(encode_database(*id, there).encode_to_vec());
+        Bytes::from(stored)
     };
-    let language = |(name, rights): (&String, &Rights)| schema(&(name.clone(), rights.clone()));
-    let default = |known: &DefaultRights| Default {
-        role: known.role,
-        schema: known.schema.clone(),
-        kind: number_of(&Securable::ALL, &known.kind),
-        grants: encode_grants(&known.grants),
-    };
-    let elsewhere = |(id, there): (&DatabaseId, &DatabaseRights)| StoredDatabaseRights {
-        id: id.0,
-        schemas: there.schemas.iter().map(schema).collect(),
-        database: Some(encode_rights(&there.database)),
-        defaults: there.defaults.iter().map(default).collect(),
-        languages: there.languages.iter().map(language).collect(),
-    };
-    let roles = match roles.here {
-        DatabaseId::FIRST => Cow::Borrowed(roles),
-        _ => Cow::Owned(roles.seen_from(&Database::new(DatabaseId::FIRST, FIRST_NAME))),
-    };
+    let roles = from_first(roles);
+    let StoredDatabaseRights { id: _, schemas, database, defaults, languages } =
+        encode_database(DatabaseId::FIRST, &roles.rights_here());
     StoredRoles {
         roles: last_page(&roles.roles).iter().map(encode_role).collect(),
         members: last_page(&roles.members).iter().map(encode_member).collect(),
-        schemas: roles.schemas.iter().map(schema).collect(),
-        database: Some(encode_rights(&roles.database)),
-        defaults: roles.defaults.iter().map(default).collect(),
+        schemas,
+        database,
+        defaults,
         elsewhere: roles.elsewhere.iter().map(elsewhere).collect(),
-        settings: roles.settings.iter().cloned().map(encode_setting).collect(),
+        settings: last_page(&roles.settings).iter().cloned().map(encode_setting).collect(),
         logins: encode_logins(&roles.logins),
-        languages: roles.languages.iter().map(language).collect(),
+        languages,
     }
 }
 
-pub(super) fn decode_roles(people: StoredRoles, pages: &mut StoredPages<'_>) -> SqlResult<Roles> {
-    let schema = |part: OwnedSchema| (part.name, decode_rights(part.rights));
-    let default = |known: Default| {
-        Ok(DefaultRights {
-            role: known.role,
-            schema: known.schema,
-            kind: numbered(&Securable::ALL, known.kind)?,
-            grants: decode_grants(known.grants),
-        })
+pub(super) fn decode_roles(stored: StoredRoles, pages: &mut StoredPages<'_>) -> SqlResult<Roles> {
+    let elsewhere = |there: &Bytes| {
+        let mut message = &there[..];
+        let pages = StoredPages::take(&mut message)?;
+        let there: StoredDatabaseRights = decode_message(message)?;
+        Ok((DatabaseId(there.id), decode_database(there, pages)?))
     };
-    let elsewhere = |there: StoredDatabaseRights| {
-        let rights = DatabaseRights {
-            schemas: there.schemas.into_iter().map(schema).collect(),
-            database: decode_rights(there.database),
-            languages: there.languages.into_iter().map(schema).collect(),
-            defaults: there.defaults.into_iter().map(default).collect::<SqlResult<_>>()?,
-        };
-        Ok((DatabaseId(there.id), rights))
+    let first = StoredDatabaseRights {
+        id: DatabaseId::FIRST.0,
+        schemas: stored.schemas,
+        database: stored.database,
+        defaults: stored.defaults,
+        languages: stored.languages,
     };
+    let own: FirstDatabasePages = decode_message(pages.take_only(FIRST_DATABASE).unwrap_or(&[]))?;
+    let DatabaseRights { schemas, database, defaults, languages } =
+        decode_database(first, StoredPages::take(&mut &own.pages[..])?)?;
     let mut roles = Roles {
         here: DatabaseId::FIRST,
-        settings: people.settings.into_iter().map(decode_setting).collect(),
-        logins: people.logins.map(decode_logins).unwrap_or_default(),
-        elsewhere: people.elsewhere.into_iter().map(elsewhere).collect::<SqlResult<_>>()?,
-        roles: people.roles.into_iter().map(decode_role).collect(),
-        members: people.members.into_iter().map(decode_member).collect(),
-        schemas: people.schemas.into_iter().map(schema).collect(),
-        database: decode_rights(people.database),
-        languages: people.languages.into_iter().map(schema).collect(),
-        defaults: people.defaults.into_iter().map(default).collect::<SqlResult<_>>()?,
+        settings: stored.settings.into_iter().map(decode_setting).collect(),
+        logins: stored.logins.map(decode_logins).unwrap_or_default(),
+        elsewhere: stored.elsewhere.iter().map(elsewhere).collect::<SqlResult<_>>()?,
+        roles: stored.roles.into_iter().map(decode_role).collect(),
+        members: stored.members.into_iter().map(decode_member).collect(),
+        schemas,
+        database,
+        languages,
+        defaults,
     };
     read_role_pages(&mut roles, pages)?;
     Ok(roles)

@@ -79,14 +79,7 @@ fn of_default(database: DatabaseId, known: &DefaultRights) -> Scope {
 /// Returns the privileges of every database that has an entry, including the current one.
 fn by_database(roles: &Roles) -> BTreeMap<DatabaseId, DatabaseRights> {
     let mut all = roles.elsewhere.clone();
-    let Roles { schemas, database, defaults, languages, .. } = roles;
-    let here = DatabaseRights {
-        schemas: schemas.clone(),
-        database: database.clone(),
-        defaults: defaults.clone(),
-        languages: languages.clone(),
-    };
-    all.insert(roles.here, here);
+    all.insert(roles.here, roles.rights_here());
     all
 }
 
@@ -106,26 +99,17 @@ fn differing_keys<K: Ord + Clone, V: PartialEq>(
     old.keys().chain(new.keys()).filter(|key| old.get(key) != new.get(key)).cloned().collect()
 }
 
-/// Returns both lists without the items with which both begin and end.
-fn unequal_parts<'l, T: PartialEq>(old: &'l [T], new: &'l [T]) -> [&'l [T]; 2] {
-    let start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
-    let (old, new) = (&old[start..], &new[start..]);
-    let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
-    [&old[..old.len() - end], &new[..new.len() - end]]
-}
-
-fn differing<T: PartialEq>(old: &[T], new: &[T], scope: impl Fn(&T) -> Scope) -> Vec<Scope> {
-    let [old, new] = unequal_parts(old, new);
-    differing_keys(&grouped(old, &scope), &grouped(new, &scope))
-}
-
-/// Like [`differing`], for lists with one item in each scope. It skips the pages that they share.
-fn differing_items<T: PartialEq>(
+/// Returns the scopes in which two lists differ. It skips the pages that they share.
+fn differing<T: PartialEq>(
     old: &List<T>,
     new: &List<T>,
     scope: impl Fn(&T) -> Scope,
 ) -> Vec<Scope> {
-    differing(&old.unshared(new), &new.unshared(old), |item| scope(item))
+    let (old, new) = (old.unshared(new), new.unshared(old));
+    // Most items of a changed page are equal too, and need no scope.
+    let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+    let [old, new] = [old, new].map(|items| grouped(items.into_iter().skip(start), &scope));
+    differing_keys(&old, &new)
 }
 
 /// Returns the scopes in which two versions differ.
@@ -144,13 +128,13 @@ pub(super) fn changed(old: &Roles, new: &Roles) -> BTreeSet<Scope> {
         logins: Logins { roles: logins, database_limits, rules, mock_key: _ },
     } = new;
     let mut found = BTreeSet::new();
-    found.extend(differing_items(&old.roles, roles, |role| Scope::Role(role.oid)));
+    found.extend(differing(&old.roles, roles, |role| Scope::Role(role.oid)));
     let [before, after] = [old.roles.unshared(roles), roles.unshared(&old.roles)].map(|all| {
         all.into_iter().map(|role| (role.name.as_str(), role.oid)).collect::<BTreeMap<_, _>>()
     });
     found.extend(differing_keys(&before, &after).into_iter().map(|it| Scope::Name(it.into())));
-    found.extend(differing_items(&old.logins.roles.0, &logins.0, |(role, _)| Scope::Role(*role)));
-    found.extend(differing_items(&old.members, members, of_membership));
+    found.extend(differing(&old.logins.roles.0, &logins.0, |(role, _)| Scope::Role(*role)));
+    found.extend(differing(&old.members, members, of_membership));
     found.extend(differing(&old.settings, settings, of_setting));
     let limits = differing_keys(&old.logins.database_limits, database_limits);
     found.extend(limits.into_iter().map(Scope::Database));

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use prost::Message;
+use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::family::{Bound, KeyPart, KeySource, Partitioning, Strategy};
 use sql_catalog::descriptor::foreign_key::ReferenceDescriptor;
 use sql_catalog::descriptor::layout::{Layout, ShadowColumn, Transition};
 use sql_catalog::descriptor::logins::RoleLogin;
-use sql_catalog::descriptor::roles::{Membership, Role, RoleOptions, Roles};
+use sql_catalog::descriptor::rights::{Rights, Securable};
+use sql_catalog::descriptor::roles::{
+    DefaultRights, Membership, Role, RoleOptions, Roles, StoredSetting,
+};
 use sql_catalog::descriptor::{
     ColumnId, Descriptor, IndexDescriptor, IndexId, RelationKind, TableDescriptor, TableId,
 };
@@ -75,6 +79,8 @@ fn parent(ty: SqlType) -> Descriptor {
     table.into()
 }
 
+const OTHER: DatabaseId = DatabaseId(30_000);
+
 fn many_roles() -> Descriptor {
     let mut roles = Roles::default();
     let options = RoleOptions {
@@ -91,7 +97,13 @@ fn many_roles() -> Descriptor {
         roles.members.push(Membership { role: 20_000, member: oid, grantor: 10, admin: false });
         let login = RoleLogin { connection_limit: Some(oid), ..RoleLogin::default() };
         roles.logins.roles.set(oid, Some(login));
+        roles.set_schema(&format!("s{oid}"), Rights { owner: oid, grants: None });
+        let (kind, grants) = (Securable::Table, Vec::new());
+        roles.defaults.push(DefaultRights { role: oid, schema: None, kind, grants });
+        let (name, value) = ("work_mem".to_owned(), format!("{oid}kB"));
+        roles.settings.push(StoredSetting { database: None, role: Some(oid), name, value });
     }
+    roles.elsewhere.insert(OTHER, roles.rights_here());
     Roles::first().with_roles(roles)
 }
 
@@ -113,6 +125,46 @@ fn long_lists_come_back_also_for_a_reader_that_knows_no_pages() {
             assert_eq!(decode_table(&stored[..length]).unwrap_err().state.as_str(), "XX001");
         }
     }
+}
+
+#[test]
+fn a_reader_that_knows_no_pages_finds_all_schemas_of_another_database() {
+    #[derive(Clone, PartialEq, Message)]
+    struct Database {
+        #[prost(uint32, tag = "1")]
+        id: u32,
+        #[prost(bytes = "vec", repeated, tag = "3")]
+        schemas: Vec<Vec<u8>>,
+    }
+    #[derive(Clone, PartialEq, Message)]
+    struct All {
+        #[prost(message, repeated, tag = "6")]
+        elsewhere: Vec<Database>,
+    }
+    #[derive(Clone, PartialEq, Message)]
+    struct Record {
+        #[prost(message, required, tag = "81")]
+        all: All,
+    }
+    let found = Record::decode(&encode_table(&many_roles())[1..]).unwrap().all.elsewhere;
+    let counts: Vec<_> = found.iter().map(|it| (it.id, it.schemas.len())).collect();
+    assert_eq!(counts, [(OTHER.0, 100)]);
+}
+
+#[test]
+fn a_new_schema_leaves_the_pages_of_the_others_shared() {
+    let decoded = |object: &Descriptor| decode_table(&encode_table(object)).unwrap();
+    let old = decoded(&many_roles());
+    let old = old.roles().unwrap();
+    let mut new = old.seen_from(&Database::new(OTHER, "other"));
+    new.set_schema("new", Rights { owner: 20_000, grants: None });
+    let new = decoded(&Roles::first().with_roles(new));
+    let new = new.roles().unwrap();
+    // Only the last page of a list is decoded again.
+    assert_eq!(new.elsewhere[&OTHER].schemas.unshared(&old.elsewhere[&OTHER].schemas).len(), 5);
+    assert_eq!(new.schemas.unshared(&old.schemas).len(), 4);
+    assert_eq!(new.defaults.unshared(&old.defaults).len(), 4);
+    assert_eq!(new.settings.unshared(&old.settings).len(), 4);
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! A list whose versions share their unchanged items.
 //!
 //! Some lists in descriptors grow with the number of other objects: a table's partitions, the foreign
-//! keys that refer to it, and the roles. They are divided into pages. A clone shares all pages, and a
-//! change copies only the pages that it touches. A page also remembers its stored form, so a new
-//! version of a descriptor encodes and decodes only its new pages.
+//! keys that refer to it, the roles, and the privileges of schemas. They are divided into pages. A clone
+//! shares all pages, and a change copies only the pages that it touches. A page also remembers its
+//! stored form, so a new version of a descriptor encodes and decodes only its new pages.
 //!
 //! - DESCRIPTOR-LIST-1. No page is empty, and none has more than [`PAGE_ITEMS`] items.
 //! - DESCRIPTOR-LIST-2. A page's stored form is that of its present items. Mutable access discards it.

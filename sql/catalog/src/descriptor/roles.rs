@@ -135,11 +135,11 @@ pub struct Roles {
     /// Role memberships.
     pub members: List<Membership>,
     /// Schemas with a non-default owner or ACL, by name.
-    pub schemas: Vec<(String, Rights)>,
+    pub schemas: List<(String, Rights)>,
     /// The database's owner and ACL.
     pub database: Rights,
     /// Default privileges for new objects.
-    pub defaults: Vec<DefaultRights>,
+    pub defaults: List<DefaultRights>,
     /// Languages with a non-default ACL, by name.
     pub languages: BTreeMap<String, Rights>,
     /// The database that the previous four fields describe (DESCRIPTOR-ROLES-4).
@@ -147,7 +147,7 @@ pub struct Roles {
     /// Explicit entries for other databases.
     pub elsewhere: BTreeMap<DatabaseId, DatabaseRights>,
     /// The defaults of settings, for all roles and databases.
-    pub settings: Vec<StoredSetting>,
+    pub settings: List<StoredSetting>,
     /// Passwords, connection limits and access rules.
     pub logins: Logins,
 }
@@ -156,11 +156,11 @@ pub struct Roles {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseRights {
     /// Schema owners and ACLs.
-    pub schemas: Vec<(String, Rights)>,
+    pub schemas: List<(String, Rights)>,
     /// The database's owner and ACL.
     pub database: Rights,
     /// Default privileges for new objects.
-    pub defaults: Vec<DefaultRights>,
+    pub defaults: List<DefaultRights>,
     /// Language ACLs.
     pub languages: BTreeMap<String, Rights>,
 }
@@ -186,6 +186,16 @@ impl Roles {
         };
         roles.elsewhere.insert(std::mem::replace(&mut roles.here, database.id), left);
         roles
+    }
+
+    /// Returns the privileges of the current database.
+    pub fn rights_here(&self) -> DatabaseRights {
+        DatabaseRights {
+            schemas: self.schemas.clone(),
+            database: self.database.clone(),
+            defaults: self.defaults.clone(),
+            languages: self.languages.clone(),
+        }
     }
 
     /// Returns a database's owner and ACL.

@@ -268,6 +268,8 @@ async fn ten_times_the_objects_take_at_most_fifteen_times_the_work_to_create() {
         single("create table p# partition of parent for values from (#) to (# + 1)"),
         single("create role r#"),
         single("create role r# in role pg_monitor connection limit 1"),
+        single("create schema s# authorization pg_monitor"),
+        single("create role r#; alter role r# set work_mem = 100"),
     ] {
         let (few, many) = (cost_of(statements, 20).await, cost_of(statements, 200).await);
         eprintln!("{few:?} to {many:?}: {statements:?}");
