@@ -8,6 +8,7 @@
 //!   another ([`Partitioning::has_key_order`]).
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use sql_values::types::{Datum, SqlType, partition_hash};
 
@@ -38,6 +39,16 @@ pub struct Child {
     pub bound: Option<Bound>,
     /// DETACH CONCURRENTLY has begun, so queries and writes of the parent omit the partition.
     pub is_leaving: bool,
+}
+
+impl Child {
+    /// Returns the modulus and the remainder of a hash partition.
+    fn hash_bound(&self) -> Option<(u32, u32)> {
+        match self.bound {
+            Some(Bound::Hash { modulus, remainder }) => Some((modulus, remainder)),
+            _ => None,
+        }
+    }
 }
 
 /// A partitioning scheme.
@@ -385,10 +396,34 @@ impl Family {
             };
             return at.filter(holds).or(default);
         }
+        if partitioning.strategy == Strategy::Hash {
+            let hash = partitioning.hash(key);
+            return self.moduli().find_map(|(modulus, _)| self.hash_partition(modulus, hash));
+        }
         let holds = |child: &Child| {
             child.bound.as_ref().is_some_and(|bound| partitioning.holds(bound, key))
         };
         self.children.iter().position(holds).or(default)
+    }
+
+    /// Returns each modulus of the hash partitions in ascending order, with the positions of its
+    /// partitions (FAMILY-2). Each modulus divides the next, so there are at most 32.
+    pub fn moduli(&self) -> impl Iterator<Item = (u32, Range<usize>)> {
+        let mut end = 0;
+        std::iter::from_fn(move || {
+            let (modulus, _) = self.children.get(end)?.hash_bound()?;
+            let start = end;
+            let is_within = |child: &Child| child.hash_bound().is_some_and(|it| it.0 <= modulus);
+            end = self.children.partition_point(is_within).max(start + 1);
+            Some((modulus, start..end))
+        })
+    }
+
+    /// Returns the position of the partition with this modulus that contains `hash`.
+    fn hash_partition(&self, modulus: u32, hash: u64) -> Option<usize> {
+        let wanted = Some((modulus, (hash % u64::from(modulus.max(1))) as u32));
+        let at = self.children.partition_point(|child| child.hash_bound() < wanted);
+        (self.children.get(at)?.hash_bound() == wanted).then_some(at)
     }
 
     /// Returns whether partition `at` may have rows that satisfy `asked`.
@@ -445,6 +480,13 @@ impl Family {
                 });
                 self.children.get(at).filter(overlaps)
             }
+            Bound::Hash { modulus, remainder } => self.moduli().find_map(|(other, positions)| {
+                if other <= *modulus {
+                    return self.children.get(self.hash_partition(other, (*remainder).into())?);
+                }
+                positions.map(|at| &self.children[at]).find(overlaps)
+            }),
+            // A list may hold any value above its least one.
             _ => self.children.iter().find(overlaps),
         };
         found.map(|child| child.table)
@@ -520,6 +562,27 @@ mod tests {
         assert_eq!(family.overlapping(&range(995, 2_000)), None);
         assert_eq!(family.overlapping(&Bound::Default), Some(TableId(1)));
         assert_eq!((family.place(&[int(644)]), family.place(&[int(645)])), (Some(64), Some(100)));
+    }
+
+    #[test]
+    fn searches_among_hash_partitions_agree_with_a_test_of_each() {
+        let hash = |modulus, remainder| Bound::Hash { modulus, remainder };
+        let mut family = family(Strategy::Hash, 1, Vec::new());
+        let by = family.partitioning.clone().unwrap();
+        for step in 0..600 {
+            let modulus = [256, 16, 256, 64, 256][step % 5];
+            let bound = hash(modulus, (step as u32 * 89) % modulus);
+            let mut all = family.children.iter();
+            let first = all.find(|it| by.overlap(it.bound.as_ref().unwrap(), &bound));
+            assert_eq!(family.overlapping(&bound), first.map(|it| it.table));
+            if first.is_none() {
+                family.add_partition(TableId(step as u32), bound);
+            }
+            let key = [int(step as i32)];
+            let holds = |it: &Child| by.holds(it.bound.as_ref().unwrap(), &key);
+            assert_eq!(family.place(&key), family.children.iter().position(holds));
+        }
+        assert!(family.moduli().map(|(modulus, _)| modulus).eq([16, 64, 256]));
     }
 
     #[test]

@@ -50,12 +50,11 @@ pub(crate) fn check_apart(
 
 /// Returns the next smaller or larger modulus, with its partition, if it and `modulus` do not divide.
 fn unfitting_modulus(table: &TableDescriptor, modulus: u32) -> Option<(u32, TableId)> {
-    let others = table.family.children.iter().filter_map(|child| match child.bound {
-        Some(Bound::Hash { modulus, .. }) => Some((modulus, child.table)),
-        _ => None,
-    });
-    let below = others.clone().filter(|(other, _)| *other <= modulus).max_by_key(|o| o.0);
-    let above = others.filter(|(other, _)| *other > modulus).min_by_key(|o| o.0);
+    let (family, children) = (&table.family, &table.family.children);
+    let below = family.moduli().take_while(|(other, _)| *other <= modulus).last();
+    let below = below.map(|(other, positions)| (other, children[positions.end - 1].table));
+    let above = family.moduli().find(|(other, _)| *other > modulus);
+    let above = above.map(|(other, positions)| (other, children[positions.start].table));
     let below = below.filter(|(other, _)| !modulus.is_multiple_of(*other));
     below.or(above.filter(|(other, _)| !other.is_multiple_of(modulus)))
 }
