@@ -7,8 +7,9 @@
 //!
 //! - NODE-SNAPSHOT-1. A [`Version`] has exactly the records that were committed up to its `as_of`.
 //!   It never has uncommitted ones.
-//! - NODE-SNAPSHOT-2. `as_of` is at or above each change of the catalog that was acknowledged before
-//!   its refresh began, on any node.
+//! - NODE-SNAPSHOT-2. The `as_of` of a version that a catalog query uses is at or above each change
+//!   of the catalog that was acknowledged before its refresh began, on any node. This relies on
+//!   messages advancing clocks (INBOUND-1), because a feed has no uncertainty interval.
 //! - NODE-SNAPSHOT-3. A refresh runs in the background, and a statement waits only briefly for it.
 //!   Every statement also works without a version, with more reads.
 //! - NODE-SNAPSHOT-4. A node's snapshots exceed their share of memory only while catalog queries use
@@ -42,6 +43,15 @@ const AFTER_EXCESS: Duration = Duration::from_secs(60);
 /// How long after its last catalog query a snapshot may exceed the share (NODE-SNAPSHOT-4).
 const KEEP_EXCESS: Duration = Duration::from_secs(60);
 
+/// What the code that waits for a refresh requires of its result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// It may lack a change that was acknowledged a moment ago.
+    Recent,
+    /// It includes every acknowledged change (NODE-SNAPSHOT-2).
+    Certain,
+}
+
 /// A snapshot with its timestamp (NODE-SNAPSHOT-1).
 #[derive(Clone)]
 pub(crate) struct Version {
@@ -49,6 +59,8 @@ pub(crate) struct Version {
     pub(crate) as_of: Timestamp,
     /// When its refresh began.
     began: Timestamp,
+    /// It keeps NODE-SNAPSHOT-2.
+    is_certain: bool,
     /// The timestamps and keys of all changes after `complete_from`.
     recent: Set<(Timestamp, Bytes)>,
     complete_from: Timestamp,
@@ -59,6 +71,10 @@ impl Version {
     pub(crate) fn changed_after(&self, ts: Timestamp) -> Option<BTreeSet<Bytes>> {
         let later = self.recent.range((ts.next(), Bytes::new())..);
         (self.complete_from <= ts).then(|| later.map(|(_, key)| key.clone()).collect())
+    }
+
+    fn suits(&self, need: Need, since: Timestamp) -> bool {
+        since <= self.began && (self.is_certain || need == Need::Recent)
     }
 
     fn remember(&mut self, ts: Timestamp, key: &[u8]) {
@@ -131,6 +147,7 @@ impl Source {
                     snapshot,
                     as_of,
                     began: as_of,
+                    is_certain: true,
                     recent: Set::default(),
                     complete_from: as_of,
                 });
@@ -144,6 +161,7 @@ impl Source {
         earlier: Option<Arc<Version>>,
         room: usize,
         wanted_from: Option<Timestamp>,
+        need: Need,
     ) -> SqlResult<Version> {
         let began = self.env.clock.now();
         let mut next = earlier.as_deref().cloned();
@@ -154,6 +172,8 @@ impl Source {
             // Garbage collection may have removed the changes.
             next = None;
         }
+        // A scan reads like a transaction, and so misses no acknowledged commit.
+        let needs_third_read = self.db.has_peers() && next.is_some();
         let mut reads_again = self.db.has_peers() && (next.is_some() || !self.is_nearby());
         let mut version = match next {
             Some(version) => version,
@@ -174,9 +194,16 @@ impl Source {
             reads_again = true;
         }
         // A commit can lie ahead of this node's clock. The answers above have moved the clock past
-        // those of the leaseholders, so a second read includes it (NODE-SNAPSHOT-2). A scan includes
-        // it anyway, and a region's cold statements should not wait for more.
+        // those of the leaseholders, so a second read meets its versions or its intents. A scan
+        // includes it anyway, and a region's cold statements should not wait for more.
         if reads_again {
+            self.follow(&mut version).await?;
+        }
+        // Another range with a fast clock may have pushed such a commit far above its intents here.
+        // The leaseholder has learned that only now, by resolving them, and so has this node's clock.
+        // Only a third read is sure to include the commit (NODE-SNAPSHOT-2).
+        version.is_certain = !needs_third_read || need == Need::Certain;
+        if needs_third_read && version.is_certain {
             self.follow(&mut version).await?;
         }
         version.began = began;
@@ -203,6 +230,8 @@ struct State {
     queried_until: Duration,
     /// The timestamp of the last catalog query, until a refresh begins.
     wanted_from: Option<Timestamp>,
+    /// A catalog query has found a refresh running, and may wait for the next one.
+    needs_certain: bool,
     /// The pause follows a refresh that had only the share.
     lacked_excess: bool,
     /// A task will drop the snapshot if it still exceeds the share after `queried_until`.
@@ -250,6 +279,19 @@ impl NodeSnapshot {
         }
     }
 
+    /// Begins the refresh that a catalog query is about to wait for, unless the version suffices.
+    pub(crate) fn prepare_query(
+        self: &Arc<Self>,
+        source: &Source,
+        from: Timestamp,
+        since: Timestamp,
+    ) {
+        if !self.latest().is_some_and(|it| it.suits(Need::Certain, since)) {
+            self.note_query(source, from);
+            self.begin_refresh(source, Need::Certain);
+        }
+    }
+
     /// Returns a version whose refresh began at or after `since`. Gives up on a refresh that has
     /// run for `patience` (NODE-SNAPSHOT-3).
     pub(crate) async fn refreshed(
@@ -257,15 +299,16 @@ impl NodeSnapshot {
         source: &Source,
         since: Timestamp,
         patience: Duration,
+        need: Need,
     ) -> Option<Arc<Version>> {
-        let recent = || self.latest().filter(|version| since <= version.began);
+        let recent = || self.latest().filter(|version| version.suits(need, since));
         // The refresh that is running may have begun too early, but the next one has not.
         for _ in 0..2 {
             let finished = self.finished.notified();
             if let Some(version) = recent() {
                 return Some(version);
             }
-            let give_up = self.begin_refresh(source)? + patience;
+            let give_up = self.begin_refresh(source, need)? + patience;
             let clock = &source.env.clock;
             let left = give_up.checked_sub(clock.monotonic()).filter(|left| !left.is_zero())?;
             clock.timeout(left, finished).await?;
@@ -275,26 +318,29 @@ impl NodeSnapshot {
 
     /// Begins a refresh unless one is running, and returns when it began. Returns `None` during a
     /// pause.
-    pub(crate) fn begin_refresh(self: &Arc<Self>, source: &Source) -> Option<Duration> {
+    pub(crate) fn begin_refresh(self: &Arc<Self>, source: &Source, need: Need) -> Option<Duration> {
         let now = source.env.clock.monotonic();
         let mut state = self.state();
+        state.needs_certain |= need == Need::Certain;
         if state.running_since.is_some() || now < state.paused_until {
             return state.running_since;
         }
         state.running_since = Some(now);
+        let need = if std::mem::take(&mut state.needs_certain) { Need::Certain } else { need };
         drop(state);
-        let task = self.clone().refresh(source.clone());
+        let task = self.clone().refresh(source.clone(), need);
         source.env.tasks.spawn("catalog refresh", Box::pin(task));
         Some(now)
     }
 
-    async fn refresh(self: Arc<Self>, source: Source) {
+    async fn refresh(self: Arc<Self>, source: Source, need: Need) {
         let own = self.state().bytes();
         let others = self.node_bytes.load(Ordering::Relaxed).saturating_sub(own);
         let is_queried = source.env.clock.monotonic() < self.state().queried_until;
         let limit = source.share + if is_queried { source.excess } else { 0 };
         let wanted_from = self.state().wanted_from.take();
-        let read = source.read(self.latest(), limit.saturating_sub(others), wanted_from).await;
+        let read =
+            source.read(self.latest(), limit.saturating_sub(others), wanted_from, need).await;
         let (now, mut state) = (source.env.clock.monotonic(), self.state());
         let replaced = match read {
             Ok(version) => state.latest.replace(Arc::new(version)),

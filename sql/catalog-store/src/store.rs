@@ -1,5 +1,9 @@
 //! Transactional access to the catalog.
 //!
+//! The definitions that a transaction sees are a plain value (`overlay`, `definitions`). The other
+//! modules are the steps that wait: they resolve names (`names`), lease descriptors (`acquire`), take
+//! schema locks (`locks`), write changes (`write`) and check all this at the commit (`commit`).
+//!
 //! - SCHEMA-STORE-1. Every descriptor that a statement uses is either leased, which sets a commit
 //!   deadline, or read by the transaction itself.
 //! - SCHEMA-STORE-2. A transaction takes a table's schema lock before changing it, unless it
@@ -25,8 +29,10 @@ pub mod event_triggers;
 mod fork;
 mod glance;
 mod locks;
+mod names;
 mod objects;
 mod one_version;
+mod overlay;
 mod overloads;
 mod publications;
 mod publish;
@@ -48,15 +54,14 @@ mod versions;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{Descriptor, Header, Object, ObjectKind, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
 use sql_values::types::DatabaseLocale;
@@ -70,13 +75,13 @@ use crate::level::Level;
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::schema_notices::SchemaNames;
-use crate::snapshot::Snapshot;
 use crate::statistics::TxnStatistics;
-use acquire::{FoundTable, decoded};
+use acquire::decoded;
 pub use definitions::{Binding, Confirmation, Definitions};
 use dependents::Searches;
 pub use dependents::copies_in;
 pub use epoch::CatalogEpoch;
+pub use overlay::Overlay;
 pub use publications::{MAX_PUBLICATIONS, PublicationLock};
 pub use publish::Staged;
 pub(crate) use publish::with_recording;
@@ -89,7 +94,7 @@ pub use shared::TableUse;
 use stored::find_name;
 pub(crate) use stored::relations;
 pub use stored::{descriptors_of, roles_now};
-use used::Used;
+use used::{Access, Freshness, Used};
 pub(crate) use write::names_of;
 
 /// The OID stored for a built-in schema that was dropped.
@@ -144,26 +149,18 @@ impl SchemaLocks {
     }
 }
 
-/// The catalog state of one transaction attempt.
+/// The catalog state of one transaction attempt. Its methods lease, lock and write definitions. Code
+/// that only reads them needs no more than the [`Overlay`], to which it dereferences.
 pub struct TxnCatalog {
     /// Table statistics, including the effects of this transaction.
     pub statistics: TxnStatistics,
     /// The indexes that the transaction has filled by ingestion.
     pub staged: Staged,
+    overlay: Overlay,
     leases: Arc<Leases>,
     database: DatabaseId,
     /// `None` in the first database.
     presence: Option<Arc<Presence>>,
-    /// All databases, if they have been read.
-    databases: Option<Vec<Database>>,
-    used: BTreeMap<TableId, Used>,
-    names: BTreeMap<QualifiedName, TableId>,
-    /// `names` may lack the tables that are browsed or have a [`Used::period`].
-    lacks_names: bool,
-    /// Leased objects that another transaction has dropped (`objects`).
-    dropped: Vec<TableId>,
-    /// Changed or created here: never leased.
-    changing: BTreeSet<TableId>,
     /// Tables whose schema locks are released at commit.
     entered: BTreeMap<TableId, Entered>,
     /// The latest mark.
@@ -176,14 +173,6 @@ pub struct TxnCatalog {
     created: BTreeSet<TableId>,
     /// Tables whose schema locks this session holds from an earlier attempt and must not wait for.
     locked: BTreeSet<TableId>,
-    /// The catalog with the transaction's changes, if it has needed that (`browse`).
-    snapshot: Option<Snapshot>,
-    /// The running statement has browsed, so all descriptors in `snapshot` count as known.
-    is_whole: bool,
-    /// The transaction has written comments that `snapshot` lacks.
-    has_stale_comments: bool,
-    /// A statement has listed the objects of a schema.
-    has_listed: AtomicBool,
     /// See [`TxnCatalog::charge_browsing`].
     budget: Option<(Memory, usize)>,
     /// What the last browse has taken from it.
@@ -207,12 +196,6 @@ pub struct TxnCatalog {
     journal: Option<Box<event_triggers::Journal>>,
     /// The schemas that the transaction may have created or dropped.
     changed_schemas: SchemaNames,
-    /// User-defined schemas and their OIDs, if loaded.
-    schemas: Option<BTreeMap<String, u32>>,
-    /// The session's temporary schema, which may be younger than the transaction.
-    temporary: Option<(Arc<str>, u32)>,
-    /// The transaction reads a historical snapshot, which is immutable and needs no lease.
-    is_past: bool,
     committing: bool,
     /// How long to wait for the change of a table.
     lock_timeout: Option<Duration>,
@@ -220,6 +203,14 @@ pub struct TxnCatalog {
     pending_drops: Vec<Bytes>,
     /// The owner of new objects, and the roles descriptor with their default privileges.
     creator: (u32, Option<Descriptor>),
+}
+
+impl Deref for TxnCatalog {
+    type Target = Overlay;
+
+    fn deref(&self) -> &Overlay {
+        &self.overlay
+    }
 }
 
 impl TxnCatalog {
@@ -231,18 +222,13 @@ impl TxnCatalog {
     fn with_holder(holder: Arc<Holder>, leases: Arc<Leases>, database: DatabaseId) -> Self {
         holder.holdings().set_database(database);
         TxnCatalog {
+            overlay: Overlay::default(),
             holder,
             staged: Staged::default(),
             statistics: TxnStatistics::new(leases.statistics().clone(), database),
             leases,
             database,
             presence: None,
-            databases: None,
-            used: BTreeMap::new(),
-            names: BTreeMap::new(),
-            lacks_names: false,
-            dropped: Vec::new(),
-            changing: BTreeSet::new(),
             entered: BTreeMap::new(),
             mark: LockMark::default(),
             role_changes: RoleChanges::default(),
@@ -250,10 +236,6 @@ impl TxnCatalog {
             cut_off: BTreeSet::new(),
             created: BTreeSet::new(),
             locked: BTreeSet::new(),
-            snapshot: None,
-            is_whole: false,
-            has_stale_comments: false,
-            has_listed: AtomicBool::new(false),
             budget: None,
             reserved: None,
             statement: Statement::default(),
@@ -266,9 +248,6 @@ impl TxnCatalog {
             has_written_names: false,
             journal: None,
             changed_schemas: SchemaNames::default(),
-            schemas: None,
-            temporary: None,
-            is_past: false,
             committing: false,
             lock_timeout: None,
             pending_drops: Vec::new(),
@@ -278,7 +257,7 @@ impl TxnCatalog {
 
     /// Returns the number of objects that the transaction has created and not dropped.
     pub fn new_objects(&self) -> usize {
-        self.created.iter().filter(|id| self.used.contains_key(id)).count()
+        self.created.iter().filter(|id| self.overlay.used.contains_key(id)).count()
     }
 
     /// Returns the database ID.
@@ -297,21 +276,14 @@ impl TxnCatalog {
 
     /// Switches to historical reads. The transaction must not have read yet.
     pub fn set_historical(&mut self) {
-        self.is_past = true;
+        self.overlay.is_past = true;
         self.release_all_leases();
         self.forget_read();
     }
 
     /// A statement begins, which must see current privileges.
     pub fn begin_statement(&mut self) {
-        let mut has_glanced = false;
-        for used in self.used.values_mut() {
-            (used.is_stale, used.is_rechecked, used.is_in_use) = (true, false, true);
-            has_glanced |= used.is_glanced;
-        }
-        if has_glanced {
-            self.forget_glances();
-        }
+        self.overlay.begin_statement();
         self.forget_groups();
     }
 
@@ -350,23 +322,7 @@ impl TxnCatalog {
 
     /// Records the session's temporary schema.
     pub fn set_temporary_schema(&mut self, schema: Option<(Arc<str>, u32)>) {
-        self.temporary = schema;
-    }
-
-    /// The table that an index of this name belongs to.
-    #[txn::boxed]
-    pub async fn table_of_index(
-        &mut self,
-        txn: &mut TxnHandle,
-        schema: &str,
-        name: &str,
-    ) -> FoundTable {
-        match self.object(txn, schema, name).await? {
-            Some(Object { kind: ObjectKind::Index, table, .. }) => {
-                self.table_by_id(txn, table).await
-            }
-            _ => Ok(None),
-        }
+        self.overlay.temporary = schema;
     }
 
     fn enter(&mut self, mut used: Used) {
@@ -382,24 +338,7 @@ impl TxnCatalog {
             used.table = presence.seen(used.table);
         }
         used.table.types.hold();
-        let Header { id, schema, name, .. } = &*used.table;
-        // Every statement of a plain role enters the roles, and none asks for them by name.
-        if *id != ROLES && !used.is_browsed {
-            self.names.insert((schema.clone(), name.clone()), *id);
-        }
-        self.lacks_names |= used.is_browsed;
-        self.used.insert(*id, used);
-    }
-
-    fn forget(&mut self, id: TableId) {
-        self.used.remove(&id);
-        self.names.retain(|_, named| *named != id);
-    }
-
-    /// Forgets an object that no longer exists for the transaction (BROWSE-2).
-    fn forget_dropped(&mut self, id: TableId) {
-        self.forget(id);
-        self.snapshot.iter_mut().for_each(|snapshot| snapshot.remove(id));
+        self.overlay.used.insert(used.table.id, used);
     }
 
     /// Returns all objects of a schema that have descriptors.
@@ -412,7 +351,7 @@ impl TxnCatalog {
         let mut found = Vec::new();
         for id in relations(txn, self.database, schema).await? {
             // Read rather than leased: the caller is about to change them.
-            if self.used.get(&id).is_none_or(|used| used.is_browsed)
+            if self.overlay.used.get(&id).is_none_or(|used| used.is_browsed())
                 && let Some(table) = decoded(
                     txn.get(keys::descriptor(self.database, id)).await,
                     self.leases.db().version(),
@@ -425,53 +364,19 @@ impl TxnCatalog {
         Ok(found)
     }
 
-    /// All databases, if they have been read.
-    pub fn known_databases(&self) -> Option<&[Database]> {
-        self.databases.as_deref()
-    }
-
-    /// Returns the descriptors that the transaction has used or browsed, in the order of their IDs.
-    pub fn known(&self) -> impl Iterator<Item = &Descriptor> {
-        let mut used = self.used.values().map(|used| &used.table).peekable();
-        let browsed = self.browsed().into_iter().flat_map(Snapshot::all);
-        let mut browsed = browsed.filter(|it| !self.used.contains_key(&it.id)).peekable();
-        std::iter::from_fn(move || {
-            let is_first = |it: &&Descriptor| used.peek().is_none_or(|next| it.id < next.id);
-            browsed.next_if(is_first).inspect(|it| it.types.hold()).or_else(|| used.next())
-        })
-    }
-
-    /// The descriptor with this ID, if the transaction knows it.
-    pub fn known_by_id(&self, id: TableId) -> Option<&Descriptor> {
-        match self.used.get(&id) {
-            Some(used) => Some(&used.table),
-            None => self.browsed()?.get(id).inspect(|object| object.types.hold()),
-        }
-    }
-
-    /// True iff the transaction has changed a table, or is about to.
-    pub fn is_changing(&self) -> bool {
-        !self.changing.is_empty()
-    }
-
-    /// True iff the transaction has changed this table, or is about to.
-    pub fn is_changed(&self, id: TableId) -> bool {
-        self.changing.contains(&id)
-    }
-
-    /// The tables that the transaction has changed, or is about to.
-    pub fn changed(&self) -> impl Iterator<Item = TableId> + '_ {
-        self.changing.iter().copied()
-    }
-
     /// Returns whether a schema change must acquire this descriptor before using it. A query
     /// acquires its tables after binding instead, so a `regclass` alone waits for no change.
     /// Any statement must look again at an object that may have been dropped (OBJECTS-1,
     /// OBJECTS-2).
     fn must_acquire(&self, id: TableId) -> bool {
-        match (self.used.get(&id), self.statement.changes_schema) {
-            (Some(used), true) => used.is_browsed || used.admits_drop(),
-            (Some(used), false) => used.is_stale && used.admits_drop(),
+        match (self.overlay.used.get(&id), self.statement.changes_schema) {
+            (Some(used), true) => {
+                // A function or type of an earlier statement may have other privileges by now.
+                let is_outdated =
+                    used.is_stale() && !used.table.is_relation() && !self.is_changed(id);
+                used.is_browsed() || used.admits_drop() || is_outdated
+            }
+            (Some(used), false) => used.is_stale() && used.admits_drop(),
             (None, changes_schema) => changes_schema,
         }
     }
@@ -485,32 +390,20 @@ impl TxnCatalog {
 
     /// Invalidates unleased state after a rollback to a savepoint. Keeps leases and schema locks.
     pub fn forget_read(&mut self) {
-        self.snapshot = None;
+        self.overlay.snapshot = None;
         self.advance_statement();
     }
 
     /// Invalidates unleased state after a statement has taken a newer snapshot.
     pub fn advance_statement(&mut self) {
-        self.is_whole = false;
-        (self.schemas, self.databases) = (None, None);
-        let mut has_unleased = false;
-        for used in self.used.values_mut() {
-            (used.is_stale, used.is_rechecked) = (true, false);
-            has_unleased |= used.lease.is_none();
-        }
-        if has_unleased {
-            self.used.retain(|_, used| used.lease.is_some());
-            let used = &self.used;
-            self.names.retain(|_, id| used.contains_key(id));
-        }
+        self.overlay.forget_unleased();
     }
 
     /// Releases the leases after a final rollback, unblocking schema changes.
     pub fn release_all_leases(&mut self) {
         self.holder.holdings().leases.clear();
-        self.used.clear();
-        self.names.clear();
-        (self.snapshot, self.is_whole) = (None, false);
+        self.overlay.used.clear();
+        (self.overlay.snapshot, self.overlay.is_whole) = (None, false);
     }
 }
 

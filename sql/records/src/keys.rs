@@ -607,7 +607,7 @@ pub enum StagingRow {
     Spans = 1,
     /// Its claim.
     Heartbeat = 2,
-    /// Present until its transaction commits.
+    /// Present while the staged rows are not yet in the table.
     Pending = 3,
 }
 

@@ -1,24 +1,30 @@
 //! Tests a gateway whose clock stays behind the timestamps that it reads and commits at.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::{BoxFuture, LocalBoxFuture};
-use kv::clock::{Clock, TimeSource};
+use kv::api::{Routing, SendError};
+use kv::clock::{Clock, TimeSource, Timestamp};
 use kv::ids::NodeId;
+use kv::range::descriptor::RangeDescriptor;
+use kv::rpc::RangeStatus;
 use sql::session::{Session, SqlEngine};
 use txn::Env;
+use txn::api::{BatchProtocol, BatchRequest, BatchResponse, RequestKind};
+use txn::db::{Config, Db};
 use txn_testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
 
 use super::jobs::youngest;
-use super::{code_of, engine, engine_in, ok, pause, run, session, state};
+use super::{code_of, engine, engine_in, engine_over, ok, pause, run, session, state};
 
-/// Four fifths of the maximum offset behind another clock.
-struct Behind(Clock);
+/// Differs from another clock by some milliseconds.
+struct Offset(Clock, i64);
 
-impl TimeSource for Behind {
+impl TimeSource for Offset {
     fn wall_ms(&self) -> u64 {
-        self.0.now().wall_ms() - 400
+        self.0.now().wall_ms().strict_add_signed(self.1)
     }
 
     fn monotonic(&self) -> Duration {
@@ -30,11 +36,14 @@ impl TimeSource for Behind {
     }
 }
 
-/// Creates a node with a slow clock.
+fn env_with_offset(cluster: &LocalCluster, node_id: NodeId, millis: i64) -> Env {
+    let clock = Clock::new(Arc::new(Offset(cluster.env.clock.clone(), millis)), MAX_OFFSET);
+    Env { node_id, clock, ..cluster.env.clone() }
+}
+
+/// Creates a node that is four fifths of the maximum offset behind.
 fn node_behind(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
-    let clock = Clock::new(Arc::new(Behind(cluster.env.clock.clone())), MAX_OFFSET);
-    let env = Env { node_id: NodeId(2), clock, ..cluster.env.clone() };
-    engine_in(cluster, env)
+    engine_in(cluster, env_with_offset(cluster, NodeId(2), -400))
 }
 
 /// Opens a session on a node with a slow clock.
@@ -290,4 +299,70 @@ async fn a_lock_waiter_sees_commits_made_during_its_wait() {
         ok(&mut other, "select pg_advisory_unlock(1)").await;
     });
     assert_eq!(rows_where(&mut behind, "b = -1").await, 1);
+}
+
+type Sent<T> = BoxFuture<'static, Result<T, SendError>>;
+
+/// Advances a gateway's clock as the answers to its feeds would in production (INBOUND-1).
+struct FeedAnswers {
+    cluster: Arc<LocalCluster>,
+    gateway: Clock,
+    /// The timestamps of an intent and of its commit. The leaseholder learns the second only once a
+    /// read has met the first.
+    unresolved: Mutex<Option<(Timestamp, Timestamp)>>,
+}
+
+impl Routing<BatchProtocol> for FeedAnswers {
+    fn lookup(&self, key: Bytes, deadline: Duration) -> Sent<RangeDescriptor> {
+        Routing::lookup(&*self.cluster, key, deadline)
+    }
+
+    fn send(
+        &self,
+        range: RangeDescriptor,
+        batch: Arc<BatchRequest>,
+        repeatable: bool,
+        deadline: Duration,
+    ) -> Sent<(BatchResponse, NodeId)> {
+        if let Some((intent, commit)) = *self.unresolved.lock().unwrap()
+            && matches!(batch.requests[0].kind, Some(RequestKind::Changes(_)))
+        {
+            let has_met = intent.raw() <= batch.txn.as_ref().unwrap().read_ts;
+            self.gateway.update(if has_met { commit } else { intent }).unwrap();
+        }
+        Routing::send(&*self.cluster, range, batch, repeatable, deadline)
+    }
+
+    fn split(&self, key: Bytes) -> Sent<()> {
+        Routing::split(&*self.cluster, key)
+    }
+
+    fn status(&self, key: Bytes) -> Sent<RangeStatus> {
+        Routing::status(&*self.cluster, key)
+    }
+}
+
+/// NODE-SNAPSHOT-2.
+#[tokio::test(start_paused = true)]
+async fn a_catalog_query_sees_a_table_whose_commit_is_ahead_of_the_leaseholders_clock() {
+    let cluster = LocalCluster::new();
+    let fast = env_with_offset(&cluster, NodeId(3), 90);
+    let slow = env_with_offset(&cluster, NodeId(2), -400);
+    let answers = Arc::new(FeedAnswers {
+        cluster: cluster.clone(),
+        gateway: slow.clock.clone(),
+        unresolved: Mutex::default(),
+    });
+    let db = Db::new(slow.clone(), answers.clone(), Config::default());
+    db.detect_single_node(|| false);
+    let mut reader = session(&engine_over(db, &slow));
+    let mut writer = session(&engine_in(&cluster, fast.clone()));
+    let query = "select count(*) from pg_class where relname like 'made%'";
+    ok(&mut writer, "create table made_first ()").await;
+    pause(2_000).await;
+    assert_eq!(ok(&mut reader, query).await[0], "1");
+    pause(2_000).await;
+    ok(&mut writer, "create table made_ahead ()").await;
+    *answers.unresolved.lock().unwrap() = Some((cluster.env.clock.now(), fast.clock.now()));
+    assert_eq!(ok(&mut reader, query).await[0], "2");
 }

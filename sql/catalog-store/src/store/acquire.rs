@@ -15,49 +15,45 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{
-    Descriptor, Object, TableDescriptor, TableId, publication, unscoped,
-};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Isolation, LockTimeout, RowLock, Txn, TxnError, TxnHandle, TxnOptions, WaitPolicy};
+use txn::db::{Isolation, LockTimeout, Txn, TxnError, TxnHandle, TxnOptions};
 use txn::version::NodeVersion;
 
-use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
+use super::{Freshness, LockMark, Overlay, TxnCatalog, Used, concurrent_change};
 use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
 use crate::level::{Level, differ_in_domains, generation, keeps_interfaces, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
-use crate::snapshot::Key;
 use crate::table_lock::TableLocks;
 use crate::{codec, keys, nearby, staging};
 
-/// Maximum lookups of a name whose table changes concurrently.
-const MAX_NAMESAKES: usize = 10;
 /// How often a transaction at READ COMMITTED asks for a lease.
 const LEASE_ATTEMPTS: u32 = 5;
 
 pub(super) type Found = SqlResult<Option<Descriptor>>;
 pub(super) type FoundTable = SqlResult<Option<Arc<TableDescriptor>>>;
 
-/// Returns whether a name is that of the list of publications.
-fn is_list(schema: &str, name: &str) -> bool {
-    schema == unscoped::NO_SCHEMA && name == publication::DESCRIPTOR_NAME
-}
-
 /// Decodes the result of reading a descriptor's key.
 pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeVersion) -> Found {
     read.or_sql()?.map(|bytes| codec::read_table(&bytes, node)).transpose()
 }
 
-impl TxnCatalog {
-    /// Returns the relation of this name, leased or read.
-    #[txn::boxed]
-    pub async fn table(&mut self, txn: &mut TxnHandle, schema: &str, name: &str) -> FoundTable {
-        Ok(self.descriptor(txn, schema, name).await?.and_then(Descriptor::into_relation))
+impl Overlay {
+    /// Returns the tables that the statement only reads, and that have another version of one of the
+    /// `written` table's domains.
+    fn read_with_other_domains(&self, written: TableId) -> impl Iterator<Item = &Used> {
+        let written = self.known_by_id(written);
+        self.used.values().filter(move |used| {
+            let is_read = used.lease.is_some() && used.write_lease.is_none() && !used.is_stale();
+            is_read && written.is_some_and(|written| differ_in_domains(written, &used.table))
+        })
     }
+}
 
+impl TxnCatalog {
     /// Returns the relation with this ID, leased or read.
     #[txn::boxed]
     pub async fn table_by_id(&mut self, txn: &mut TxnHandle, id: TableId) -> FoundTable {
@@ -70,187 +66,10 @@ impl TxnCatalog {
         Ok(self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation))
     }
 
-    /// Returns the descriptor of this name, leased or read.
-    #[txn::boxed]
-    pub async fn descriptor(&mut self, txn: &mut TxnHandle, schema: &str, name: &str) -> Found {
-        if let Some(feature_flag) = self.enter_feature_flag(schema, name) {
-            return Ok(Some(feature_flag));
-        }
-        self.complete_names();
-        let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
-        if known.is_none()
-            && let Some(snapshot) = self.browsed()
-        {
-            let found = snapshot.find(Key::Name(schema, name)).pop().map(|object| object.id);
-            // The transaction may know the object under another name.
-            known = found.filter(|id| !self.used.contains_key(id));
-        }
-        known = self.role_changes.publication_list.filter(|_| is_list(schema, name)).or(known);
-        known = self.edited_group(schema, name).or(known);
-        if known.is_none() && !self.is_past {
-            known = self.leases.id_of(self.database, schema, name, txn.read_ts());
-        }
-        if known.is_none() && self.lacks_overloads(schema, name) {
-            return Ok(None);
-        }
-        for attempt in 0..MAX_NAMESAKES {
-            let id = match known.take() {
-                Some(id) => id,
-                None => match Box::pin(self.resolve(txn, schema, name, attempt)).await? {
-                    Some(object) if object.kind.has_descriptor() => object.table,
-                    _ => return Ok(None),
-                },
-            };
-            let table = self.descriptor_by_id(txn, id).await?;
-            // The awaited change may have dropped the table or reassigned its name.
-            if table.as_ref().is_some_and(|table| table.schema == schema && table.name == name) {
-                return Ok(table);
-            }
-        }
-        Ok(None)
-    }
-
-    /// Resolves a name in the snapshot, or else in the current catalog. A transaction that can
-    /// advance its snapshot skips it, unless that approach has failed in earlier attempts.
-    async fn resolve(
-        &self,
-        txn: &mut TxnHandle,
-        schema: &str,
-        name: &str,
-        attempt: usize,
-    ) -> SqlResult<Option<Object>> {
-        if self.statement.changes_schema {
-            if is_list(schema, name) {
-                return self.find_list(txn).await;
-            }
-            if name.ends_with('\0') {
-                // The commit must not depend on the name of routines, which goes with the last of
-                // them, unless it is free.
-                self.catch_up_with_name(txn, schema, name).await?;
-                if let Some(found) = self.peek_name(txn, schema, name).await? {
-                    return Ok(Some(found));
-                }
-                return find_name(txn, self.database, schema, name).await;
-            }
-            return self.object(txn, schema, name).await;
-        }
-        // A rename that waits for no transaction also applies to older snapshots, and another
-        // object may have taken the name.
-        let is_renamed = attempt == MAX_NAMESAKES - 1 && !self.is_past;
-        if !is_renamed && (attempt > 1 || !self.may_begin_later(txn)) {
-            let found = self.peek_name(txn, schema, name).await?;
-            let found = found.filter(|object| !self.was_dropped(object.table));
-            if found.is_some() || self.is_past {
-                return Ok(found);
-            }
-        }
-        self.committed_name(txn, schema, name).await
-    }
-
-    /// The object with this name, for a schema change. The commit depends on the answer, so the
-    /// transaction first moves to the present if the name has changed since its snapshot.
-    #[txn::boxed]
-    pub async fn object(
-        &self,
-        txn: &mut TxnHandle,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<Option<Object>> {
-        self.catch_up_with_name(txn, schema, name).await?;
-        find_name(txn, self.database, schema, name).await
-    }
-
-    async fn catch_up_with_name(
-        &self,
-        txn: &mut TxnHandle,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<()> {
-        if self.has_old_snapshot(txn) {
-            let seen = self.peek_name(txn, schema, name).await?;
-            let is_own = seen.is_some_and(|object| self.changing.contains(&object.table));
-            if !is_own && seen != self.committed_name(txn, schema, name).await? {
-                txn.try_catch_up().await.or_sql()?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether a new object's name is taken. READ COMMITTED locks a free name, so that a
-    /// second creator waits instead of failing at commit.
-    #[txn::boxed]
-    pub async fn is_taken(&self, txn: &mut TxnHandle, schema: &str, name: &str) -> SqlResult<bool> {
-        self.lock_free_name(txn, schema, name).await?;
-        Ok(self.object(txn, schema, name).await?.is_some())
-    }
-
-    /// Like [`TxnCatalog::is_taken`], for a table. The same request finds out whether the table must
-    /// record its changes (`recording`), which is the second result.
-    #[txn::boxed]
-    pub async fn look_up_new_table(
-        &self,
-        txn: &mut TxnHandle,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<(bool, bool)> {
-        self.lock_free_name(txn, schema, name).await?;
-        self.catch_up_with_name(txn, schema, name).await?;
-        let wanted = [keys::name(self.database, schema, name), keys::recording(self.database)];
-        let found = txn.look_at_many(&wanted, RowLock::UPDATE).await.or_sql()?;
-        // The commit depends only on the name, so a new slot aborts no schema change.
-        txn.track_read((wanted[0].clone(), sql_rows::row::after(&wanted[0])));
-        Ok((found[0].is_some(), found[1].is_some() || txn.last_change() > 0))
-    }
-
-    async fn lock_free_name(&self, txn: &mut TxnHandle, schema: &str, name: &str) -> SqlResult<()> {
-        if txn.isolation() == Isolation::ReadCommitted
-            && self.peek_name(txn, schema, name).await?.is_none()
-        {
-            txn.get_for_update(keys::name(self.database, schema, name)).await.or_sql()?;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn peek_name(
-        &self,
-        txn: &mut TxnHandle,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<Option<Object>> {
-        let bytes = txn.peek(keys::name(self.database, schema, name)).await.or_sql()?;
-        bytes.map(|bytes| codec::decode_object(&bytes)).transpose()
-    }
-
-    /// The object that has the name now, unless this transaction changes that object.
-    ///
-    /// The read is outside the transaction. After the transaction has written names, it skips
-    /// intents, or it could wait for the transaction itself.
-    async fn committed_name(
-        &self,
-        txn: &TxnHandle,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<Option<Object>> {
-        let started = self.leases.env().clock.monotonic();
-        let mut beside = self.begin_beside(txn, TxnOptions::default());
-        if !self.has_written_names {
-            let found = find_name(&mut beside, self.database, schema, name).await?;
-            if found.is_none() {
-                self.note_absent(schema, name, started);
-            }
-            return Ok(found);
-        }
-        let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
-        let key = [keys::name(self.database, schema, name)];
-        let bytes = beside.look_at_many(&key, skip).await.or_sql()?.pop().flatten();
-        let found = bytes.map(|bytes| codec::decode_object(&bytes)).transpose()?;
-        Ok(found.filter(|object| !self.changing.contains(&object.table)))
-    }
-
     /// Returns the descriptor with this ID, leased or read.
     #[txn::boxed]
     pub async fn descriptor_by_id(&mut self, txn: &mut TxnHandle, id: TableId) -> Found {
-        if id == ROLES && !self.is_past {
+        if id == ROLES && !self.overlay.is_past {
             return self.current_roles(txn).await;
         }
         if self.role_changes.publication_list == Some(id) {
@@ -262,7 +81,9 @@ impl TxnCatalog {
         if self.was_dropped(id) {
             return Ok(None);
         }
-        if self.used.get(&id).is_none_or(|used| used.is_browsed) && !self.adopt_cached(txn, id) {
+        if self.overlay.used.get(&id).is_none_or(|used| used.is_browsed())
+            && !self.adopt_cached(txn, id)
+        {
             Box::pin(self.fetch(txn, id)).await?;
         }
         if self.statement.changes_schema {
@@ -285,7 +106,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn table_of_constraint(&mut self, txn: &mut TxnHandle, id: TableId) -> FoundTable {
         let table = self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation);
-        if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
+        if self.overlay.used.get(&id).is_none_or(|used| used.lease.is_none()) {
             txn.rely_on(&keys::descriptor(self.database, id));
         }
         Ok(table)
@@ -298,7 +119,7 @@ impl TxnCatalog {
 
     /// Whether no other transaction can change the descriptor that this one reads.
     pub(super) fn is_exclusive(&self, id: TableId) -> bool {
-        self.is_past || self.changing.contains(&id) || self.locked.contains(&id)
+        self.overlay.is_past || self.overlay.changing.contains(&id) || self.locked.contains(&id)
     }
 
     pub(super) fn cached_lease(&self, id: TableId, level: Level) -> Option<Lease> {
@@ -307,20 +128,25 @@ impl TxnCatalog {
 
     /// Whether the snapshot may be older than the current statement.
     pub(super) fn has_old_snapshot(&self, txn: &TxnHandle) -> bool {
-        !self.statement.is_first && !self.is_past && txn.isolation() != Isolation::ReadCommitted
+        !self.statement.is_first
+            && !self.overlay.is_past
+            && txn.isolation() != Isolation::ReadCommitted
     }
 
     /// Whether the transaction may see an older definition of a table than the committed one.
     pub fn may_be_outdated(&self, txn: &TxnHandle, id: TableId) -> bool {
-        let is_leased = || self.used.get(&id).is_some_and(|used| used.lease.is_some());
-        self.is_past || self.has_old_snapshot(txn) && !self.is_exclusive(id) && !is_leased()
+        let is_leased = || self.overlay.used.get(&id).is_some_and(|used| used.lease.is_some());
+        self.overlay.is_past || self.has_old_snapshot(txn) && !self.is_exclusive(id) && !is_leased()
     }
 
     /// Whether the snapshot can move to the present unnoticed, and the committed catalog is the one
     /// that the transaction sees.
     pub(super) fn may_begin_later(&self, txn: &TxnHandle) -> bool {
         let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
-        is_free && self.changing.is_empty() && self.locked.is_empty() && !self.is_past
+        is_free
+            && self.overlay.changing.is_empty()
+            && self.locked.is_empty()
+            && !self.overlay.is_past
     }
 
     /// Acquires a table if the node has a lease on it that covers the snapshot.
@@ -337,9 +163,10 @@ impl TxnCatalog {
         // first.
         if has_privileges
             && !self.statement.changes_schema
-            && let Some(used) = self.used.get_mut(&id)
+            && let Some(used) = self.overlay.used.get_mut(&id)
         {
-            (used.is_stale, used.stays_childless) = (false, is_childless);
+            used.freshness = Freshness::Current;
+            used.stays_childless = is_childless;
         }
         true
     }
@@ -354,8 +181,8 @@ impl TxnCatalog {
         let is_entered = self.entered.contains_key(&id);
         let read = if is_entered { txn.peek(key).await } else { txn.get(key).await };
         match self.decode(id, read.or_sql()?)? {
-            Some(table) => self.enter(Used { is_stale: true, ..Used::of(table) }),
-            None => self.forget_dropped(id),
+            Some(table) => self.enter(Used { freshness: Freshness::Stale, ..Used::of(table) }),
+            None => self.overlay.forget_dropped(id),
         }
         Ok(())
     }
@@ -382,7 +209,7 @@ impl TxnCatalog {
         }
         let (lease, has_waited) = self.wait_for_lease(txn, id, Level::Structure).await?;
         if has_waited {
-            self.recheck_functions();
+            self.overlay.recheck_functions();
         }
         if is_free || has_waited && !keeps_snapshot {
             txn.try_catch_up().await.or_sql()?;
@@ -428,7 +255,7 @@ impl TxnCatalog {
             leased_since: [self.mark, LockMark::default()],
             snapshot_version,
             absent_at,
-            is_stale: true,
+            freshness: Freshness::Stale,
             ..used
         });
     }
@@ -469,8 +296,9 @@ impl TxnCatalog {
     }
 
     pub(super) fn wait_options(&self, txn: &TxnHandle) -> WaitOptions {
-        let used = self.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed);
-        let holds = used.map(|(id, _)| id).chain(&self.changing).copied().collect();
+        let used =
+            self.overlay.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed());
+        let holds = used.map(|(id, _)| id).chain(&self.overlay.changing).copied().collect();
         let waiter = Waiter {
             txn: txn.meta().clone(),
             holdings: self.holder.holdings().clone(),
@@ -528,23 +356,23 @@ impl TxnCatalog {
     /// Keeps the indexes, foreign keys and triggers of a leased table unchanged until the commit
     /// (ACQUIRE-1).
     async fn prepare_writes(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
-        if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
+        if !self.overlay.used.get(&id).is_some_and(Used::lacks_write_protection) {
             return Ok(());
         }
         let mut lease = self.cached_lease(id, Level::Writes);
         if lease.is_none() {
-            self.recheck_functions();
+            self.overlay.recheck_functions();
         }
-        if lease.is_none() && self.used.get(&id).is_some_and(|used| !used.is_in_use) {
+        if lease.is_none() && self.overlay.used.get(&id).is_some_and(|used| !used.is_in_use) {
             lease = Box::pin(self.queue_for(txn, id, Level::Writes)).await?;
-            if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
+            if !self.overlay.used.get(&id).is_some_and(Used::lacks_write_protection) {
                 // The table has been dropped, or was read without a lease.
                 self.holder.holdings().leases.remove(&id.0);
                 return Ok(());
             }
         } else if lease.is_none() {
             lease = Box::pin(self.wait_for_lease(txn, id, Level::Writes)).await?.0;
-            let admits_drop = self.used.get(&id).is_some_and(Used::admits_drop);
+            let admits_drop = self.overlay.used.get(&id).is_some_and(Used::admits_drop);
             if lease.is_none() && admits_drop && self.notice_drop(txn, id).await? {
                 return Ok(());
             }
@@ -553,7 +381,7 @@ impl TxnCatalog {
             }
         }
         lease.iter().for_each(|lease| self.note_held(txn, lease));
-        let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
+        let Some(used) = self.overlay.used.get_mut(&id) else { return Ok(()) };
         let Some(lease) = lease else {
             used.writes_unleased = true;
             self.unleased_writes.entry(id).or_insert_with(|| used.table.clone());
@@ -580,13 +408,6 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Makes the statement look for newer function bodies after a wait. The change that it waited
-    /// for may have replaced them too.
-    pub(super) fn recheck_functions(&mut self) {
-        let groups = self.used.values_mut().filter(|used| used.table.is_routine_group());
-        groups.for_each(|used| used.is_rechecked |= !std::mem::replace(&mut used.is_stale, true));
-    }
-
     /// Waits for a wider lease on a table that has only been looked up, and acquires it again.
     ///
     /// The transaction holds no lease on the table meanwhile. The change that it waits for may go on
@@ -597,9 +418,9 @@ impl TxnCatalog {
         id: TableId,
         level: Level,
     ) -> SqlResult<Option<Lease>> {
-        let admits_drop = self.used.get(&id).is_some_and(Used::admits_drop);
+        let admits_drop = self.overlay.used.get(&id).is_some_and(Used::admits_drop);
         self.holder.holdings().leases.remove(&id.0);
-        self.forget(id);
+        self.overlay.forget(id);
         let lease = self.wait_for_lease(txn, id, level).await?.0;
         if lease.is_none() && admits_drop && self.notice_drop(txn, id).await? {
             return Ok(None);
@@ -616,7 +437,9 @@ impl TxnCatalog {
         txn: &mut TxnHandle,
         id: TableId,
     ) -> SqlResult<()> {
-        let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
+        let Some(used) = self.overlay.used.get(&id).filter(|used| used.is_stale()) else {
+            return Ok(());
+        };
         let is_leased = used.lease.is_some();
         let (mut current, mut stays_childless) = (None, false);
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
@@ -626,11 +449,12 @@ impl TxnCatalog {
                 current = Box::pin(self.read_committed_descriptor(txn, id)).await?;
             }
         }
-        if current.is_none() && self.used.get(&id).is_some_and(Used::admits_drop) {
+        if current.is_none() && self.overlay.used.get(&id).is_some_and(Used::admits_drop) {
             return Box::pin(self.note_drop(txn, id)).await;
         }
         let (mut is_usable, mut in_snapshot) = (false, None);
-        if let (true, Some(used), Some(current)) = (is_leased, self.used.get(&id), &current) {
+        if let (true, Some(used), Some(current)) = (is_leased, self.overlay.used.get(&id), &current)
+        {
             is_usable = reads_alike(&used.table, current);
             if !is_usable && Level::Structure.agrees(&used.table, current) {
                 if used.write_lease.is_some() {
@@ -643,8 +467,8 @@ impl TxnCatalog {
                 is_usable = in_snapshot.as_ref().is_some_and(|it| reads_alike(it, current));
             }
         }
-        let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
-        used.is_stale = false;
+        let Some(used) = self.overlay.used.get_mut(&id) else { return Ok(()) };
+        used.freshness = Freshness::Current;
         used.stays_childless |= stays_childless;
         // The snapshot may lie between two changes, and needs the children that the first added.
         if let Some(seen) = in_snapshot.filter(|seen| seen.version > used.table.version) {
@@ -671,7 +495,8 @@ impl TxnCatalog {
     /// Brings the leased descriptors up to date, and returns whether any has a new version.
     #[txn::boxed]
     pub async fn refresh_leased(&mut self, txn: &mut TxnHandle) -> SqlResult<bool> {
-        let leased = self.used.iter().filter(|(id, used)| **id != ROLES && used.lease.is_some());
+        let leased =
+            self.overlay.used.iter().filter(|(id, used)| **id != ROLES && used.lease.is_some());
         let versions: Vec<_> = leased.map(|(id, used)| (*id, used.table.version)).collect();
         let mut has_changed = self.acquire_outdated_glances(txn).await?;
         for (id, version) in versions {
@@ -707,16 +532,6 @@ impl TxnCatalog {
         Ok(table)
     }
 
-    /// Returns the tables that the statement only reads, and that have another version of one of the
-    /// `written` table's domains.
-    fn read_with_other_domains(&self, written: TableId) -> impl Iterator<Item = &Used> {
-        let written = self.known_by_id(written);
-        self.used.values().filter(move |used| {
-            let is_read = used.lease.is_some() && used.write_lease.is_none() && !used.is_stale;
-            is_read && written.is_some_and(|written| differ_in_domains(written, &used.table))
-        })
-    }
-
     /// Fails with 40001 if a domain has changed since the statement acquired a table that it reads.
     /// That table's row type would admit values that a write to `written` does not check again.
     async fn check_domains(&self, txn: &TxnHandle, written: TableId) -> SqlResult<()> {
@@ -746,13 +561,13 @@ impl TxnCatalog {
                 self.end_sharing(txn, id).await?;
             }
             // The plan does without this table (GLANCE-2).
-            if !is_written && self.used.get(&id).is_some_and(|used| used.is_glanced) {
+            if !is_written && self.overlay.used.get(&id).is_some_and(|used| used.is_glanced()) {
                 continue;
             }
             let is_exposed =
-                |used: &Used| used.is_browsed || is_written && used.lacks_write_protection();
+                |used: &Used| used.is_browsed() || is_written && used.lacks_write_protection();
             let is_browsed = || self.browsed().is_some_and(|it| it.get(id).is_some());
-            if self.used.get(&id).map_or_else(is_browsed, is_exposed) {
+            if self.overlay.used.get(&id).map_or_else(is_browsed, is_exposed) {
                 let (table, level) = match is_written {
                     true => (self.descriptor_for_writes(txn, id).await?, Level::Writes),
                     false => (Box::pin(self.descriptor_by_id(txn, id)).await?, Level::Structure),
@@ -765,9 +580,9 @@ impl TxnCatalog {
                 Box::pin(self.check_domains(txn, id)).await?;
             }
             let cut_off = self.place(id).cluster_id();
-            let Some(used) = self.used.get_mut(&id) else { continue };
+            let Some(used) = self.overlay.used.get_mut(&id) else { continue };
             used.is_in_use = true;
-            if self.changing.contains(&id) {
+            if self.overlay.changing.contains(&id) {
                 continue;
             }
             if used.lease.is_none() {

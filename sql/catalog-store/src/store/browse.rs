@@ -27,9 +27,8 @@ use txn::Timestamp;
 use txn::db::{Isolation, RowLock, TxnHandle};
 
 use super::{TxnCatalog, Used};
-use crate::comments::{Comment, Place};
 use crate::level::Level;
-use crate::node_snapshot::{NodeSnapshot, Source, Version};
+use crate::node_snapshot::{Need, NodeSnapshot, Source, Version};
 use crate::snapshot::{Admit, Key, Records, Snapshot};
 use crate::{ALL_ROWS, codec, databases, keys, nearby};
 
@@ -75,7 +74,7 @@ impl TxnCatalog {
         let (memory, free) = self.budget.as_ref()?;
         let has_intents = txn.has_sent_writes()
             && Records::of(self.database).spans().iter().any(|span| txn.may_have_written(span));
-        if self.is_past || has_intents {
+        if self.overlay.is_past || has_intents {
             return None;
         }
         let source = Source {
@@ -113,14 +112,14 @@ impl TxnCatalog {
         } else {
             BIND_PATIENCE
         };
-        node.refreshed(&source, start_of(txn), patience).await;
+        node.refreshed(&source, start_of(txn), patience, Need::Recent).await;
     }
 
     /// Browses as much as a statement may ask for.
     #[txn::boxed]
     pub async fn load(&mut self, txn: &mut TxnHandle, what: CatalogPreload) -> SqlResult<()> {
-        if what == CatalogPreload::Databases && self.databases.is_none() {
-            self.databases = Some(databases::browse(txn).await?);
+        if what == CatalogPreload::Databases && self.overlay.databases.is_none() {
+            self.overlay.databases = Some(databases::browse(txn).await?);
         }
         match what {
             CatalogPreload::Nothing => Ok(()),
@@ -131,7 +130,7 @@ impl TxnCatalog {
 
     /// Browses the list of schemas.
     pub async fn load_schemas(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
-        if self.schemas.is_some() {
+        if self.overlay.schemas.is_some() {
             return Ok(());
         }
         // Every browse starts here.
@@ -141,7 +140,7 @@ impl TxnCatalog {
             let name = keys::schema_in(key)?;
             Some(codec::decode_object(value).map(|object| (name, object.oid)))
         });
-        self.schemas = Some(schemas.collect::<SqlResult<_>>()?);
+        self.overlay.schemas = Some(schemas.collect::<SqlResult<_>>()?);
         if txn.isolation() != Isolation::ReadCommitted {
             txn.rely_on(&keys::never_written());
         }
@@ -151,13 +150,15 @@ impl TxnCatalog {
     /// Makes all descriptors, schemas and comments known. The commit does not depend on them.
     #[txn::boxed]
     pub async fn browse(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
-        if !self.is_whole {
+        if !self.overlay.is_whole {
             Box::pin(self.load_whole(txn)).await?;
         }
-        if let Some(snapshot) = self.snapshot.as_mut().filter(|_| self.has_stale_comments) {
+        if let Some(snapshot) =
+            self.overlay.snapshot.as_mut().filter(|_| self.overlay.has_stale_comments)
+        {
             let (records, admit) = (Records::of(self.database), &mut |_: &Snapshot| Ok(()));
             Box::pin(snapshot.scan_comments(txn, &records, admit)).await?;
-            self.has_stale_comments = false;
+            self.overlay.has_stale_comments = false;
         }
         Ok(())
     }
@@ -166,23 +167,13 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn browse_present(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         txn.catch_up().await.or_sql()?;
-        self.is_whole = false;
+        self.overlay.is_whole = false;
         self.browse(txn).await
-    }
-
-    /// Returns the snapshot, if the transaction has browsed.
-    pub(super) fn browsed(&self) -> Option<&Snapshot> {
-        self.snapshot.as_ref().filter(|_| self.is_whole)
-    }
-
-    /// Returns the browsed comment on an object or column.
-    pub fn comment(&self, place: Place) -> Option<&Comment> {
-        self.browsed()?.comment(place)
     }
 
     /// Makes the next browse read the comments again, after the transaction has written one.
     pub fn forget_comments(&mut self) {
-        self.has_stale_comments = true;
+        self.overlay.has_stale_comments = true;
     }
 
     /// Decodes a stored descriptor, unless the node has done so.
@@ -208,7 +199,9 @@ impl TxnCatalog {
     /// Returns whether the transaction lists the catalog and can change nothing, as a dump does.
     /// Its use of a table is no sign that the node will need a lease.
     pub(super) fn is_dump(&self) -> bool {
-        self.is_whole && self.statement.is_read_only && self.has_listed.load(Ordering::Relaxed)
+        self.overlay.is_whole
+            && self.statement.is_read_only
+            && self.overlay.has_listed.load(Ordering::Relaxed)
     }
 
     /// Returns whether a table or domain in a schema has a constraint of this name. The answer may
@@ -221,15 +214,15 @@ impl TxnCatalog {
         name: &str,
     ) -> SqlResult<bool> {
         let key = Key::Constraint(schema, name);
-        let snapshot = match self.snapshot.take() {
+        let snapshot = match self.overlay.snapshot.take() {
             Some(snapshot) => snapshot,
             // Such a schema is small, so reading it costs less than a refresh.
             None if is_temporary_schema(schema) => {
                 return Ok(self.peek_schema(txn, schema).await?.iter().any(|it| key.matches(it)));
             }
-            None => self.read_snapshot(txn, &mut |_| Ok(())).await?,
+            None => self.read_snapshot(txn, Need::Recent, &mut |_| Ok(())).await?,
         };
-        Ok(!self.snapshot.insert(snapshot).find(key).is_empty())
+        Ok(!self.overlay.snapshot.insert(snapshot).find(key).is_empty())
     }
 
     /// Reads the descriptors of one schema, outside the read set.
@@ -249,54 +242,68 @@ impl TxnCatalog {
     async fn load_whole(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         self.reserved = None;
         let mut charge = Charge::new(self.budget.clone());
+        if let Some((node, source)) = self.refreshable(txn).filter(|_| self.leases.db().has_peers())
+        {
+            // The refresh takes three round trips, and its first can overlap the read of the schemas.
+            node.prepare_query(&source, oldest_ts(txn), start_of(txn));
+        }
         // The timestamp advances only within the uncertainty interval, so this loop ends.
         let snapshot = loop {
             let read_ts = txn.read_ts();
-            self.schemas = None;
+            self.overlay.schemas = None;
             self.load_schemas(txn).await?;
-            let snapshot = self.read_snapshot(txn, &mut |it| charge.cover(it)).await?;
+            let snapshot =
+                self.read_snapshot(txn, Need::Certain, &mut |it| charge.cover(it)).await?;
             if txn.read_ts() == read_ts {
                 break snapshot;
             }
         };
         charge.cover(&snapshot)?;
-        self.used.retain(|_, used| !used.is_browsed);
-        self.names.retain(|_, id| self.used.contains_key(id));
+        self.overlay.used.retain(|_, used| !used.is_browsed());
         // A lease outlives the changes that its level permits, which the snapshot may contain.
-        let outdated = self.used.values().filter(|used| used.lease.is_some()).filter_map(|used| {
-            let table = snapshot.get(used.table.id).filter(|it| it.version > used.table.version)?;
-            let is_usable = Level::Structure.agrees(&used.table, table);
-            is_usable.then(|| Used { table: table.clone(), ..used.clone() })
-        });
+        let outdated =
+            self.overlay.used.values().filter(|used| used.lease.is_some()).filter_map(|used| {
+                let table =
+                    snapshot.get(used.table.id).filter(|it| it.version > used.table.version)?;
+                let is_usable = Level::Structure.agrees(&used.table, table);
+                is_usable.then(|| Used { table: table.clone(), ..used.clone() })
+            });
         Vec::from_iter(outdated).into_iter().for_each(|used| self.enter(used));
-        self.snapshot = Some(snapshot);
-        self.has_stale_comments = false;
+        self.overlay.snapshot = Some(snapshot);
+        self.overlay.has_stale_comments = false;
         self.reserved = charge.held;
-        for id in self.dropped.clone() {
-            self.forget_dropped(id);
+        for id in self.overlay.dropped.clone() {
+            self.overlay.forget_dropped(id);
         }
         // The commit merges these changes, so the stored descriptors lack them.
         for id in Vec::from_iter(self.role_changes.groups.keys().copied()) {
             if Box::pin(self.current_group(txn, id)).await?.is_none() {
-                self.forget_dropped(id);
+                self.overlay.forget_dropped(id);
             }
         }
         if let Some(list) = self.role_changes.publication_list {
             Box::pin(self.enter_publications(txn, list)).await?;
         }
         self.roles(txn).await?;
-        self.is_whole = true;
+        self.overlay.is_whole = true;
         Ok(())
     }
 
     /// Returns the descriptors and comments that the transaction sees (BROWSE-1).
-    async fn read_snapshot(&self, txn: &mut TxnHandle, admit: Admit<'_>) -> SqlResult<Snapshot> {
+    async fn read_snapshot(
+        &self,
+        txn: &mut TxnHandle,
+        need: Need,
+        admit: Admit<'_>,
+    ) -> SqlResult<Snapshot> {
         let records = Records::of(self.database);
         let refreshable = self.refreshable(txn);
         let mut derived = None;
         if let Some((node, source)) = &refreshable {
             node.note_query(source, oldest_ts(txn));
-            if let Some(version) = node.refreshed(source, start_of(txn), BROWSE_PATIENCE).await {
+            if let Some(version) =
+                node.refreshed(source, start_of(txn), BROWSE_PATIENCE, need).await
+            {
                 derived = self.derive(txn, &records, &version).await?;
             }
         }
@@ -313,7 +320,7 @@ impl TxnCatalog {
                 if let Some((node, source)) = refreshable.filter(|_| !self.is_changing())
                     && !snapshot.is_same(&known)
                 {
-                    node.begin_refresh(&source);
+                    node.begin_refresh(&source, Need::Recent);
                 }
                 snapshot
             }
@@ -332,7 +339,7 @@ impl TxnCatalog {
         version: &Version,
     ) -> SqlResult<Option<Snapshot>> {
         let Some(mut differing) = version.changed_after(oldest_ts(txn)) else { return Ok(None) };
-        let own = self.changing.iter().filter(|id| **id != ROLES);
+        let own = self.overlay.changing.iter().filter(|id| **id != ROLES);
         differing.extend(own.map(|id| keys::descriptor(self.database, *id)));
         let (differing, mut snapshot) = (Vec::from_iter(differing), version.snapshot.clone());
         if !differing.is_empty() {

@@ -32,7 +32,7 @@ use txn::Mutant;
 use txn::db::{TxnHandle, TxnOptions};
 
 use super::acquire::decoded;
-use super::{TxnCatalog, Used, concurrent_change};
+use super::{Freshness, TxnCatalog, Used, concurrent_change};
 use crate::keys;
 use crate::level::{Level, generation};
 
@@ -41,7 +41,7 @@ fn is_exposed(used: &Used) -> bool {
     let may_grow = |table: &TableDescriptor| {
         table.has_family() || !used.stays_childless && table.kind == RelationKind::Table
     };
-    used.table.relation().is_some_and(|table| match used.is_glanced {
+    used.table.relation().is_some_and(|table| match used.is_glanced() {
         true => table.is_partitioned(),
         false => used.lease.is_some() && may_grow(table),
     })
@@ -73,7 +73,7 @@ impl TxnCatalog {
     pub fn note_access(&mut self, tables: &[(TableId, u64)]) -> bool {
         let mut may_miss_children = false;
         for (id, _) in tables {
-            if let Some(used) = self.used.get_mut(id) {
+            if let Some(used) = self.overlay.used.get_mut(id) {
                 used.is_in_use = true;
                 may_miss_children |= is_exposed(used);
             }
@@ -93,22 +93,22 @@ impl TxnCatalog {
         pruned_parents: &[TableId],
     ) -> SqlResult<()> {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
-        for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
+        for used in used_by_plan.iter().filter_map(|id| self.overlay.used.get(id)) {
             let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };
             let has_all = pruned_parents.contains(&table.id)
                 || table.family.present().all(|child| used_by_plan.contains(&child.table));
             // The table only supplies the bound of a partition that is written directly.
-            if used.is_glanced && !has_all {
+            if used.is_glanced() && !has_all {
                 continue;
             }
             let read_ts = txn.read_ts();
-            let is_known = |other: &Descriptor| match used.is_glanced {
+            let is_known = |other: &Descriptor| match used.is_glanced() {
                 true => other.version == table.version || adds_no_child(table, other),
                 false => generation(other) <= table.family.generation(),
             };
             // No change can commit at or below `read_ts` once the lease's release has to follow it.
             let cached = self.leases.by_id(table.place(), Level::Privileges);
-            let cached = cached.filter(|it| !used.is_glanced || it.start <= read_ts);
+            let cached = cached.filter(|it| !used.is_glanced() || it.start <= read_ts);
             if cached.as_ref().is_some_and(|it| read_ts < it.end && is_known(&it.table)) {
                 self.leases.relied_on_at(read_ts);
             } else {
@@ -132,7 +132,11 @@ impl TxnCatalog {
     /// Makes the statement look for a newer list of children after a change that it waited for.
     pub fn recheck_children(&mut self) {
         let is_parent = |used: &&mut Used| used.table.relation().is_some_and(|it| it.has_family());
-        self.used.values_mut().filter(is_parent).for_each(|used| used.is_stale = true);
+        self.overlay
+            .used
+            .values_mut()
+            .filter(is_parent)
+            .for_each(|used| used.freshness = Freshness::Stale);
     }
 
     /// Returns whether `parent` has no partition beyond those of generation `known` (CHILDREN-4).
@@ -145,7 +149,7 @@ impl TxnCatalog {
         parent: TableId,
         known: usize,
     ) -> SqlResult<bool> {
-        if self.changing.contains(&parent)
+        if self.overlay.changing.contains(&parent)
             || self
                 .committed_descriptor(txn, parent)
                 .await?

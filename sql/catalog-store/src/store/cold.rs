@@ -25,7 +25,7 @@ impl TxnCatalog {
 
     /// Returns those of `ids` on which neither the transaction nor its node has a lease.
     pub fn unleased(&self, ids: &mut dyn Iterator<Item = TableId>) -> Vec<TableId> {
-        let is_new = |id: &TableId| self.used.get(id).is_none_or(|used| used.is_browsed);
+        let is_new = |id: &TableId| self.overlay.used.get(id).is_none_or(|used| used.is_browsed());
         self.leases
             .lacking(self.database, &mut ids.filter(|id| id.0 >= FIRST_USER_OID && is_new(id)))
     }

@@ -8,10 +8,20 @@ use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use super::acquire::decoded;
-use super::{TxnCatalog, Used, concurrent_change, objects};
+use super::{Overlay, TxnCatalog, Used, concurrent_change, objects};
 use crate::lease::Leases;
 use crate::level::{Level, is_object, reads_alike};
 use crate::{codec, keys, pending_drops, schema_lock, staging};
+
+impl Overlay {
+    /// Returns whether `read_ts` precedes the known end of every lease.
+    pub fn covers(&self, read_ts: Timestamp) -> bool {
+        self.used.values().all(|used| {
+            used.absent_at.is_none_or(|at| at == read_ts)
+                && used.lease.as_ref().is_none_or(|lease| read_ts < lease.end)
+        })
+    }
+}
 
 impl TxnCatalog {
     /// Fails with 40001 if a table in use was changed concurrently. The transaction could not
@@ -19,9 +29,12 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn check_current(&self) -> SqlResult<()> {
         let used = self
+            .overlay
             .used
             .iter()
-            .filter(|(id, used)| **id != ROLES && !used.is_browsed && !self.changing.contains(id))
+            .filter(|(id, used)| {
+                **id != ROLES && !used.is_browsed() && !self.overlay.changing.contains(id)
+            })
             .filter(|(_, used)| !used.admits_drop());
         let (keys, tables): (Vec<_>, Vec<_>) =
             used.map(|(id, used)| (keys::descriptor(self.database, *id), &used.table)).unzip();
@@ -37,19 +50,11 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Returns whether `read_ts` precedes the known end of every lease.
-    pub fn covers(&self, read_ts: Timestamp) -> bool {
-        self.used.values().all(|used| {
-            used.absent_at.is_none_or(|at| at == read_ts)
-                && used.lease.as_ref().is_none_or(|lease| read_ts < lease.end)
-        })
-    }
-
     /// Extends all leases past `read_ts` (SCHEMA-STORE-4). Fails with 40001 if a table may have
     /// changed.
     #[txn::boxed]
     pub async fn cover(&mut self, read_ts: Timestamp) -> SqlResult<()> {
-        for Used { table, lease, absent_at, .. } in self.used.values_mut() {
+        for Used { table, lease, absent_at, .. } in self.overlay.used.values_mut() {
             if absent_at.is_some_and(|at| at != read_ts) {
                 // The snapshot has advanced, possibly to an earlier structure of the table.
                 let options = TxnOptions { as_of: Some(read_ts), ..TxnOptions::default() };
@@ -118,7 +123,7 @@ impl TxnCatalog {
             txn.delete(keys::cutoff(self.place(table).cluster_id())).or_sql()?;
         }
         let mut read_at: Option<Timestamp> = None;
-        for used in self.used.values_mut() {
+        for used in self.overlay.used.values_mut() {
             for lease in used.lease.iter_mut().chain(&mut used.write_lease) {
                 // A function gave the lease up and was cancelled before its fork was merged.
                 if lease.is_surrendered() {
@@ -168,7 +173,7 @@ impl Drop for TxnCatalog {
             return;
         }
         // A lease without an end is that of a dropped object.
-        let leases = self.used.values().flat_map(Used::leases);
+        let leases = self.overlay.used.values().flat_map(Used::leases);
         for lease in leases.filter(|lease| lease.end != Timestamp::MAX) {
             self.leases.doubt(lease);
         }

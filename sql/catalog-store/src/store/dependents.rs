@@ -18,7 +18,7 @@ use sql_values::extension::Extension;
 use sql_values::types::{SqlType, UserType};
 use txn::db::{TxnHandle, Validate};
 
-use super::{TxnCatalog, concurrent_change};
+use super::{Overlay, TxnCatalog, concurrent_change};
 use crate::level::Level;
 use crate::snapshot::Records;
 
@@ -135,13 +135,30 @@ impl Searches {
     }
 }
 
+impl Overlay {
+    /// Refuses a permanent object that would dangle when the session's temporary schema is removed.
+    pub(super) fn check_outlives_nothing(&self, user: &Descriptor) -> SqlResult<()> {
+        if self.temporary.is_none() || is_temporary_schema(&user.schema) {
+            return Ok(());
+        }
+        let mut temporary =
+            self.known().filter(|known| is_temporary_schema(&known.schema) && !known.is_relation());
+        match temporary.any(|object| depends_on(user, object)) {
+            true => Err(SqlError::unsupported(
+                "a permanent object that depends on a temporary function or type",
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
 impl TxnCatalog {
     /// Loads all descriptors to search for a changed object's dependents.
     #[txn::boxed]
     pub async fn search_dependents(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
-        if self.searches.seen.is_none() && self.is_whole {
+        if self.searches.seen.is_none() && self.overlay.is_whole {
             // An earlier query may have browsed an older snapshot.
-            self.is_whole = false;
+            self.overlay.is_whole = false;
         }
         self.browse(txn).await?;
         if self.searches.seen.is_none() {
@@ -176,26 +193,11 @@ impl TxnCatalog {
         let all = self.peek_descriptors(txn).await?;
         let span = Records::of(self.database).descriptors;
         txn.with(Validate::AtCommit).track_read((span.start, span.end));
-        let others = all.all().filter(|table| !self.changing.contains(&table.id));
+        let others = all.all().filter(|table| !self.overlay.changing.contains(&table.id));
         let taken_over = self.searches.changed.values().filter(|(_, is_later)| *is_later);
         let mut committed = others.chain(taken_over.map(|(table, _)| table));
         match committed.any(|table| self.searches.conflict_with(table)) {
             true => Err(concurrent_change()),
-            false => Ok(()),
-        }
-    }
-
-    /// Refuses a permanent object that would dangle when the session's temporary schema is removed.
-    pub(super) fn check_outlives_nothing(&self, user: &Descriptor) -> SqlResult<()> {
-        if self.temporary.is_none() || is_temporary_schema(&user.schema) {
-            return Ok(());
-        }
-        let mut temporary =
-            self.known().filter(|known| is_temporary_schema(&known.schema) && !known.is_relation());
-        match temporary.any(|object| depends_on(user, object)) {
-            true => Err(SqlError::unsupported(
-                "a permanent object that depends on a temporary function or type",
-            )),
             false => Ok(()),
         }
     }

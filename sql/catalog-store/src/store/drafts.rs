@@ -26,7 +26,7 @@ impl TxnCatalog {
             && self.peek_name(txn, NO_SCHEMA, name).await?.is_none()
         {
             let draft = self.new_draft(txn, name, ObjectDefinition::FeatureFlag).await?;
-            self.changing.insert(draft.id);
+            self.overlay.changing.insert(draft.id);
             self.role_changes.draft_feature_flags.push(draft);
             self.enter_feature_flag(NO_SCHEMA, name);
         }

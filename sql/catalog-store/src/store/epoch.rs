@@ -87,13 +87,13 @@ impl TxnCatalog {
                 None => table,
             };
             table.types.hold();
-            self.used.insert(*id, Used::of(table));
+            self.overlay.used.insert(*id, Used::of(table));
             true
         })
     }
 
     /// Forgets what [`TxnCatalog::show_epoch`] has shown.
     pub fn hide_epoch(&mut self) {
-        while self.used.pop_last().is_some() {}
+        while self.overlay.used.pop_last().is_some() {}
     }
 }

@@ -4,26 +4,20 @@
 //! back when the statement ends, whether or not it succeeded.
 
 use std::mem::swap;
-use std::sync::atomic::Ordering;
 
-use super::{TxnCatalog, Used};
+use super::TxnCatalog;
 use crate::level::Level;
 
 impl TxnCatalog {
     /// Copies the state for nested statements.
     pub fn fork(&self) -> TxnCatalog {
         TxnCatalog {
+            overlay: self.overlay.fork(),
             leases: self.leases.clone(),
             statistics: self.statistics.clone(),
             staged: self.staged.clone(),
             database: self.database,
             presence: self.presence.clone(),
-            databases: None,
-            used: self.used.clone(),
-            names: self.names.clone(),
-            lacks_names: self.lacks_names,
-            dropped: self.dropped.clone(),
-            changing: self.changing.clone(),
             entered: self.entered.clone(),
             mark: self.mark,
             role_changes: self.role_changes.clone(),
@@ -31,10 +25,6 @@ impl TxnCatalog {
             cut_off: self.cut_off.clone(),
             created: self.created.clone(),
             locked: self.locked.clone(),
-            snapshot: self.snapshot.clone(),
-            is_whole: self.is_whole,
-            has_stale_comments: self.has_stale_comments,
-            has_listed: self.has_listed.load(Ordering::Relaxed).into(),
             budget: self.budget.clone(),
             reserved: None,
             statement: self.statement,
@@ -48,9 +38,6 @@ impl TxnCatalog {
             has_written_names: self.has_written_names,
             journal: self.journal.clone(),
             changed_schemas: self.changed_schemas,
-            schemas: self.schemas.clone(),
-            temporary: self.temporary.clone(),
-            is_past: self.is_past,
             committing: false,
             lock_timeout: self.lock_timeout,
             pending_drops: Vec::new(),
@@ -67,20 +54,9 @@ impl TxnCatalog {
         swap(&mut self.statistics, &mut other.statistics);
         self.mark = self.mark.max(other.mark);
         self.role_changes.named.append(&mut other.role_changes.named);
-        for (id, used) in std::mem::take(&mut other.used) {
-            let protection = |used: &Used| {
-                (used.leases().count(), used.lock_lease.is_some(), !used.is_browsed, used.is_in_use)
-            };
-            if self.used.get(&id).is_none_or(|own| protection(own) < protection(&used)) {
-                self.used.insert(id, used);
-            }
-        }
+        self.overlay.join(&mut other.overlay);
         for (id, table) in std::mem::take(&mut other.unleased_writes) {
             self.unleased_writes.entry(id).or_insert(table);
-        }
-        self.lacks_names |= other.lacks_names;
-        for (name, id) in std::mem::take(&mut other.names) {
-            self.names.entry(name).or_insert(id);
         }
     }
 

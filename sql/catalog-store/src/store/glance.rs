@@ -17,7 +17,7 @@ use sql_values::error::SqlResult;
 use txn::db::TxnHandle;
 
 use super::acquire::{Found, decoded};
-use super::{TxnCatalog, Used};
+use super::{Access, Overlay, TxnCatalog, Used};
 use crate::keys;
 use crate::level::Level;
 
@@ -30,28 +30,43 @@ pub(super) fn relatives_of(object: &Descriptor) -> impl Iterator<Item = TableId>
     children.chain(parents.into_iter().flatten().copied())
 }
 
-impl TxnCatalog {
+impl Overlay {
     /// Returns the relatives of the tables that the transaction has used.
     pub(super) fn relatives(&self) -> BTreeSet<TableId> {
         self.used.values().flat_map(|used| relatives_of(&used.table)).collect()
     }
 
-    /// Returns whether the statement can still use a descriptor without acquiring it.
-    pub fn may_glance_at(&self, id: TableId) -> bool {
-        id != ROLES
-            && !self.statement.changes_schema
-            && !self.is_exclusive(id)
-            && self.used.get(&id).is_none_or(|used| used.is_browsed)
-    }
-
     /// Returns whether the statement has only glanced at a table, and so accesses none of its rows.
     pub fn is_glanced(&self, id: TableId) -> bool {
-        self.used.get(&id).is_some_and(|used| used.is_glanced)
+        self.used.get(&id).is_some_and(|used| used.is_glanced())
     }
 
     /// Returns whether changes of a table's structure or rules wait for the transaction.
     pub fn has_write_lease(&self, id: TableId) -> bool {
         self.used.get(&id).is_some_and(|used| used.write_lease.is_some())
+    }
+
+    /// Returns the relations that the statement has leased, but has neither written nor locked.
+    pub fn looked_up(&self) -> BTreeSet<TableId> {
+        let is_new = |used: &&Used| {
+            !used.is_in_use
+                && used.lacks_write_protection()
+                && used.lock_lease.is_none()
+                && used.table.is_relation()
+                // A browse would not find a table that is younger than the snapshot.
+                && used.snapshot_version.is_some()
+        };
+        self.used.values().filter(is_new).map(|used| used.table.id).collect()
+    }
+}
+
+impl TxnCatalog {
+    /// Returns whether the statement can still use a descriptor without acquiring it.
+    pub fn may_glance_at(&self, id: TableId) -> bool {
+        id != ROLES
+            && !self.statement.changes_schema
+            && !self.is_exclusive(id)
+            && self.overlay.used.get(&id).is_none_or(|used| used.is_browsed())
     }
 
     /// Returns a descriptor without acquiring it, if that is possible (GLANCE-1).
@@ -82,7 +97,7 @@ impl TxnCatalog {
         };
         // A table that is younger than the snapshot can be used only under a lease.
         let Some(table) = found else { return self.descriptor_by_id(txn, id).await };
-        self.enter(Used { is_browsed: true, is_glanced: true, ..Used::of(table) });
+        self.enter(Used::unacquired(table, Access::Glanced));
         Ok(self.known_by_id(id).cloned())
     }
 
@@ -92,7 +107,7 @@ impl TxnCatalog {
         &mut self,
         txn: &mut TxnHandle,
     ) -> SqlResult<bool> {
-        let glanced = self.used.values().filter(|used| used.is_glanced);
+        let glanced = self.overlay.used.values().filter(|used| used.is_glanced());
         let versions: Vec<_> = glanced.map(|used| (used.table.id, used.table.version)).collect();
         let mut has_changed = false;
         for (id, version) in versions {
@@ -104,23 +119,10 @@ impl TxnCatalog {
         Ok(has_changed)
     }
 
-    /// Returns the relations that the statement has leased, but has neither written nor locked.
-    pub fn looked_up(&self) -> BTreeSet<TableId> {
-        let is_new = |used: &&Used| {
-            !used.is_in_use
-                && used.lacks_write_protection()
-                && used.lock_lease.is_none()
-                && used.table.is_relation()
-                // A browse would not find a table that is younger than the snapshot.
-                && used.snapshot_version.is_some()
-        };
-        self.used.values().filter(is_new).map(|used| used.table.id).collect()
-    }
-
     /// Gives up the lease on one of [`Self::looked_up`] that no plan uses. It stays browsed.
     pub fn release_looked_up(&mut self, id: TableId) {
-        if let Some(used) = self.used.get_mut(&id) {
-            *used = Used { is_browsed: true, ..Used::of(used.table.clone()) };
+        if let Some(used) = self.overlay.used.get_mut(&id) {
+            *used = Used::unacquired(used.table.clone(), Access::Browsed);
             self.holder.holdings().leases.remove(&id.0);
         }
     }
@@ -132,21 +134,12 @@ impl TxnCatalog {
 
     /// Keeps the running statement's writes from acquiring a browsed table (GLANCE-1).
     pub fn do_without(&mut self, id: TableId) {
-        if let Some(used) = self.used.get_mut(&id) {
-            used.is_glanced = used.is_browsed;
+        if let Some(used) = self.overlay.used.get_mut(&id) {
+            if used.is_browsed() {
+                used.access = Access::Glanced;
+            }
         } else if let Some(table) = self.known_by_id(id).cloned() {
-            self.enter(Used { is_browsed: true, is_glanced: true, ..Used::of(table) });
-        }
-    }
-
-    /// Forgets what earlier statements have glanced at, which may no longer match its relatives.
-    pub(super) fn forget_glances(&mut self) {
-        let count = self.used.len();
-        self.used.retain(|_, used| !used.is_glanced);
-        if self.used.len() < count {
-            let used = &self.used;
-            self.names.retain(|_, id| used.contains_key(id));
-            self.is_whole = false;
+            self.enter(Used::unacquired(table, Access::Glanced));
         }
     }
 }

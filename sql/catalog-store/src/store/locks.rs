@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::{Descriptor, Header, Object, TableId};
+use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError, TxnHandle, TxnOptions};
 
-use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
+use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change};
 use crate::deadlock::{Detector, Holder, Waiter};
 use crate::keys;
 use crate::lease::Leases;
@@ -164,12 +164,12 @@ impl TxnCatalog {
         schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
         self.set_schema_locks(schema_locks);
         let mut options = self.wait_options(txn);
-        let before = self.used.get(&id).filter(|used| !used.is_browsed).map(|used| {
-            (used.table.clone(), if used.is_stale { Level::Structure } else { Level::Privileges })
+        let before = self.overlay.used.get(&id).filter(|used| !used.is_browsed()).map(|used| {
+            (used.table.clone(), if used.is_stale() { Level::Structure } else { Level::Privileges })
         });
         let since = self.first_use(id);
         let own = self.surrender_leases(id);
-        self.used.remove(&id);
+        self.overlay.used.remove(&id);
         options.waiter.can_requeue = own.is_empty();
         if own.is_empty() {
             options.waiter.holdings.leases.remove(&id.0);
@@ -198,7 +198,7 @@ impl TxnCatalog {
         txn.catch_up().await.or_sql()?;
         schema_lock.enter(txn).await?;
         self.entered.insert(id, Entered { level: schema_lock.level(), since, share: None });
-        self.changing.insert(id);
+        self.overlay.changing.insert(id);
         self.set_schema_locks(schema_locks);
         let table = self.descriptor_by_id(txn, id).await?.ok_or_else(gone)?;
         self.searches.note_change(&table);
@@ -371,7 +371,7 @@ impl TxnCatalog {
 
     /// Returns since when the transaction's work may depend on its lease or schema lock on a table.
     fn first_use(&self, id: TableId) -> LockMark {
-        let leased = self.used.get(&id).filter(|used| used.lease.is_some());
+        let leased = self.overlay.used.get(&id).filter(|used| used.lease.is_some());
         match self.entered.get(&id) {
             Some(entered) => entered.since,
             None if self.unleased_writes.contains_key(&id) => LockMark::default(),
@@ -383,7 +383,7 @@ impl TxnCatalog {
     /// checks the descriptor instead. After writes or row locks, they are returned for the caller to drop.
     fn surrender_leases(&mut self, id: TableId) -> Vec<Lease> {
         self.holder.holdings().leases.remove(&id.0);
-        let Some(used) = self.used.get_mut(&id) else { return Vec::new() };
+        let Some(used) = self.overlay.used.get_mut(&id) else { return Vec::new() };
         // The catalogs of calling statements have clones, for which the change must not wait.
         let [lease, write_lease] =
             [used.lease.take(), used.write_lease.take()].map(|lease| lease.map(Lease::into_sole));
@@ -399,19 +399,8 @@ impl TxnCatalog {
     }
 
     /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.
-    fn beside(&self, txn: &TxnHandle) -> Option<Txn> {
+    pub(super) fn beside(&self, txn: &TxnHandle) -> Option<Txn> {
         (!self.is_changing()).then(|| self.begin_beside(txn, TxnOptions::default()))
-    }
-
-    /// Resolves a name in the current catalog.
-    #[txn::boxed]
-    pub async fn resolve_current(
-        &self,
-        txn: &mut TxnHandle,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<Option<Object>> {
-        find_name(self.beside(txn).as_deref_mut().unwrap_or(txn), self.database, schema, name).await
     }
 
     /// Reads the current descriptor without waiting for the schema lock or acquiring a lease.
@@ -436,11 +425,11 @@ impl TxnCatalog {
     }
 
     pub(super) fn give_up_leases(&mut self, txn: &mut TxnHandle, id: TableId) {
-        if self.used.get(&id).is_some_and(|used| used.lease.is_some()) {
+        if self.overlay.used.get(&id).is_some_and(|used| used.lease.is_some()) {
             // Up to here the lease vouches for the descriptor, from here on the commit checks it.
             self.leases.relied_on_at(txn.read_ts());
             drop(self.surrender_leases(id));
-            self.forget(id);
+            self.overlay.forget(id);
         }
     }
 

@@ -20,7 +20,7 @@ use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::{TxnError, TxnHandle, TxnOptions};
 
-use super::{TxnCatalog, Used};
+use super::{Overlay, TxnCatalog, Used};
 use crate::claim::Kind;
 use crate::keys;
 use crate::lease::{Leases, MAX_LEASES};
@@ -56,18 +56,20 @@ async fn delete_leases(txn: &mut TxnHandle, object: QualifiedTableId) -> Result<
     rows.into_iter().try_for_each(|row| txn.delete(row.key))
 }
 
-impl TxnCatalog {
-    /// Returns whether the transaction has found that another one dropped this object (OBJECTS-2).
-    pub fn was_dropped(&self, id: TableId) -> bool {
-        !self.is_past && self.dropped.contains(&id)
+impl Overlay {
+    fn stale_objects(&self) -> Vec<TableId> {
+        let stale = self.used.values().filter(|used| used.is_stale() && used.admits_drop());
+        stale.map(|used| used.table.id).collect()
     }
+}
 
+impl TxnCatalog {
     /// Forgets a leased object that has no committed descriptor any more (OBJECTS-2).
     pub(super) async fn note_drop(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         self.leases.relied_on_at(txn.read_ts());
         self.holder.holdings().leases.remove(&id.0);
-        self.forget_dropped(id);
-        self.dropped.push(id);
+        self.overlay.forget_dropped(id);
+        self.overlay.dropped.push(id);
         // The attempt fails, and the node then stops sharing its lease.
         self.leases.want(self.place(id));
         if self.statement.changes_schema {
@@ -99,15 +101,10 @@ impl TxnCatalog {
         Ok(())
     }
 
-    fn stale_objects(&self) -> Vec<TableId> {
-        let stale = self.used.values().filter(|used| used.is_stale && used.admits_drop());
-        stale.map(|used| used.table.id).collect()
-    }
-
     /// After the commit: forgets the node's leases on the dropped objects, and deletes all their
     /// lease rows in the background.
     pub(super) fn clear_leases_of_dropped(&self) {
-        for &id in self.changing.iter().filter(|id| !self.used.contains_key(*id)) {
+        for &id in self.overlay.changing.iter().filter(|id| !self.overlay.used.contains_key(*id)) {
             if !self.searches.committed(id).is_some_and(is_object) {
                 continue;
             }

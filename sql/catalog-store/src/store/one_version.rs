@@ -18,7 +18,7 @@ use sql_values::types::UserType;
 use txn::Mutant;
 use txn::db::TxnHandle;
 
-use super::{TxnCatalog, Used, concurrent_change, copies_in};
+use super::{Freshness, Overlay, TxnCatalog, Used, concurrent_change, copies_in};
 use crate::level::{agree_outside_strings, is_user_defined};
 
 /// A descriptor that the statement has acquired, and that has a copy of a type or a constant.
@@ -97,16 +97,31 @@ fn referenced_by(user: &Descriptor) -> Vec<ObjectRef> {
     all
 }
 
+impl Overlay {
+    /// Returns whether a concurrent move or drop may explain why a statement does not bind
+    /// (ONE-VERSION-2).
+    pub fn has_broken_reference(&self) -> bool {
+        let is_broken = |object: ObjectRef| {
+            let group = self.known_by_id(object.descriptor);
+            let has_left =
+                group.zip(object.routine).is_some_and(|(it, oid)| it.routine(oid).is_none());
+            (has_left || self.was_dropped(object.descriptor)) && !self.is_changed(object.descriptor)
+        };
+        let mut users = self.used.values().filter(|used| !used.is_stale());
+        users.any(|used| referenced_by(&used.table).into_iter().any(is_broken))
+    }
+}
+
 impl TxnCatalog {
     /// Lists the descriptors that ONE-VERSION-1 concerns, if the statement could combine them
     /// wrongly.
     fn acquired_with_spelling(&self) -> Vec<Acquired> {
         let is_acquired = |used: &&Used| {
-            (!used.is_stale || used.is_rechecked)
-                && !used.is_browsed
+            used.freshness != Freshness::Stale
+                && !used.is_browsed()
                 && !self.is_exclusive(used.table.id)
         };
-        let acquired = || self.used.values().filter(is_acquired);
+        let acquired = || self.overlay.used.values().filter(is_acquired);
         if !acquired().any(|used| has_copies(&used.table)) {
             return Vec::new();
         }
@@ -144,18 +159,5 @@ impl TxnCatalog {
             return Err(concurrent_change());
         }
         Ok(())
-    }
-
-    /// Returns whether a concurrent move or drop may explain why a statement does not bind
-    /// (ONE-VERSION-2).
-    pub fn has_broken_reference(&self) -> bool {
-        let is_broken = |object: ObjectRef| {
-            let group = self.known_by_id(object.descriptor);
-            let has_left =
-                group.zip(object.routine).is_some_and(|(it, oid)| it.routine(oid).is_none());
-            (has_left || self.was_dropped(object.descriptor)) && !self.is_changed(object.descriptor)
-        };
-        let mut users = self.used.values().filter(|used| !used.is_stale);
-        users.any(|used| referenced_by(&used.table).into_iter().any(is_broken))
     }
 }

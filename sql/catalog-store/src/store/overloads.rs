@@ -22,7 +22,7 @@ impl TxnCatalog {
     /// (ABSENT-OVERLOADS-1). The node's knowledge says nothing about the past or about the
     /// transaction's own changes, and DDL must conflict with a concurrent creation.
     pub fn lacks_overloads(&self, schema: &str, name: &str) -> bool {
-        if self.is_past || self.has_written_names || self.statement.changes_schema {
+        if self.overlay.is_past || self.has_written_names || self.statement.changes_schema {
             return false;
         }
         let key = (self.database, schema.to_owned(), name.to_owned());
@@ -54,7 +54,7 @@ impl TxnCatalog {
         let mut expired: Vec<&(String, String)> = names.iter().collect();
         expired.retain(|it| self.overloads_built_in(&it.1) && !self.lacks_overloads(&it.0, &it.1));
         if expired.len() < 2
-            || self.is_past
+            || self.overlay.is_past
             || self.has_written_names
             || self.statement.changes_schema
         {
@@ -81,7 +81,7 @@ impl TxnCatalog {
 
     /// Returns the wait that must follow the commit, if any (ABSENT-OVERLOADS-2).
     pub fn overload_wait(&self) -> Option<BoxFuture<'static, ()>> {
-        let mut changed = self.changing.iter().filter_map(|id| self.known_by_id(*id));
+        let mut changed = self.overlay.changing.iter().filter_map(|id| self.known_by_id(*id));
         let must_wait = changed.any(|table| {
             // Once the list of publications exists, no node takes it as absent.
             self.overloads_built_in(&table.name)

@@ -101,7 +101,7 @@ impl TxnCatalog {
         super::schema_notes::replaced(txn, self.database, Some(&list))?;
         self.role_changes.publications.insert(oid, new);
         self.role_changes.publication_list = Some(list.id);
-        self.changing.insert(list.id);
+        self.overlay.changing.insert(list.id);
         self.enter_publications(txn, list.id).await.map(drop)
     }
 
@@ -116,7 +116,7 @@ impl TxnCatalog {
     /// answer, so another role's first publication fails no transaction.
     pub(super) async fn find_list(&self, txn: &mut TxnHandle) -> SqlResult<Option<Object>> {
         match self.peek_name(txn, NO_SCHEMA, DESCRIPTOR_NAME).await? {
-            None if !self.is_past => self.committed_unscoped(txn, DESCRIPTOR_NAME).await,
+            None if !self.overlay.is_past => self.committed_unscoped(txn, DESCRIPTOR_NAME).await,
             found => Ok(found),
         }
     }
@@ -141,9 +141,9 @@ impl TxnCatalog {
     pub(super) async fn enter_publications(&mut self, txn: &TxnHandle, id: TableId) -> Found {
         let list = self.latest_publications(txn, id).await?.ok_or_else(concurrent_change)?;
         if list.id != id {
-            self.forget(id);
+            self.overlay.forget(id);
             self.role_changes.publication_list = Some(list.id);
-            self.changing.insert(list.id);
+            self.overlay.changing.insert(list.id);
         }
         self.holder.holdings().leases.remove(&list.id.0);
         self.enter(Used::of(list.clone()));

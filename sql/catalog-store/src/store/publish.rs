@@ -60,7 +60,7 @@ impl TxnCatalog {
     ) -> SqlResult<bool> {
         let mut seized = None;
         if !self.has_exclusive_use(id) {
-            let own = self.used.get(&id).is_some_and(|used| used.lease.is_some());
+            let own = self.overlay.used.get(&id).is_some_and(|used| used.lease.is_some());
             if !schema_locks.0.contains_key(&id) {
                 seized =
                     SchemaLockGuard::try_seize(&self.leases, self.place(id).cluster_id()).await;

@@ -26,7 +26,7 @@ impl TxnCatalog {
 
     /// Exempts the present leases from release, because work that outlives a savepoint uses them.
     pub fn keep_leases(&mut self) {
-        for used in self.used.values_mut() {
+        for used in self.overlay.used.values_mut() {
             used.leased_since = Default::default();
             used.lock_lease.iter_mut().for_each(|(_, since)| *since = LockMark::default());
         }
@@ -34,7 +34,7 @@ impl TxnCatalog {
 
     /// Gives up the leases that were taken since `mark` (RELEASE-1).
     pub fn release_leases(&mut self, txn: &mut TxnHandle, mark: LockMark) {
-        let taken = self.used.iter().filter(|(_, used)| used.lease.is_some());
+        let taken = self.overlay.used.iter().filter(|(_, used)| used.lease.is_some());
         let later = taken.filter(|(_, used)| {
             let locked_since = used.lock_lease.iter().map(|(_, since)| since);
             used.leased_since.iter().chain(locked_since).any(|at| *at >= mark)
@@ -42,7 +42,7 @@ impl TxnCatalog {
         let later: Vec<TableId> = later.map(|(id, _)| *id).collect();
         for id in later {
             self.leases.relied_on_at(txn.read_ts());
-            let Some(used) = self.used.get_mut(&id) else { continue };
+            let Some(used) = self.overlay.used.get_mut(&id) else { continue };
             if used.leased_since[0] < mark {
                 if used.leased_since[1] >= mark {
                     (used.write_lease, used.leased_since[1]) = (None, LockMark::default());
@@ -60,7 +60,7 @@ impl TxnCatalog {
                 txn.rely_on(&keys::descriptor(self.database, id));
             }
             self.holder.holdings().leases.remove(&id.0);
-            self.forget(id);
+            self.overlay.forget(id);
         }
     }
 
@@ -71,10 +71,10 @@ impl TxnCatalog {
     pub fn release_schema_locks(&mut self, schema_locks: &mut SchemaLocks, mark: LockMark) {
         let later = self.entered.extract_if(.., |_, entered| entered.since >= mark);
         for id in later.map(|(id, _)| id).collect::<Vec<_>>() {
-            self.changing.remove(&id);
+            self.overlay.changing.remove(&id);
             self.cut_off.remove(&id);
             self.searches.forget_change(id);
-            self.forget(id);
+            self.overlay.forget(id);
             if let Some(schema_lock) = schema_locks.0.remove(&id) {
                 schema_lock.abandon();
             }

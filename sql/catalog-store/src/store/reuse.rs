@@ -42,7 +42,7 @@ impl TxnCatalog {
         let database = presence.as_ref().map_or(DatabaseId::FIRST, |known| known.database.id);
         let mut catalog = TxnCatalog::with_holder(holder, leases, database);
         catalog.presence = presence;
-        catalog.used = buffers.used;
+        catalog.overlay.used = buffers.used;
         catalog
     }
 
@@ -53,7 +53,7 @@ impl TxnCatalog {
         if !self.is_plain() {
             return CatalogBuffers::default();
         }
-        let mut used = std::mem::take(&mut self.used);
+        let mut used = std::mem::take(&mut self.overlay.used);
         empty(&mut used);
         empty(&mut self.holder.holdings().leases);
         self.holder.holdings().schema_locks.clear();

@@ -32,7 +32,7 @@ use txn::db::{LockStrength, LockTimeout, Replicate, RowLock, TxnHandle, WaitPoli
 use super::acquire::Found;
 use super::role_scope::{self, Scope};
 use super::routines::GroupEdit;
-use super::{SchemaLocks, TxnCatalog, Used, concurrent_change};
+use super::{Freshness, SchemaLocks, TxnCatalog, Used, concurrent_change};
 use crate::level::Level;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::{ALL_ROWS, codec, databases, keys};
@@ -98,8 +98,8 @@ impl TxnCatalog {
 
     /// Returns the roles as the current statement sees them (STORE-ROLES-2).
     pub(super) async fn current_roles(&mut self, txn: &mut TxnHandle) -> Found {
-        let used = self.used.get(&ROLES);
-        if let Some(used) = used.filter(|used| !used.is_stale && !used.is_browsed) {
+        let used = self.overlay.used.get(&ROLES);
+        if let Some(used) = used.filter(|used| !used.is_stale() && !used.is_browsed()) {
             return Ok(Some(used.table.clone()));
         }
         let committed = match self.leases.shared(self.place(ROLES), self.statement_time()) {
@@ -178,7 +178,7 @@ impl TxnCatalog {
         // The result is discarded: the rest of the statement may depend on the version that it read.
         self.rebased(&edit, self.committed_descriptor(txn, ROLES).await?)?;
         self.role_changes.kept.extend(created);
-        self.changing.insert(ROLES);
+        self.overlay.changing.insert(ROLES);
         self.enter(Used::of(edit.own.clone()));
         self.role_changes.edit = Some(edit);
         Ok(())
@@ -246,7 +246,7 @@ impl TxnCatalog {
         let before = entry(self.current_roles(txn).await?);
         self.lock_scopes(txn, vec![(Scope::Role(role), LockStrength::Update)]).await?;
         self.role_changes.kept.insert(role);
-        self.used.entry(ROLES).and_modify(|used| used.is_stale = true);
+        self.overlay.used.entry(ROLES).and_modify(|used| used.freshness = Freshness::Stale);
         // The caller's privilege checks depend on the role's attributes.
         if entry(self.current_roles(txn).await?) != before {
             return Err(concurrent_change());
@@ -279,16 +279,16 @@ impl TxnCatalog {
     /// Undoes later changes of the roles. The caller rolls back the transaction's locks.
     pub fn restore_role_changes(&mut self, earlier: RoleChanges) {
         if let Some(list) = self.role_changes.publication_list {
-            self.forget(list);
-            self.is_whole = false;
+            self.overlay.forget(list);
+            self.overlay.is_whole = false;
         }
         self.forget_groups();
         for id in self.role_changes.groups.keys().filter(|id| !earlier.groups.contains_key(id)) {
-            self.changing.remove(id);
+            self.overlay.changing.remove(id);
             self.searches.forget_change(*id);
         }
         self.role_changes = earlier;
-        self.used.entry(ROLES).and_modify(|used| used.is_stale = true);
+        self.overlay.used.entry(ROLES).and_modify(|used| used.freshness = Freshness::Stale);
     }
 
     /// Takes the schema lock of a descriptor that the commit writes (STORE-ROLES-4), and returns

@@ -207,8 +207,8 @@ impl TxnCatalog {
                 links: BTreeSet::new(),
             };
             self.role_changes.groups.insert(id, edit);
-            self.changing.insert(id);
-            self.forget(id);
+            self.overlay.changing.insert(id);
+            self.overlay.forget(id);
         }
         if level < Level::Privileges {
             // The search for dependents must see those that are committed.
@@ -227,7 +227,7 @@ impl TxnCatalog {
 
     /// Returns a changed descriptor as the current statement sees it (STORE-ROUTINES-2).
     pub(super) async fn current_group(&mut self, txn: &TxnHandle, id: TableId) -> Found {
-        if self.used.get(&id).is_none_or(|used| used.is_browsed) {
+        if self.overlay.used.get(&id).is_none_or(|used| used.is_browsed()) {
             let committed = self.committed_descriptor(txn, id).await?;
             let Some(edit) = self.role_changes.groups.get_mut(&id) else { return Ok(None) };
             edit.rebase(committed)?;
@@ -240,8 +240,8 @@ impl TxnCatalog {
     /// Makes the next use of each changed descriptor look for its committed version (STORE-ROUTINES-2).
     pub(super) fn forget_groups(&mut self) {
         for id in Vec::from_iter(self.role_changes.groups.keys().copied()) {
-            self.forget(id);
-            self.is_whole = false;
+            self.overlay.forget(id);
+            self.overlay.is_whole = false;
         }
     }
 
@@ -318,7 +318,7 @@ impl TxnCatalog {
         if may_depend || called.iter().any(is_gone) {
             return Err(concurrent_change());
         }
-        self.forget(id);
+        self.overlay.forget(id);
         // The stored version stays if it has another name by now.
         let stored = if target.routines().is_empty() { committed.as_ref() } else { Some(&merged) };
         let (had, needed) = (committed.iter().flat_map(links_of), stored.map(links_of));
@@ -351,11 +351,11 @@ impl TxnCatalog {
             txn.rely_on(&keys::name(self.database, &new.schema, &new.name));
             (new.id, new.version) = (TableId(self.allocate_in(txn, self.database, 1).await?), 1);
             self.created.insert(new.id);
-            self.changing.insert(new.id);
+            self.overlay.changing.insert(new.id);
             return self.write(txn, None, new);
         };
         // The snapshot is too old to show the drop, or the commit would wait for its own lock.
-        if self.changing.contains(&found.table) || self.holds_schema_lock(found.table) {
+        if self.overlay.changing.contains(&found.table) || self.holds_schema_lock(found.table) {
             return Err(concurrent_change());
         }
         let level = self.lock_for_commit(txn, found.table, Level::Privileges).await?;
@@ -364,7 +364,7 @@ impl TxnCatalog {
         old.types.hold();
         let mut merged = merge(&old, &emptied(&new), &new)?;
         merged.version = level.next_version(old.version);
-        self.changing.insert(old.id);
+        self.overlay.changing.insert(old.id);
         self.write(txn, Some(&old), merged)
     }
 }

@@ -24,14 +24,14 @@ impl TxnCatalog {
     /// [`TxnCatalog::prepare_row_locks`] (ROW-LOCKS-2).
     pub fn may_bar_row_locks(&self, id: TableId) -> bool {
         let is_covered = |used: &Used| used.lock_lease.is_some() || used.write_lease.is_some();
-        self.used.get(&id).is_some_and(|used| !is_covered(used) && used.table.is_relation())
+        self.overlay.used.get(&id).is_some_and(|used| !is_covered(used) && used.table.is_relation())
             && !self.is_exclusive(id)
     }
 
     /// Takes the lease for row locks. If that needs a wait, the descriptor may change meanwhile.
     #[txn::boxed]
     pub async fn prepare_row_locks(&mut self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
-        if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
+        if self.overlay.used.get(&id).is_none_or(|used| used.lease.is_none()) {
             let options = self.wait_options(txn);
             let passed = Box::pin(schema_lock::pass(
                 &self.leases,
@@ -45,7 +45,7 @@ impl TxnCatalog {
             Some(lease) => Some(lease),
             None => self.wait_as_locker(txn, id).await?,
         };
-        let Some(used) = self.used.get(&id).filter(|used| used.lease.is_some()) else {
+        let Some(used) = self.overlay.used.get(&id).filter(|used| used.lease.is_some()) else {
             // The table has been dropped, or was read again without a lease.
             self.holder.holdings().leases.remove(&id.0);
             return Ok(());
@@ -56,7 +56,7 @@ impl TxnCatalog {
         };
         self.note_held(txn, &lease);
         let held = Some((lease, self.mark));
-        self.used.entry(id).and_modify(|used| used.lock_lease = held);
+        self.overlay.used.entry(id).and_modify(|used| used.lock_lease = held);
         Ok(())
     }
 
@@ -66,8 +66,8 @@ impl TxnCatalog {
         txn: &mut TxnHandle,
         id: TableId,
     ) -> SqlResult<Option<Lease>> {
-        self.recheck_functions();
-        if self.used.get(&id).is_some_and(|used| !used.is_in_use) {
+        self.overlay.recheck_functions();
+        if self.overlay.used.get(&id).is_some_and(|used| !used.is_in_use) {
             return self.queue_for(txn, id, Level::RowLocks).await;
         }
         let (lease, _) = self.wait_for_lease(txn, id, Level::RowLocks).await?;

@@ -1,7 +1,5 @@
 //! Reads and changes the names of schemas, which have no descriptors.
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Object, ObjectKind, TableId};
@@ -21,31 +19,16 @@ impl TxnCatalog {
         if always.is_some() && name != system::PUBLIC {
             return Ok(always);
         }
-        if let Some((own, oid)) = &self.temporary
+        if let Some((own, oid)) = &self.overlay.temporary
             && **own == *name
         {
             return Ok(Some(*oid));
         }
         let made = Box::pin(self.object(txn, "", name)).await?.map(|object| object.oid);
-        if let (Some(schemas), Some(oid)) = (&mut self.schemas, made) {
+        if let (Some(schemas), Some(oid)) = (&mut self.overlay.schemas, made) {
             schemas.insert(name.to_owned(), oid);
         }
         Ok(made.or(always).filter(|oid| *oid != DROPPED))
-    }
-
-    /// Returns false if `public` is known to be dropped.
-    pub fn has_public(&self) -> bool {
-        self.schemas.as_ref().and_then(|all| all.get(system::PUBLIC)) != Some(&DROPPED)
-    }
-
-    /// Returns the loaded user-defined schemas.
-    pub fn known_schemas(&self) -> impl Iterator<Item = (&str, u32)> {
-        let is_new = |(own, _): &&(Arc<str>, u32)| {
-            self.schemas.as_ref().is_none_or(|known| !known.contains_key(&**own))
-        };
-        let own = self.temporary.iter().filter(is_new).map(|(name, oid)| (&**name, *oid));
-        let made = self.schemas.iter().flatten().filter(|(_, oid)| **oid != DROPPED);
-        made.map(|(name, oid)| (name.as_str(), *oid)).chain(own)
     }
 
     /// Creates a schema.
@@ -61,7 +44,7 @@ impl TxnCatalog {
         self.has_written_names = true;
         self.changed_schemas.insert(self.database, name);
         txn.put(keys::schema(self.database, name), codec::encode_object(object)).or_sql()?;
-        if let Some(schemas) = &mut self.schemas {
+        if let Some(schemas) = &mut self.overlay.schemas {
             schemas.insert(name.to_owned(), oid);
         }
         Ok(())
@@ -79,7 +62,7 @@ impl TxnCatalog {
         self.has_written_names = true;
         self.changed_schemas.insert(self.database, name);
         txn.delete(keys::schema(self.database, name)).or_sql()?;
-        if let Some(schemas) = &mut self.schemas {
+        if let Some(schemas) = &mut self.overlay.schemas {
             schemas.remove(name);
         }
         Ok(())

@@ -9,7 +9,7 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use txn::Timestamp;
 use txn::db::TxnHandle;
 
-use super::{LockMark, TxnCatalog, Used};
+use super::{Freshness, LockMark, TxnCatalog, Used};
 use crate::lease_state::Lease;
 use crate::level::{Level, generation};
 
@@ -38,7 +38,7 @@ impl Used {
             Level::RowLocks => self.lock_lease.is_some() || self.write_lease.is_some(),
             Level::Writes | Level::Privileges => self.write_lease.is_some(),
         };
-        is_wide_enough && self.lease.is_some() && !self.is_browsed
+        is_wide_enough && self.lease.is_some() && !self.is_browsed()
     }
 
     fn add_wider_lease(&mut self, lease: Lease, since: LockMark) {
@@ -60,10 +60,10 @@ impl TxnCatalog {
 
     /// True if the transaction sees the committed catalog, and has no part in changing it.
     pub(super) fn is_plain(&self) -> bool {
-        !(self.is_past || self.statement.changes_schema)
-            && self.changing.is_empty()
+        !(self.overlay.is_past || self.statement.changes_schema)
+            && self.overlay.changing.is_empty()
             && self.locked.is_empty()
-            && self.dropped.is_empty()
+            && self.overlay.dropped.is_empty()
     }
 
     /// Returns true after acquiring all tables with their current privileges, if they have the
@@ -79,20 +79,20 @@ impl TxnCatalog {
     fn acquire_one(&mut self, txn: &mut TxnHandle, table: TableUse, now: Timestamp) -> Option<()> {
         let (TableUse { id, version, level }, place) = (table, self.place(table.id));
         let is_wanted = |found: &Descriptor| found.version == version && stands_alone(found);
-        if self.used.get(&id).is_some_and(|used| !used.is_leased_at(level)) {
+        if self.overlay.used.get(&id).is_some_and(|used| !used.is_leased_at(level)) {
             self.widen(txn, table, now)?;
         }
-        if let Some(used) = self.used.get_mut(&id) {
+        if let Some(used) = self.overlay.used.get_mut(&id) {
             if !is_wanted(&used.table) {
                 return None;
             }
             let withdrawals = self.leases.withdrawals();
-            if used.is_stale && !used.period.is_some_and(|it| it.lasts(withdrawals, now)) {
+            if used.is_stale() && !used.period.is_some_and(|it| it.lasts(withdrawals, now)) {
                 let (committed, period) = self.leases.shared(place, now)?;
                 is_wanted(&committed).then_some(())?;
                 (used.period, used.stays_childless) = (Some(period), true);
             }
-            used.is_stale = false;
+            used.freshness = Freshness::Current;
             return Some(());
         }
         let (lease, wider, period) = self.leases.use_shared(place, level, now)?;
@@ -106,8 +106,7 @@ impl TxnCatalog {
         if let Some(wider) = wider {
             used.add_wider_lease(wider, self.mark);
         }
-        self.used.insert(id, used);
-        self.lacks_names = true;
+        self.overlay.used.insert(id, used);
         Some(())
     }
 
@@ -115,7 +114,7 @@ impl TxnCatalog {
     /// if its snapshot and the node both still have the wanted version.
     fn widen(&mut self, txn: &mut TxnHandle, table: TableUse, now: Timestamp) -> Option<()> {
         let TableUse { id, version, level } = table;
-        let used = self.used.get(&id)?;
+        let used = self.overlay.used.get(&id)?;
         let is_leased = used.is_leased_at(Level::Structure) && !used.writes_unleased;
         if !is_leased || used.table.version != version || used.snapshot_version != Some(version) {
             return None;
@@ -123,13 +122,15 @@ impl TxnCatalog {
         let (_, wider, _) = self.leases.use_shared(self.place(id), level, now)?;
         let wider = wider.filter(|it| it.table.version == version && it.start <= txn.read_ts())?;
         self.note_held(txn, &wider);
-        self.used.get_mut(&id)?.add_wider_lease(wider, self.mark);
+        self.overlay.used.get_mut(&id)?.add_wider_lease(wider, self.mark);
         Some(())
     }
 
     /// Returns the version of the roles as the running statement sees them, if that needs no read.
     pub fn shared_roles_version(&mut self) -> Option<u64> {
-        if let Some(used) = self.used.get(&ROLES).filter(|it| !it.is_stale && !it.is_browsed) {
+        if let Some(used) =
+            self.overlay.used.get(&ROLES).filter(|it| !it.is_stale() && !it.is_browsed())
+        {
             return Some(used.table.version);
         }
         if !self.is_plain() || self.role_changes.edit.is_some() {
@@ -139,17 +140,5 @@ impl TxnCatalog {
         let version = roles.version;
         self.enter(Used::of(roles));
         Some(version)
-    }
-
-    /// Enters the names of the tables that were acquired here or browsed. Most transactions never ask for
-    /// one.
-    pub(super) fn complete_names(&mut self) {
-        if !std::mem::take(&mut self.lacks_names) {
-            return;
-        }
-        let is_lacking = |it: &&Used| it.period.is_some() || it.is_browsed && it.table.id != ROLES;
-        for Used { table, .. } in self.used.values().filter(is_lacking) {
-            self.names.entry((table.schema.clone(), table.name.clone())).or_insert(table.id);
-        }
     }
 }

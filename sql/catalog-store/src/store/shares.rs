@@ -22,7 +22,7 @@ impl TxnCatalog {
             return Ok(());
         }
         // As in PostgreSQL, a transaction that has written or changed the table excludes all others.
-        let writes = self.used.get(&id).is_some_and(|used| used.write_lease.is_some())
+        let writes = self.overlay.used.get(&id).is_some_and(|used| used.write_lease.is_some())
             || self.unleased_writes.contains_key(&id)
             || self.entered.contains_key(&id)
             || self.created.contains(&id);

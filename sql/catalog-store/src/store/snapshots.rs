@@ -9,9 +9,21 @@ use txn::Timestamp;
 use txn::db::{TxnHandle, TxnOptions};
 
 use super::acquire::{Found, decoded};
-use super::{TxnCatalog, commit_mark};
+use super::{Overlay, TxnCatalog, commit_mark};
 use crate::level::{Level, reads_alike};
 use crate::{keys, staging};
+
+impl Overlay {
+    /// True if the transaction's descriptor is known to describe the table's rows at `ts`.
+    pub fn is_known_at(&self, id: TableId, ts: Timestamp) -> bool {
+        let Some(used) = self.used.get(&id) else { return true };
+        self.is_changed(id)
+            || used.is_glanced()
+            || used.table.relation().is_none()
+            || used.lease.is_some()
+                && used.lease.iter().chain(&used.write_lease).all(|lease| lease.start <= ts)
+    }
+}
 
 impl TxnCatalog {
     /// False if the roles and these objects are known to be unchanged since the snapshot.
@@ -21,7 +33,7 @@ impl TxnCatalog {
         mut ids: impl Iterator<Item = TableId>,
     ) -> bool {
         let is_unchanged = |id: TableId| {
-            let Some(used) = self.used.get(&id) else { return true };
+            let Some(used) = self.overlay.used.get(&id) else { return true };
             let version = used.table.version;
             let lease = || self.leases.by_id(self.place(id), Level::Privileges);
             used.snapshot_version == Some(version)
@@ -52,12 +64,12 @@ impl TxnCatalog {
             return Ok(false);
         };
         // The transaction's own change has moved its snapshot to the present.
-        if self.changing.contains(&id) {
+        if self.overlay.changing.contains(&id) {
             return Ok(false);
         }
         // Its own mark hides any other. Assume one, unless a retry would make the same grants.
         if self.staged.marked.contains(&id) {
-            return Ok(!self.changing.contains(&ROLES));
+            return Ok(!self.overlay.changing.contains(&ROLES));
         }
         let current = self.committed_descriptor(txn, id).await?;
         if current.is_none_or(|current| !Level::Structure.agrees(seen, &current)) {
@@ -68,20 +80,10 @@ impl TxnCatalog {
         Ok(beside.peek(key.clone()).await.or_sql()? != txn.peek(key).await.or_sql()?)
     }
 
-    /// True if the transaction's descriptor is known to describe the table's rows at `ts`.
-    pub fn is_known_at(&self, id: TableId, ts: Timestamp) -> bool {
-        let Some(used) = self.used.get(&id) else { return true };
-        self.is_changed(id)
-            || used.is_glanced
-            || used.table.relation().is_none()
-            || used.lease.is_some()
-                && used.lease.iter().chain(&used.write_lease).all(|lease| lease.start <= ts)
-    }
-
     /// Reads whether the transaction's descriptor describes the table's rows at `ts`.
     #[txn::boxed]
     pub async fn describes_rows_at(&self, id: TableId, ts: Timestamp) -> SqlResult<bool> {
-        let Some(used) = self.used.get(&id) else { return Ok(true) };
+        let Some(used) = self.overlay.used.get(&id) else { return Ok(true) };
         let db = self.leases.db();
         let mut past = db.begin(TxnOptions { as_of: Some(ts), ..TxnOptions::default() });
         let stored = past.get(keys::descriptor(self.database, id)).await;

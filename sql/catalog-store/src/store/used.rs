@@ -6,6 +6,28 @@ use txn::Timestamp;
 use super::LockMark;
 use crate::lease_state::{Lease, Period};
 
+/// How the transaction came to know a descriptor.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    /// It has leased, read or written the descriptor, and may access rows with it (SCHEMA-STORE-1).
+    Acquired,
+    /// It has only looked, and nothing keeps the descriptor from changing (`browse`).
+    Browsed,
+    /// It has browsed the descriptor for the current statement alone (`glance`).
+    Glanced,
+}
+
+/// Whether the current statement has looked for a newer version (ACQUIRE-3).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Freshness {
+    /// It has.
+    Current,
+    /// It has not, so it has not used the descriptor either.
+    Stale,
+    /// It has, but has waited since then. It may be using the descriptor (`one_version`).
+    Waited,
+}
+
 #[derive(Clone)]
 pub(super) struct Used {
     pub(super) table: Descriptor,
@@ -23,14 +45,8 @@ pub(super) struct Used {
     pub(super) snapshot_version: Option<u64>,
     /// Otherwise the last read timestamp at which it was found absent.
     pub(super) absent_at: Option<Timestamp>,
-    /// It has only been looked at, and nothing keeps it from changing.
-    pub(super) is_browsed: bool,
-    /// It is browsed, and only for the current statement (`glance`).
-    pub(super) is_glanced: bool,
-    /// The current statement has not yet looked for newer privileges.
-    pub(super) is_stale: bool,
-    /// It is stale only because the statement has waited, and may be in use (`one_version`).
-    pub(super) is_rechecked: bool,
+    pub(super) access: Access,
+    pub(super) freshness: Freshness,
     /// The transaction may have accessed rows with it, rather than only looked it up.
     pub(super) is_in_use: bool,
     /// The transaction found no cutoff on the table, and its commit depends on that.
@@ -53,15 +69,30 @@ impl Used {
             writes_unleased: false,
             snapshot_version: None,
             absent_at: None,
-            is_browsed: false,
-            is_glanced: false,
-            is_stale: false,
-            is_rechecked: false,
+            access: Access::Acquired,
+            freshness: Freshness::Current,
             is_in_use: false,
             is_not_cut_off: false,
             stays_childless: false,
             period: None,
         }
+    }
+
+    /// A descriptor that the transaction has not acquired.
+    pub(super) fn unacquired(table: Descriptor, access: Access) -> Used {
+        Used { access, ..Used::of(table) }
+    }
+
+    pub(super) fn is_browsed(&self) -> bool {
+        self.access != Access::Acquired
+    }
+
+    pub(super) fn is_glanced(&self) -> bool {
+        self.access == Access::Glanced
+    }
+
+    pub(super) fn is_stale(&self) -> bool {
+        self.freshness != Freshness::Current
     }
 
     pub(super) fn leases(&self) -> impl Iterator<Item = &Lease> {

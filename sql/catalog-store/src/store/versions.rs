@@ -10,7 +10,7 @@ use super::{TxnCatalog, Used};
 impl TxnCatalog {
     /// Returns the version of [`TxnCatalog::roles`]. The transaction must not read the past.
     pub async fn roles_version(&mut self, txn: &mut TxnHandle) -> SqlResult<Option<u64>> {
-        match self.used.get(&ROLES).filter(|used| !used.is_stale && !used.is_browsed) {
+        match self.overlay.used.get(&ROLES).filter(|used| !used.is_stale() && !used.is_browsed()) {
             Some(used) => Ok(Some(used.table.version)),
             None => Ok(Box::pin(self.current_roles(txn)).await?.map(|roles| roles.version)),
         }
@@ -23,9 +23,9 @@ impl TxnCatalog {
         let is_unchanged = |used: &Used| {
             used.leases().any(|lease| std::ptr::eq::<Header>(&*lease.table, &*used.table))
         };
-        let is_current = |used: &Used| !used.is_stale && used.table.version == version;
+        let is_current = |used: &Used| !used.is_stale() && used.table.version == version;
         !self.is_exclusive(id)
             && !self.was_dropped(id)
-            && self.used.get(&id).is_some_and(|used| is_current(used) && is_unchanged(used))
+            && self.overlay.used.get(&id).is_some_and(|used| is_current(used) && is_unchanged(used))
     }
 }

@@ -56,7 +56,7 @@ impl TxnCatalog {
             relation.locale = self.locale();
         }
         self.created.insert(table.id);
-        self.changing.insert(table.id);
+        self.overlay.changing.insert(table.id);
         self.write(txn, None, table)
     }
 
@@ -127,10 +127,7 @@ impl TxnCatalog {
             let key = keys::descriptor(self.database, table.id);
             txn.put(key, codec::encode_table(&table)).or_sql()?;
         }
-        if old.is_some() {
-            self.names.retain(|_, id| *id != table.id);
-        }
-        self.snapshot.iter_mut().for_each(|snapshot| snapshot.insert(table.clone()));
+        self.overlay.snapshot.iter_mut().for_each(|snapshot| snapshot.insert(table.clone()));
         self.enter(Used::of(table));
         Ok(())
     }
@@ -178,7 +175,7 @@ impl TxnCatalog {
         schema_notes::replaced(txn, self.database, Some(table))?;
         if let Some(edit) = self.role_changes.groups.get_mut(&table.id) {
             edit.change(txn, table, None)?;
-            self.forget_dropped(table.id);
+            self.overlay.forget_dropped(table.id);
             return Ok(());
         }
         links::write(txn, Some(table), None)?;
@@ -196,7 +193,7 @@ impl TxnCatalog {
             // The drop writes only system keys, which a full disk still accepts.
             _ => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
         }
-        self.forget_dropped(table.id);
+        self.overlay.forget_dropped(table.id);
         Ok(())
     }
 
