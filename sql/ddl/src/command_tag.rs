@@ -4,8 +4,9 @@ use sql_parse::{CommentTarget, Ddl, GrantSpec, GrantSubject, GrantTarget, Routin
 use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 
+use crate::checks::names::word;
+use crate::dispatch;
 use crate::errors::{not_supported, syntax_error};
-use crate::{dispatch, lookup};
 
 /// The kinds of object whose CREATE, ALTER and DROP fire triggers in PostgreSQL.
 const KINDS: &str = "ACCESS METHOD,AGGREGATE,CAST,COLLATION,CONSTRAINT,CONVERSION,DOMAIN,EXTENSION,\
@@ -54,7 +55,7 @@ pub(crate) fn granted_kind(grant: &GrantSpec) -> Option<&str> {
         GrantTarget::Relations(_, true) => "SEQUENCE",
         GrantTarget::Relations(..) => "TABLE",
         GrantTarget::AllIn(kind, _) => kind.strip_suffix('S').unwrap_or(kind),
-        GrantTarget::Routines(kind, _) => lookup::word(*kind),
+        GrantTarget::Routines(kind, _) => word(*kind),
         GrantTarget::Schemas(_) => "SCHEMA",
         GrantTarget::LargeObjects(_) => "LARGE OBJECT",
         GrantTarget::Types(_) => "TYPE",
@@ -80,9 +81,9 @@ pub(crate) fn of(change: &Ddl) -> Option<String> {
         Ddl::Grant(sql_parse::Grant(it)) | Ddl::Revoke(sql_parse::Revoke(it)) => {
             return granted_kind(it).map(|_| name.to_owned());
         }
-        Ddl::CreateRoutine(it) if it.is_procedure => lookup::word(RoutineKind::Procedure),
-        Ddl::AlterRoutine(it) => lookup::word(it.kind),
-        Ddl::DropRoutine(it) => lookup::word(it.kind),
+        Ddl::CreateRoutine(it) if it.is_procedure => word(RoutineKind::Procedure),
+        Ddl::AlterRoutine(it) => word(it.kind),
+        Ddl::DropRoutine(it) => word(it.kind),
         Ddl::CreateView(it) if it.materialized => "MATERIALIZED VIEW",
         Ddl::DropView(it) if it.materialized => "MATERIALIZED VIEW",
         Ddl::AlterTable(it) => it.kind.unwrap_or("TABLE"),

@@ -71,7 +71,7 @@ async fn named_object(cx: &mut CatalogEditor<'_>, change: &Ddl) -> SqlResult<Opt
             cx.find_object(name).await?.map(|it| (CLASS, it.oid))
         }
         Ddl::AlterType(AlterType { name, .. }) | Ddl::AlterDomain(AlterDomain { name, .. }) => {
-            lookup::find_type(cx, name).await?.map(|it| (TYPE, it.id.0))
+            lookup::resolve(cx, |it| it.find_type(name)).await?.map(|it| (TYPE, it.id.0))
         }
         Ddl::AlterTrigger(AlterTrigger { name, table, .. })
         | Ddl::CreateTrigger(CreateTrigger { name, table, .. }) => {

@@ -3,11 +3,13 @@
 use std::borrow::Cow;
 
 use sql_catalog::descriptor::database::Database;
-use sql_catalog::descriptor::rights::{Rights, Securable};
+use sql_catalog::descriptor::rights::{Privileges, Rights, Securable};
 use sql_catalog::descriptor::roles::{RoleOptions, Roles};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
+use sql_catalog::function::Callable;
 use sql_catalog_store::store::TxnCatalog;
 use sql_parse::RoleSpec;
+use sql_plan::RequiredPrivilege;
 use sql_settings::settings::Settings;
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::roles::authority::{CurrentRole, denied};
@@ -172,6 +174,20 @@ pub(crate) async fn has_option(
 /// Fails with 42501 unless the current role may create schemas.
 pub(crate) async fn check_may_create_schemas(cx: &mut CatalogEditor<'_>) -> SqlResult<()> {
     actor(cx).await?.check_may_create_schemas(cx.session.database)
+}
+
+/// Fails with 42501 unless the current role may call a function that a new object will call.
+pub(crate) async fn check_may_execute(
+    cx: &mut CatalogEditor<'_>,
+    function: Callable,
+) -> SqlResult<()> {
+    // A built-in function has no descriptor, and every role may call it.
+    if function.group == 0 {
+        return Ok(());
+    }
+    let mut need = RequiredPrivilege::new(TableId(function.group), Some(function.oid), None);
+    need.add(Privileges::EXECUTE, []);
+    cx.check_definition(&[need], true).await
 }
 
 /// Fails with 42501 unless a role owns a relation or has the MAINTAIN privilege on it.

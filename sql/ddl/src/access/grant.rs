@@ -3,12 +3,12 @@
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{EVERYBODY, Privileges, Rights, Securable};
 use sql_catalog::descriptor::roles::{DefaultRights, Roles};
-use sql_catalog::descriptor::{ColumnId, TableId};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system::{self, PostgresVersion};
 use sql_exec::sink::Notice;
 use sql_parse::{
     DefaultPrivileges, Grant, GrantSpec, GrantSubject, GrantTarget, Name, PrivilegeSpec, Revoke,
-    RoleSpec,
+    RoleSpec, RoutineKind, RoutineName,
 };
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::roles::authority::{CurrentRole, denied, denied_for};
@@ -20,6 +20,7 @@ use txn::version::Gate;
 use super::role;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
+use crate::checks::names::Resolver;
 use crate::checks::roles::MemberChange;
 use crate::columns::column;
 use crate::errors::{no_schema, not_supported, syntax_error, undefined_object, wrong_type};
@@ -346,18 +347,9 @@ async fn apply_grant(
         }
         GrantTarget::Routines(kind, names) => {
             for name in names {
-                let found = lookup::find_visible_routine(cx, *kind, name).await?;
-                match found {
-                    Some((group, oid)) => {
-                        let warning = grant_on_routine(cx, group.id, oid, specs, &change).await?;
-                        notices.extend(warning);
-                    }
-                    None if !sql_functions::registry().functions(&name.name.name).is_empty() => {
-                        let text = "privileges on built-in functions";
-                        return Err(SqlError::unsupported(text));
-                    }
-                    None => return Err(lookup::no_routine(cx, *kind, name).await),
-                }
+                let (group, oid) =
+                    lookup::resolve(cx, |it| granted_routine(it, *kind, name)).await?;
+                notices.extend(grant_on_routine(cx, group.id, oid, specs, &change).await?);
             }
         }
         GrantTarget::Schemas(names) => {
@@ -417,7 +409,7 @@ async fn grant_on_type(
     specs: &[PrivilegeSpec],
     change: &GrantChange,
 ) -> SqlResult<Option<Notice>> {
-    let Some(found) = lookup::find_type(cx, name).await? else {
+    let Some(found) = lookup::resolve(cx, |it| it.find_type(name)).await? else {
         if SqlType::from_name(&name.name).is_some() || cx.find_table(name).await?.is_some() {
             return Err(SqlError::unsupported("privileges on built-in types and on row types"));
         }
@@ -559,6 +551,20 @@ async fn grant_on_relation(
     new.rights.parts.retain(|_, part| has_grants(part));
     rights::end_grant(&mut Catalog::of(cx), &old, new)?;
     Ok(notices)
+}
+
+/// Resolves the function of a GRANT or REVOKE.
+fn granted_routine(
+    resolver: &Resolver<'_>,
+    kind: RoutineKind,
+    name: &RoutineName,
+) -> SqlResult<(Descriptor, u32)> {
+    resolver.find_visible_routine(kind, name)?.ok_or_else(|| {
+        match sql_functions::registry().functions(&name.name.name) {
+            [] => resolver.no_routine(kind, name),
+            _ => SqlError::unsupported("privileges on built-in functions"),
+        }
+    })
 }
 
 async fn grant_on_routine(

@@ -3,7 +3,8 @@
 //! A check is a plain function of descriptors. It neither waits nor locks, so its tests need no store.
 //! One that follows references gets the catalog as [`Objects`], and a statement runs it through
 //! `Catalog::check`. That acquires the objects that it has looked up, and runs it again if one of them
-//! was outdated or unknown.
+//! was outdated or unknown. One that resolves names gets a [`names::Resolver`] from `lookup::resolve`,
+//! which works in the same way.
 //!
 //! - DDL-CHECKS-1. A check has no effect, and accepts the absence of any object. It looks up all objects
 //!   of a list before it stops at an absent one, so that one confirmation acquires them all.
@@ -11,6 +12,7 @@
 pub(crate) mod dependents;
 pub(crate) mod family;
 pub(crate) mod foreign_key;
+pub(crate) mod names;
 pub(crate) mod partition;
 pub(crate) mod roles;
 #[cfg(test)]

@@ -1,11 +1,8 @@
 //! CREATE AGGREGATE. Support functions are resolved once, by argument types.
 
-use sql_catalog::descriptor::TableId;
-use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::routine::{AggregateDescriptor, Parameter, RoutineDescriptor};
 use sql_catalog::function::{Callable, ParamType};
 use sql_parse::{CreateAggregate, Name};
-use sql_plan::RequiredPrivilege;
 use sql_planner::bind::{self, Environment};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -13,8 +10,9 @@ use sql_values::types::SqlType;
 
 use super::routine::{self, invalid};
 use crate::change::{Done, Run};
+use crate::checks::names::Resolver;
 use crate::errors::type_mismatch;
-use crate::{lookup, names};
+use crate::{lookup, names, rights};
 
 impl Run for CreateAggregate {
     const NAME: &str = "CREATE AGGREGATE";
@@ -117,13 +115,9 @@ impl Candidate {
 }
 
 /// Resolves a function by name and argument types.
-async fn function_for(
-    cx: &mut CatalogEditor<'_>,
-    name: &Name,
-    given: &[ParamType],
-) -> SqlResult<Found> {
+fn function_for(resolver: &Resolver<'_>, name: &Name, given: &[ParamType]) -> SqlResult<Found> {
     let mut candidates = Vec::new();
-    for overload in lookup::overloads(cx, name).await? {
+    for overload in resolver.overloads(name)? {
         let Some(group) = overload.group else {
             // An aggregate cannot record a dependency on an extension.
             let mut core = sql_functions::registry().functions(&name.name).iter();
@@ -156,18 +150,7 @@ async fn function_for(
         Some(found) if found.casts => {
             Err(type_mismatch(format!("{shown} requires run-time type coercion")))
         }
-        Some(found) => {
-            if found.callable.group != 0 {
-                let mut need = RequiredPrivilege::new(
-                    TableId(found.callable.group),
-                    Some(found.callable.oid),
-                    None,
-                );
-                need.add(Privileges::EXECUTE, []);
-                cx.check_definition(&[need], true).await?;
-            }
-            Ok(found)
-        }
+        Some(found) => Ok(found),
         None => {
             let text = format!("{shown} does not exist");
             Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text))
@@ -181,7 +164,7 @@ async fn create_aggregate(cx: &mut CatalogEditor<'_>, create: &CreateAggregate) 
     for spec in &create.parameters {
         parameters.push(routine::parameter(cx, spec).await?);
     }
-    let state = lookup::parameter_type(cx, &create.state).await?;
+    let state = lookup::resolve(cx, |it| it.parameter_type(&create.state)).await?;
     let inputs: Vec<ParamType> = parameters.iter().map(|parameter| parameter.ty).collect();
     if let Some(names) = state.lacks(inputs.iter().copied()) {
         let ty = state.name();
@@ -189,7 +172,8 @@ async fn create_aggregate(cx: &mut CatalogEditor<'_>, create: &CreateAggregate) 
         return Err(invalid("cannot determine transition data type").detail(detail));
     }
     let given: Vec<ParamType> = [state].into_iter().chain(inputs.iter().copied()).collect();
-    let step = function_for(cx, &create.step, &given).await?;
+    let step = lookup::resolve(cx, |it| function_for(it, &create.step, &given)).await?;
+    rights::check_may_execute(cx, step.callable).await?;
     if step.result != state {
         let text = format!(
             "return type of transition function {} is not {}",
@@ -206,7 +190,8 @@ async fn create_aggregate(cx: &mut CatalogEditor<'_>, create: &CreateAggregate) 
     let mut end = None;
     if let Some(name) = &create.end {
         let count = if create.end_takes_all { given.len() } else { 1 };
-        let found = function_for(cx, name, &given[..count]).await?;
+        let found = lookup::resolve(cx, |it| function_for(it, name, &given[..count])).await?;
+        rights::check_may_execute(cx, found.callable).await?;
         (result, end) = (found.result, Some(found.callable));
     }
     if let Some(names) = result.lacks(inputs.iter().copied()) {

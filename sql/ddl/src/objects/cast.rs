@@ -20,15 +20,16 @@ use sql_values::types::SqlType;
 use super::unscoped;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
+use crate::checks::names::Resolver;
 use crate::errors::{duplicate_object, invalid_object, skipping, undefined_object, wrong_type};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{definition, lookup, object_locks};
 
-async fn resolve(cx: &mut CatalogEditor<'_>, specs: &CastTypes) -> SqlResult<[SqlType; 2]> {
+fn types_of(resolver: &Resolver<'_>, specs: &CastTypes) -> SqlResult<[SqlType; 2]> {
     let mut types = [SqlType::Unknown; 2];
     for (at, side) in ["source", "target"].into_iter().enumerate() {
-        types[at] = match lookup::parameter_type(cx, &specs[at]).await? {
+        types[at] = match resolver.parameter_type(&specs[at])? {
             ParamType::Exact(ty) if !is_pseudo(ty) => ty,
             ty => {
                 return Err(wrong_type(format!("{side} data type {} is a pseudo-type", ty.name())));
@@ -84,7 +85,7 @@ pub(super) async fn find_own(
     cx: &mut CatalogEditor<'_>,
     specs: &CastTypes,
 ) -> SqlResult<Descriptor> {
-    let types = resolve(cx, specs).await?;
+    let types = lookup::resolve(cx, |it| types_of(it, specs)).await?;
     let name = descriptor_name(types.map(SqlType::oid));
     let found = Catalog::of(cx).descriptor(NO_SCHEMA, &name).await?;
     if found.is_none() && !is_built_in(types) {
@@ -100,11 +101,11 @@ pub(super) async fn find_own(
     })
 }
 
-async fn find_function(
-    cx: &mut CatalogEditor<'_>,
+fn find_function(
+    resolver: &Resolver<'_>,
     wanted: &RoutineName,
 ) -> SqlResult<(Callable, FunctionRef)> {
-    if let Some((group, oid)) = lookup::find_visible_routine(cx, RoutineKind::Any, wanted).await?
+    if let Some((group, oid)) = resolver.find_visible_routine(RoutineKind::Any, wanted)?
         && let Some(routine) = group.routine(oid)
     {
         return Ok((Callable { group: group.id.0, oid }, routine.function(&group)?));
@@ -113,7 +114,7 @@ async fn find_function(
     if let Some(parameters) = &wanted.parameters {
         let mut types = Vec::new();
         for parameter in parameters {
-            types.push(lookup::parameter_type(cx, &parameter.ty).await?);
+            types.push(resolver.parameter_type(&parameter.ty)?);
         }
         all.retain(|function| function.args == types);
     }
@@ -121,7 +122,7 @@ async fn find_function(
         ([only], None | Some("pg_catalog")) => {
             Ok((Callable { group: 0, oid: only.oid }, only.clone()))
         }
-        _ => Err(lookup::no_routine(cx, RoutineKind::Function, wanted).await),
+        _ => Err(resolver.no_routine(RoutineKind::Function, wanted)),
     }
 }
 
@@ -205,7 +206,7 @@ impl Run for CreateCast {
     const NAME: &str = "CREATE CAST";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        let types = resolve(cx, &self.types).await?;
+        let types = lookup::resolve(cx, |it| types_of(it, &self.types)).await?;
         check_owns(cx, types).await?;
         for ty in types {
             cx.check_type(ty).await?;
@@ -228,7 +229,8 @@ impl Run for CreateCast {
             CastMethodSpec::InOut => (Conversion::InOut, 0),
             CastMethodSpec::Binary => check_binary(cx, types).map(|()| (Conversion::Binary, 0))?,
             CastMethodSpec::Function(name) => {
-                let (callable, function) = find_function(cx, name).await?;
+                let (callable, function) =
+                    lookup::resolve(cx, |it| find_function(it, name)).await?;
                 check_function(&function, types)?;
                 (Conversion::Function(callable), function.args.len())
             }

@@ -70,7 +70,7 @@ impl Run for CreateCollation {
         let schema = names::target_schema(cx, &self.name).await?;
         let (locale, is_icu, is_deterministic) = match &self.from {
             None => parse_options(&self.options)?,
-            Some(from) => match &lookup::collation_named(cx, from).await?.0.def {
+            Some(from) => match &lookup::resolve(cx, |it| it.collation_named(from)).await?.0.def {
                 def if def.oid == DEFAULT_COLLATION => {
                     return Err(invalid_object("collation \"default\" cannot be copied"));
                 }
@@ -105,7 +105,7 @@ impl Run<WithRows> for DropCollation {
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for name in &self.0.names {
-            match lookup::find_collation(cx, name).await? {
+            match lookup::resolve(cx, |it| it.find_collation(name)).await? {
                 Some((_, Some(made))) => dropped.push(ObjectAddress::Object(made)),
                 Some((found, None)) => {
                     let name = sql_values::identifier::quoted_identifier(&found.def.name);
@@ -128,7 +128,7 @@ impl Run for AlterCollation {
     const NAME: &str = "ALTER COLLATION";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        match (lookup::collation_named(cx, &self.name).await?, &self.owner) {
+        match (lookup::resolve(cx, |it| it.collation_named(&self.name)).await?, &self.owner) {
             ((_, Some(made)), Some(owner)) => owner::give_to(cx, made.id, owner).await?,
             (_, Some(_)) => {
                 return Err(SqlError::unsupported("changing the owner of a built-in collation"));

@@ -75,7 +75,7 @@ async fn commented(
         }
         CommentTarget::Column(table, name) => {
             if cx.find_table(table).await?.is_none()
-                && lookup::find_type(cx, table).await?.is_some()
+                && lookup::resolve(cx, |it| it.find_type(table)).await?.is_some()
             {
                 return Err(SqlError::unsupported("a comment on an attribute of a type"));
             }
@@ -99,8 +99,9 @@ async fn commented(
             (PG_CONSTRAINT, (oid.ok_or_else(missing)?, column))
         }
         CommentTarget::DomainConstraint(name, domain) => {
-            let found =
-                lookup::find_type(cx, domain).await?.ok_or_else(|| undefined_type(domain))?;
+            let found = lookup::resolve(cx, |it| it.find_type(domain))
+                .await?
+                .ok_or_else(|| undefined_type(domain))?;
             cx.current_role.check_owns(&found)?;
             let oid = match found.user_type() {
                 Some(UserType::Domain(ty)) => {
@@ -126,7 +127,7 @@ async fn commented(
             (PG_TRIGGER, (trigger.oid, 0))
         }
         CommentTarget::Type(name) | CommentTarget::Domain(name) => {
-            let found = lookup::find_type(cx, name).await?;
+            let found = lookup::resolve(cx, |it| it.find_type(name)).await?;
             let found = found.ok_or_else(|| undefined_type(name))?;
             let is_domain = matches!(found.user_type(), Some(UserType::Domain(_)));
             if matches!(on, CommentTarget::Domain(_)) && !is_domain {
@@ -136,33 +137,34 @@ async fn commented(
             (PG_TYPE, (found.id.0, 0))
         }
         CommentTarget::Statistics(name) => {
-            let found = super::statistics::find(cx, name).await?;
+            let found = lookup::resolve(cx, |it| super::statistics::find(it, name)).await?;
             cx.current_role.check_owns(&found)?;
             (PG_STATISTIC_EXT, (found.id.0, 0))
         }
         CommentTarget::Publication(name) => {
             (PG_PUBLICATION, (super::publication::lock_own(cx, name).await?.oid, 0))
         }
-        CommentTarget::Operator(name) => {
-            (PG_OPERATOR, (super::operator::find_own(cx, name).await?.1, 0))
-        }
-        CommentTarget::EventTrigger(name) => {
-            (PG_EVENT_TRIGGER, (super::event_trigger::find_own(cx, name).await?.id.0, 0))
-        }
+        CommentTarget::Operator(name) => (
+            PG_OPERATOR,
+            (lookup::resolve(cx, |it| super::operator::find_own(it, name)).await?.1, 0),
+        ),
+        CommentTarget::EventTrigger(name) => (
+            PG_EVENT_TRIGGER,
+            (lookup::resolve(cx, |it| super::event_trigger::find_own(it, name)).await?.id.0, 0),
+        ),
         CommentTarget::Cast(types) => (PG_CAST, (super::cast::find_own(cx, types).await?.id.0, 0)),
         CommentTarget::SearchObject(kind, name) => {
-            let found = super::text_search::find_stored(cx, *kind, name).await?;
+            let found =
+                lookup::resolve(cx, |it| super::text_search::find_stored(it, *kind, name)).await?;
             cx.current_role.check_owns(&found)?;
             (found.search_object().map_or(0, |(_, object)| object.class()), (found.id.0, 0))
         }
-        CommentTarget::Routine(kind, name) => match lookup::find_routine(cx, *kind, name).await? {
-            Some((group, oid)) => {
-                let what = format!("function {}", group.routine_name());
-                cx.current_role.check_owner(&group.rights.of_routine(oid), &what)?;
-                (PG_PROC, (oid, 0))
-            }
-            None => return Err(lookup::no_routine(cx, *kind, name).await),
-        },
+        CommentTarget::Routine(kind, name) => {
+            let (group, oid) = lookup::resolve(cx, |it| it.routine_named(*kind, name)).await?;
+            let what = format!("function {}", group.routine_name());
+            cx.current_role.check_owner(&group.rights.of_routine(oid), &what)?;
+            (PG_PROC, (oid, 0))
+        }
         CommentTarget::Schema(name) => {
             let oid = Catalog::of(cx).schema(name).await?;
             let oid = oid.ok_or_else(|| no_schema(name))?;

@@ -93,7 +93,7 @@ async fn create_domain(cx: &mut CatalogEditor<'_>, create: &CreateDomain) -> Sql
     types::create_type(cx, &create.name, count, make).await?;
     // CREATE on the schema is enough; the lookup must not ask for USAGE.
     let bound = cx.current_role.bound.take();
-    let found = lookup::find_type(cx, &create.name).await;
+    let found = lookup::resolve(cx, |it| it.find_type(&create.name)).await;
     cx.current_role.bound = bound;
     let found = found?;
     match found.and_then(|found| found.user_type()) {
@@ -124,7 +124,7 @@ async fn domain_default(
 }
 
 async fn alter_domain(cx: &mut DataEditor<'_>, alter: &AlterDomain) -> SqlResult<Vec<Notice>> {
-    let Some(found) = lookup::find_type(cx, &alter.name).await? else {
+    let Some(found) = lookup::resolve(cx, |it| it.find_type(&alter.name)).await? else {
         return Err(match cx.find_table(&alter.name).await? {
             Some(table) => wrong_type(format!("{} is not a domain", table.name)),
             None => undefined_type(&alter.name),

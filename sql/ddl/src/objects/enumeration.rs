@@ -98,7 +98,7 @@ async fn alter_type(
     alter: &AlterType,
     action: &AlterTypeAction,
 ) -> SqlResult<Vec<Notice>> {
-    let found = lookup::find_type(cx, &alter.name).await?;
+    let found = lookup::resolve(cx, |it| it.find_type(&alter.name)).await?;
     let found = found.ok_or_else(|| undefined_type(&alter.name))?;
     if let AlterTypeAction::Owner(to) = action {
         cx.open.catalog.set_change_level(Level::Privileges);

@@ -18,6 +18,7 @@ use sql_values::types::SqlType;
 use super::unscoped;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
+use crate::checks::names::Resolver;
 use crate::errors::{duplicate_object, invalid_object, skipping, syntax_error, undefined_object};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
@@ -27,11 +28,11 @@ use crate::{command_tag, lookup, object_locks, rights};
 const MAX_TRIGGERS: usize = 100;
 
 /// Looks up a trigger that the current role may change. Fails with 42704 if it is missing.
-pub(super) async fn find_own(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<Descriptor> {
-    let found = Catalog::of(cx).descriptor(NO_SCHEMA, &descriptor_name(name)).await?;
+pub(super) fn find_own(resolver: &Resolver<'_>, name: &str) -> SqlResult<Descriptor> {
+    let found = resolver.descriptor(NO_SCHEMA, &descriptor_name(name))?;
     let missing = || undefined_object(format!("event trigger \"{name}\" does not exist"));
     let found = found.ok_or_else(missing)?;
-    match cx.current_role.bound {
+    match resolver.role.bound {
         Some(_) => Err(denied(format!("must be owner of event trigger {name}"))),
         None => Ok(found),
     }
@@ -51,11 +52,9 @@ fn event_named(name: &str) -> SqlResult<TriggerEvent> {
     })
 }
 
-async fn find_function(cx: &mut CatalogEditor<'_>, name: &Name) -> SqlResult<Callable> {
+fn find_function(resolver: &Resolver<'_>, name: &Name) -> SqlResult<Callable> {
     let wanted = RoutineName { name: name.clone(), parameters: Some(Vec::new()) };
-    let Some((group, oid)) = lookup::find_routine(cx, RoutineKind::Function, &wanted).await? else {
-        return Err(lookup::no_routine(cx, RoutineKind::Function, &wanted).await);
-    };
+    let (group, oid) = resolver.routine_named(RoutineKind::Function, &wanted)?;
     if group.routine(oid).is_none_or(|it| it.result != ParamType::Exact(SqlType::EventTrigger)) {
         return Err(invalid_object(format!(
             "function {} must return type event_trigger",
@@ -78,7 +77,7 @@ impl Run for CreateEventTrigger {
         let tags =
             self.tags.iter().map(|tag| command_tag::checked(tag)).collect::<SqlResult<_>>()?;
         check_free(cx, name).await?;
-        let function = find_function(cx, &self.function).await?;
+        let function = lookup::resolve(cx, |it| find_function(it, &self.function)).await?;
         if cx.open.catalog.event_triggers(&mut cx.open.txn).await?.len() >= MAX_TRIGGERS {
             let text = format!("a database may have at most {MAX_TRIGGERS} event triggers");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
@@ -96,7 +95,7 @@ impl Run for AlterEventTrigger {
     const NAME: &str = "ALTER EVENT TRIGGER";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        let found = find_own(cx, &self.name).await?;
+        let found = lookup::resolve(cx, |it| find_own(it, &self.name)).await?;
         let old = cx.begin_object_change(found.id).await?;
         let mut new = old.clone();
         match &self.action {
@@ -136,7 +135,7 @@ impl Run<WithRows> for DropEventTrigger {
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for (at, name) in self.names.iter().enumerate() {
-            match find_own(cx, name).await {
+            match lookup::resolve(cx, |it| find_own(it, name)).await {
                 Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
                     notices.push(skipping(&error));
                 }

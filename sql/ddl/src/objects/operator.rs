@@ -1,14 +1,12 @@
 //! CREATE, ALTER and DROP OPERATOR.
 
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::operator::{OperatorDescriptor, PG_OPERATOR, routine_name};
-use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::routine::{Parameter, ParameterMode, RoutineDescriptor};
 use sql_catalog::descriptor::unscoped::FeatureFlag;
-use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{Body, Callable, ParamType};
 use sql_catalog::system::{is_temporary_schema, is_virtual_schema};
 use sql_parse::{AlterOperator, CreateOperator, DropOperator, Name, OperatorName};
-use sql_plan::RequiredPrivilege;
 use sql_planner::bind::{self, Environment};
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -19,6 +17,7 @@ use super::unscoped;
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
+use crate::checks::names::Resolver;
 use crate::errors::{notice, syntax_error};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
@@ -29,27 +28,24 @@ fn invalid(text: &str) -> SqlError {
 }
 
 /// Resolves the types of the operands that an operator has.
-async fn operands(
-    cx: &mut CatalogEditor<'_>,
-    operator: &OperatorName,
-) -> SqlResult<Vec<ParamType>> {
+fn operands(resolver: &Resolver<'_>, operator: &OperatorName) -> SqlResult<Vec<ParamType>> {
     if operator.sides[1].is_none() {
         return Err(syntax_error("postfix operators are not supported"));
     }
     let mut types = Vec::with_capacity(2);
     for side in operator.sides.iter().flatten() {
-        types.push(lookup::parameter_type(cx, side).await?);
+        types.push(resolver.parameter_type(side)?);
     }
     Ok(types)
 }
 
-async fn find_in(
-    cx: &mut CatalogEditor<'_>,
+fn find_in(
+    resolver: &Resolver<'_>,
     schema: &str,
     symbol: &str,
     types: &[ParamType],
 ) -> SqlResult<Option<(Descriptor, u32)>> {
-    let Some(group) = Catalog::of(cx).group(schema, &routine_name(symbol)).await? else {
+    let Some(group) = resolver.group(schema, &routine_name(symbol))? else {
         return Ok(None);
     };
     let fits = |own: &&RoutineDescriptor| own.inputs().map(|input| &input.ty).eq(types);
@@ -57,16 +53,17 @@ async fn find_in(
 }
 
 /// Looks up an operator that the current role owns. Fails with 42883 if it is missing.
-pub(super) async fn find_own(
-    cx: &mut CatalogEditor<'_>,
+pub(super) fn find_own(
+    resolver: &Resolver<'_>,
     operator: &OperatorName,
 ) -> SqlResult<(Descriptor, u32)> {
-    let (symbol, types) = (&operator.name.name, operands(cx, operator).await?);
-    for schema in cx.schemas_for(&operator.name).await? {
+    let (symbol, types) = (&operator.name.name, operands(resolver, operator)?);
+    for schema in resolver.schemas_for(&operator.name)? {
         if !is_virtual_schema(&schema)
-            && let Some((group, oid)) = find_in(cx, &schema, symbol, &types).await?
+            && let Some((group, oid)) = find_in(resolver, &schema, symbol, &types)?
         {
-            cx.current_role
+            resolver
+                .role
                 .check_owner(&group.rights.of_routine(oid), &format!("operator {symbol}"))?;
             return Ok((group, oid));
         }
@@ -91,13 +88,13 @@ fn shown(name: &Name) -> String {
 }
 
 /// Returns the function that takes exactly these types, and its result type.
-async fn find_function(
-    cx: &mut CatalogEditor<'_>,
+fn find_function(
+    resolver: &Resolver<'_>,
     name: &Name,
     types: &[ParamType],
 ) -> SqlResult<(Callable, ParamType)> {
     let unsupported = || SqlError::unsupported("an operator for this kind of function");
-    let mut all = lookup::overloads(cx, name).await?.into_iter();
+    let mut all = resolver.overloads(name)?.into_iter();
     let Some(found) = all.find(|it| it.inputs.iter().copied().eq(types.iter().map(|ty| ty.oid())))
     else {
         let types: Vec<String> = types.iter().map(|ty| ty.name()).collect();
@@ -115,9 +112,6 @@ async fn find_function(
             && it.inputs().all(|input| input.mode != ParameterMode::Variadic)
     };
     let result = group.routine(found.oid).filter(is_plain).ok_or_else(unsupported)?.result;
-    let mut need = RequiredPrivilege::new(TableId(group.id.0), Some(found.oid), None);
-    need.add(Privileges::EXECUTE, []);
-    cx.check_definition(&[need], true).await?;
     Ok((Callable { group: group.id.0, oid: found.oid }, result))
 }
 
@@ -141,12 +135,14 @@ impl Run for CreateOperator {
             }
             _ => {}
         }
-        let types = operands(cx, &self.operator).await?;
-        let (function, result) = find_function(cx, &self.function, &types).await?;
+        let types = lookup::resolve(cx, |it| operands(it, &self.operator)).await?;
+        let (function, result) =
+            lookup::resolve(cx, |it| find_function(it, &self.function, &types)).await?;
+        rights::check_may_execute(cx, function).await?;
         if self.negator.is_some() && result != ParamType::Exact(SqlType::Bool) {
             return Err(invalid("only boolean operators can have negators"));
         }
-        if find_in(cx, &schema, symbol, &types).await?.is_some() {
+        if lookup::resolve(cx, |it| find_in(it, &schema, symbol, &types)).await?.is_some() {
             let text = format!("operator {symbol} already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, text));
         }
@@ -180,7 +176,7 @@ impl Run for AlterOperator {
     const NAME: &str = "ALTER OPERATOR";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        let (group, oid) = find_own(cx, &self.operator).await?;
+        let (group, oid) = lookup::resolve(cx, |it| find_own(it, &self.operator)).await?;
         cx.open.catalog.note_subject((PG_OPERATOR, oid, 0));
         object_locks::admit_queries(cx);
         let old = rights::begin_change_of_routine(cx, group.id, oid).await?;
@@ -198,7 +194,7 @@ impl Run<WithRows> for DropOperator {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         let absent = [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME];
         for operator in &self.operators {
-            match find_own(cx, operator).await {
+            match lookup::resolve(cx, |it| find_own(it, operator)).await {
                 Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_FUNCTION => {
                     let name = shown(&operator.name);
                     notices.push(notice(format!("operator {name} does not exist, skipping")));

@@ -9,6 +9,7 @@ use sql_values::types::{RangeType, SqlType, UserType};
 
 use super::types::identity;
 use crate::catalog::Catalog;
+use crate::checks::names::Resolver;
 use crate::errors::{type_exists, type_mismatch, undefined_object};
 use crate::{lookup, names};
 
@@ -29,7 +30,9 @@ pub(super) async fn create_range(
     name: &Name,
     new: &NewRange,
 ) -> SqlResult<()> {
-    let ParamType::Exact(subtype) = lookup::parameter_type(cx, &new.subtype).await? else {
+    let ParamType::Exact(subtype) =
+        lookup::resolve(cx, |it| it.parameter_type(&new.subtype)).await?
+    else {
         return Err(type_mismatch(format!("range subtype cannot be {}", new.subtype.ty.name())));
     };
     if !subtype.is_ordered() {
@@ -41,12 +44,12 @@ pub(super) async fn create_range(
         ));
     }
     if let Some(difference) = &new.difference {
-        check_difference(cx, difference, subtype).await?;
+        lookup::resolve(cx, |it| check_difference(it, difference, subtype)).await?;
     }
     // Ranges compare their bounds without a type, and so by bytes.
     let (locale, mut subtype) = (cx.open.catalog.locale(), subtype.with_typmod(-1));
     if locale.affects(subtype) {
-        subtype = lookup::collated(cx, subtype, new.collation.as_ref()).await?;
+        subtype = lookup::resolve(cx, |it| it.collated(subtype, new.collation.as_ref())).await?;
     }
     if locale.affects(subtype) {
         let what = format!("a range over {} under the locale \"{locale}\"", subtype.name());
@@ -92,13 +95,9 @@ pub(super) async fn create_range(
 }
 
 /// Fails with 42883 unless a matching `subtype_diff` function exists.
-async fn check_difference(
-    cx: &mut CatalogEditor<'_>,
-    name: &Name,
-    subtype: SqlType,
-) -> SqlResult<()> {
+fn check_difference(resolver: &Resolver<'_>, name: &Name, subtype: SqlType) -> SqlResult<()> {
     let wanted = [ParamType::Exact(subtype).oid(); 2];
-    if lookup::overloads(cx, name).await?.iter().any(|overload| overload.inputs == wanted) {
+    if resolver.overloads(name)?.iter().any(|overload| overload.inputs == wanted) {
         return Ok(());
     }
     let ty = subtype.name();

@@ -36,8 +36,9 @@ use sql_values::types::SqlType;
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
+use crate::checks::names::{Resolver, word};
 use crate::errors::{invalid_value, no_schema, notice, undefined_object, wrong_type};
-use crate::lookup::{self, word};
+use crate::lookup;
 use crate::object_address::{ObjectAddress, shown};
 use crate::recursion::Cascade;
 use crate::{bodies, definition, level, names, object_locks, rights};
@@ -207,7 +208,7 @@ pub(super) async fn parameter(
     cx: &mut CatalogEditor<'_>,
     spec: &ParameterSpec,
 ) -> SqlResult<Parameter> {
-    let ty = lookup::parameter_type(cx, &spec.ty).await?;
+    let ty = lookup::resolve(cx, |it| it.parameter_type(&spec.ty)).await?;
     let default = match &spec.default {
         None => None,
         Some(text) => {
@@ -263,7 +264,9 @@ async fn create_routine(cx: &mut CatalogEditor<'_>, create: &CreateRoutine) -> S
         return Err(invalid("SQL functions cannot have arguments of type \"any\""));
     }
     let (declared, mut is_set) = match &create.returns {
-        Some((spec, is_set)) => (Some(lookup::parameter_type(cx, spec).await?), *is_set),
+        Some((spec, is_set)) => {
+            (Some(lookup::resolve(cx, |it| it.parameter_type(spec)).await?), *is_set)
+        }
         None => (None, false),
     };
     is_set |= parameters.iter().any(|column| column.mode == ParameterMode::Table);
@@ -577,15 +580,15 @@ async fn check_statements(
 /// Runs ALTER FUNCTION for a name that no user's function has. A built-in function takes only the
 /// changes that it satisfies already, which migrations make before they index it: it resolves no
 /// names by the search path, and `unaccent` is immutable.
-async fn alter_built_in(cx: &mut CatalogEditor<'_>, alter: &AlterRoutine) -> SqlResult<()> {
+fn alter_built_in(resolver: &Resolver<'_>, alter: &AlterRoutine) -> SqlResult<()> {
     let name = &alter.name.name;
-    let types = lookup::input_types(cx, &alter.name).await?;
+    let types = resolver.input_types(&alter.name)?;
     let oids = types.map(|types| types.into_iter().map(ParamType::oid).collect::<Vec<_>>());
-    let is_found = lookup::overloads(cx, name).await?.iter().any(|overload| {
+    let is_found = resolver.overloads(name)?.iter().any(|overload| {
         overload.group.is_none() && oids.as_ref().is_none_or(|oids| *oids == overload.inputs)
     });
     if !is_found || alter.kind == RoutineKind::Procedure {
-        return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
+        return Err(resolver.no_routine(alter.kind, &alter.name));
     }
     let is_of_path = |clause: &SettingClause| match clause {
         SettingClause::Set(Set { name, .. })
@@ -605,8 +608,10 @@ async fn alter_built_in(cx: &mut CatalogEditor<'_>, alter: &AlterRoutine) -> Sql
 }
 
 async fn alter_routine(cx: &mut DataEditor<'_>, alter: &AlterRoutine) -> SqlResult<()> {
-    let Some((group, oid)) = lookup::find_routine(cx, alter.kind, &alter.name).await? else {
-        return Box::pin(alter_built_in(cx, alter)).await;
+    let Some((group, oid)) =
+        lookup::resolve(cx, |it| it.find_routine(alter.kind, &alter.name)).await?
+    else {
+        return lookup::resolve(cx, |it| alter_built_in(it, alter)).await;
     };
     cx.open.catalog.note_subject((address::PROC, oid, 0));
     let outer = admit_callers(cx, &group);
@@ -614,7 +619,7 @@ async fn alter_routine(cx: &mut DataEditor<'_>, alter: &AlterRoutine) -> SqlResu
     cx.open.catalog.set_change_level(outer);
     let mut table = old.clone();
     let Some(at) = table.routines().iter().position(|routine| routine.oid == oid) else {
-        return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
+        return lookup::resolve(cx, |it| Err(it.no_routine(alter.kind, &alter.name))).await;
     };
     let what = format!("function {}", old.routine_name());
     cx.current_role.check_owner(&old.rights.of_routine(oid), &what)?;
@@ -756,13 +761,17 @@ async fn follow_move(cx: &mut CatalogEditor<'_>, moved: Callable, group: u32) ->
 async fn drop_routines(cx: &mut DataEditor<'_>, drop: &DropRoutine) -> SqlResult<Vec<Notice>> {
     let (mut notices, mut dropped) = (Vec::new(), Vec::new());
     for name in &drop.names {
-        let found = lookup::find_routine(cx, drop.kind, name).await;
-        let is_missing = |error: &SqlError| {
-            [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME].contains(&error.state)
-        };
-        let lacks_type = drop.if_exists && found.as_ref().is_err_and(is_missing);
-        match if lacks_type { None } else { found? } {
-            Some((group, oid)) => {
+        let absent = [
+            SqlState::UNDEFINED_FUNCTION,
+            SqlState::UNDEFINED_OBJECT,
+            SqlState::INVALID_SCHEMA_NAME,
+        ];
+        match lookup::resolve(cx, |it| it.routine_named(drop.kind, name)).await {
+            Err(error) if drop.if_exists && absent.contains(&error.state) => {
+                notices.push(notice(format!("{}, skipping", error.message)));
+            }
+            found => {
+                let (group, oid) = found?;
                 cx.check_may_drop(&ObjectAddress::Routine(group.clone(), oid)).await?;
                 let outer = object_locks::admit_queries(cx);
                 level::lock_one_when_unused(cx, group.id).await?;
@@ -770,15 +779,6 @@ async fn drop_routines(cx: &mut DataEditor<'_>, drop: &DropRoutine) -> SqlResult
                 cx.open.catalog.set_change_level(outer);
                 dropped.push(ObjectAddress::Routine(group, oid));
             }
-            None if drop.if_exists => {
-                let error = lookup::no_routine(cx, drop.kind, name).await;
-                if error.state == SqlState::WRONG_OBJECT_TYPE {
-                    return Err(error);
-                }
-                let text = error.message;
-                notices.push(notice(format!("{text}, skipping")));
-            }
-            None => return Err(lookup::no_routine(cx, drop.kind, name).await),
         }
     }
     notices.extend(cx.drop_all(dropped, drop.cascade).await?);

@@ -11,22 +11,23 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
+use crate::checks::names::Resolver;
 use crate::errors::{
     duplicate_object, invalid_value, not_supported_for, notice, skipping, undefined_object,
 };
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::table::statistics_object;
-use crate::{definition, names, relocate};
+use crate::{definition, lookup, names, relocate};
 
 const MAX_PARTS: usize = 8;
 const MAX_TARGET: i32 = 10_000;
 
 /// Looks a statistics object up. Fails with 42704 if it is missing.
-pub(super) async fn find(cx: &mut CatalogEditor<'_>, name: &Name) -> SqlResult<Descriptor> {
-    name.within(cx.session.database)?;
-    for schema in cx.schemas_for(name).await? {
-        let found = Catalog::of(cx).descriptor(&schema, &descriptor_name(&name.name)).await?;
+pub(super) fn find(resolver: &Resolver<'_>, name: &Name) -> SqlResult<Descriptor> {
+    name.within(resolver.database)?;
+    for schema in resolver.schemas_for(name)? {
+        let found = resolver.descriptor(&schema, &descriptor_name(&name.name))?;
         if let Some(found) = found {
             return Ok(found);
         }
@@ -42,7 +43,7 @@ async fn find_or_skip(
     if_exists: bool,
     notices: &mut Vec<SqlError>,
 ) -> SqlResult<Option<Descriptor>> {
-    match find(cx, name).await {
+    match lookup::resolve(cx, |it| find(it, name)).await {
         Err(error) if if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
             notices.push(skipping(&error));
             Ok(None)

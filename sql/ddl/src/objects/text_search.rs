@@ -20,12 +20,13 @@ use super::unscoped;
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
+use crate::checks::names::Resolver;
 use crate::errors::{
     duplicate_object, invalid_object, notice, skipping, syntax_error, undefined_object,
 };
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
-use crate::{names, object_locks, relocate};
+use crate::{lookup, names, object_locks, relocate};
 
 /// The most dictionaries for one token type.
 const MAX_DICTIONARIES: usize = 100;
@@ -44,30 +45,29 @@ fn missing(noun: &str, name: &Name) -> SqlError {
 }
 
 /// Returns whether a name can mean the built-in object with this OID.
-async fn is_visible(cx: &mut CatalogEditor<'_>, oid: u32, name: &Name) -> SqlResult<bool> {
+fn is_visible(resolver: &Resolver<'_>, oid: u32, name: &Name) -> SqlResult<bool> {
     let schema = name.schema.as_deref();
     let Some(extension) = Extension::of_oid(oid) else {
         return Ok(schema.is_none_or(|schema| schema == "pg_catalog"));
     };
-    let found = cx.bind_with(&[], |env| env.catalog.extension(schema, extension)).await?;
-    Ok(found.is_some())
+    Ok(resolver.environment.catalog.extension(schema, extension)?.is_some())
 }
 
 /// Returns an object's OID, with its descriptor unless it is built in.
-async fn find(
-    cx: &mut CatalogEditor<'_>,
+fn find(
+    resolver: &Resolver<'_>,
     kind: SqlType,
     name: &Name,
 ) -> SqlResult<(u32, Option<Descriptor>)> {
-    name.within(cx.session.database)?;
+    name.within(resolver.database)?;
     if let Some(oid) = regconfig::built_in(kind, &name.name)
-        && is_visible(cx, oid, name).await?
+        && is_visible(resolver, oid, name)?
     {
         return Ok((oid, None));
     }
     let stored = descriptor_name(kind, &name.name);
-    for schema in cx.schemas_for(name).await? {
-        if let Some(found) = Catalog::of(cx).descriptor(&schema, &stored).await? {
+    for schema in resolver.schemas_for(name)? {
+        if let Some(found) = resolver.descriptor(&schema, &stored)? {
             return Ok((found.id.0, Some(found)));
         }
     }
@@ -75,12 +75,12 @@ async fn find(
 }
 
 /// Looks up an object that can be changed.
-pub(super) async fn find_stored(
-    cx: &mut CatalogEditor<'_>,
+pub(super) fn find_stored(
+    resolver: &Resolver<'_>,
     kind: SqlType,
     name: &Name,
 ) -> SqlResult<Descriptor> {
-    find(cx, kind, name).await?.1.ok_or_else(|| {
+    find(resolver, kind, name)?.1.ok_or_else(|| {
         SqlError::unsupported(format!("changing the built-in {} {}", noun(kind), name.name))
             .hint("Create a copy, and change that.")
     })
@@ -91,10 +91,7 @@ fn value_of((option, value): &SearchOption) -> SqlResult<&Name> {
     value.as_ref().ok_or_else(|| syntax_error(text))
 }
 
-async fn configuration(
-    cx: &mut CatalogEditor<'_>,
-    options: &[SearchOption],
-) -> SqlResult<Mappings> {
+fn configuration(resolver: &Resolver<'_>, options: &[SearchOption]) -> SqlResult<Mappings> {
     let refused = |text: String| Err(syntax_error(text));
     if let Some((option, _)) = options.iter().find(|(it, _)| it != "parser" && it != "copy") {
         return refused(format!("text search configuration parameter \"{option}\" not recognized"));
@@ -104,19 +101,16 @@ async fn configuration(
     };
     let name = value_of(option)?;
     if option.0 == "copy" {
-        let (oid, _) = find(cx, SqlType::RegConfig, name).await?;
-        return cx.bind_with(&[], |env| sql_functions::search_mappings(env.catalog, oid)).await;
+        let (oid, _) = find(resolver, SqlType::RegConfig, name)?;
+        return sql_functions::search_mappings(resolver.environment.catalog, oid);
     }
-    match name.name == "default" && is_visible(cx, regconfig::DEFAULT_PARSER, name).await? {
+    match name.name == "default" && is_visible(resolver, regconfig::DEFAULT_PARSER, name)? {
         true => Ok(Mappings::new()),
         false => Err(missing("text search parser", name)),
     }
 }
 
-async fn dictionary(
-    cx: &mut CatalogEditor<'_>,
-    options: &[SearchOption],
-) -> SqlResult<SearchDictionary> {
+fn dictionary(resolver: &Resolver<'_>, options: &[SearchOption]) -> SqlResult<SearchDictionary> {
     let Some(option) = options.iter().rfind(|(option, _)| option == "template") else {
         return Err(invalid_object("text search template is required"));
     };
@@ -125,7 +119,7 @@ async fn dictionary(
         return Err(SqlError::unsupported(format!("the text search template {}", name.name)));
     }
     let template = match TEMPLATES.into_iter().find(|(_, known)| *known == name.name) {
-        Some((oid, _)) if is_visible(cx, oid, name).await? => oid,
+        Some((oid, _)) if is_visible(resolver, oid, name)? => oid,
         _ => return Err(missing("text search template", name)),
     };
     let mut dictionary = SearchDictionary { template, options: Vec::new() };
@@ -156,12 +150,11 @@ impl Run for CreateSearchObject {
         if system::is_temporary_schema(&schema) {
             return Err(SqlError::unsupported(format!("a temporary {}", noun(self.kind))));
         }
-        let object = match self.kind {
-            SqlType::RegConfig => {
-                SearchObject::Configuration(configuration(cx, &self.options).await?)
-            }
-            _ => SearchObject::Dictionary(dictionary(cx, &self.options).await?),
+        let define = |it: &Resolver<'_>| match self.kind {
+            SqlType::RegConfig => configuration(it, &self.options).map(SearchObject::Configuration),
+            _ => dictionary(it, &self.options).map(SearchObject::Dictionary),
         };
+        let object = lookup::resolve(cx, define).await?;
         // PostgreSQL leaves this to a unique index, and applications catch that error.
         check_free(&mut Catalog::of(cx), self.kind, &schema, &self.name.name).await.map_err(
             |error| {
@@ -183,12 +176,12 @@ impl Run for CreateSearchObject {
     }
 }
 
-async fn change_mappings(
-    cx: &mut CatalogEditor<'_>,
-    mappings: &mut Mappings,
+fn change_mappings(
+    resolver: &Resolver<'_>,
+    mut mappings: Mappings,
     token_types: &[String],
     change: &MappingChange,
-) -> SqlResult<Vec<Notice>> {
+) -> SqlResult<(Mappings, Vec<Notice>)> {
     let numbers = token_types.iter().map(|name| sql_functions::token_type(name));
     let numbers = numbers.collect::<SqlResult<Vec<u32>>>()?;
     let (mut dictionaries, mut notices) = (Vec::new(), Vec::new());
@@ -201,14 +194,14 @@ async fn change_mappings(
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         for name in names {
-            dictionaries.push(find(cx, SqlType::RegDictionary, name).await?.0);
+            dictionaries.push(find(resolver, SqlType::RegDictionary, name)?.0);
         }
     }
     if let (MappingChange::Replace(_), [old, new]) = (change, dictionaries.as_slice()) {
         let chosen =
             mappings.iter_mut().filter(|(it, _)| numbers.is_empty() || numbers.contains(it));
         chosen.flat_map(|(_, all)| all).filter(|it| **it == *old).for_each(|it| *it = *new);
-        return Ok(notices);
+        return Ok((mappings, notices));
     }
     for (number, name) in numbers.into_iter().zip(token_types) {
         let what = format!("mapping for token type \"{name}\"");
@@ -229,14 +222,14 @@ async fn change_mappings(
             _ => _ = mappings.insert(number, dictionaries.clone()),
         }
     }
-    Ok(notices)
+    Ok((mappings, notices))
 }
 
 impl Run for AlterSearchObject {
     const NAME: &str = "ALTER TEXT SEARCH";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        let found = find_stored(cx, self.kind, &self.name).await?;
+        let found = lookup::resolve(cx, |it| find_stored(it, self.kind, &self.name)).await?;
         object_locks::admit_queries(cx);
         let old = cx.begin_object_change(found.id).await?;
         let (mut new, mut notices) = (old.clone(), Vec::new());
@@ -268,7 +261,11 @@ impl Run for AlterSearchObject {
             (
                 AlterSearchAction::Mapping(types, change),
                 Some(ObjectDefinition::TextSearch(SearchObject::Configuration(mappings))),
-            ) => notices = change_mappings(cx, mappings, types, change).await?,
+            ) => {
+                let changed =
+                    |it: &Resolver<'_>| change_mappings(it, mappings.clone(), types, change);
+                (*mappings, notices) = lookup::resolve(cx, changed).await?;
+            }
             _ => return Err(SqlError::internal("a text search object is of another kind")),
         }
         if new != old {
@@ -284,7 +281,7 @@ impl Run<WithRows> for DropSearchObject {
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for name in &self.drop.names {
-            match find_stored(cx, self.kind, name).await {
+            match lookup::resolve(cx, |it| find_stored(it, self.kind, name)).await {
                 Err(error) if self.drop.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
                     notices.push(skipping(&error));
                 }

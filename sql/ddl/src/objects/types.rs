@@ -45,7 +45,7 @@ async fn drop_types(
     let mut notices = Vec::new();
     let mut dropped = Vec::new();
     for name in &drop.names {
-        match lookup::find_type(cx, name).await? {
+        match lookup::resolve(cx, |it| it.find_type(name)).await? {
             Some(found) if is_domain && !matches!(found.user_type(), Some(UserType::Domain(_))) => {
                 return Err(wrong_type(format!("\"{}\" is not a domain", name.name)));
             }

@@ -20,6 +20,7 @@ use super::{foreign_key, index_method, online, sequence};
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::checks::dependents::reading_policies;
+use crate::checks::names::Resolver;
 use crate::columns::{column, column_name, columns_in, trigger_uses};
 use crate::errors::{invalid_object, not_supported, type_mismatch};
 use crate::object_address::shown;
@@ -104,11 +105,11 @@ pub(super) async fn set_types(
         let AlterAction::SetType { column: name, ty, named, collation, using } = action else {
             continue;
         };
-        let ty = match named {
-            Some(named) => lookup::type_named(cx, named).await?,
-            None => *ty,
+        let new_type = |it: &Resolver<'_>| {
+            let ty = named.as_ref().map_or(Ok(*ty), |named| it.type_named(named))?;
+            it.collated(ty, collation.as_ref())
         };
-        let ty = lookup::collated(cx, ty, collation.as_ref()).await?;
+        let ty = lookup::resolve(cx, new_type).await?;
         let using = match using {
             Some(using) => {
                 Some(definition::expression(cx, using, Usage::Generated(old, ty)).await?)

@@ -19,6 +19,7 @@ use sql_values::types::SqlType;
 use super::foreign_key::deferral_of;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
+use crate::checks::names::Resolver;
 use crate::checks::partition::trigger_above;
 use crate::columns::column;
 use crate::errors::{
@@ -252,15 +253,12 @@ async fn triggered(
 }
 
 /// Resolves a trigger's function.
-async fn trigger_function(
-    cx: &mut CatalogEditor<'_>,
-    name: &sql_parse::Name,
-) -> SqlResult<Callable> {
+fn trigger_function(resolver: &Resolver<'_>, name: &sql_parse::Name) -> SqlResult<Callable> {
     let wanted = RoutineName { name: name.clone(), parameters: Some(Vec::new()) };
-    let found = lookup::find_visible_routine(cx, RoutineKind::Function, &wanted).await?;
+    let found = resolver.find_visible_routine(RoutineKind::Function, &wanted)?;
     let (callable, result) = match &found {
         Some((group, oid)) => {
-            if let Some(bound) = &cx.current_role.bound
+            if let Some(bound) = &resolver.role.bound
                 && !bound
                     .privileges(&group.rights.of_routine(*oid), Securable::Routine)
                     .has(Privileges::EXECUTE)
@@ -275,13 +273,13 @@ async fn trigger_function(
             let registry = sql_functions::registry();
             let mut known = registry.functions(&name.name).iter().find(|it| it.args.is_empty());
             if known.is_none() {
-                let visible = lookup::overloads(cx, name).await?;
+                let visible = resolver.overloads(name)?;
                 let mut members = registry.extension_functions(&name.name).iter();
                 known = members
                     .find(|it| it.args.is_empty() && visible.iter().any(|own| own.oid == it.oid));
             }
             let Some(known) = known else {
-                return Err(lookup::no_routine(cx, RoutineKind::Function, &wanted).await);
+                return Err(resolver.no_routine(RoutineKind::Function, &wanted));
             };
             (Callable { group: 0, oid: known.oid }, Some(known.result))
         }
@@ -312,7 +310,7 @@ async fn create_trigger(cx: &mut DataEditor<'_>, create: &CreateTrigger) -> SqlR
         }
         None => None,
     };
-    let function = trigger_function(cx, &create.function).await?;
+    let function = lookup::resolve(cx, |it| trigger_function(it, &create.function)).await?;
     let mut columns: Vec<ColumnId> = Vec::with_capacity(create.columns.len());
     for name in &create.columns {
         let id = column(&table, name)?.id;
