@@ -49,13 +49,18 @@ use crate::sinks::Collected;
 use backfill::TableScan;
 use past_rows::PastQuery;
 
-/// The right to process rows. It is an array because that coerces to the slice [`CatalogOnly`]: a
-/// `&mut DataEditor` serves as a `&mut CatalogEditor`, and nothing converts it back.
-pub type WithRows = [(); 1];
+/// The right to process rows.
+#[derive(Default)]
+pub struct WithRows;
 /// The right to run what a statement contains.
-pub type WithQuery = [(); 2];
-/// No right beyond the catalog.
-pub type CatalogOnly = [()];
+#[derive(Default)]
+pub struct WithQuery;
+/// No right beyond the catalog, for an editor that is held by value.
+#[derive(Default)]
+pub struct NoRight;
+/// A right that the receiver cannot use. A reference to any editor coerces to a `&mut CatalogEditor`,
+/// and nothing converts it back.
+pub type CatalogOnly = dyn Hidden;
 /// An editor that cannot run statements.
 pub type CatalogEditor<'a> = Editor<'a, CatalogOnly>;
 /// An editor that can also process rows.
@@ -63,14 +68,19 @@ pub type DataEditor<'a> = Editor<'a, WithRows>;
 /// An editor that can run statements.
 pub type QueryEditor<'a> = Editor<'a, WithQuery>;
 
+/// See [`CatalogOnly`].
+pub trait Hidden: Send + Sync {}
+
+impl<T: Send + Sync> Hidden for T {}
+
 /// What an editor may do.
 pub trait Right {
     /// The same right for an editor that is held by value.
     type Owned: Default;
 }
 
-impl Right for CatalogOnly {
-    type Owned = [(); 0];
+impl Right for dyn Hidden + '_ {
+    type Owned = NoRight;
 }
 
 impl<T: Default> Right for T {

@@ -38,6 +38,13 @@ struct Pair {
     plain: Session,
 }
 
+/// A query, and its rows with spaces between them.
+struct Case<'a> {
+    max_keys_read: u64,
+    query: &'a str,
+    expected: &'a str,
+}
+
 impl Pair {
     async fn new(setup: &str) -> Pair {
         let engine = engine(&LocalCluster::new());
@@ -53,11 +60,11 @@ impl Pair {
     }
 
     /// For statements whose unoptimized plans take too long.
-    async fn find_within(&mut self, cases: &[(u64, &str, &str)]) {
-        for (most, query, expected) in cases {
+    async fn find_within(&mut self, cases: &[Case<'_>]) {
+        for Case { max_keys_read, query, expected } in cases {
             assert_eq!(rows(&mut self.optimized, query).await.join(" "), *expected, "{query}");
             let plan = ok(&mut self.optimized, &format!("explain analyze {query}")).await;
-            assert!(keys_read(&plan) <= *most, "{query}: {plan:#?}");
+            assert!(keys_read(&plan) <= *max_keys_read, "{query}: {plan:#?}");
         }
     }
 
@@ -103,7 +110,12 @@ async fn a_page_looks_up_its_aggregates_and_more_rows_join_them() {
     .await;
     let all = "select count(*) from stock s \
         where amount > (select sum(amount) from sale where item = s.id)";
-    pair.find_within(&[(400, &format!("{all} and id <= 100"), "57")]).await;
+    pair.find_within(&[Case {
+        max_keys_read: 400,
+        query: &format!("{all} and id <= 100"),
+        expected: "57",
+    }])
+    .await;
     assert_eq!(rows(&mut pair.optimized, all).await, ["257"]);
     let plan = ok(&mut pair.optimized, &format!("explain analyze {all}")).await;
     let words = plan.iter().flat_map(|line| line.split(' '));
@@ -338,42 +350,46 @@ async fn partitions_are_read_in_order() {
 #[tokio::test(start_paused = true)]
 async fn a_page_of_partitions_starts_at_the_value_of_a_subquery() {
     let cases = [
-        (
-            10,
-            "select id from log where id < (select id from log where id = 302) order by id desc limit 5",
-            "301 300 299 298 297",
-        ),
-        (
-            60,
-            "select at from log where at > (select at from log where id = 9) order by at limit 5",
-            "64 65 66 67 68",
-        ),
-        (5, "select max(id) from log where id < (select max(id) from log)", "498"),
-        (
-            1,
-            "select id from log where id > (select id from log where id = -1) order by id limit 5",
-            "",
-        ),
-        (
-            10,
-            "select id from log where id > (select id from log3 where id = 160) + 9 order by id limit 5",
-            "170 171 172 173 174",
-        ),
-        (
-            100,
-            "select id from log where (at, id) > (select at, id from log0 where id = 9) order by at, id limit 5",
-            "152 295 438 81 224",
-        ),
-        (
-            20,
-            "select (select id + k from log where id > (select min(id) from log3) order by id limit 1) from generate_series(1, 2) k",
-            "152 153",
-        ),
-        (
-            50,
-            "select id from log where n = 0 or at > (select id from log0) order by id limit 1",
-            "0",
-        ),
+        Case {
+            max_keys_read: 10,
+            query: "select id from log where id < (select id from log where id = 302) order by id desc limit 5",
+            expected: "301 300 299 298 297",
+        },
+        Case {
+            max_keys_read: 60,
+            query: "select at from log where at > (select at from log where id = 9) order by at limit 5",
+            expected: "64 65 66 67 68",
+        },
+        Case {
+            max_keys_read: 5,
+            query: "select max(id) from log where id < (select max(id) from log)",
+            expected: "498",
+        },
+        Case {
+            max_keys_read: 1,
+            query: "select id from log where id > (select id from log where id = -1) order by id limit 5",
+            expected: "",
+        },
+        Case {
+            max_keys_read: 10,
+            query: "select id from log where id > (select id from log3 where id = 160) + 9 order by id limit 5",
+            expected: "170 171 172 173 174",
+        },
+        Case {
+            max_keys_read: 100,
+            query: "select id from log where (at, id) > (select at, id from log0 where id = 9) order by at, id limit 5",
+            expected: "152 295 438 81 224",
+        },
+        Case {
+            max_keys_read: 20,
+            query: "select (select id + k from log where id > (select min(id) from log3) order by id limit 1) from generate_series(1, 2) k",
+            expected: "152 153",
+        },
+        Case {
+            max_keys_read: 50,
+            query: "select id from log where n = 0 or at > (select id from log0) order by id limit 1",
+            expected: "0",
+        },
     ];
     Pair::new(LOG).await.find_within(&cases).await;
 }
@@ -569,18 +585,18 @@ async fn subqueries_and_lateral_items_reach_indexes() {
 #[tokio::test(start_paused = true)]
 async fn nested_lateral_subqueries_select_the_outer_rows() {
     let cases = [
-        (60, "select p.id, x.j ->> 'at' from post p join lateral (select a.name, row_to_json(q.*) j from author a
+        Case { max_keys_read: 60, query: "select p.id, x.j ->> 'at' from post p join lateral (select a.name, row_to_json(q.*) j from author a
             left join lateral (select at from post where id = a.id) q on true
-            where a.name = 'n5' and a.id = p.author) x on true order by 1", "5,1 205,1 405,1 605,1 805,1"),
-        (60, "select p.id, x.at from post p, lateral (select y.at from author a,
+            where a.name = 'n5' and a.id = p.author) x on true order by 1", expected: "5,1 205,1 405,1 605,1 805,1" },
+        Case { max_keys_read: 60, query: "select p.id, x.at from post p, lateral (select y.at from author a,
             lateral (select at from post q where q.author = a.id and q.id = 205) y
-            where a.id = p.author) x order by 1", "5,68 205,68 405,68 605,68 805,68"),
-        (60, "select p.id, x.n from post p, lateral (select y.n from author a,
+            where a.id = p.author) x order by 1", expected: "5,68 205,68 405,68 605,68 805,68" },
+        Case { max_keys_read: 60, query: "select p.id, x.n from post p, lateral (select y.n from author a,
             lateral (select count(*) n from post q where q.author = a.id) y
-            where a.id = p.author and a.name = 'n5') x order by 1", "5,5 205,5 405,5 605,5 805,5"),
+            where a.id = p.author and a.name = 'n5') x order by 1", expected: "5,5 205,5 405,5 605,5 805,5" },
         // No post has the ID 0, so nothing is divided by zero.
-        (60, "select p.id, n from post p, lateral (select 6 / a.id n from author a
-            where a.id = p.id and a.id < 4) x where n > 2 order by 1", "1,6 2,3"),
+        Case { max_keys_read: 60, query: "select p.id, n from post p, lateral (select 6 / a.id n from author a
+            where a.id = p.id and a.id < 4) x where n > 2 order by 1", expected: "1,6 2,3" },
     ];
     Pair::new(BLOG).await.find_within(&cases).await;
 }
@@ -625,19 +641,31 @@ async fn joins_on_arrays_ranges_and_records_use_indexes() {
         create index on t using gin (tags); create index on t (span)",
     ).await;
     let cases = [
-        (5, "select b.id from t a join t b using (path) where a.id = 5", "5"),
-        (9, "select b.id from t a join t b using (tags) where a.id = 5 order by 1", "4 5"),
-        (5, "select b.id from t a left join t b using (span) where a.id = 5", "5"),
-        (
-            5,
-            "select b.id from t a join t b on b.at = a.at and b.id = a.path[1] where a.id = 5",
-            "5",
-        ),
-        (
-            9,
-            "select id from t where path in (select path from t where id in (5, 6)) order by 1",
-            "5 6",
-        ),
+        Case {
+            max_keys_read: 5,
+            query: "select b.id from t a join t b using (path) where a.id = 5",
+            expected: "5",
+        },
+        Case {
+            max_keys_read: 9,
+            query: "select b.id from t a join t b using (tags) where a.id = 5 order by 1",
+            expected: "4 5",
+        },
+        Case {
+            max_keys_read: 5,
+            query: "select b.id from t a left join t b using (span) where a.id = 5",
+            expected: "5",
+        },
+        Case {
+            max_keys_read: 5,
+            query: "select b.id from t a join t b on b.at = a.at and b.id = a.path[1] where a.id = 5",
+            expected: "5",
+        },
+        Case {
+            max_keys_read: 9,
+            query: "select id from t where path in (select path from t where id in (5, 6)) order by 1",
+            expected: "5 6",
+        },
     ];
     pair.find_within(&cases).await;
 }
@@ -647,7 +675,11 @@ async fn a_locking_page_starts_at_the_value_of_a_subquery() {
     let mut pair = Pair::new(BLOG).await;
     let page = "select id from post where at > (select at from post where id = 90) order by at, id limit 3 for update";
     let claim = format!("{page} skip locked");
-    pair.find_within(&[(10, page, "93 94 95"), (50, &*claim, "93 94 95")]).await;
+    pair.find_within(&[
+        Case { max_keys_read: 10, query: page, expected: "93 94 95" },
+        Case { max_keys_read: 50, query: &*claim, expected: "93 94 95" },
+    ])
+    .await;
     let change =
         "update post set at = 5 where id = 93; update post set at = 800 where id in (90, 94)";
     assert_eq!(pair.race("read committed", change, page).await, ["94", "95", "96"]);
@@ -680,18 +712,22 @@ async fn a_locking_page_sorts_only_the_ties_of_its_index() {
     let mut pair = Pair::new(BLOG).await;
     let page = "select id from post where state <> 'x' order by at, id desc limit 3 for update";
     let cases = [
-        (80, page, "2 1 5"),
-        (
-            80,
-            "select id from post order by at desc, state, id limit 3 for update skip locked",
-            "999 1000 996",
-        ),
-        (80, "select id from post order by at, -id limit 2 offset 2 for share nowait", "5 4"),
-        (
-            160,
-            "select p.id from post p left join author a on a.id = p.author order by p.at, a.name, p.id limit 3 for update of p",
-            "1 2 3",
-        ),
+        Case { max_keys_read: 80, query: page, expected: "2 1 5" },
+        Case {
+            max_keys_read: 80,
+            query: "select id from post order by at desc, state, id limit 3 for update skip locked",
+            expected: "999 1000 996",
+        },
+        Case {
+            max_keys_read: 80,
+            query: "select id from post order by at, -id limit 2 offset 2 for share nowait",
+            expected: "5 4",
+        },
+        Case {
+            max_keys_read: 160,
+            query: "select p.id from post p left join author a on a.id = p.author order by p.at, a.name, p.id limit 3 for update of p",
+            expected: "1 2 3",
+        },
     ];
     pair.find_within(&cases).await;
     pair.same("set default_transaction_isolation = 'read committed'").await;
@@ -729,8 +765,11 @@ async fn an_exists_with_an_inequality_finds_the_rows_to_lock_by_its_keys() {
     );
     let lock = format!("select id from post p where {test} order by id for update");
     let count = format!("select count(*) from post p where {test}");
-    let cases =
-        [(60, &*update, "205 405 605 805"), (60, &*lock, "205 405 605 805"), (60, &*count, "4")];
+    let cases = [
+        Case { max_keys_read: 60, query: &*update, expected: "205 405 605 805" },
+        Case { max_keys_read: 60, query: &*lock, expected: "205 405 605 805" },
+        Case { max_keys_read: 60, query: &*count, expected: "4" },
+    ];
     pair.find_within(&cases).await;
     pair.same("set default_transaction_isolation = 'read committed'").await;
     pair.find_within(&cases).await;
