@@ -1,4 +1,15 @@
-//! A test case, and its text form.
+//! A test case, and its text form. `docs/internals/concurrent-sessions.md` has an example.
+//!
+//! | Label | Content |
+//! |---|---|
+//! | `layout` | Options of `layout`. The default is one node. |
+//! | `setup`, `meridian` | A set-up statement for both servers, or for Meridian alone |
+//! | `unique`, `references`, `index`, `empty` | A rule that the preceding statement establishes: `t (a)`, `t (a) to u (b)`, `NAME on t (a)`, or a query without rows |
+//! | `row` | A table and one initial row |
+//! | `gap` | Lets the steps race, at most this many milliseconds apart |
+//! | `A` to `D`, `P` | A session's statement, with keywords in upper case. Sessions start at READ COMMITTED. A step of a waiting session is postponed. |
+//!
+//! The check of locks covers results whose first column is `rid`, which must identify a row.
 
 use std::fmt;
 use std::str::FromStr;
