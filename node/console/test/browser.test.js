@@ -221,6 +221,8 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     };
     page.on('response', note);
     await cluster.restart(1);
+    // A quick restart can fall between two polls.
+    while (counts.size === 0) await page.waitForResponse('**/api/overview');
     await see('.check', 'Fully replicated');
     page.off('response', note);
     await visit('Ranges');

@@ -108,8 +108,12 @@ test('the console of one node', { timeout: 600_000 }, async (t) => {
   });
 
   await t.test('keeps the focus on its row while others come and go', async () => {
-    const sessions = ['a', 'b', 'c'].map(() => cluster.connect(0));
-    for (const [index, run] of sessions.entries()) await run(`SELECT 1 AS session_${index}`);
+    // One after the other, because the page lists sessions in the order of their connections.
+    const sessions = [];
+    for (const index of [0, 1, 2]) {
+      sessions.push(cluster.connect(0));
+      await sessions[index](`SELECT 1 AS session_${index}`);
+    }
     /** @param {number} index */
     const disconnect = (index) =>
       sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
