@@ -1,7 +1,7 @@
 //! Concurrency control on one node. Latches isolate evaluations, the lock table isolates running
 //! transactions, and the timestamp cache protects past reads. The last two share one
 //! [record](records) for each key, which also holds its newest version. The module also has the
-//! wait-for graph, the dead span cache and write watchers.
+//! wait-for graph, the caches of dead spans and vacancies, and write watchers.
 //!
 //! The state is keyed by user key and belongs to the node, so a range split moves nothing. State
 //! that every request touches is divided into [`shards`]. It is deterministic: ordered maps, FIFO
@@ -14,6 +14,7 @@ mod proposed;
 mod records;
 mod shards;
 mod span_map;
+mod vacancies;
 
 mod dead_spans;
 mod ended;
@@ -32,6 +33,7 @@ pub use lock_table::{Blocked, GrantHistory, Holder, LockTable, QueueGuard, TxnLo
 pub(crate) use proposed::{Passes, ProposedCommit, ProposedWrite};
 pub(crate) use records::Newest;
 pub use timestamp_cache::{Mark, Marked, TimestampCache};
+pub(crate) use vacancies::Vacancies;
 pub use waits::{Search, Waiting, Waits, order};
 pub use watchers::{Wake, Watch, Watchers};
 

@@ -13,9 +13,9 @@
 //! - KEY-RECORDS-3. A record stays while its key has a holder or a waiter. The others are evicted
 //!   by the age of their reads, which a low-water mark then covers (TIMESTAMP-CACHE-3).
 //!
-//! A new index entry still costs one lookup, even if its row is new. The entry may have a tombstone
-//! although the row has none, as after a partial collection or a failed load, and the commit must
-//! move that tombstone to the history.
+//! A new key costs one lookup unless it lies in a [vacancy](super::vacancies), even if it is an index
+//! entry of a new row. The entry may have a tombstone although the row has none, as after a partial
+//! collection or a failed load, and the commit must move that tombstone to the history.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -36,8 +36,8 @@ const MAX_VERSION_BYTES: usize = 4 << 10;
 /// The unused lock states that a shard keeps for its next locks.
 const SPARE_LOCKS: usize = 64;
 
-/// A copy of a key. Most need no allocation.
-type InlineKey = SmallVec<[u8; 32]>;
+/// A copy of a key. Most need no allocation, not even with the transaction ID of a marker.
+type InlineKey = SmallVec<[u8; 40]>;
 
 /// A read timestamp, with the reader's ID if there was only one reader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,9 +1,12 @@
-//! Finds a key's newest stored version in its record, or else in the engine
-//! (`concurrency::records`).
+//! Finds a key's newest stored version in its record (`concurrency::records`), or else in the engine. A
+//! key in a vacancy has none (`concurrency::vacancies`).
 
-use kv::api::WriteBatch;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use kv::api::{Access, WriteBatch};
 use kv::engine::EngineError;
-use kv::keys::Space;
+use kv::keys::{Space, successor};
 
 use super::ServerState;
 use super::view::Leased;
@@ -24,7 +27,7 @@ impl ServerState {
         let stored = match newest {
             Newest::Known(stored) => stored,
             Newest::Unknown(slot) => {
-                let stored = mvcc::newest_encoded(&eval.snapshot, key)?;
+                let stored = self.look_up(eval, key)?;
                 if let Some(slot) = slot {
                     self.locks.fill(key, slot, LeaseEpoch::of(eval), stored.as_ref());
                 }
@@ -32,6 +35,48 @@ impl ServerState {
             }
         };
         stored.map(Version::decode).transpose()
+    }
+
+    fn look_up(&self, eval: &Leased, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        let epoch = LeaseEpoch::of(eval);
+        if self.vacancies.has(key, epoch) {
+            // The simulator checks VACANCIES-1, which some mutants break.
+            if self.env.tasks.observer().is_some() && self.env.mutant.is_none() {
+                let stored = mvcc::newest(&eval.snapshot, key)?;
+                assert!(
+                    stored.is_none_or(|it| it.ts <= eval.gc_threshold),
+                    "a vacant key is stored"
+                );
+            }
+            return Ok(None);
+        }
+        let stored = mvcc::newest_encoded(&eval.snapshot, key)?;
+        if stored.is_none()
+            && let Some(end) = self.vacancies.note_absent(key, epoch)
+        {
+            self.find_vacancy(key, end.min(eval.descriptor.end.clone()));
+        }
+        Ok(stored)
+    }
+
+    /// Records the vacancy above an absent key, unless its scan would wait or fail (VACANCIES-2).
+    fn find_vacancy(&self, key: &[u8], end: Bytes) {
+        let start = successor(key);
+        let span = (&start[..], &end[..]);
+        let access = Access { is_passive: true, ..Access::read(span, self.env.clock.latest()) };
+        let mut next = end.clone();
+        let mut stop = |key: &[u8], _: &[u8]| {
+            next = Bytes::copy_from_slice(key);
+            Ok(ControlFlow::Break(()))
+        };
+        // The caller's snapshot is older than this latch, and may lack a write.
+        if start < end
+            && let Some(_latch) = self.latches.try_scan(&start, &end)
+            && let Some(eval) = self.ranges.begin_here(&access)
+            && eval.snapshot.visit(Space::Data, span, false, &mut stop).is_ok()
+        {
+            self.vacancies.add(key, &next, LeaseEpoch::of(&eval));
+        }
     }
 
     /// Like [`Self::version`], for a request that has latched the key and `passed` some commits.
@@ -49,12 +94,15 @@ impl ServerState {
         self.version(eval, key, newest)
     }
 
-    /// Enforces KEY-RECORDS-1 for a latched batch that is about to be proposed.
+    /// Enforces KEY-RECORDS-1 and VACANCIES-2 for a latched batch that is about to be proposed.
     pub(super) fn forget_versions(&self, batch: &WriteBatch) {
         if batch.bulk.is_some() || batch.ops.len() > MAX_SINGLE_OPS {
+            self.vacancies.clear();
             return self.locks.forget_versions();
         }
-        let written = batch.ops.iter().filter(|op| op.space == Space::Data as u32);
-        written.for_each(|op| self.locks.forget_version(&op.key));
+        for op in batch.ops.iter().filter(|op| op.space == Space::Data as u32) {
+            self.locks.forget_version(&op.key);
+            self.vacancies.occupy(&op.key);
+        }
     }
 }

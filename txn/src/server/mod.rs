@@ -137,7 +137,7 @@ use crate::api::{
 };
 use crate::concurrency::{
     CacheConfig, DeadSpans, EndedTxns, GrantHistory, Guards, LatchGuard, LatchSpan, Latches,
-    LockTable, Passes, QueueGuard, TimestampCache, Waits, Watchers,
+    LockTable, Passes, QueueGuard, TimestampCache, Vacancies, Waits, Watchers,
 };
 use crate::db::{Config, Db};
 use crate::mvcc::Owners;
@@ -182,6 +182,7 @@ struct ServerState {
     grants: Grants,
     held: HeldLeases,
     dead: DeadSpans,
+    vacancies: Vacancies,
     sizes: live_sizes::LiveSizes,
     columns: ColumnCache,
     processor: OnceLock<Arc<dyn ScanProcessor>>,
@@ -316,6 +317,7 @@ impl Server {
             grants: Grants::default(),
             held: HeldLeases::default(),
             dead: DeadSpans::default(),
+            vacancies: Vacancies::default(),
             sizes: live_sizes::LiveSizes::default(),
             columns,
             processor: OnceLock::new(),

@@ -88,6 +88,7 @@ async fn the_writes_of_a_web_application_allocate_little_and_look_up_each_key_on
         [("update", &update[..], 84), ("insert", &insert[..], 176), ("block", &block[..], 274)]
     {
         let count = allocations(client, request).await;
+        println!("{name}: {count} allocations");
         excess.extend((count > most).then(|| format!("{name}: {count}")));
     }
     assert!(excess.is_empty(), "{excess:#?}");
@@ -95,8 +96,9 @@ async fn the_writes_of_a_web_application_allocate_little_and_look_up_each_key_on
     for request in [&update[..], &insert[..], &block[..]] {
         counts.push(work(&cluster, client, request).await);
     }
-    // One for each written key, and one for the block's SELECT. A parent's record has its version.
-    assert_eq!(counts, [[1, 0], [4, 0], [8, 0]]);
+    // One for each written key but the new ID, and one for the block's SELECT. A parent's record has
+    // its version.
+    assert_eq!(counts, [[1, 0], [3, 0], [7, 0]]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -171,6 +171,30 @@ async fn a_record_forgets_its_version_at_a_write_and_with_the_lease() {
     assert_eq!(peek(), Some(3));
 }
 
+/// VACANCIES-1.
+#[tokio::test(start_paused = true)]
+async fn an_ascending_key_needs_no_lookup_and_no_stored_key_counts_as_vacant() {
+    let (cluster, here) = node().await;
+    let id = |n: u16| Bytes::from([&b"id"[..], &n.to_be_bytes()].concat());
+    let peek = |n| here.begin(TxnOptions::default()).get_unlocked(&id(n)).unwrap().unwrap();
+    set(&here, id(300), 1).await;
+    for n in 0..100 {
+        set(&here, id(n), 1).await;
+        // The family's eighth absent key starts the scan.
+        assert_eq!(lookups(&cluster), [2, 1, 1, 1, 1, 1, 1].get(n as usize).copied().unwrap_or(0));
+    }
+    assert_eq!([99, 100, 299, 300].map(peek), [Some(bytes(1)), None, None, Some(bytes(1))]);
+    // Another gateway's commit, and the resolution of an intent.
+    set(&db(&cluster), id(150), 2).await;
+    let mut large = here.begin(TxnOptions::default());
+    large.write_through([(id(200), Some(bytes(3)))]).await.unwrap();
+    large.commit().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!([150, 200, 201].map(peek), [Some(bytes(2)), Some(bytes(3)), None]);
+    set(&here, id(200), 4).await;
+    assert_eq!(cluster.count(Space::History), 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_commit_that_this_node_refuses_goes_to_the_router() {
     let (cluster, here) = node().await;
