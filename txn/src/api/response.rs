@@ -56,7 +56,8 @@ pub struct BatchResponse {
 /// The answer to one request.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Response {
-    /// Unpacked form of `rows`, for a sender without [`super::BatchRequest::packs_rows`].
+    /// Unpacked form of `rows`, for a sender without [`super::BatchRequest::packs_rows`]. A gateway of
+    /// version 4 reads only this field when it looks for the evidence of a commit.
     #[prost(message, repeated, tag = "1")]
     pub listed: Vec<Row>,
     /// Packed [`Rows`] of a get or scan, in scan order. Deleted and missing keys are omitted.
