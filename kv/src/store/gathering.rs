@@ -16,7 +16,7 @@
 //!   which the cores had time to spare.
 //! - GATHERING-3. The target is no more than the commits that recently arrived in a window's time.
 //! - GATHERING-4. No request waits for a window. A contended commit closes it, and so does a request
-//!   that blocks on a latch or a lock. While these are frequent, no window opens.
+//!   that blocks on a lock, or on the latches of a proposal. While these are frequent, no window opens.
 
 use std::time::Duration;
 

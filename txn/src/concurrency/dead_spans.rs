@@ -102,16 +102,9 @@ impl DeadSpans {
         let mut next = start.clone();
         spans.insert(start, Dead { end, ts, since: ts, cuts: 0 });
         // Revisit the adjacent preceding spans, which may now be old enough to merge.
-        while let Some((start, before)) = spans.range::<Bytes, _>(..&next).next_back()
-            && before.end == next
-        {
-            let (start, before, behind) = (start.clone(), before.clone(), spans[&next].clone());
-            let (ts, since) = (before.ts.max(behind.ts), before.since.min(behind.since));
-            let ms = |from: Timestamp, to: Timestamp| to.wall_ms().saturating_sub(from.wall_ms());
-            if ms(since, ts) <= ms(ts, now) {
-                spans.remove(&next);
-                spans.insert(start.clone(), Dead { end: behind.end, ts, since, cuts: 0 });
-            }
+        while let Some((start, merged, behind)) = last_merge(&spans, &next, now) {
+            spans.remove(&behind);
+            spans.insert(start.clone(), merged);
             next = start;
         }
     }
@@ -140,6 +133,20 @@ impl DeadSpans {
     pub fn forget(&self, start: &[u8], end: &[u8]) {
         cut(&mut self.spans_mut(), start, end);
     }
+}
+
+/// Finds the last two spans that may merge, among those that adjoin up to the one at `last`. Returns
+/// the merged span with its start, and the start of the second.
+fn last_merge(spans: &Spans, last: &Bytes, now: Timestamp) -> Option<(Bytes, Dead, Bytes)> {
+    let ms = |from: Timestamp, to: Timestamp| to.wall_ms().saturating_sub(from.wall_ms());
+    let down = spans.range::<Bytes, _>(..=last).rev();
+    let pairs = down.clone().skip(1).zip(down);
+    let mut adjoining = pairs.take_while(|((_, before), (next, _))| before.end == **next);
+    adjoining.find_map(|((start, before), (next, behind))| {
+        let (ts, since) = (before.ts.max(behind.ts), before.since.min(behind.since));
+        let merged = || Dead { end: behind.end.clone(), ts, since, cuts: 0 };
+        (ms(since, ts) <= ms(ts, now)).then(|| (start.clone(), merged(), next.clone()))
+    })
 }
 
 /// The spans with keys in the half-open one, ascending.

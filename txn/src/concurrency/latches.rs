@@ -10,9 +10,9 @@
 //! - LATCHES-2. A request enters all its shards while holding all their locks, so two requests have
 //!   the same order in every shard. The later one counts the earlier one once, in their first
 //!   common shard.
-//! - LATCHES-3. A request that has [published](LatchGuard::publish) its commit no longer blocks the
-//!   requests that [pass](Passes) it. It changes under the locks of all its shards, so each of them
-//!   stops counting it exactly once.
+//! - LATCHES-3. A request that has [attached](LatchGuard::attach) or [published](LatchGuard::publish)
+//!   its commit no longer blocks the requests that [pass](Passes) it. It takes each step under the
+//!   locks of all its shards, so each of them stops counting it exactly once.
 //! - LATCHES-4. A [scan that never waits](Latches::try_scan) enters one shard of its own kind, and then
 //!   looks for writers. A writer enters its shards, and then looks for such scans. One of the two
 //!   therefore sees the other: the scan gives up, or the writer waits.
@@ -115,6 +115,8 @@ struct Request {
     guards: AtomicUsize,
     wake: Mutex<Option<oneshot::Sender<()>>>,
     passes: Passes,
+    /// It proposes nothing, and so leaves as soon as it is evaluated.
+    is_brief: bool,
     proposed: OnceLock<ProposedCommit>,
     is_published: AtomicBool,
 }
@@ -128,8 +130,16 @@ impl Request {
     /// Returns whether this request need not wait for an `earlier` one that it conflicts with
     /// (LATCHES-3).
     fn may_pass(&self, earlier: &Request) -> bool {
-        earlier.is_published.load(Ordering::Acquire)
-            && earlier.proposed.get().is_some_and(|commit| self.passes.includes(commit))
+        let is_published = earlier.is_published.load(Ordering::Acquire);
+        earlier.proposed.get().is_some_and(|commit| self.passes.includes(commit, is_published))
+    }
+
+    /// Returns whether the wait for an `earlier` request may last until the store has taken its
+    /// proposal. A commit that passes others is small, and is attached before it is proposed.
+    fn awaits_proposal_of(&self, earlier: &Request) -> bool {
+        let ends_at_attachment =
+            (self.passes, earlier.passes) == (Passes::Unpublished, Passes::All);
+        !(earlier.is_brief || ends_at_attachment)
     }
 
     fn writes(&self) -> bool {
@@ -157,15 +167,17 @@ pub struct LatchGuard {
     request: Arc<Request>,
     /// The request met others that it may have passed.
     may_have_passed: bool,
+    /// It had to wait for a proposal, and not just for an evaluation.
+    pub(crate) awaits_proposal: bool,
 }
 
-/// A request that has published its commit, and was passed.
+/// A request that has attached its commit, and was passed.
 #[derive(Clone, Debug)]
 pub(crate) struct Predecessor(Arc<Request>);
 
 impl Predecessor {
     pub(crate) fn commit(&self) -> &ProposedCommit {
-        self.0.proposed.get().expect("only a published request is passed")
+        self.0.proposed.get().expect("only a request with a commit is passed")
     }
 }
 
@@ -258,11 +270,26 @@ impl Latches {
         self.enter_passing(spans, Passes::Nothing)
     }
 
-    /// Like [`Latches::enter`], but waits for some requests only until they publish their commits.
+    /// Like [`Latches::enter`], for a request that neither waits nor proposes.
+    pub(crate) fn try_enter(&self, spans: &[LatchSpan]) -> Option<LatchGuard> {
+        let (guard, wait) = self.enter_as(spans, Passes::Nothing, true);
+        wait.is_none().then_some(guard)
+    }
+
+    /// Like [`Latches::enter`], but waits for some requests only until it passes their commits.
     pub(crate) fn enter_passing(
         &self,
         spans: &[LatchSpan],
         passes: Passes,
+    ) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
+        self.enter_as(spans, passes, passes == Passes::Unpublished)
+    }
+
+    fn enter_as(
+        &self,
+        spans: &[LatchSpan],
+        passes: Passes,
+        is_brief: bool,
     ) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
         let shards = spans.iter().map(|span| match span.end.is_empty() {
             true => self.0.shards.of_key(&span.start),
@@ -275,17 +302,20 @@ impl Latches {
             guards: AtomicUsize::new(1),
             wake: Mutex::default(),
             passes,
+            is_brief,
             proposed: OnceLock::new(),
             is_published: AtomicBool::new(false),
         });
         // Hold all shard locks until the request has entered every shard. Otherwise two requests
         // could each be first in one shard, and wait for each other (LATCHES-2).
         let mut held = [const { None }; SHARDS_MAX];
-        let (mut blockers, mut has_met) = (0, false);
+        let (mut blockers, mut has_met, mut awaits_proposal) = (0, false, false);
         for shard in request.shards.numbers() {
             let requests = held[shard].insert(self.0.shards.numbered(shard));
             for other in requests.iter().filter(|other| request.conflicts_in(other, shard)) {
-                blockers += usize::from(!request.may_pass(other));
+                let blocks = !request.may_pass(other);
+                blockers += usize::from(blocks);
+                awaits_proposal |= blocks && request.awaits_proposal_of(other);
                 has_met = true;
             }
             requests.push(request.clone());
@@ -303,7 +333,7 @@ impl Latches {
         drop(held_scans);
         drop(held);
         let may_have_passed = has_met && passes != Passes::Nothing;
-        (LatchGuard { latches: self.clone(), request, may_have_passed }, wait)
+        (LatchGuard { latches: self.clone(), request, may_have_passed, awaits_proposal }, wait)
     }
 }
 
@@ -312,15 +342,16 @@ impl LatchGuard {
     pub(crate) fn share(&self) -> LatchGuard {
         self.request.guards.fetch_add(1, Ordering::Relaxed);
         let (latches, request) = (self.latches.clone(), self.request.clone());
-        LatchGuard { latches, request, may_have_passed: self.may_have_passed }
+        LatchGuard { latches, request, ..*self }
     }
 
-    /// Attaches the holder's commit to the latches.
+    /// Attaches the holder's commit, and admits the requests that pass it already (LATCHES-3).
     ///
     /// # Panics
     /// When called twice.
     pub(crate) fn attach(&self, commit: ProposedCommit) {
-        self.request.proposed.set(commit).expect("a request has one commit");
+        let attach = || self.request.proposed.set(commit).expect("a request has one commit");
+        self.admit_after(attach, |passes| passes == Passes::Unpublished);
     }
 
     /// Returns the attached commit.
@@ -328,21 +359,32 @@ impl LatchGuard {
         self.request.proposed.get()
     }
 
-    /// Admits the requests that pass the attached commit (LATCHES-3).
+    /// Admits the other requests that pass the attached commit (LATCHES-3).
     ///
     /// # Panics
     /// When called twice, or without a commit.
     pub(crate) fn publish(&self) {
+        let publish = || {
+            let was_published = self.request.is_published.swap(true, Ordering::AcqRel);
+            assert!(!was_published && self.commit().is_some(), "a commit is published once");
+        };
+        self.admit_after(publish, |passes| passes != Passes::Unpublished);
+    }
+
+    /// Takes a `step` of the commit, and unblocks the requests that await it and may then pass.
+    fn admit_after(&self, step: impl FnOnce(), awaits: impl Fn(Passes) -> bool) {
         let mut held = [const { None }; SHARDS_MAX];
         for shard in self.request.shards.numbers() {
             held[shard] = Some(self.latches.0.shards.numbered(shard));
         }
-        let was_published = self.request.is_published.swap(true, Ordering::AcqRel);
-        assert!(!was_published && self.commit().is_some(), "a commit is published once");
+        step();
         for (shard, requests) in held.iter().enumerate() {
             let Some(requests) = requests else { continue };
             for later in &requests[self.position_in(requests) + 1..] {
-                if later.may_pass(&self.request) && self.request.conflicts_in(later, shard) {
+                if awaits(later.passes)
+                    && later.may_pass(&self.request)
+                    && self.request.conflicts_in(later, shard)
+                {
                     later.unblock();
                 }
             }
@@ -538,7 +580,8 @@ mod tests {
         let (mut there, mut passed) = (Vec::new(), 0);
         for _ in 0..5_000 {
             let spans: Vec<_> = (0..=rng.below(3)).map(span).collect();
-            let passes = [Passes::Nothing, Passes::UpTo(ts()), Passes::All][rng.below(3) as usize];
+            let passes = [Passes::Nothing, Passes::UpTo(ts()), Passes::All, Passes::Unpublished];
+            let passes = passes[rng.below(4) as usize];
             there.push((latches.enter_passing(&spans, passes), None));
             if there.len() > 6 {
                 there.remove(rng.below(6) as usize);
@@ -546,15 +589,20 @@ mod tests {
             let chosen = rng.below(there.len() as u64) as usize;
             let ((guard, wait), published) = &mut there[chosen];
             if published.is_none() && wait.as_ref().is_none_or(|wait| !wait.is_empty()) {
-                let ts = *published.insert(ts());
-                guard.attach(ProposedCommit { ts, ..Default::default() });
-                guard.publish();
+                match guard.commit() {
+                    None => guard.attach(ProposedCommit { ts: ts(), ..Default::default() }),
+                    Some(commit) => {
+                        *published = Some(commit.ts);
+                        guard.publish();
+                    }
+                }
             }
             for (at, ((guard, wait), _)) in there.iter().enumerate() {
                 let earlier = there[..at].iter();
                 let earlier =
                     earlier.filter(|it| it.0.0.request.spans.conflicts(&guard.request.spans));
                 let is_blocked = earlier.clone().any(|it| match (guard.request.passes, it.1) {
+                    (Passes::Unpublished, _) => it.0.0.commit().is_none(),
                     (Passes::Nothing, _) | (_, None) => true,
                     (Passes::UpTo(limit), Some(ts)) => ts > limit,
                     (Passes::All, Some(_)) => false,

@@ -63,17 +63,22 @@ impl ProposedCommit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Passes {
     Nothing,
-    /// Those at or below this timestamp.
+    /// The published ones at or below this timestamp.
     UpTo(Timestamp),
+    /// The published ones.
     All,
+    /// Also those that await their place in the log. The request must use none of their versions,
+    /// and propose nothing.
+    Unpublished,
 }
 
 impl Passes {
-    pub(super) fn includes(self, commit: &ProposedCommit) -> bool {
+    pub(super) fn includes(self, commit: &ProposedCommit, is_published: bool) -> bool {
         match self {
             Passes::Nothing => false,
-            Passes::UpTo(limit) => commit.ts <= limit,
-            Passes::All => true,
+            Passes::UpTo(limit) => is_published && commit.ts <= limit,
+            Passes::All => is_published,
+            Passes::Unpublished => true,
         }
     }
 }

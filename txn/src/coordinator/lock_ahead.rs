@@ -34,8 +34,11 @@ impl Piece for Get {
 impl TxnHandle {
     /// Returns whether [`TxnHandle::lock_ahead`] can save a round trip.
     pub fn may_lock_ahead(&self) -> bool {
-        !self.is_on_single_node()
-            && !self.flushed
+        !self.is_on_single_node() && self.may_keep_responses()
+    }
+
+    fn may_keep_responses(&self) -> bool {
+        !self.flushed
             && !self.locks.was_refused
             && self.state.may_advance()
             && self.replication() != Replication::Sync
@@ -100,7 +103,7 @@ impl TxnHandle {
             || self.isolation != Isolation::ReadCommitted
             || self.operation != Operation::Ordinary
             || value.len() > MAX_KEPT_BYTES
-            || !self.may_lock_ahead()
+            || !self.may_keep_responses()
         {
             return;
         }

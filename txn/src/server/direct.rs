@@ -270,8 +270,7 @@ impl ServerState {
         let (first, last) = keys.first().zip(keys.last()).ok_or(MustWait)?;
         let spans: SmallVec<[_; 4]> =
             keys.iter().map(|it| LatchSpan::key(it.clone(), true)).collect();
-        let (latch, wait) = self.latches.enter(&spans);
-        require(wait.is_none())?;
+        let latch = self.latches.try_enter(&spans).ok_or(MustWait)?;
         Ok((latch, self.admit_latched(txn, (first, &after(last)), None)?))
     }
 

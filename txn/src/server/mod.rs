@@ -788,7 +788,10 @@ impl ServerState {
         (guard, wait): (LatchGuard, Option<oneshot::Receiver<()>>),
     ) -> Result<LatchGuard, RangeError> {
         let Some(wait) = wait else { return Ok(guard) };
-        self.ranges.note_blocked();
+        // A wait for an evaluation ends without the store, and must not close its window (GATHERING-4).
+        if guard.awaits_proposal {
+            self.ranges.note_blocked();
+        }
         if self.env.clock.timeout(MAX_LATCH_WAIT, wait).await.is_none() {
             return Err(refusal(RangeErrorReason::Unavailable, "latch wait timed out"));
         }

@@ -22,7 +22,8 @@
 //!   predecessor's range and in its term (CERTAIN-2). Its own commit therefore proves theirs.
 //! - SERVER-PROVISIONAL-5. A commit that has used a provisional version and writes nothing is
 //!   evaluated again after its predecessors are settled.
-//! - SERVER-PROVISIONAL-6. SKIP LOCKED uses no provisional version: it skips the row, as locked. If
+//! - SERVER-PROVISIONAL-6. SKIP LOCKED uses no provisional version: it skips the row, as locked. It
+//!   therefore passes a commit even before that is appended, which may take a sync or a window. If
 //!   the commit may be acknowledged already, its client expects the row to be free, so the read
 //!   waits until it is applied.
 
@@ -105,7 +106,7 @@ impl ServerState {
             {
                 Passes::All
             }
-            (all, _) if !plan.writes && all.iter().all(skips_writers) => Passes::All,
+            (all, _) if !plan.writes && all.iter().all(skips_writers) => Passes::Unpublished,
             // A refresh that takes a lock has a write latch.
             (all, Some(from))
                 if all.iter().all(is_refresh) && plan.spans.iter().all(|it| !it.write) =>

@@ -7,7 +7,7 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::*;
-use crate::concurrency::{DeadSpan, LatchGuard, LatchSpan, ProposedCommit, ProposedWrite};
+use crate::concurrency::{DeadSpan, LatchGuard, LatchSpan, Passes, ProposedCommit, ProposedWrite};
 
 /// Returns a queue with the jobs `k1` to `k3`.
 async fn queue(mutant: Option<Mutant>) -> Arc<LocalCluster> {
@@ -18,14 +18,20 @@ async fn queue(mutant: Option<Mutant>) -> Arc<LocalCluster> {
     cluster
 }
 
-/// Imitates a commit that is appended and not applied. Its key serves as its transaction ID.
-fn append(cluster: &LocalCluster, at: &str, value: Option<&str>) -> LatchGuard {
+/// Imitates a commit that is not appended yet. Its key serves as its transaction ID.
+fn propose(cluster: &LocalCluster, at: &str, value: Option<&str>) -> LatchGuard {
     let latch = LatchSpan { start: key(at), end: successor(at.as_bytes()), write: true };
     let (guard, _) = cluster.server().0.latches.enter(&[latch]);
     let range = cluster.range_of(b"k").id();
     let writes =
         vec![ProposedWrite { key: key(at), value: value.map(key), range, is_locked: false }];
     guard.attach(ProposedCommit { txn_id: key(at), writes, ..ProposedCommit::default() });
+    guard
+}
+
+/// Like [`propose`], for a commit that is appended and not applied.
+fn append(cluster: &LocalCluster, at: &str, value: Option<&str>) -> LatchGuard {
+    let guard = propose(cluster, at, value);
     guard.publish();
     guard
 }
@@ -51,7 +57,35 @@ async fn a_worker_passes_locks_and_commits_in_one_request() {
     }
 }
 
-/// A commit is appended only after its window, which a blocked request closes (GATHERING-4).
+#[tokio::test(start_paused = true)]
+async fn a_worker_does_not_wait_for_commits_that_a_window_holds() {
+    let cluster = queue(None).await;
+    let commits = [propose(&cluster, "k1", None), propose(&cluster, "k4", Some("new"))];
+    assert_eq!(take(&cluster, 1).await, Some(key("k2")));
+    assert_eq!(cluster.blocked.load(Ordering::Relaxed), 0);
+    // Both proposals fail.
+    drop(commits);
+    assert_eq!(take(&cluster, 2).await, Some(key("k1")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_for_an_evaluation_closes_no_window() {
+    let cluster = queue(None).await;
+    let (latches, row) = (&cluster.server().0.latches, [LatchSpan::key(key("k1"), true)]);
+    let lock = latches.try_enter(&row).expect("the row is free");
+    let (commit, _wait) = latches.enter_passing(&row, Passes::All);
+    let evaluate = async {
+        tokio::task::yield_now().await;
+        drop(lock);
+        let range = cluster.range_of(b"k").id();
+        let writes = vec![ProposedWrite { key: key("k1"), value: None, range, is_locked: false }];
+        commit.attach(ProposedCommit { txn_id: key("k1"), writes, ..ProposedCommit::default() });
+    };
+    assert_eq!(futures::future::join(take(&cluster, 1), evaluate).await.0, Some(key("k2")));
+    assert_eq!(cluster.blocked.load(Ordering::Relaxed), 0);
+}
+
+/// A large commit cannot be passed, so a blocked request closes its window (GATHERING-4).
 #[tokio::test(start_paused = true)]
 async fn a_worker_tells_the_store_when_it_waits_for_a_latch_or_a_lock() {
     let cluster = queue(None).await;
