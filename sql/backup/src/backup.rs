@@ -305,7 +305,8 @@ async fn spans_of_next(engine: &SqlEngine, header: &Header) -> SqlResult<Vec<Ran
     let newest = databases::all(&mut txn).await?.iter().map(|it| it.id.allocated()).max();
     let next = DatabaseId(newest.unwrap_or(DatabaseId::FIRST.0) + 1);
     let prefix = |id: DatabaseId| Bytes::from(row::database_prefix(id));
-    // The next database may be a copy, and those have IDs of their own.
+    // Later databases have higher IDs (IDS-4). The next one may be a copy, and those have
+    // IDs of their own.
     let later = [
         prefix(next)..prefix(DatabaseId(COPY_IDS.start)),
         prefix(next.for_copy().unwrap_or(next))..row::prefix_span(&[row::DATABASES_PREFIX]).end,

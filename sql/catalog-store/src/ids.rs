@@ -7,6 +7,8 @@
 //! - IDS-2. Most schema changes, and retries in particular, do not touch the counter.
 //! - IDS-3. A database skips an ID that one of its subobjects has as a derived OID. No new subobject
 //!   gets one, so their owners' IDs are below every ID that is still to be allocated.
+//! - IDS-4. A database's ID comes from the counter itself, so it exceeds those of all earlier databases.
+//!   A backup can therefore protect the history of all later databases with one span.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -40,26 +42,7 @@ impl Ids {
         if let Some(first) = self.take(0..0, count) {
             return Ok(first);
         }
-        let allocated = db.run(TxnOptions::default(), move |txn| {
-            Box::pin(async move {
-                let next = match txn.get_for_update(keys::next_id()).await? {
-                    Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
-                    None => FIRST_USER_OID,
-                };
-                // Those IDs belong to colocation groups, and to copies of databases.
-                let next = [REGION, COPY_IDS].into_iter().fold(next, |next, taken| {
-                    let reaches = next.saturating_add(count.max(BLOCK)) > taken.start;
-                    if reaches { next.max(taken.end) } else { next }
-                });
-                let end = next.checked_add(count.max(BLOCK)).or_else(|| next.checked_add(count));
-                let Some(id) = end else { return Ok::<_, TxnError>(None) };
-                txn.put(keys::next_id(), codec::encode(&NextId { id }))?;
-                Ok(Some(next..id))
-            })
-        });
-        let exhausted = || SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "no more object ids");
-        let block = allocated.await.or_sql()?.ok_or_else(exhausted)?;
-        self.take(block, count).ok_or_else(exhausted)
+        self.take(reserve(db, count, BLOCK).await?, count).ok_or_else(exhausted)
     }
 
     /// Adds `block` and takes `count` consecutive IDs, if available.
@@ -75,6 +58,37 @@ impl Ids {
         let next = left.start.checked_add(count).filter(|next| *next <= left.end)?;
         Some(std::mem::replace(&mut left.start, next))
     }
+}
+
+fn exhausted() -> SqlError {
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "no more object ids")
+}
+
+/// Takes at least `count` IDs from the counter, and `wanted` ones if that many remain.
+async fn reserve(db: &Db, count: u32, wanted: u32) -> SqlResult<Range<u32>> {
+    let allocated = db.run(TxnOptions::default(), move |txn| {
+        Box::pin(async move {
+            let next = match txn.get_for_update(keys::next_id()).await? {
+                Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
+                None => FIRST_USER_OID,
+            };
+            // Those IDs belong to colocation groups, and to copies of databases.
+            let next = [REGION, COPY_IDS].into_iter().fold(next, |next, taken| {
+                let reaches = next.saturating_add(count.max(wanted)) > taken.start;
+                if reaches { next.max(taken.end) } else { next }
+            });
+            let end = next.checked_add(count.max(wanted)).or_else(|| next.checked_add(count));
+            let Some(id) = end else { return Ok::<_, TxnError>(None) };
+            txn.put(keys::next_id(), codec::encode(&NextId { id }))?;
+            Ok(Some(next..id))
+        })
+    });
+    allocated.await.or_sql()?.ok_or_else(exhausted)
+}
+
+/// Allocates the ID of a new database (IDS-4).
+pub(crate) async fn allocate_database(db: &Db) -> SqlResult<DatabaseId> {
+    Ok(DatabaseId(reserve(db, 1, 1).await?.start))
 }
 
 /// Returns whether a database must skip one of `ids` (IDS-3). The first two million need no read.

@@ -118,14 +118,19 @@ async fn a_time_whose_rows_no_backup_holds_is_refused() {
 async fn protect_for_covers_later_tables_and_databases_but_no_other_database() {
     let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
     let engine = node(&cluster, cluster.env.clone(), &store);
+    // The block of IDs that this node reserves lies below all that the other node uses.
+    let mut idle = session(&node(&cluster, cluster.env.clone(), &store));
+    ok(&mut idle, "create table first (a int)").await;
     let mut root = session(&engine);
     ok(&mut root, "create table t (a int)").await;
     ok(&mut root, "create database other").await;
     ok(&mut session_in(&engine, "other").await, "create table t (a int)").await;
     ok(&mut root, "create database other_copy template other").await;
     ok(&mut root, "backup table t into '/b' with protect_for = '25 hours'").await;
-    ok(&mut root, "create database later").await;
-    ok(&mut root, "create database later_copy template other").await;
+    ok(&mut idle, "create database later").await;
+    ok(&mut idle, "create database later_copy template other").await;
+    ok(&mut idle, "backup database other into '/other'").await;
+    ok(&mut idle, "restore from '/other' with new_db_name = restored").await;
 
     let (start, end) = (vec![SYSTEM_PREFIX, 1, 0xff].into(), vec![SYSTEM_PREFIX, 2].into());
     let stored = engine.db.begin(TxnOptions::default()).scan(start, end, 9).await.unwrap();
@@ -136,7 +141,7 @@ async fn protect_for_covers_later_tables_and_databases_but_no_other_database() {
         bounds.push(rest.split_to(len.into()));
     }
     let mut covered = Vec::new();
-    for name in ["defaultdb", "other", "other_copy", "later", "later_copy"] {
+    for name in ["defaultdb", "other", "other_copy", "later", "later_copy", "restored"] {
         let all = sql_catalog_store::databases::all(&mut engine.db.begin(TxnOptions::default()))
             .await
             .unwrap();
@@ -144,5 +149,5 @@ async fn protect_for_covers_later_tables_and_databases_but_no_other_database() {
         let key = table_prefix(database.place(TableId(1 << 20)));
         covered.push(bounds.chunks(2).any(|span| span[0] <= key && key < span[1]));
     }
-    assert_eq!(covered, [true, false, false, true, true]);
+    assert_eq!(covered, [true, false, false, true, true, true]);
 }

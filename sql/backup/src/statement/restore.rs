@@ -172,7 +172,7 @@ async fn resolve(
                 return Err(SqlError::unsupported(format!("restoring into \"{name}\"")));
             }
             Some(found) => (found.id.0, false),
-            None => (cx.open.catalog.allocate(1).await?, true),
+            None => (cx.open.catalog.allocate_database().await?.0, true),
         };
         plan.databases.push(DatabasePlan {
             source: from.id.0,

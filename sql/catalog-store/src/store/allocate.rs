@@ -29,6 +29,12 @@ impl TxnCatalog {
         }
     }
 
+    /// Allocates the ID of a new database (IDS-4).
+    #[txn::boxed]
+    pub async fn allocate_database(&self) -> SqlResult<DatabaseId> {
+        ids::allocate_database(self.leases.db()).await
+    }
+
     /// Allocates IDs for objects that join those of a database (IDS-3).
     #[txn::boxed]
     pub async fn allocate_in(

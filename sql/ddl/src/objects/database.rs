@@ -22,7 +22,6 @@ use sql_values::types::{DatabaseLocale, Datum, SqlType, TextFormat};
 use txn::db::TxnHandle;
 
 use crate::access::login::set_database_limit;
-use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
 use crate::errors::{
     invalid_value, not_supported, skipping, syntax_error, undefined_object, wrong_type,
@@ -96,7 +95,7 @@ async fn prepare(cx: &mut CatalogEditor<'_>, create: &CreateDatabase) -> SqlResu
         let text = format!("a cluster has {} databases at most", MAX_DATABASES);
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
-    new.id = DatabaseId(Catalog::of(cx).allocate(1).await?);
+    new.id = cx.open.catalog.allocate_database().await?;
     if create.template().is_some() {
         let exhausted =
             || SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "no more ids for copies");
