@@ -95,7 +95,7 @@ pub(crate) fn ingests(database: &DatabasePlan) -> bool {
 }
 
 /// Returns the databases that receive large objects in transactions, in the order of their sources.
-fn written_targets(plan: &RestorePlan) -> Vec<&DatabasePlan> {
+pub(crate) fn written_targets(plan: &RestorePlan) -> Vec<&DatabasePlan> {
     let mut all = Vec::from_iter(&plan.databases);
     all.retain(|database| !database.large_object_roles.is_empty() && !database.is_new);
     all.sort_by_key(|database| database.source);
@@ -240,7 +240,7 @@ pub(crate) async fn remove(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
             }
         }
     }
-    if plan.has_version_4 { Ok(()) } else { Box::pin(remove_ingested_chunks(state, plan)).await }
+    Ok(())
 }
 
 async fn delete(txn: &mut TxnHandle, database: DatabaseId, oid: u32) -> SqlResult<()> {
@@ -254,26 +254,4 @@ async fn delete(txn: &mut TxnHandle, database: DatabaseId, oid: u32) -> SqlResul
     }
     comments::remove_existing(txn, database, (oid, LARGE_OBJECT_COMMENT)).await?;
     txn.delete(span(database, LARGE_OBJECT_HEADERS, Some(oid)).start).or_sql()
-}
-
-/// Deletes the chunks without a header, which a job from before cluster version 4 has ingested.
-async fn remove_ingested_chunks(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
-    for database in written_targets(plan).into_iter().map(|it| DatabaseId(it.target)) {
-        let mut rest = span(database, LARGE_OBJECT_PAGES, None);
-        while !rest.is_empty() {
-            let mut txn = state.engine.db.begin(TxnOptions::default());
-            let (mut current, mut is_orphan) = (None, false);
-            for row in next_page(&mut txn, &mut rest).await? {
-                let (_, oid) = last_number(last_number(&row.key)?.0)?;
-                if current.replace(oid) != Some(oid) {
-                    is_orphan = LargeObject::find(&mut txn, database, oid, false).await?.is_none();
-                }
-                if is_orphan {
-                    txn.delete(row.key).or_sql()?;
-                }
-            }
-            Box::pin(txn.commit()).await.or_sql()?;
-        }
-    }
-    Ok(())
 }

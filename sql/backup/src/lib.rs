@@ -51,6 +51,7 @@ mod placement;
 
 mod kept_rights;
 mod maintenance;
+mod migration;
 mod rekey;
 mod restore_rows;
 

@@ -17,10 +17,11 @@ use txn::db::TxnOptions;
 
 use crate::errors::{listed, notice, refused};
 use crate::later_rights::Restrictions;
+use crate::migration::{self, check_format};
 use crate::numbering::Numbering;
 use crate::placement::Placement;
 use crate::recomputation::{self, Recomputations};
-use crate::restore_rows::{check_format, restricted_image, source};
+use crate::restore_rows::{restricted_image, source};
 use crate::retries::Retries;
 use crate::rewrite::Rewriter;
 use crate::selection::{self, Descriptors};
@@ -84,6 +85,7 @@ pub(crate) async fn prepare(
         (restricted_image(source, plan).await?, &cx.session.engine.db);
     let roles = roles_now(db).await?.unwrap_or_default();
     let (mut txn, existing_roles) = (db.begin(TxnOptions::default()), roles.roles.len());
+    // A node of release 0.3.0 may take the job over, and reads this too.
     plan.has_version_4 = true;
     if let Some(role) = cx.current_role.bound.as_ref().filter(|_| plan.copy.is_some()) {
         // Row-level TTL runs as the table's owner, and would find functions in the copy's `public`,
@@ -236,5 +238,6 @@ pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
             state.engine.db.clear_span(span).await.or_sql()?;
         }
     }
-    Box::pin(large_objects::remove(state, plan)).await
+    Box::pin(large_objects::remove(state, plan)).await?;
+    Box::pin(migration::revert(state, plan)).await
 }

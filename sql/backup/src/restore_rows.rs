@@ -15,20 +15,18 @@ use sql_catalog_store::{codec, jobs};
 use sql_exec::large_object;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::SqlType;
 use txn::Timestamp;
 use txn::db::TxnOptions;
 use txn::ingest::{Existing, IngestError, IngestOptions};
 use txn::rows::Rows;
 
-use crate::errors::refused;
 use crate::large_objects;
 use crate::later_rights::{self, Restrictions};
+use crate::migration::check_format;
 use crate::placement::{Placement, read_image};
 use crate::rekey::Rekeyer;
 use crate::repository::tuning;
 use crate::retries::Retries;
-use crate::rewrite::holds;
 use crate::source::Source;
 use crate::spans::{self, Span};
 use crate::state::{JobState, RestorePlan, with_total};
@@ -209,16 +207,6 @@ impl Worker for Loader<'_> {
             Ok(codec::encode(&totals))
         })
     }
-}
-
-/// Fails if the job has written rows by other rules than this release's. It is then reverted.
-pub(crate) fn check_format(plan: &RestorePlan, placement: &Placement) -> SqlResult<()> {
-    let columns = placement.tables().into_iter().flat_map(|(table, _)| &table.columns);
-    let mut plain = columns.filter(|column| holds(column.ty, &|ty| ty == SqlType::Oid));
-    if plan.has_version_4 && !(plan.maps_plain_oids && plain.next().is_some()) {
-        return Ok(());
-    }
-    Err(refused("an earlier release has begun this job").hint("Run its statement again."))
 }
 
 /// Ingests the remaining rows or, for a helper, some parts of them.

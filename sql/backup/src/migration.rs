@@ -1,0 +1,51 @@
+//! Ends the restores that an earlier release has begun by other rules. Their plans are stored data,
+//! and no other module reads the fields that tell them apart.
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::system::LARGE_OBJECT_PAGES;
+use sql_exec::large_object::{LargeObject, last_number, next_page, span};
+use sql_rows::OrSql;
+use sql_values::error::SqlResult;
+use sql_values::types::SqlType;
+use txn::db::TxnOptions;
+
+use crate::errors::refused;
+use crate::large_objects::written_targets;
+use crate::placement::Placement;
+use crate::rewrite::holds;
+use crate::state::{JobState, RestorePlan};
+
+/// Fails if the job has written rows by other rules than this release's. It is then reverted.
+pub(crate) fn check_format(plan: &RestorePlan, placement: &Placement) -> SqlResult<()> {
+    let columns = placement.tables().into_iter().flat_map(|(table, _)| &table.columns);
+    let mut plain = columns.filter(|column| holds(column.ty, &|ty| ty == SqlType::Oid));
+    if plan.has_version_4 && !(plan.maps_plain_oids && plain.next().is_some()) {
+        return Ok(());
+    }
+    Err(refused("an earlier release has begun this job").hint("Run its statement again."))
+}
+
+/// Deletes the chunks without a header, which a job from before cluster version 4 has ingested.
+pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
+    if plan.has_version_4 {
+        return Ok(());
+    }
+    for database in written_targets(plan).into_iter().map(|it| DatabaseId(it.target)) {
+        let mut rest = span(database, LARGE_OBJECT_PAGES, None);
+        while !rest.is_empty() {
+            let mut txn = state.engine.db.begin(TxnOptions::default());
+            let (mut current, mut is_orphan) = (None, false);
+            for row in next_page(&mut txn, &mut rest).await? {
+                let (_, oid) = last_number(last_number(&row.key)?.0)?;
+                if current.replace(oid) != Some(oid) {
+                    is_orphan = LargeObject::find(&mut txn, database, oid, false).await?.is_none();
+                }
+                if is_orphan {
+                    txn.delete(row.key).or_sql()?;
+                }
+            }
+            Box::pin(txn.commit()).await.or_sql()?;
+        }
+    }
+    Ok(())
+}
