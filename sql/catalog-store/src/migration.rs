@@ -6,7 +6,8 @@
 //!
 //! - MIGRATION-1. A descriptor is valid before and after each step. Queries, historical reads and
 //!   backups therefore need not wait for the migration, and a step that cannot succeed is left out
-//!   and reported. Only a query in one of the `forms` that PostgreSQL refuses fails until its step.
+//!   and reported. A statement that meets a query in one of the `forms` before its step respells that
+//!   query for itself (`sql_statement::respelling`).
 //! - MIGRATION-2. Each step has its own transaction and may be repeated. A last transaction raises
 //!   the descriptor's [`Format`], so several nodes may migrate at once, and any may stop.
 //! - MIGRATION-3. A step stores only what every node of the cluster reads.
@@ -142,9 +143,7 @@ pub fn plan(all: &[Descriptor], built_ins: &'static Registry, version: &NodeVers
             let mut numbered = Subobject::derived(descriptor);
             let shared = shared.remove(&descriptor.id).unwrap_or_default();
             numbered.retain(|it| matches!(it, Subobject::Check(_)) || shared.contains(it));
-            let has_query = |(_, text): &(Site, &str)| {
-                ["from", "using"].iter().any(|keyword| has_keyword(text, keyword))
-            };
+            let has_query = |(_, text): &(Site, &str)| may_need_respelling(descriptor, text);
             steps.extend(descriptor.definitions().iter().any(has_query).then_some(Step::Respell));
             steps.extend(descriptor.relation().into_iter().flat_map(|it| of_table(it, &ids)));
             steps.extend((!numbered.is_empty()).then_some(Step::Number(numbered)));
@@ -168,6 +167,12 @@ pub fn plan(all: &[Descriptor], built_ins: &'static Registry, version: &NodeVers
     // Other steps read a table's children.
     plans.sort_by_key(|plan| !plan.steps.iter().any(|it| matches!(it, Step::ForgetChildren(_))));
     plans
+}
+
+/// Returns whether a definition of this descriptor may still be in one of the earlier forms.
+pub fn may_need_respelling(descriptor: &Descriptor, text: &str) -> bool {
+    descriptor.format < Format::Compatible
+        && ["select", "from", "using"].iter().any(|keyword| has_keyword(text, keyword))
 }
 
 /// The roles have no definitions, and a temporary object ends with its session.

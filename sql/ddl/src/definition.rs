@@ -16,6 +16,7 @@ use sql_catalog_store::links;
 use sql_catalog_store::store::concurrent_change;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, BoundDefinition, ConstantMode, Usage};
+use sql_planner::stored::bind_at;
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::routines::nested::is_utility;
 use sql_statement::context::routines::{arguments_of, query_of, statements_of};
@@ -23,7 +24,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Field, SqlType, TextFormat, UserType};
 
 use crate::catalog::Catalog;
-use crate::change::{Table, as_relation};
+use crate::change::Table;
 use crate::type_users;
 
 fn session_reading(cx: &CatalogEditor<'_>) -> ConstantMode {
@@ -203,55 +204,6 @@ pub(crate) fn set_bound(
 /// Removes the position in a definition, which is no position in the client's statement.
 fn unplaced(error: SqlError) -> SqlError {
     SqlError { position: None, ..error }
-}
-
-/// Binds a text for its place in a descriptor. An error's position is in that text.
-pub(crate) fn bind_at(
-    table: &Descriptor,
-    site: Site,
-    text: &str,
-    reading: &ConstantMode,
-    env: &bind::Environment<'_>,
-) -> SqlResult<BoundDefinition> {
-    let over = || table.user_type().map_or(SqlType::Unknown, |ty| ty.ty().underlying());
-    let view;
-    let usage = match site {
-        Site::Policy(at, clause) => {
-            let condition = as_relation(table)?.row_security.policies[at].condition(clause);
-            let condition = condition.ok_or_else(|| SqlError::internal("no policy condition"))?;
-            view = bind::condition_as_view(condition, None);
-            Usage::View(&view)
-        }
-        Site::Body(at) => {
-            return bind::bind_body(
-                table.routine_name(),
-                &table.routines()[at],
-                reading,
-                None,
-                env,
-            );
-        }
-        Site::Default(at) => Usage::Default(table.columns()[at].ty),
-        Site::Generated(at) => Usage::Generated(as_relation(table)?, table.columns()[at].ty),
-        Site::Check(_) | Site::RowFilter(_) => Usage::Check(as_relation(table)?),
-        Site::Trigger(_) => Usage::Trigger(as_relation(table)?),
-        Site::PartitionKey(_) => Usage::Index(as_relation(table)?),
-        Site::Statistics(_) => {
-            let described =
-                table.statistics_object().map(|(_, it)| env.catalog.table_by_id(it.table));
-            view =
-                described.transpose()?.flatten().ok_or_else(|| SqlError::internal("no table"))?;
-            Usage::Index(&view)
-        }
-        Site::View => Usage::View(as_relation(table)?),
-        Site::DomainDefault => Usage::Default(over()),
-        Site::DomainCheck(_) => Usage::Domain(over()),
-        Site::Argument(at, nth) => match table.routines()[at].parameters[nth].ty {
-            ParamType::Exact(ty) => Usage::Default(ty),
-            _ => Usage::Default(SqlType::Unknown),
-        },
-    };
-    bind::bind_definition(text, usage, reading, env)
 }
 
 /// True if an error is caused by a definition's text or by rows, so a retry would fail too.

@@ -16,9 +16,10 @@ use sql_catalog_store::level::Level;
 use sql_catalog_store::migration::{self, Names, Plan, Step};
 use sql_catalog_store::store::concurrent_change;
 use sql_catalog_store::{comments, links};
-use sql_planner::bind::{self, BoundDefinition, ConstantMode};
+use sql_planner::bind::{self, BoundDefinition};
 use sql_statement::context::editor::{CatalogEditor, DataEditor, QueryEditor, WithRows};
 use sql_statement::engine::SqlEngine;
+use sql_statement::respelling::bind_respelled;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DomainType, SqlType, UserType};
 
@@ -30,8 +31,6 @@ use crate::{ingestion, level, rows, zone};
 
 /// The rows up to which a table is blocked for a step that only makes queries faster.
 const SMALL_TABLE: usize = 10_000;
-/// The most respellings that are tried for one definition.
-const MAX_RESPELLINGS: usize = 1_000;
 
 /// Writes to the log and to the event log what only a user can change.
 pub fn report(engine: &SqlEngine, database: &str, object: &Descriptor, text: &str) {
@@ -181,32 +180,6 @@ async fn respell(cx: &mut CatalogEditor<'_>, found: &Descriptor) -> SqlResult<()
         true => definition::store(cx, &new).await,
         false => Err(concurrent_change()),
     }
-}
-
-/// Binds a text, or else the first of its respellings that binds. Returns whether it needed one.
-fn bind_respelled(
-    object: &Descriptor,
-    site: Site,
-    text: &str,
-    env: &bind::Environment<'_>,
-) -> SqlResult<(BoundDefinition, bool)> {
-    let reading = ConstantMode::Stored(None);
-    let error = match definition::bind_at(object, site, text, &reading, env) {
-        Ok(bound) => return Ok((bound, false)),
-        Err(error) => error,
-    };
-    // A stack, so a respelling that avoids one error is completed before the next is tried.
-    let mut untried = Vec::from_iter(migration::respellings(text, &error).into_iter().rev());
-    for _ in 0..MAX_RESPELLINGS {
-        let Some(text) = untried.pop() else { break };
-        let mut object = object.clone();
-        object.set_definition(site, text.clone())?;
-        match definition::bind_at(&object, site, &text, &reading, env) {
-            Ok(bound) => return Ok((bound, true)),
-            Err(next) => untried.extend(migration::respellings(&text, &next).into_iter().rev()),
-        }
-    }
-    Err(error)
 }
 
 /// Returns the first text that binds, and whether it was respelled. Its author's search path is

@@ -11,6 +11,7 @@
 
 pub mod bind;
 mod optimize;
+pub mod stored;
 pub mod template;
 
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
-use sql_catalog::descriptor::definition::{ObjectRef, map_provided, map_references};
+use sql_catalog::descriptor::definition::{ObjectRef, Site, map_provided, map_references};
 use sql_catalog::descriptor::extension::{
     Provider, descriptor_name, installed_by, is_descriptor_name,
 };
@@ -60,6 +60,9 @@ pub struct Identity<'a> {
 /// The statistics given to the planner, which must not change while it plans a statement.
 type UsedStatistics = BTreeMap<TableId, (StatisticsStamp, Option<Arc<TableStatistics>>)>;
 
+/// Texts that replace stored definitions for one statement, by their descriptor's ID and version.
+pub type Respellings = BTreeMap<(TableId, u64), Vec<(Site, String)>>;
+
 /// The row security decisions of one statement, which the session makes between attempts to bind it.
 #[derive(Default)]
 pub struct PolicyDecisions {
@@ -96,6 +99,7 @@ pub struct StatementCatalog<'a> {
     absent_overloads: Mutex<BTreeSet<QualifiedName>>,
     statistics: Mutex<UsedStatistics>,
     policies: Option<&'a PolicyDecisions>,
+    respellings: Option<&'a Respellings>,
     interrupt: Option<&'a Interrupt>,
 }
 
@@ -114,6 +118,7 @@ impl<'a> StatementCatalog<'a> {
             absent_overloads: Mutex::default(),
             statistics: Mutex::default(),
             policies: None,
+            respellings: None,
             interrupt: None,
         }
     }
@@ -131,6 +136,27 @@ impl<'a> StatementCatalog<'a> {
     /// Supplies row security decisions. Without them, a protected table appears empty.
     pub fn with_policies(self, policies: &'a PolicyDecisions) -> Self {
         StatementCatalog { policies: Some(policies), ..self }
+    }
+
+    /// Shows these texts in place of the stored ones.
+    pub fn with_respellings(self, respellings: &'a Respellings) -> Self {
+        StatementCatalog { respellings: Some(respellings), ..self }
+    }
+
+    fn respelled(&self, mut object: Descriptor) -> Descriptor {
+        let texts = self.respellings.and_then(|all| all.get(&(object.id, object.version)));
+        for (site, text) in texts.into_iter().flatten() {
+            let is_set = object.set_definition(*site, text.clone()).is_ok();
+            debug_assert!(is_set, "this version of the descriptor has listed the site");
+        }
+        object
+    }
+
+    fn with_respelled_sources(&self, mut policies: AppliedPolicies) -> AppliedPolicies {
+        let source = self.respelled(policies.source.clone().into());
+        policies.source = source.into_relation().unwrap_or(policies.source);
+        policies.earlier = policies.earlier.map(|it| Box::new(self.with_respelled_sources(*it)));
+        policies
     }
 
     /// Returns the names under which a new object could change a lookup's result, which descriptor
@@ -242,12 +268,11 @@ impl<'a> StatementCatalog<'a> {
         if system::is_virtual_schema(schema) {
             return self.identity.version.table(schema, name).map(Descriptor::from);
         }
-        match self.identity.temporary {
-            Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => {
-                self.definitions.by_name(own, name)
-            }
-            _ => self.definitions.by_name(schema, name),
-        }
+        let schema = match self.identity.temporary {
+            Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => own,
+            _ => schema,
+        };
+        self.definitions.by_name(schema, name).map(|found| self.respelled(found))
     }
 
     /// Returns the oldest known record of an extension's installation.
@@ -435,7 +460,7 @@ impl CatalogView for StatementCatalog<'_> {
         if let Some(table) = self.identity.version.table_by_id(id) {
             return Ok(Some(table.into()));
         }
-        Ok(self.definitions.by_id(id))
+        Ok(self.definitions.by_id(id).map(|found| self.respelled(found)))
     }
 
     fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
@@ -499,7 +524,7 @@ impl CatalogView for StatementCatalog<'_> {
             && (table.row_security.is_enabled || decisions.is_historical)
         {
             if let Some(made) = decisions.made.get(&access) {
-                return made.clone();
+                return made.clone().map(|made| self.with_respelled_sources(made));
             }
             decisions.wanted.lock().unwrap_or_else(PoisonError::into_inner).insert(access);
         }

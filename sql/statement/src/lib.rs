@@ -26,6 +26,7 @@ mod own_sequences;
 pub mod parse_cache;
 pub mod plan_cache;
 pub mod plpgsql_code;
+pub mod respelling;
 mod sampled_expression;
 mod sequence_steps;
 pub mod sinks;

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sql::session::{SqlEngine, resume_jobs};
+use sql::session::{Session, SqlEngine, resume_jobs};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::family::Child;
@@ -141,13 +141,26 @@ async fn earlier_text_keeps_its_meaning_without_any_step() {
 }
 
 /// Queries that earlier releases accepted, each with the value that it had. `CNT` is an aggregate.
-const EARLIER_FORMS: [(&str, &str); 15] = [
+const EARLIER_FORMS: [(&str, &str); 22] = [
     ("select CNT() + CNT() from a", "4"),
     ("select count(*) from a join b where p > 10", "2"),
     ("select count(*) from a left join b join b c on false", "2"),
     ("select count(*) from a left join (table b limit 0) e cross join b", "4"),
     ("select count(*) from (select 1 from a join b left join b c) s, a full join b", "32"),
     ("select max(q) from a join b using (x, x)", "100"),
+    ("select m from (select * from a join b using (x, x)) s (k, l, m, n)", "10"),
+    ("select m from (select j.* from (a join b using (x, x)) j) s (k, l, m, n)", "10"),
+    ("select sum(l) from (a full join b using (x, x)) j (k, l)", "6"),
+    ("select length(j::text) from (a join b using (x, x, x)) j", "14"),
+    ("select sum(m * 100 + l) from (a join a c using (x, p, x, p)) j (k, l, m, n)", "330"),
+    (
+        "select o from (select * from b c join a join b using (x, x) on c.q = 300) s (k, l, m, n, o)",
+        "10",
+    ),
+    (
+        "select count(*) from (select * from (a left join b on false) j (y) left join b using (q, q)) s",
+        "2",
+    ),
     ("select max(y) from a, (b join lateral (select a.p * 0 + x as y) l on true)", "3"),
     ("select max(j.y) from a t, (b t join lateral (select t.x as y) l on true) j", "3"),
     ("select max(j.y) from a b, (b join lateral (select b.x as y) l on true) j", "3"),
@@ -158,6 +171,14 @@ const EARLIER_FORMS: [(&str, &str); 15] = [
     ("select (row_to_json(g.*) ->> 'h')::int from generate_series(6, 6) g (h)", "6"),
     ("select max((r).n) from (select t as r from a t (m, n)) s", "20"),
 ];
+
+async fn check_earlier_forms(client: &mut Session, as_of: &str) {
+    for (n, (query, value)) in EARLIER_FORMS.iter().enumerate() {
+        let all = format!("select c, f{n}(), r{n}() from v{n} {as_of}");
+        let found = super::run(client, &all).await.map(|lines| lines[0].clone());
+        assert_eq!(found.map_err(|it| it.message), Ok([*value; 3].join(",")), "{query} {as_of}");
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn queries_that_postgres_refuses_are_respelled() {
@@ -187,17 +208,51 @@ async fn queries_that_postgres_refuses_are_respelled() {
     })
     .await;
     let engine = engine(&cluster);
-    migrate(&engine).await;
     let mut client = session(&engine);
+    check_earlier_forms(&mut client, "").await;
+    pause(10_000).await;
+    let before = first(&mut client, "select now()").await;
+    pause(10_000).await;
+    migrate(&engine).await;
+    check_earlier_forms(&mut client, "").await;
+    check_earlier_forms(&mut client, &format!("as of system time '{before}'")).await;
     for (n, (query, value)) in EARLIER_FORMS.iter().enumerate() {
-        let all = format!("select c, f{n}(), r{n}() from v{n}");
-        let found = super::run(&mut client, &all).await.map(|lines| lines[0].clone());
-        assert_eq!(found.map_err(|it| it.message), Ok([*value; 3].join(",")), "{query}");
         // A dump of the view restores, and a statement in the earlier form is refused.
         let shown = first(&mut client, &format!("select pg_get_viewdef('v{n}')")).await;
         assert_eq!(first(&mut client, &shown).await, *value, "{shown}");
         assert_eq!(&state(&mut client, &query.replace("CNT", "cnt")).await[..2], "42", "{query}");
     }
+    assert_eq!(reports(&engine).await, [""; 0]);
+}
+
+/// The outer view is the older one, so the migration meets it first.
+#[tokio::test(start_paused = true)]
+async fn earlier_queries_that_read_each_other_are_respelled() {
+    let setup = "create table a (x int); insert into a values (1), (2);
+        create table t (n int); insert into t values (4), (8), (9);
+        create view outer_view as select 0::int8 as c;
+        create view inner_view as select l.x from a l join a r on true;
+        create or replace view outer_view as select count(*) as c from inner_view join a on true;
+        alter table t enable row level security; create role reader; grant select on t to reader;
+        create policy p on t using (n <= (select max(c) from outer_view join a on true));
+        grant select on a, outer_view to reader";
+    let cluster = earlier_cluster(setup, |it| {
+        let all = it.definitions().into_iter().filter(|(_, text)| text.contains(" join "));
+        for (site, text) in Vec::from_iter(all.map(|(site, text)| (site, text.to_owned()))) {
+            assert!(text.contains(" on true"), "{text}");
+            it.set_definition(site, text.replace(" on true", "")).expect("a definition");
+        }
+    })
+    .await;
+    let engine = engine(&cluster);
+    let mut client = session(&engine);
+    ok(&mut client, "set role reader").await;
+    assert_eq!(first(&mut client, "select sum(n) from t").await, "12");
+    migrate(&engine).await;
+    assert_eq!(first(&mut client, "select sum(n) from t").await, "12");
+    let stored =
+        "select count(*) from pg_views where viewname like '%er_view' and definition ~ 'ON .?true'";
+    assert_eq!(first(&mut client, stored).await, "2");
     assert_eq!(reports(&engine).await, [""; 0]);
 }
 

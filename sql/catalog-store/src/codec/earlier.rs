@@ -1,10 +1,6 @@
 //! Rewrites the text that releases up to 0.3.0 stored and that the parser or the binder now reads in
 //! another way. Every decoded descriptor has passed through here, also those of backups and of
 //! historical reads. Release 0.3.0 reads the result with the same meaning.
-//!
-//! The binder accepts five forms only in stored text, because no rewrite keeps their meaning: the
-//! first match of an ambiguous name, a repeated name in USING, a join without a condition, a row's
-//! field by its column alias, and a scalar function's alias as a row.
 
 use sql_catalog::descriptor::definition::tokens;
 use sql_catalog::descriptor::{Descriptor, Format, ObjectDefinition};

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | An aggregate without parameters, as `f()` | `f(*)` |
 //! | A join without a condition | `ON true` |
-//! | A name twice in USING | The name once |
+//! | A name twice in USING | The name once, and joins that restore its second column |
 //! | An ambiguous column or table in a LATERAL item, which meant the nearest | A qualifier, or a new alias |
 //! | An ambiguous output name in GROUP BY, which meant the first | Its ordinal |
 //! | The alias of a scalar function as a row | The function's column, or a row from a subquery |
@@ -47,7 +47,9 @@ pub fn respellings(text: &str, error: &SqlError) -> Vec<String> {
     let says = |part: &str| message.contains(part);
     let edits = match (name, at) {
         _ if says("JOIN needs ON") => vec![conditions(&words)],
-        (Some(name), _) if says("more than once in USING") => vec![single_names(&words, name)],
+        _ if says("more than once in USING") => {
+            vec![words.positions().flat_map(|at| single_names(&words, at)).collect()]
+        }
         (Some(name), Some(at)) if says("GROUP BY \"") => vec![ordinal(&words, at, name)],
         (Some(_), Some(at)) if says("column reference") => qualifiers(&words, at),
         (Some(name), Some(at)) if says("table reference") => aliases(&words, at, name),
@@ -162,26 +164,57 @@ fn conditions(words: &Words<'_>) -> Edits {
     edits
 }
 
-fn single_names(words: &Words<'_>, name: &str) -> Edits {
-    let mut edits = Edits::new();
-    for using in words.positions().filter(|at| words.has(*at, 0, &["using", "("])) {
-        let list = words.top_level(using + 1);
-        let repeats = list.into_iter().filter(|at| is_named(words, *at, name)).skip(1);
-        edits.extend(repeats.flat_map(|at| [(at - 1, String::new()), (at, String::new())]));
+/// Removes the repeated names of the list that `using` begins, if it is one.
+fn single_names(words: &Words<'_>, using: usize) -> Edits {
+    if !words.has(using, 0, &["using", "("]) {
+        return Edits::new();
     }
-    // The join had a column for each repetition, which a star or a list of aliases counts.
-    let counts_columns = words.positions().any(|at| {
-        let has_aliases = |skipped: usize| {
-            words.name(at + skipped).is_some()
-                && words.has(at + skipped, 1, &["("])
-                && !has_keyword(words, at + skipped, &["where", "on", "using", "join", "and", "or"])
-        };
-        words.has(at, 0, &["select", "*"])
-            || words.has(at, 0, &[",", "*"])
-            || words.has(at, -1, &[")", ")"])
-                && has_aliases(1 + usize::from(words.has(at, 1, &["as"])))
-    });
-    if counts_columns { Edits::new() } else { edits }
+    let close = using + 2 + words.top_level(using + 1).len();
+    let names = Vec::from_iter((using + 2..close).step_by(2));
+    let is_item = |at: &usize| {
+        words.name(*at).is_some() && words.has(*at, 1, &[if at + 1 == close { ")" } else { "," }])
+    };
+    if !names.iter().all(is_item) {
+        return Edits::new();
+    }
+    let is_repeat =
+        |at: &usize| names.iter().any(|other| other < at && words.name(*other) == words.name(*at));
+    let (repeats, singles): (Vec<usize>, Vec<usize>) = names.iter().copied().partition(is_repeat);
+    let mut edits =
+        Edits::from_iter(repeats.iter().flat_map(|at| replace(at - 1, 2, String::new())));
+    if repeats.is_empty() || !may_count_columns(words, using) {
+        return edits;
+    }
+    // The join had a column for each name in the list, before all others. The first added join makes
+    // the missing columns, and the second moves them to their places. Both keep each row once.
+    let (last, alias, declaration) = match words.has(close, 1, &["as"]) {
+        true => (close + 2, words.near(close, 2).to_owned(), String::new()),
+        false => (close, format!("using_{using}"), format!(" as using_{using}")),
+    };
+    let list = |all: &[usize], item: &dyn Fn(usize) -> String| {
+        Vec::from_iter(all.iter().copied().map(item)).join(", ")
+    };
+    let merged = |at: usize| format!("{alias}.{}", words.near(at, 0));
+    let copies = list(&repeats, &|at| format!("{} as repeat_{at}", merged(at)));
+    let name = |at: usize| match is_repeat(&at) {
+        true => format!("repeat_{at}"),
+        false => words.near(at, 0).to_owned(),
+    };
+    let joins = format!(
+        "{declaration} left join lateral (select {copies}) repeats_{using} on true \
+         left join lateral (select {}, {copies}) places_{using} using ({})",
+        list(&singles, &merged),
+        list(&names, &name),
+    );
+    edits.push(after(words, last, &joins));
+    edits
+}
+
+/// Returns whether a star or the alias of a join may depend on the columns of the join at `using`.
+fn may_count_columns(words: &Words<'_>, using: usize) -> bool {
+    let is_star = |at: usize| words.has(at, 0, &["*"]) && !words.has(at, -1, &["(", "*", ")"]);
+    let is_join = |(first, _): (usize, usize)| !has_keyword(words, first, &["select", "with"]);
+    words.positions().any(is_star) || enclosing(words, using).next().is_some_and(is_join)
 }
 
 fn ordinal(words: &Words<'_>, key: usize, name: &str) -> Edits {

@@ -133,6 +133,11 @@ impl Binding {
         names.collect()
     }
 
+    /// Returns the objects that the attempt has found.
+    pub fn found(&self) -> Vec<Descriptor> {
+        self.attempt().answers.iter().filter_map(|(_, answer)| answer.clone()).collect()
+    }
+
     /// Returns whether the attempt has missed an object that a newer snapshot may have.
     pub fn may_lack_objects(&self) -> bool {
         let is_open = |(lookup, answer): &(Lookup, Option<Descriptor>)| {

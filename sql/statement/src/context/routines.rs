@@ -19,13 +19,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::definition::{FIRST_USER_OID, Site};
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{
     Body, EvalContext, LargeObjectRequest, ParamType, SettingChange, UserFunctionCall, Volatility,
 };
 use sql_catalog::{CatalogPreload, system};
+use sql_catalog_store::migration::may_need_respelling;
 use sql_catalog_store::store::{SchemaLocks, concurrent_change};
 use sql_exec::changes::TriggerCall;
 use sql_exec::{BufferedWrites, OpenSet, Routines};
@@ -49,6 +50,7 @@ use super::{SessionContext, StatementContext};
 use crate::boxed::pin_in_place;
 use crate::call_state::Location;
 use crate::plan_cache::Shape;
+use crate::respelling::{bind_respelled, may_mend};
 use nested::Wanted;
 pub(crate) use sql_result::columns_of;
 pub use sql_result::is_row;
@@ -480,6 +482,12 @@ impl StatementContext<'_> {
         let row_domain = sql_result::row_domain(routine, &call);
         let mut values = match routine.language {
             Language::Sql => {
+                let respelled = match routine.is_bound && may_need_respelling(group, &routine.text)
+                {
+                    true => Box::pin(cx.respelled(group, routine)).await?,
+                    false => None,
+                };
+                let routine = respelled.as_deref().unwrap_or(routine);
                 cx.arguments = Some(arguments_of(&call.function.name, routine));
                 // SET clauses and the check below end with this request, so later rows would miss them.
                 let set = set.filter(|_| routine.settings.is_empty() && row_domain.is_none());
@@ -495,6 +503,27 @@ impl StatementContext<'_> {
             values.push(Datum::Null);
         }
         Ok(values)
+    }
+
+    /// Returns a function of an earlier release with the body that the migration would store, if that
+    /// differs. A failed statement could not be respelled, because earlier ones may have had effects.
+    async fn respelled(
+        &mut self,
+        group: &Descriptor,
+        routine: &RoutineDescriptor,
+    ) -> SqlResult<Option<Box<RoutineDescriptor>>> {
+        let at = group.routines().iter().position(|it| it.oid == routine.oid).unwrap_or_default();
+        let bind =
+            |env: &Environment<'_>| bind_respelled(group, Site::Body(at), &routine.text, env);
+        match self.bind_with(&[], bind).await {
+            Ok((bound, is_respelled)) => Ok(is_respelled
+                .then(|| Box::new(RoutineDescriptor { text: bound.text, ..routine.clone() }))),
+            // The statement that has this error raises it, if the call gets that far.
+            Err(error) if may_mend(&error) || error.state == SqlState::FEATURE_NOT_SUPPORTED => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.

@@ -1,14 +1,15 @@
 //! Binds a statement or an expression, and acquires the descriptors that it uses.
 //!
 //! The binder reads a snapshot of the catalog and never waits. It runs again if the snapshot
-//! (`sql_catalog_store::store::definitions`) or the statistics were outdated, or if a table's row security
-//! needs a decision.
+//! (`sql_catalog_store::store::definitions`) or the statistics were outdated, if a table's row security
+//! needs a decision, or if a stored query needs a [`respelling`].
 
+use sql_catalog::CatalogView;
 use sql_catalog_store::store::{Binding, Confirmation, QualifiedName, concurrent_change};
 use sql_exec::ExecContext;
 use sql_plan::Plan;
 use sql_planner::bind::Environment;
-use sql_settings::view::PolicyDecisions;
+use sql_settings::view::{PolicyDecisions, Respellings};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
@@ -16,6 +17,7 @@ use super::warm_up;
 use crate::context::StatementContext;
 use crate::context::privileges::row_security;
 use crate::context::transaction::OpenTxn;
+use crate::respelling;
 
 /// Limit on the attempts that end with [`Confirmation::Unsettled`].
 const MAX_UNSETTLED: usize = 16;
@@ -51,9 +53,10 @@ async fn attempt<T>(
     let mut attempts = Attempts::begin(cx).await?;
     loop {
         attempts.binding.begin_attempt();
-        let (bound, absent_names) = {
+        let (bound, absent_names, respellings) = {
             let view = cx.view().for_binding(&attempts.binding);
             let view = view.with_policies(&attempts.policies).with_interrupt(cx.session.interrupt);
+            let view = view.with_respellings(&attempts.respellings);
             let bound = bind(&Environment {
                 catalog: &view,
                 functions: sql_functions::registry(),
@@ -61,10 +64,11 @@ async fn attempt<T>(
                 arguments: cx.arguments.as_deref(),
                 keeps_calls: false,
             });
-            (bound.map(Box::new), view.absent_names())
+            let respellings = attempts.further_respellings(bound.as_ref().err(), &view);
+            (bound.map(Box::new), view.absent_names(), respellings)
         };
         let outcome = bound.as_deref().map(as_plan);
-        if attempts.accepts(cx, outcome).await? {
+        if attempts.accepts(cx, outcome).await? && !attempts.respell(respellings) {
             return Ok((*bound?, absent_names));
         }
     }
@@ -74,6 +78,7 @@ async fn attempt<T>(
 struct Attempts {
     binding: Binding,
     policies: PolicyDecisions,
+    respellings: Respellings,
     has_refreshed: bool,
     /// An attempt has been repeated for newer statistics.
     has_replanned: bool,
@@ -93,7 +98,49 @@ impl Attempts {
         let mut policies = PolicyDecisions::default();
         policies.is_historical = cx.open.past().is_some();
         let binding = Binding::new(&cx.open.catalog);
-        Ok(Attempts { binding, policies, has_refreshed: false, has_replanned: false, unsettled: 0 })
+        Ok(Attempts {
+            binding,
+            policies,
+            respellings: Respellings::new(),
+            has_refreshed: false,
+            has_replanned: false,
+            unsettled: 0,
+        })
+    }
+
+    /// Returns the respellings that may avoid the attempt's `error`. Their lookups join the attempt's,
+    /// so they count only if [`Self::accepts`] agrees.
+    fn further_respellings(
+        &self,
+        error: Option<&SqlError>,
+        catalog: &dyn CatalogView,
+    ) -> Respellings {
+        if !error.is_some_and(respelling::may_mend) {
+            return Respellings::new();
+        }
+        let mut objects = self.binding.found();
+        // A historical read also applies the policies of today's descriptor.
+        objects.extend(self.policies.made.values().flatten().map(|it| it.source.clone().into()));
+        objects.sort_by_key(|it| (it.id, it.version));
+        objects.dedup_by_key(|it| (it.id, it.version));
+        let functions = sql_functions::registry();
+        let environment = Environment {
+            catalog,
+            functions,
+            parameters: &[],
+            arguments: None,
+            keeps_calls: false,
+        };
+        respelling::further(&objects, &self.respellings, &environment)
+    }
+
+    /// Gives the next attempt further respellings. Returns whether there are any.
+    fn respell(&mut self, further: Respellings) -> bool {
+        let has_any = !further.is_empty();
+        for (object, texts) in further {
+            self.respellings.entry(object).or_default().extend(texts);
+        }
+        has_any
     }
 
     /// Returns whether the last attempt's plan or error counts. If not, prepares the next attempt.
