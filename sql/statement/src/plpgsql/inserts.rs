@@ -58,6 +58,9 @@ impl Interpreter<'_, '_> {
             self.mark();
             let frame = self.cx.open.call_state.push(Location::Statement(source.text.clone()));
             let plan = self.plan(Fragment::Source(source), &Shape::Plain).await;
+            if plan.as_ref().is_err_and(|error| self.may_name_dropped(error)) {
+                return Ok(());
+            }
             plan.map_err(|error| frame.locate(error))?;
             self.last_step = Some(self.state.at);
         }

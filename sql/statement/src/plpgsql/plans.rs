@@ -8,7 +8,7 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_exec::scalar::{self, Arithmetic, Kind};
 use sql_parse::{Parsed, Statement};
 use sql_plan::{Node, Plan};
-use sql_planner::bind::first_lock;
+use sql_planner::bind::{Arguments, first_lock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
@@ -297,44 +297,43 @@ impl Interpreter<'_, '_> {
         let outcome = match self.plan(Fragment::Source(source), &shape).await {
             Ok(Some(plan)) => self.run_plan(source, plan, shape, wanted).await?,
             Ok(None) => Box::pin(self.run_parsed(source, shape, wanted)).await?,
-            Err(error) => Box::pin(self.run_with_dropped(source, shape, wanted, error)).await?,
+            Err(error) if self.may_name_dropped(&error) => {
+                Box::pin(self.run_parsed(source, shape, wanted)).await?
+            }
+            Err(error) => return Err(error),
         };
         // The next instruction may read a row variable without a plan.
         self.follow_changes().await?;
         Ok(outcome)
     }
 
-    /// Runs a source that failed to bind because it names a field that a variable has lost. As in
-    /// PostgreSQL, that field stays readable until the next assignment. Returns any other error.
-    async fn run_with_dropped(
+    /// Returns whether a source may have failed to bind because it names a field that a variable has
+    /// lost. Only [`Self::run_parsed`] knows such fields.
+    pub(super) fn may_name_dropped(&self, error: &SqlError) -> bool {
+        self.row_versions.has_followed() && error.state.as_str().starts_with("42")
+    }
+
+    /// Appends a parameter `variable.field` for each earlier field of the inputs. The binder takes it
+    /// only if the row lacks that field. As in PostgreSQL, a dropped field thus stays readable.
+    fn add_earlier_fields(
         &mut self,
-        source: &Source,
-        shape: Shape,
-        wanted: Wanted,
-        error: SqlError,
-    ) -> SqlResult<Outcome> {
-        let program = self.instance.program.clone();
-        for input in program.inputs(source) {
-            let is_missing = |field: &str| {
-                program.variables.iter().filter(|it| it.slot == input.slot).any(|it| {
-                    error.message == format!("record \"{}\" has no field \"{field}\"", it.name)
-                })
-            };
-            let slot = input.of;
-            let value = self.state.variables.get(slot).clone();
-            let Some((old_type, old_value)) = self.row_versions.original(slot, &value, is_missing)
-            else {
+        inputs: &[Input],
+        arguments: &mut Arguments,
+        (types, params): (&mut Vec<SqlType>, &mut Vec<Datum>),
+    ) {
+        for input in inputs {
+            let name = arguments.names[input.slot].clone();
+            // The parameter's name could not say which of two such variables it belongs to.
+            if arguments.names.iter().filter(|other| **other == name).count() > 1 {
                 continue;
-            };
-            let ty = self.state.variables.types()[slot];
-            self.state.variables.replace(slot, old_value)?;
-            self.state.variables.set_type(slot, old_type);
-            let outcome = self.run_parsed(source, shape, wanted).await;
-            self.state.variables.set_type(slot, ty);
-            self.state.variables.replace(slot, value)?;
-            return outcome;
+            }
+            let value = self.state.variables.get(input.of);
+            for (field, value) in self.row_versions.earlier_fields(input.of, value) {
+                arguments.names.push(format!("{name}.{}", field.name));
+                types.push(field.ty);
+                params.push(value);
+            }
         }
-        Err(error)
     }
 
     /// Runs the plan that [`Self::plan`] has just returned for a source.
@@ -397,15 +396,18 @@ impl Interpreter<'_, '_> {
     ) -> SqlResult<Outcome> {
         let (parsed, _) = self.current(source, shape.results().first().copied()).await?;
         let inputs = self.instance.program.inputs(source);
-        let types = self.parameter_types(source, &inputs);
-        let mut cx = self.cx.as_role(None);
-        cx.arguments = Some(self.instance.program.names(source.scope, self.conflict));
+        let mut types = self.parameter_types(source, &inputs);
+        let mut arguments = self.instance.program.names(source.scope, self.conflict);
         self.state.variables.show(&inputs);
-        let params = &self.state.variables.parameters()[..types.len()];
-        let outcome =
-            Box::pin(nested::run(&mut cx, &parsed, shape, (&types, params), wanted)).await;
+        let mut params = self.state.variables.parameters()[..types.len()].to_vec();
         self.state.variables.hide(&inputs);
-        outcome
+        if self.row_versions.has_followed() {
+            let arguments = Arc::make_mut(&mut arguments);
+            self.add_earlier_fields(&inputs, arguments, (&mut types, &mut params));
+        }
+        let mut cx = self.cx.as_role(None);
+        cx.arguments = Some(arguments);
+        Box::pin(nested::run(&mut cx, &parsed, shape, (&types, &params), wanted)).await
     }
 
     /// Evaluates a generated expression, `SELECT` followed by one over `$1`, `$2` and so on.

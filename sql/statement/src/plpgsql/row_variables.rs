@@ -9,7 +9,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId, table_of_row_t
 use sql_catalog::system::type_of_rows;
 use sql_catalog_store::store::TxnCatalog;
 use sql_values::error::SqlResult;
-use sql_values::types::{CompositeType, Datum, Handle, SqlType, UserType};
+use sql_values::types::{CompositeType, Datum, Field, Handle, SqlType, UserType};
 
 use super::variables::Variables;
 
@@ -117,17 +117,21 @@ impl RowVersions {
         self.originals.iter().map(|(_, row, _)| owner_of(row.ty)).collect()
     }
 
-    /// Returns a variable's row as it was before [`Self::update`], if that had a wanted field and
-    /// the variable still has its `value`.
-    pub(super) fn original(
-        &self,
-        slot: usize,
-        value: &Datum,
-        is_wanted: impl Fn(&str) -> bool,
-    ) -> Option<(SqlType, Datum)> {
-        let (_, row, updated) = self.originals.iter().find(|(own, ..)| *own == slot)?;
-        let has_field = row.ty.get().fields.iter().any(|field| is_wanted(&field.name));
-        (has_field && updated == value).then(|| (SqlType::Composite(row.ty), row.value.clone()))
+    /// Returns whether any variable has followed a change.
+    pub(super) fn has_followed(&self) -> bool {
+        !self.originals.is_empty()
+    }
+
+    /// Returns the fields that a variable had before [`Self::update`], with their values, unless it
+    /// has been assigned since.
+    pub(super) fn earlier_fields(&self, slot: usize, value: &Datum) -> Vec<(Field, Datum)> {
+        let found = self.originals.iter().find(|(own, _, now)| *own == slot && now == value);
+        let Some((_, row, _)) = found else { return Vec::new() };
+        let value = |at: usize| match &row.value {
+            Datum::Record(values) => values.get(at).cloned().unwrap_or(Datum::Null),
+            _ => Datum::Null,
+        };
+        row.ty.get().fields.iter().cloned().zip((0..).map(value)).collect()
     }
 
     /// Gives each row variable the fields that its type has after a change.

@@ -174,7 +174,10 @@ impl Interpreter<'_, '_> {
     async fn append(&mut self, target: &Target, source: &Source) -> SqlResult<bool> {
         let (variable, slot) = (&target.variable, target.variable.slot);
         let shape = self.append_of(target, source).flatten().map_or(Shape::Plain, Shape::Value);
-        let plan = self.plan(Fragment::Source(source), &shape).await?;
+        let plan = match self.plan(Fragment::Source(source), &shape).await {
+            Err(error) if self.may_name_dropped(&error) => None,
+            plan => plan?,
+        };
         let Some(plan) = plan.filter(|_| self.append_of(target, source).is_some()) else {
             return Ok(false);
         };
