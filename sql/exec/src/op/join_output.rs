@@ -40,7 +40,7 @@ pub(super) struct JoinOutput {
     is_complete: bool,
     /// Which left rows have a match.
     found: Vec<bool>,
-    /// The first left row for which the condition has failed. Its error follows the earlier rows.
+    /// The first left row for which a pair has failed. Its error follows the earlier rows.
     failure: Option<(u32, SqlError)>,
     /// The rows of a semi or anti join have been returned.
     is_finished: bool,
@@ -93,6 +93,13 @@ impl JoinOutput {
             self.right = nulls.finish().map(Side::new);
         }
         Ok(())
+    }
+
+    /// Ends the pairs of an inner or left join with the error of a left row's next candidate.
+    pub(super) fn fail(&mut self, row: u32, error: SqlError) {
+        debug_assert!(!self.needs_one_match(), "the row may have a match among the queued pairs");
+        self.end_rows_before(row);
+        (self.failure, self.is_complete) = (Some((row, error)), true);
     }
 
     fn end_rows_before(&mut self, row: u32) {

@@ -172,12 +172,18 @@ impl InnerRows {
             return Ok(0);
         };
         run.ctx.changes.count_reads(scan, 0, batch.len());
+        let mut failure = None;
+        // The planner gives the scan of a semi or anti join no filter that can fail.
+        let place = (!self.needs_one_match).then_some(&mut failure);
         let passes = match &scan.filter {
-            Some(filter) => holds_until(filter, &batch, None, run).await?,
+            Some(filter) => holds_until(filter, &batch, place, run).await?,
             None => vec![true; batch.len()],
         };
-        let pairs = self.owners.drain(..batch.len()).zip(0..);
+        let pairs = self.owners.drain(..passes.len()).zip(0..);
         output.add(batch, pairs.filter(|(_, row)| passes[*row as usize]));
+        if let Some(error) = failure {
+            output.fail(self.owners[0], of_table(error, &scan.table.name));
+        }
         Ok(passes.iter().filter(|passes| **passes).count())
     }
 }
