@@ -54,6 +54,8 @@ pub(in crate::session) struct Portal {
     pub(in crate::session) is_binary: bool,
     /// The source table, if the rows come from a single one.
     pub(in crate::session) source: Option<CursorSource>,
+    /// See [`Plan::converts_xmin`].
+    pub(in crate::session) converts_xmin: bool,
     /// The current row's number and primary key.
     pub(in crate::session) key: Option<(u64, Row)>,
     /// The command tag to send after the last row of an executed non-query statement.
@@ -85,6 +87,7 @@ impl Portal {
             scroll: Scroll::Never,
             is_binary: false,
             source: None,
+            converts_xmin: false,
             key: None,
             tag: None,
             hold: false,
