@@ -93,6 +93,8 @@ pub struct CursorRows {
     pub saved_key: Option<(u64, Row)>,
     /// The error that ended the query after these rows.
     pub error: Option<SqlError>,
+    /// No variable may take the rows: see [`Plan::converts_xmin`].
+    pub converts_xmin: bool,
     /// The cursor can move backward.
     pub scrolls: bool,
     /// The memory of the rows, unless the session holds it.

@@ -40,6 +40,7 @@ pub(crate) fn lend_cursors(session: &mut Session) {
         let rows = CursorRows {
             columns: portal.prepared.shown().to_vec(),
             source,
+            converts_xmin: portal.converts_xmin,
             rows: portal.kept.shared(),
             discarded: portal.kept.before(),
             saved_key: portal.key.clone(),

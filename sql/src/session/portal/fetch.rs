@@ -200,6 +200,7 @@ impl Session {
                 open.catalog.keep_leases();
             }
             portal.source.clone_from(&plan.cursor_source);
+            portal.converts_xmin = plan.converts_xmin;
             let cx = &mut self.statement_context()?;
             let mut execution = Execution::new(&plan, &cx.memory());
             // The query must not see what its own functions write. A cursor cannot restart, and its

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_parse::FetchDirection;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, tid};
 
 use super::Interpreter;
 use super::state::{Control, CursorLoop, Items};
@@ -130,6 +130,9 @@ impl Interpreter<'_, '_> {
         let (fetched, result) = {
             let mut state = self.cx.open.call_state.lock();
             let cursor = state.cursors.get(name)?;
+            if cursor.result.converts_xmin && !targets.is_empty() {
+                return Err(tid::xmin_refused(tid::KEEPING_XMIN));
+            }
             (cursor.fetch(direction)?, cursor.result.clone())
         };
         self.put(targets, &result.columns, fetched.first().and_then(|at| result.row(*at))).await?;

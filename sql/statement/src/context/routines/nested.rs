@@ -216,6 +216,8 @@ pub(crate) async fn run_plan(
     params: &[Datum],
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
+    // The binder cannot know that a prepared statement's result goes to a function (XMIN-2).
+    plan.check_keepable()?;
     if cx.calls.is_read_only {
         if has(&plan, Node::is_modification) {
             check_volatile(cx, verb(&plan))?;
