@@ -16,6 +16,7 @@ use sql_parse::{DeclareCursor, FetchDirection, Statement};
 use sql_planner::bind;
 use sql_statement::context::routines::paused;
 use sql_statement::context::transaction::State;
+use sql_statement::plan_cache::Shape;
 use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -43,7 +44,8 @@ impl Session {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
         }
         let query = (*declare.query).clone();
-        let mut prepared = self.prepare(Some(query), mode.types.to_vec()).await?;
+        let mut prepared =
+            self.prepare_as(Some(query), mode.types.to_vec(), Shape::WithKeys).await?;
         prepared.returns_keys = true;
         prepared.written = Some(declare.text.clone());
         if prepared.types.len() > mode.params.len() {

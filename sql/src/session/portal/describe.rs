@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use sql_parse::{DeclareCursor, Parsed, Query, Statement};
 use sql_plan::{OutputColumn, Plan};
 use sql_statement::context::StatementContext;
+use sql_statement::plan_cache::Shape;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
@@ -17,8 +18,18 @@ impl Session {
     /// Determines a statement's parameter and result types.
     pub(in crate::session) async fn prepare(
         &mut self,
+        parsed: Option<Parsed>,
+        types: Vec<SqlType>,
+    ) -> SqlResult<Prepared> {
+        self.prepare_as(parsed, types, Shape::Plain).await
+    }
+
+    /// Like [`Session::prepare`], for a query whose plan will have this shape.
+    pub(in crate::session) async fn prepare_as(
+        &mut self,
         mut parsed: Option<Parsed>,
         types: Vec<SqlType>,
+        shape: Shape,
     ) -> SqlResult<Prepared> {
         if let Some(parsed) = &mut parsed {
             parameters::fix_format(parsed, self.settings.present());
@@ -48,7 +59,7 @@ impl Session {
                 (rows.parameters().to_vec(), None)
             }
             Statement::Query(query) => {
-                let plan = self.plan_ahead(query, text, &types).await?;
+                let plan = self.plan_ahead(query, text, &types, shape).await?;
                 if query.source_map.literal_format.is_some() {
                     read_under = Mutex::new(LiteralContext::of(&plan, self.settings.present()));
                 }
@@ -58,13 +69,13 @@ impl Session {
                 let Statement::Query(inner) = &query.statement else {
                     return Err(SqlError::internal("a cursor without a query"));
                 };
-                let plan = self.plan_ahead(inner, &query.text, &types).await?;
+                let plan = self.plan_ahead(inner, &query.text, &types, Shape::WithKeys).await?;
                 (plan.parameters.clone(), None)
             }
             Statement::Explain { statement: inner, .. }
                 if let Statement::Query(query) = &**inner =>
             {
-                let plan = self.plan_ahead(query, text, &types).await?;
+                let plan = self.plan_ahead(query, text, &types, Shape::Plain).await?;
                 (plan.parameters.clone(), columns_of_control(statement))
             }
             other => {
@@ -88,10 +99,11 @@ impl Session {
         query: &Query,
         text: &str,
         types: &[SqlType],
+        shape: Shape,
     ) -> SqlResult<Arc<Plan>> {
-        self.read_catalog_ahead(&(query, text, types), |cx, (query, text, types)| {
+        self.read_catalog_ahead(&(query, text, types, shape), |cx, (query, text, types, shape)| {
             cx.defer_leaves();
-            Box::pin(cx.plan_ahead(query, text, types))
+            Box::pin(cx.plan_ahead_as(query, text, types, shape.clone()))
         })
         .await
     }

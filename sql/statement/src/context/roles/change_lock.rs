@@ -13,6 +13,7 @@ use sql_values::types::SqlType;
 
 use super::authority::CurrentRole;
 use crate::context::StatementContext;
+use crate::plan_cache::Shape;
 
 impl StatementContext<'_> {
     /// Returns the descriptor on which to check privileges before a lock is requested. Returns
@@ -37,8 +38,20 @@ impl StatementContext<'_> {
         text: &str,
         parameters: &[SqlType],
     ) -> SqlResult<Arc<Plan>> {
+        self.plan_ahead_as(query, text, parameters, Shape::Plain).await
+    }
+
+    /// Like [`Self::plan_ahead`], with a choice of output.
+    #[txn::boxed]
+    pub async fn plan_ahead_as(
+        &mut self,
+        query: &Query,
+        text: &str,
+        parameters: &[SqlType],
+        shape: Shape,
+    ) -> SqlResult<Arc<Plan>> {
         let mark = self.open.catalog.mark_locks();
-        let plan = self.plan(query, text, parameters).await?;
+        let (plan, _) = self.plan_shaped(query, text, parameters, shape).await?;
         match self.check_needs(&plan).await {
             // The role may get the privilege in time. Each execution acquires its tables again.
             Err(error) if error.state == SqlState::INSUFFICIENT_PRIVILEGE => {
