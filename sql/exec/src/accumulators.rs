@@ -3,10 +3,12 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 
-use arrow_array::{Array, ArrayRef};
+use arrow_array::{Array, ArrayRef, Decimal128Array, Int64Array};
 use sql_catalog::function::{Accumulator, Body, EvalContext, Function};
-use sql_rows::decimal::Decimal;
+use sql_rows::decimal::{Decimal, PRECISION};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, Numeric, SqlType, add_deviation};
 
@@ -24,7 +26,23 @@ pub(crate) trait GroupStates: Send + Sync {
     fn add(&mut self, args: &Batch, groups: &[u32], ctx: &EvalContext<'_>) -> SqlResult<()>;
     /// Returns a group's result. Called once per group.
     fn finish(&mut self, group: usize, ctx: &EvalContext<'_>) -> SqlResult<Datum>;
+    /// Returns the results of some groups at once, if they need no computation.
+    fn results(&self, _groups: Range<usize>) -> Option<ArrayRef> {
+        None
+    }
     fn bytes(&self) -> usize;
+}
+
+/// Returns the [`GroupStates::results`] of all calls, with their types, if each has them.
+pub(crate) fn results_of<'s>(
+    calls: impl Iterator<Item = (Option<&'s dyn GroupStates>, SqlType)>,
+    groups: Range<usize>,
+) -> Option<Batch> {
+    let mut batch = Batch::nulls(&[], groups.len());
+    for (states, ty) in calls {
+        batch = batch.with_column(ty, states?.results(groups.clone())?);
+    }
+    Some(batch)
 }
 
 /// Creates the states of a built-in aggregate whose first argument has the type `argument`.
@@ -92,6 +110,10 @@ impl GroupStates for Count {
         Ok(Datum::Int8(self.0[group]))
     }
 
+    fn results(&self, groups: Range<usize>) -> Option<ArrayRef> {
+        Some(Arc::new(Int64Array::from(self.0[groups].to_vec())))
+    }
+
     fn bytes(&self) -> usize {
         capacity_bytes(&self.0)
     }
@@ -103,6 +125,21 @@ struct Total {
     value: i128,
     scale: u8,
     count: i64,
+}
+
+impl Total {
+    /// Adds a term if it has the total's scale or is the first, and the sum remains a [`Decimal`].
+    #[inline]
+    fn add_alike(&mut self, term: i128, scale: u8) -> bool {
+        // Two values of 38 digits can overflow only beyond that range.
+        let sum = self.value.wrapping_add(term);
+        let fits = (self.scale == scale) | (self.count == 0)
+            && sum.unsigned_abs() < const { 10_u128.pow(PRECISION as u32) };
+        if fits {
+            *self = Total { value: sum, scale, count: self.count + 1 };
+        }
+        fits
+    }
 }
 
 /// The sum or mean of integers or numerics.
@@ -133,7 +170,17 @@ impl GroupStates for ExactSum {
             return Ok(());
         }
         let decimals = Decimals::of(values).ok_or_else(wrong_type)?;
-        for (row, group) in valid_rows(values, groups) {
+        let mut done = 0;
+        if let (Decimals::Scaled(terms, scale), 0) = (decimals, values.null_count()) {
+            let totals = &mut self.totals[..];
+            let is_added =
+                |(term, group): &(&i128, &u32)| totals[**group as usize].add_alike(**term, scale);
+            done = terms.iter().zip(groups).take_while(is_added).count();
+        }
+        if done == groups.len() {
+            return Ok(());
+        }
+        for (row, group) in valid_rows(values, groups).skip(done) {
             let Total { value, scale, count } = &mut self.totals[group];
             *count += 1;
             let before = Decimal { value: *value, scale: *scale };
@@ -166,6 +213,21 @@ impl GroupStates for ExactSum {
             sum = sum.add(excess)?;
         }
         Ok(Datum::Numeric(if self.is_mean { sum.div(&count.into(), ctx.interrupt)? } else { sum }))
+    }
+
+    fn results(&self, groups: Range<usize>) -> Option<ArrayRef> {
+        let totals = &self.totals[groups];
+        let scale = totals.first()?.scale;
+        let is_plain = !self.is_mean
+            && self.excess.is_empty()
+            && totals.iter().all(|total| total.count > 0 && total.scale == scale);
+        let values = is_plain.then(|| totals.iter().map(|total| total.value))?;
+        if self.is_bigint {
+            let values = values.map(|value| i64::try_from(value).ok());
+            return Some(Arc::new(Int64Array::from(values.collect::<Option<Vec<_>>>()?)));
+        }
+        let values = Decimal128Array::from_iter_values(values);
+        Some(Arc::new(values.with_data_type(column::decimal_type(scale))))
     }
 
     fn bytes(&self) -> usize {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use arrow_array::builder::BinaryBuilder;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float32Type, Float64Type};
-use arrow_array::{Array, ArrayRef};
+use arrow_array::{Array, ArrayRef, BinaryArray};
 use arrow_row::{RowConverter, Rows, SortField};
 use arrow_schema::{DataType, SortOptions};
 use sql_catalog::function::EvalContext;
@@ -83,6 +83,12 @@ fn normalize(values: &ArrayRef, ty: SqlType, ctx: &EvalContext<'_>) -> SqlResult
     }
     if !is_rewritten(ty) {
         return Ok(Arc::clone(values));
+    }
+    // Values of `character` that fill their length are their own keys.
+    if let (Some(texts), None) = (values.as_string_opt::<i32>(), ty.text_order())
+        && !texts.iter().flatten().any(|text| text.ends_with(' '))
+    {
+        return Ok(Arc::new(BinaryArray::from(texts.clone())));
     }
     let mut keys = BinaryBuilder::with_capacity(values.len(), column::variable_bytes(values));
     if let Some(texts) = values.as_string_opt::<i32>() {

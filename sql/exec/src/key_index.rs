@@ -107,6 +107,11 @@ impl KeyIndex {
         {
             held.grow(*key_bytes)?;
         }
+        if let (Keys::Integers(values, None), None) = (keys, &*encoded)
+            && *len >= capacity
+        {
+            return Ok(integers.find_all(values));
+        }
         if let Keys::Integers(values, nulls) = keys
             && *len < capacity
         {
@@ -124,6 +129,7 @@ impl KeyIndex {
         };
         let numbers = match (keys, &mut *encoded) {
             (Keys::Integers(values, nulls), None) => {
+                let mut previous = None;
                 let number = |(row, value): (usize, &i64)| {
                     if nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
                         if *null == NONE {
@@ -131,7 +137,13 @@ impl KeyIndex {
                         }
                         return *null;
                     }
-                    integers.number(*value, &mut next)
+                    // Rows in key order repeat their keys.
+                    let known = previous.filter(|(key, _)| key == value);
+                    previous
+                        .insert(
+                            known.unwrap_or_else(|| (*value, integers.number(*value, &mut next))),
+                        )
+                        .1
                 };
                 values.iter().enumerate().map(number).collect()
             }

@@ -131,20 +131,22 @@ struct Base {
     observed: Rows,
 }
 
-/// Columns by their keys.
+/// Columns and their keys, by the hashes of those. A search thus loads only one key from memory. Of two
+/// columns with the same hash, only the first is cached.
 #[derive(Clone, Default)]
 struct Columns {
-    by_key: BTreeMap<Bytes, Column>,
+    by_hash: BTreeMap<u64, (Bytes, Column)>,
     bytes: usize,
 }
 
 impl Columns {
     fn get(&self, key: &Bytes) -> Option<&Column> {
-        self.by_key.get(key)
+        let (known, column) = self.by_hash.get(&xxh3_64(key))?;
+        (known == key).then_some(column)
     }
 
     fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.by_key.keys()
+        self.by_hash.values().map(|(key, _)| key)
     }
 
     fn select(&self, keys: &[Bytes]) -> Vec<Option<Column>> {
@@ -153,10 +155,10 @@ impl Columns {
 
     /// Adds a column, unless it is there. Copies the key, which may share a large message buffer.
     fn insert(&mut self, key: &Bytes, column: Column) {
-        if !self.by_key.contains_key(key) {
+        self.by_hash.entry(xxh3_64(key)).or_insert_with(|| {
             self.bytes += ENTRY_BYTES + key.len() + column.bytes;
-            self.by_key.insert(Bytes::copy_from_slice(key), column);
-        }
+            (Bytes::copy_from_slice(key), column)
+        });
     }
 }
 

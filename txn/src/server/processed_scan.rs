@@ -4,7 +4,7 @@
 //! parallel tasks. Those decode the missing columns, merge the patches and run the program.
 //!
 //! - PROCESSED-SCAN-1. Tasks hold no latch, snapshot or evaluation slot, and they yield after each
-//!   chunk, or after each step of a search.
+//!   chunk from the engine, after a few cached ones, and after each step of a search.
 //! - PROCESSED-SCAN-2. A request is bounded in chunks, time and response size. The server keeps
 //!   nothing between requests, so the gateway can resend one to any later leaseholder.
 //! - PROCESSED-SCAN-3. Dropping the request cancels its tasks.
@@ -28,8 +28,11 @@ use crate::api::{
 use crate::processor::{Output, Processed, ScanPiece, ScanProgram};
 use crate::task::spawn_owned;
 
-/// The most chunks per task.
-const GROUP_CHUNKS: usize = 16;
+/// The most chunks per task, and the input size at which it gets no more.
+const GROUP_CHUNKS: usize = 32;
+const GROUP_BYTES: usize = 2 * CHUNK_BYTES;
+/// A task yields after this many cached chunks, because a yield costs more than filtering one.
+const SLICE_CHUNKS: usize = 4;
 /// A request for this many chunks continues a long scan, and is background work.
 const LONG_CHUNKS: u32 = 16;
 /// A request starts no more tasks once its results have this size, or after `MAX_TIME`.
@@ -81,7 +84,8 @@ async fn process(
     let is_long = scan.max_chunks >= LONG_CHUNKS;
     // A search is background work only where it reads the engine or needs several steps.
     let is_search = program.is_search();
-    let group_chunks = if is_search { usize::MAX } else { GROUP_CHUNKS };
+    let (group_chunks, most_bytes) =
+        if is_search { (usize::MAX, CHUNK_BYTES) } else { (GROUP_CHUNKS, GROUP_BYTES) };
     let deadline = server.env.clock.monotonic() + MAX_TIME;
     let (mut next, end) = (scan.span.start.clone(), &scan.span.end);
     let mut chunks_left = scan.max_chunks as usize;
@@ -92,7 +96,7 @@ async fn process(
     loop {
         while tasks.len() < server.scan_tasks && bytes < TARGET_BYTES && !is_late {
             let (mut group, mut group_bytes) = (Vec::new(), 0);
-            while group.len() < group_chunks && group_bytes < CHUNK_BYTES && !is_late {
+            while group.len() < group_chunks && group_bytes < most_bytes && !is_late {
                 if unassigned.is_empty() && chunks_left > 0 {
                     if is_long && !is_search {
                         server.env.throttle().await;
@@ -170,17 +174,19 @@ async fn compute(
         program: &*program,
         lookup: Lookup { read_ts, max_rows, columns: program.column_keys() },
     };
-    for chunk in chunks {
-        let is_light = program.is_search() && chunk.is_hit;
+    let mut was_hit = true;
+    for (at, chunk) in chunks.into_iter().enumerate() {
+        let continues_slice = was_hit && !at.is_multiple_of(SLICE_CHUNKS);
+        let is_light = chunk.is_hit && (program.is_search() || continues_slice);
         if piece.rows > 0 && !is_light {
             end_slice(&server, is_long).await;
         } else if is_long && !is_light {
             server.env.throttle().await;
         }
-        let is_hit = chunk.is_hit;
+        was_hit = chunk.is_hit;
         let (len, columns) = assembler.assemble(chunk)?;
         piece.rows += len as u32;
-        piece.cached_rows += if is_hit { len as u32 } else { 0 };
+        piece.cached_rows += if was_hit { len as u32 } else { 0 };
         if len > 0 {
             task.push(len, &columns)?;
         }

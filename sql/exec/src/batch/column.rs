@@ -13,6 +13,7 @@
 //! | numeric | Decimal128 | if all values of the array fit 38 digits and have one display scale |
 //! | other numerics, interval, uuid, packed types, arrays, records | Binary | as values lie in rows |
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::builder::{
@@ -27,7 +28,7 @@ use arrow_buffer::ScalarBuffer;
 use arrow_schema::DataType;
 use bytes::Bytes;
 use sql_rows::decimal::{Decimal, PRECISION};
-use sql_rows::row::{Encoded, decode_datum, decode_passing, encode_passing};
+use sql_rows::row::{Encoded, Row, decode_datum, decode_passing, encode_passing};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, Form, SqlType};
 
@@ -304,39 +305,67 @@ impl ColumnBuilder {
 
 /// Reads one value. The column must have been built for `ty`.
 pub(crate) fn read(column: &ArrayRef, ty: SqlType, row: usize) -> SqlResult<Datum> {
-    if column.is_null(row) {
-        return Ok(Datum::Null);
+    let mut found = Datum::Null;
+    if column.is_valid(row) {
+        read_each(column, ty, row..row + 1, |_, value| found = value)?;
     }
-    Ok(match layout(ty) {
-        Layout::Bool => Datum::Bool(column.as_boolean().value(row)),
-        Layout::Int16 => Datum::Int2(column.as_primitive::<Int16Type>().value(row)),
-        Layout::Int32 => {
-            let value = column.as_primitive::<Int32Type>().value(row);
-            if ty.form() == Form::Date { Datum::Date(value) } else { Datum::Int4(value) }
-        }
-        Layout::Int64 => {
-            let value = column.as_primitive::<Int64Type>().value(row);
-            match ty.form() {
-                Form::Time => Datum::Time(value),
-                Form::Timestamp => Datum::Timestamp(value),
-                Form::TimestampTz => Datum::TimestampTz(value),
-                _ => Datum::Int8(value),
+    Ok(found)
+}
+
+/// Appends each value of a column to its row.
+pub(crate) fn append_to(rows: &mut [Row], column: &ArrayRef, ty: SqlType) -> SqlResult<()> {
+    read_each(column, ty, 0..rows.len(), |row, value| rows[row].push(value))
+}
+
+/// Passes the values of some rows to `emit`. It looks at the type only once.
+#[inline]
+fn read_each(
+    column: &ArrayRef,
+    ty: SqlType,
+    rows: Range<usize>,
+    mut emit: impl FnMut(usize, Datum),
+) -> SqlResult<()> {
+    let nulls = column.nulls();
+    macro_rules! each {
+        ($array:expr, $datum:expr) => {{
+            let array = $array;
+            for row in rows {
+                let is_null = nulls.is_some_and(|nulls| nulls.is_null(row));
+                emit(row, if is_null { Datum::Null } else { $datum(array.value(row))? });
             }
+        }};
+    }
+    fn plain<T>(datum: impl Fn(T) -> Datum) -> impl Fn(T) -> SqlResult<Datum> {
+        move |value| Ok(datum(value))
+    }
+    let (int32, int64) =
+        (|| column.as_primitive::<Int32Type>(), || column.as_primitive::<Int64Type>());
+    match ty.form() {
+        Form::Bool => each!(column.as_boolean(), plain(Datum::Bool)),
+        Form::Int2 => each!(column.as_primitive::<Int16Type>(), plain(Datum::Int2)),
+        Form::Int4 => each!(int32(), plain(Datum::Int4)),
+        Form::Date => each!(int32(), plain(Datum::Date)),
+        Form::Int8 => each!(int64(), plain(Datum::Int8)),
+        Form::Time => each!(int64(), plain(Datum::Time)),
+        Form::Timestamp => each!(int64(), plain(Datum::Timestamp)),
+        Form::TimestampTz => each!(int64(), plain(Datum::TimestampTz)),
+        Form::Float4 => each!(column.as_primitive::<Float32Type>(), plain(Datum::Float4)),
+        Form::Float8 => each!(column.as_primitive::<Float64Type>(), plain(Datum::Float8)),
+        Form::Oid => each!(column.as_primitive::<UInt32Type>(), plain(Datum::Oid)),
+        Form::Text | Form::Padded => each!(column.as_string::<i32>(), plain(Datum::text)),
+        Form::Bytea => {
+            each!(column.as_binary::<i32>(), plain(|it| Datum::Bytea(Bytes::copy_from_slice(it))))
         }
-        Layout::Float32 => Datum::Float4(column.as_primitive::<Float32Type>().value(row)),
-        Layout::Float64 => Datum::Float8(column.as_primitive::<Float64Type>().value(row)),
-        Layout::UInt32 => Datum::Oid(column.as_primitive::<UInt32Type>().value(row)),
-        Layout::Utf8 => Datum::text(column.as_string::<i32>().value(row)),
-        Layout::Binary => {
-            Datum::Bytea(Bytes::copy_from_slice(column.as_binary::<i32>().value(row)))
+        Form::Numeric if let Some(values) = column.as_primitive_opt::<Decimal128Type>() => {
+            let scale = values.scale() as u8;
+            each!(values, plain(|value| Datum::Numeric(Decimal { value, scale }.to_numeric())))
         }
-        Layout::Numeric if let Some(Decimals::Scaled(values, scale)) = Decimals::of(column) => {
-            Datum::Numeric(Decimal { value: values[row], scale }.to_numeric())
+        _ => {
+            let decode = |bytes: &[u8]| ty.adopt_stored(decode_passing(bytes)?);
+            each!(column.as_binary::<i32>(), decode)
         }
-        Layout::Numeric | Layout::Encoded => {
-            ty.adopt_stored(decode_passing(column.as_binary::<i32>().value(row))?)?
-        }
-    })
+    }
+    Ok(())
 }
 
 /// A numeric column in either of its representations.

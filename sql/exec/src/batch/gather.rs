@@ -92,7 +92,13 @@ impl Batch {
 
     /// Returns the size of each row's variable-length values.
     pub(crate) fn widths(&self) -> Vec<u32> {
-        (0..self.len as u32).map(self.width_fn()).map(|width| width as u32).collect()
+        let mut widths = vec![0; self.len];
+        for ends in self.columns.iter().filter_map(column::offsets) {
+            for (width, [start, end]) in widths.iter_mut().zip(ends.array_windows()) {
+                *width += (end - start) as u32;
+            }
+        }
+        widths
     }
 
     /// Returns the size of the values. A slice counts only its own rows.

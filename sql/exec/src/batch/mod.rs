@@ -94,9 +94,10 @@ impl Batch {
 
     /// Every row.
     pub fn rows(&self) -> SqlResult<Vec<Row>> {
-        let mut rows = Vec::with_capacity(self.len);
-        for row in 0..self.len {
-            rows.push(self.row(row)?);
+        let new = |_| Row::with_capacity(self.columns.len());
+        let mut rows: Vec<Row> = (0..self.len).map(new).collect();
+        for (values, ty) in self.columns.iter().zip(&self.types) {
+            column::append_to(&mut rows, values, *ty)?;
         }
         Ok(rows)
     }

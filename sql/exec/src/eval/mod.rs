@@ -37,7 +37,7 @@ use crate::lookup_cache::{LookupCache, ValueSet};
 use crate::result_cache::{ResultCache, SubqueryResult};
 pub(crate) use call::output;
 pub(crate) use subquery::{result_of_rows, unconditional_subqueries};
-pub(crate) use vector::is_deferrable;
+pub(crate) use vector::{comparison_of, is_deferrable, packed_bits};
 
 /// The reason that evaluation stopped without a value.
 #[derive(Debug)]

@@ -30,6 +30,8 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use self::kernel::VectorKernel;
+pub(crate) use self::kernel::comparison_of;
+pub(crate) use self::physical::packed_bits;
 use super::Evaluator;
 use crate::batch::column::{self, ColumnBuilder};
 use crate::batch::{Batch, FULL_BYTES, arrow_bug};

@@ -102,6 +102,20 @@ impl IntegerNumbers {
         }
     }
 
+    /// Returns the number of each key, or [`NONE`] if it is absent.
+    pub(super) fn find_all(&self, keys: &[i64]) -> Vec<u32> {
+        match &self.form {
+            Form::Dense { base, numbers } => keys
+                .iter()
+                .map(|key| *numbers.get(position(*base, *key)).unwrap_or(&NONE))
+                .collect(),
+            Form::Hashed(table) => {
+                let find = |key: &i64| table.find(mix(*key as u64), |entry| entry.0 == *key);
+                keys.iter().map(|key| find(key).map_or(NONE, |entry| entry.1)).collect()
+            }
+        }
+    }
+
     /// Returns the number of a key. An absent key gets the one from `next`, if there is one, and must
     /// then have been expected. Otherwise the result is [`NONE`].
     #[inline]
@@ -143,6 +157,7 @@ mod tests {
             }
             let near = known.keys().flat_map(|key| [-1, 0, 1].map(|by| key.wrapping_add(by)));
             for key in near.chain([i64::MIN, 0, i64::MAX]) {
+                assert_eq!(index.find_all(&[key]), [index.number(key, || None)]);
                 assert_eq!(index.number(key, || None), known.get(&key).copied().unwrap_or(NONE));
             }
             assert!(index.bytes() <= 64 * (known.len() + batch.len()) + 128);

@@ -34,7 +34,7 @@ use sql_values::error::{SqlError, SqlResult};
 
 use self::probe::Probe;
 use self::result::SpilledResult;
-use self::sides::{Alone, Sides};
+use self::sides::{Alone, Side, Sides};
 use self::spooled::SpooledLoop;
 use self::table::{Table, TableBuilder};
 use super::input::streaming_threshold;
@@ -51,7 +51,7 @@ pub(crate) struct Join {
     pub(super) input: Input,
     state: State,
     /// The slots that the consumer reads, if known. The join may return NULL in the others.
-    pub(super) read: Option<Vec<usize>>,
+    read: Option<Vec<usize>>,
     /// Set by [`retry_singly`].
     is_near_error: bool,
 }
@@ -81,6 +81,13 @@ impl Join {
             });
         let state = if defers { State::Deferred } else { State::Start };
         Join { input: Input::new(sides.probe), state, read: None, is_near_error: false }
+    }
+
+    /// Allows the join to return NULL in all but the slots of `read`.
+    pub(super) fn allow_nulls(&mut self, node: &node::Join, read: Vec<usize>) {
+        let sides = Sides::of(node);
+        self.input.op.allow_nulls(sides.probe, || sides.input_slots(Side::Probe, &read));
+        self.read = Some(read);
     }
 
     /// Returns the build rows, if they are all in memory.
@@ -196,6 +203,9 @@ impl Join {
     async fn build(&mut self, sides: &Sides<'_>, run: &mut Run<'_>) -> SqlResult<State> {
         let pool = run.ctx.eval.memory;
         let mut input = Op::open(sides.build);
+        if let Some(read) = &self.read {
+            input.allow_nulls(sides.build, || sides.input_slots(Side::Build, read));
+        }
         let mut builder = TableBuilder::new(&sides.build.types(), sides, pool)?;
         while let Some(batch) = self.build_batch(&mut input, sides, run).await? {
             builder.push(batch, sides, run).await?;

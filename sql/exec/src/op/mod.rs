@@ -187,12 +187,21 @@ impl Op {
     /// Like [`Op::open`], for a consumer that uses the rows only to evaluate `exprs`.
     fn open_for<'e>(node: &Node, exprs: impl IntoIterator<Item = &'e Expr>) -> Op {
         let mut op = Op::open(node);
-        if let Operator::Join(join) = &mut op.operator
-            && let join_method::Join::Hash(join) = &mut **join
-        {
-            join.read = Some(exprs.into_iter().flat_map(Expr::slots).collect());
-        }
+        op.allow_nulls(node, || exprs.into_iter().flat_map(Expr::slots).collect());
         op
+    }
+
+    /// Allows an operator that has not started to return NULL in all but the slots of `read`.
+    fn allow_nulls(&mut self, node: &Node, read: impl FnOnce() -> Vec<usize>) {
+        match (&mut self.operator, node) {
+            (Operator::Scan(op), _) => op.omissions.read = Some(read()),
+            (Operator::Join(op), Node::Join(node)) => {
+                if let join_method::Join::Hash(op) = &mut **op {
+                    grow_stack(|| op.allow_nulls(node, read()));
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Allows an operator that has not started to omit the rows that `filter` rejects. The filter
@@ -201,7 +210,7 @@ impl Op {
         let slot = filter.slot as usize;
         grow_stack(|| match (&mut self.operator, node) {
             (Operator::Scan(op), Node::Scan(scan)) if scan.limit.is_none() => {
-                op.join_filters.push(filter);
+                op.omissions.join_filters.push(filter);
             }
             (Operator::Project(op), Node::Project(node)) => {
                 if let Expr::Slot(slot, _) = node.exprs[slot] {

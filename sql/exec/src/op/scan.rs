@@ -27,7 +27,7 @@ use txn::rows::Rows;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::changed;
 use crate::context::Run;
-use crate::pushdown::{JoinFilter, PushedScan, Reduction, Step};
+use crate::pushdown::{Omissions, PushedScan, Reduction, Step};
 use crate::read::{
     self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, Merge, ReadMode,
     next_count, page_of,
@@ -48,7 +48,7 @@ pub(crate) struct Scan {
     started: Option<ScanState>,
     /// The number of index entries still to be dropped without fetching their rows.
     skip: u64,
-    pub(super) join_filters: Vec<JoinFilter>,
+    pub(super) omissions: Omissions,
     pub(super) reduction: Option<Reduction>,
     /// The consumer's result does not depend on the order of the rows.
     pub(super) is_unordered: bool,
@@ -228,9 +228,9 @@ impl Scan {
                     ReadMode::Plain if !may_push_down && reads_to_limit => (MAX_ROWS, page),
                     _ => (page, MAX_ROWS),
                 };
-                let (filters, reduction) = (&self.join_filters, self.reduction.take());
+                let (omissions, reduction) = (&self.omissions, self.reduction.take());
                 none.insert(ScanState {
-                    pushed: pushed_scan(node, &keys, filters, reduction, run),
+                    pushed: pushed_scan(node, &keys, omissions, reduction, run),
                     keys,
                     merge: None,
                     has_short_spans: candidates.is_some(),
@@ -335,13 +335,15 @@ impl Scan {
 fn pushed_scan(
     node: &node::Scan,
     keys: &[Keys],
-    filters: &[JoinFilter],
+    omissions: &Omissions,
     reduction: Option<Reduction>,
     run: &Run<'_>,
 ) -> Option<PushedScan> {
     match node.is_locking() {
-        false => PushedScan::new(node, keys, filters, reduction, run),
-        true if may_push_search(node, run) => PushedScan::new(node, keys, &[], None, run),
+        false => PushedScan::new(node, keys, omissions, reduction, run),
+        true if may_push_search(node, run) => {
+            PushedScan::new(node, keys, &Omissions::default(), None, run)
+        }
         true => None,
     }
 }

@@ -16,7 +16,7 @@ use crate::eval::Evaluator;
 
 /// Every request carries its program, so larger ones stay at the gateway.
 const MAX_PROGRAM_BYTES: usize = 64 << 10;
-/// Join filters have up to 32 KiB each, in addition.
+/// Join filters have up to 128 KiB each, in addition.
 const MAX_JOIN_FILTERS: usize = 4;
 
 pub(super) struct Compiled {
@@ -28,13 +28,22 @@ pub(super) struct Compiled {
     pub(super) is_aggregated: bool,
 }
 
+/// What a scan's consumer allows it to omit.
+#[derive(Clone, Default)]
+pub(crate) struct Omissions {
+    /// Reject rows that cannot match.
+    pub(crate) join_filters: Vec<JoinFilter>,
+    /// The slots that the consumer reads, if known.
+    pub(crate) read: Option<Vec<usize>>,
+}
+
 /// Returns `None` if the scan, or the aggregate over it, must run at the gateway. `stages` lie
 /// between the two.
 pub(super) fn compile(
     scan: &node::Scan,
     aggregate: Option<&SplitAggregate>,
     stages: Vec<WireStage>,
-    join_filters: &[JoinFilter],
+    Omissions { join_filters, read }: &Omissions,
     reduction: Option<&Reduction>,
     evaluator: &Evaluator<'_>,
 ) -> Option<Compiled> {
@@ -52,9 +61,7 @@ pub(super) fn compile(
         columns: columns.collect::<Option<_>>()?,
         filter: conditions.iter().map_while(|part| WireExpr::of(part, evaluator)).collect(),
         aggregation: aggregate.map(|aggregate| aggregate.wire.clone()),
-        join_filters: Vec::new(),
-        reduction: None,
-        stages: Vec::new(),
+        ..WireProgram::default()
     };
     // AND goes on after a NULL, so dropping such a row early would skip a volatile call.
     if program.encoded_len() > MAX_PROGRAM_BYTES || conditions.iter().any(Expr::is_volatile) {
@@ -68,6 +75,10 @@ pub(super) fn compile(
         if program.encoded_len() > MAX_PROGRAM_BYTES {
             program.reduction = None;
         }
+    }
+    if let Some(read) = read.as_ref().filter(|_| is_filtered) {
+        program.unread =
+            (0..types.len() as u32).filter(|at| !read.contains(&(*at as usize))).collect();
     }
     program.stages = stages;
     program.join_filters.extend(join_filters.iter().rev().take(MAX_JOIN_FILTERS).cloned());

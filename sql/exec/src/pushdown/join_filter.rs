@@ -10,10 +10,12 @@ use sql_values::error::SqlResult;
 use crate::batch::{Batch, column};
 
 /// Every request of the scan carries the bitmap.
-const MAX_BITS: usize = 1 << 18;
+const MAX_BITS: usize = 1 << 20;
 /// The size that a bitmap has if it can, and the size below which it rejects too little.
 const BITS_PER_KEY: usize = 128;
 const MIN_BITS_PER_KEY: usize = 4;
+/// The size that even a few keys get, unless they lie closer together.
+const MIN_BITS: usize = 1 << 14;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct JoinFilter {
@@ -41,7 +43,8 @@ impl JoinFilter {
         let values = rows.map(|row| values[row]);
         let min = values.clone().min()?;
         let range = values.clone().max()?.abs_diff(min);
-        let size = range.saturating_add(1).min((keys.len() * BITS_PER_KEY) as u64) as usize;
+        let wanted = (keys.len() * BITS_PER_KEY).max(MIN_BITS);
+        let size = range.saturating_add(1).min(wanted as u64) as usize;
         let size = size.clamp(8, MAX_BITS).next_power_of_two();
         let mut bits = vec![0; size / 8];
         values
@@ -54,14 +57,22 @@ impl JoinFilter {
         JoinFilter { slot: slot as u32, ..self.clone() }
     }
 
+    /// Returns a function that says whether a key passes.
+    #[inline]
+    pub(super) fn test_fn(&self) -> impl Fn(i64) -> bool {
+        let (min, range, bits) = (self.min, self.range, &self.bits[..]);
+        let mask = (bits.len() * 8).wrapping_sub(1);
+        move |key| {
+            let offset = key.wrapping_sub(min) as u64;
+            let at = offset as usize & mask;
+            (offset <= range) & bits.get(at / 8).is_none_or(|byte| byte >> (at % 8) & 1 == 1)
+        }
+    }
+
     fn test(&self, rows: &Batch) -> Option<BooleanBuffer> {
         let keys = rows.column(self.slot as usize)?;
-        let (values, bits) = (column::integers(keys)?, &self.bits[..]);
-        let mask = (bits.len() * 8).checked_sub(1)?;
-        let passes = BooleanBuffer::collect_bool(values.len(), |row| {
-            let offset = values[row].wrapping_sub(self.min) as u64;
-            (offset <= self.range) & bit_util::get_bit(bits, offset as usize & mask)
-        });
+        let (values, passes) = (column::integers(keys)?, self.test_fn());
+        let passes = BooleanBuffer::collect_bool(values.len(), |row| passes(values[row]));
         Some(keys.nulls().map(|nulls| &passes & nulls.inner()).unwrap_or(passes))
     }
 

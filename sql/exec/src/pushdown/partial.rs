@@ -9,15 +9,15 @@ use sql_values::memory::{Pool, Reservation};
 use sql_values::types::SqlType;
 
 use super::aggregation::{Aggregation, Call};
-use crate::accumulators::{GroupStates, group_states};
+use crate::accumulators::{GroupStates, group_states, results_of};
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS, RowBuffer};
 use crate::eval::Evaluator;
 use crate::key_index::KeyIndex;
 
 /// A first batch with this many rows and no repeated key suggests that few later keys repeat.
 const DISTINCT_PROOF: usize = 256;
-/// The batches that usually follow the first one in a task.
-const FURTHER_BATCHES: usize = 15;
+/// The number of groups at which a task returns them and begins anew, to stay within its memory.
+const FULL_GROUPS: usize = 16 * MAX_ROWS;
 
 pub(super) struct PartialGroups<'a> {
     aggregation: &'a Aggregation,
@@ -72,7 +72,7 @@ impl<'a> PartialGroups<'a> {
         };
         let mut next = self.keys.len() as u32;
         if next == 0 && keys.len() >= DISTINCT_PROOF && self.index.len() == keys.len() {
-            self.expected = FURTHER_BATCHES * keys.len();
+            self.expected = FULL_GROUPS - keys.len();
         }
         let is_first = |row: usize| {
             let is_first = groups[row] == next;
@@ -87,6 +87,14 @@ impl<'a> PartialGroups<'a> {
         Ok(groups)
     }
 
+    /// Returns the groups so far if they are many, and forgets them.
+    pub(super) fn take_if_full(&mut self, ctx: &EvalContext<'_>) -> SqlResult<Vec<Batch>> {
+        if self.keys.len() < FULL_GROUPS {
+            return Ok(Vec::new());
+        }
+        std::mem::replace(self, PartialGroups::new(self.aggregation, ctx.memory)?).finish(ctx)
+    }
+
     /// Returns one row for each group. Empty input has no groups, even without keys.
     pub(super) fn finish(mut self, ctx: &EvalContext<'_>) -> SqlResult<Vec<Batch>> {
         let keys = self.keys.finish()?;
@@ -94,6 +102,12 @@ impl<'a> PartialGroups<'a> {
         let (mut batches, mut row, mut done) = (Vec::new(), Vec::new(), 0);
         while done < keys.len() {
             let (start, rows) = (done, MAX_ROWS.min(keys.len() - done));
+            let calls = self.states.iter().map(|it| Some(&**it)).zip(types.iter().copied());
+            if let Some(results) = results_of(calls, start..start + rows) {
+                batches.extend(keys.slice(start, rows).map(|keys| keys.zip(results)));
+                done += rows;
+                continue;
+            }
             let mut results = BatchBuilder::with_capacity(&types, rows, ctx.memory);
             while done < keys.len() && !results.is_full() {
                 row.clear();

@@ -6,9 +6,9 @@ use arrow_array::ArrayRef;
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::function::Registry;
-use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
+use sql_values::types::SqlType;
 use txn::processor::{Column, Run, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use txn::rows::Rows;
 
@@ -17,16 +17,21 @@ use super::columns::{self, InputColumn};
 use super::expr::resolve_all;
 use super::join_filter::JoinFilter;
 use super::output::Batches;
-use super::packed::Packed;
-use super::partial::{PartialGroups, test};
+use super::packed::{Packed, gather};
+use super::partial::PartialGroups;
 use super::program::{STAGED_VERSION, VERSION, WireProgram};
 use super::reduction::{Reducer, Reduction};
 use super::searches;
+use super::selection::{Condition, select};
 use super::splice::splice;
 use super::stages::{Stage, StageTask};
 use super::task_context::{TASK_BYTES, TaskContext};
-use crate::batch::column::variable_bytes;
+use crate::batch::column::{nulls, variable_bytes};
 use crate::batch::{Batch, MAX_ROWS, RowBuffer};
+
+/// A task collects the matching rows of several chunks until it has this many, because each batch has
+/// a fixed cost. More would let a join with many partners exceed its budget.
+const COLLECTED_ROWS: usize = MAX_ROWS / 4;
 
 /// Creates the processor that a node registers with its transaction server.
 pub fn scan_processor(functions: &'static Registry) -> Arc<dyn ScanProcessor> {
@@ -44,12 +49,18 @@ impl ScanProcessor for Processor {
         if wire.version != if wire.stages.is_empty() { VERSION } else { STAGED_VERSION } {
             return None;
         }
-        let conditions = resolve_all(&wire.filter, self.0)?;
+        let columns: Vec<_> =
+            wire.columns.iter().map(InputColumn::resolve).collect::<Option<_>>()?;
+        let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
+        let conditions = resolve_all(&wire.filter, self.0)?.into_iter();
+        let unread =
+            |(slot, ty): (u32, &SqlType)| wire.unread.contains(&slot).then(|| nulls(*ty, MAX_ROWS));
         Some(Arc::new(Program {
             functions: self.0,
-            columns: wire.columns.iter().map(InputColumn::resolve).collect::<Option<_>>()?,
+            columns,
+            conditions: conditions.map(|it| Condition::new(it, &types)).collect::<Option<_>>()?,
+            unread: (0..).zip(&types).map(unread).collect(),
             column_keys: wire.columns,
-            filter: (!conditions.is_empty()).then_some(Expr::And(conditions)),
             join_filters: wire.join_filters,
             stages: wire.stages.iter().map(|stage| stage.resolve(self.0)).collect::<Option<_>>()?,
             reduction: match &wire.reduction {
@@ -90,15 +101,21 @@ fn column(values: ArrayRef, pack: fn(ArrayRef) -> Packed) -> Column {
     Column { bytes: packed.bytes(), unpacked_bytes, values: Arc::new(packed) }
 }
 
+fn packed(column: &Column) -> Option<&Packed> {
+    column.values.downcast_ref()
+}
+
 fn unpack(column: &Column) -> Option<ArrayRef> {
-    column.values.downcast_ref::<Packed>()?.unpack()
+    packed(column)?.unpack()
 }
 
 struct Program {
     functions: &'static Registry,
     columns: Vec<InputColumn>,
     column_keys: Vec<Bytes>,
-    filter: Option<Expr>,
+    conditions: Vec<Condition>,
+    /// By slot: the NULLs that replace values which only the conditions read.
+    unread: Vec<Option<ArrayRef>>,
     join_filters: Vec<JoinFilter>,
     stages: Vec<Stage>,
     reduction: Option<Reduction>,
@@ -138,33 +155,60 @@ impl ScanProgram for Program {
         let reducer = reducer.transpose().ok()?;
         let stages = self.stages.iter().map(|stage| context.run(|it| stage.start(it)));
         let (stages, output) = (stages.collect::<Option<_>>()?, Batches::default());
-        Some(Box::new(Task { program: self, context, stages, groups, reducer, output }))
+        let collected = Collected::default();
+        Some(Box::new(Task { program: self, context, collected, stages, groups, reducer, output }))
     }
 }
 
 struct Task<'a> {
     program: &'a Program,
     context: TaskContext,
+    collected: Collected,
     stages: Vec<StageTask<'a>>,
     groups: Option<PartialGroups<'a>>,
     reducer: Option<Reducer<'a>>,
     output: Batches,
 }
 
+/// Matching rows that are still packed.
+#[derive(Default)]
+struct Collected {
+    /// The columns of each chunk, and its matching rows unless all match.
+    chunks: Vec<(Vec<Column>, Option<Vec<u32>>)>,
+    len: usize,
+}
+
 impl Task<'_> {
-    fn run(&mut self, mut batch: Batch) -> Option<()> {
-        let mut batches = self.context.run(|evaluator| {
-            if let Some(filter) = &self.program.filter {
-                let passes = test(filter, &batch, evaluator)?;
-                let Some(matching) = batch.filter(&passes)? else { return Ok(Vec::new()) };
-                batch = matching;
-            }
-            Ok(Vec::from_iter(JoinFilter::apply(&self.program.join_filters, batch)?))
-        })?;
+    /// Unpacks the collected rows, if there are any, and runs the rest of the program on them.
+    fn run_collected(&mut self) -> Option<()> {
+        let Collected { chunks, len } = std::mem::take(&mut self.collected);
+        if len == 0 {
+            return Some(());
+        }
+        let (mut batch, mut parts) = (Batch::nulls(&[], len), Vec::with_capacity(chunks.len()));
+        for (slot, input) in self.program.columns.iter().enumerate() {
+            let values = match &self.program.unread[slot] {
+                Some(nulls) => nulls.slice(0, len),
+                None => {
+                    parts.clear();
+                    for (columns, rows) in &chunks {
+                        parts.push((packed(columns.get(slot)?)?, rows.as_deref()));
+                    }
+                    gather(input.ty, &parts).ok()?
+                }
+            };
+            batch = batch.with_column(input.ty, values);
+        }
+        let mut batches = vec![batch];
         for stage in &mut self.stages {
             batches = self.context.run(|evaluator| stage.apply(&batches, evaluator))?;
         }
         for batch in batches {
+            if let Some(groups) = &mut self.groups {
+                let full =
+                    self.context.run(|evaluator| groups.take_if_full(&evaluator.ctx.eval))?;
+                self.output.batches.extend(full);
+            }
             self.output.matched += batch.len();
             self.context.run(|evaluator| {
                 match (&mut self.groups, &mut self.reducer) {
@@ -183,22 +227,35 @@ impl Task<'_> {
 
 impl ScanTask for Task<'_> {
     fn push(&mut self, rows: usize, columns: &[Column]) -> Option<()> {
-        let mut batch = Batch::nulls(&[], rows);
-        for (input, column) in self.program.columns.iter().zip(columns) {
-            batch = batch.with_column(input.ty, unpack(column)?);
+        let Program { conditions, join_filters, .. } = self.program;
+        let packed = columns.iter().map(packed).collect::<Option<Vec<_>>>()?;
+        // Inserts may have grown the chunk beyond one batch.
+        for start in (0..rows).step_by(MAX_ROWS) {
+            let window = start..start + MAX_ROWS;
+            let mask = self
+                .context
+                .run(|it| select((conditions, join_filters), (&packed, rows), window, it))?;
+            let count = mask.count();
+            if count >= COLLECTED_ROWS {
+                self.run_collected()?;
+            }
+            if count > 0 {
+                self.collected.chunks.push((columns.to_vec(), mask.rows()));
+                self.collected.len += count;
+            }
+            if self.collected.len >= COLLECTED_ROWS {
+                self.run_collected()?;
+            }
         }
-        if rows <= MAX_ROWS {
-            return self.run(batch);
-        }
-        // Inserts have grown the chunk beyond one batch.
-        (0..rows).step_by(MAX_ROWS).try_for_each(|start| self.run(batch.slice(start, MAX_ROWS)?))
+        Some(())
     }
 
-    fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>> {
+    fn finish(mut self: Box<Self>) -> Option<Arc<dyn ScanOutput>> {
+        self.run_collected()?;
         let Task { context, groups, reducer, mut output, .. } = *self;
         output.batches.extend(reducer.and_then(Reducer::finish));
         if let Some(groups) = groups {
-            output.batches = context.run(|evaluator| groups.finish(&evaluator.ctx.eval))?;
+            output.batches.extend(context.run(|evaluator| groups.finish(&evaluator.ctx.eval))?);
         } else if output.batches.len() > 1 {
             output.batches = coalesce(output.batches, &context.pool).ok()?;
         }

@@ -35,6 +35,9 @@ pub(super) struct WireProgram {
     /// Applied in order between `join_filters` and `aggregation`.
     #[prost(message, repeated, tag = "486")]
     pub(super) stages: Vec<WireStage>,
+    /// The slots that nothing reads after `filter`. A node may replace their values with NULL.
+    #[prost(uint32, repeated, tag = "640")]
+    pub(super) unread: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

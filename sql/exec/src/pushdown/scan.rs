@@ -16,8 +16,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use txn::db::ScanStream;
 
-use super::compile::{Compiled, compile};
-use super::join_filter::JoinFilter;
+use super::compile::{Compiled, Omissions, compile};
 use super::output::Batches;
 use super::reduction::Reduction;
 use super::split::SplitAggregate;
@@ -54,7 +53,7 @@ pub(crate) struct PushedScan {
     wait_rows: usize,
     /// The value of `wait_rows` after the last attempt.
     backoff: usize,
-    join_filters: Vec<JoinFilter>,
+    omissions: Omissions,
     reduction: Option<Reduction>,
     compiled: Option<Compiled>,
     stream: Option<Box<Stream>>,
@@ -77,7 +76,7 @@ impl PushedScan {
     pub(crate) fn new(
         scan: &node::Scan,
         keys: &[Keys],
-        join_filters: &[JoinFilter],
+        omissions: &Omissions,
         reduction: Option<Reduction>,
         run: &Run<'_>,
     ) -> Option<PushedScan> {
@@ -99,7 +98,7 @@ impl PushedScan {
             chunk_rows,
             wait_rows: wait_rows as usize,
             backoff: 0,
-            join_filters: join_filters.to_vec(),
+            omissions: omissions.clone(),
             reduction,
             compiled: None,
             stream: None,
@@ -190,7 +189,7 @@ impl PushedScan {
         }
         let evaluator = Evaluator::new(run.ctx, &run.outer);
         let split = SplitAggregate::of(node, &evaluator)?;
-        let compiled = compile(scan, Some(&split), stages, &self.join_filters, None, &evaluator)?;
+        let compiled = compile(scan, Some(&split), stages, &self.omissions, None, &evaluator)?;
         self.compiled = Some(compiled);
         (self.stream, self.wait_rows) = (None, 0);
         Some(split)
@@ -220,8 +219,7 @@ impl PushedScan {
         if self.compiled.is_none() && matches!(keys.last(), Some(Keys::Span(..))) {
             let (evaluator, reduction) =
                 (Evaluator::new(run.ctx, &run.outer), self.reduction.as_ref());
-            self.compiled =
-                compile(scan, None, Vec::new(), &self.join_filters, reduction, &evaluator);
+            self.compiled = compile(scan, None, Vec::new(), &self.omissions, reduction, &evaluator);
             self.wait_rows = if self.compiled.is_some() { 0 } else { usize::MAX };
         }
         let Some(compiled) = &self.compiled else { return Ok(Step::Page) };

@@ -12,6 +12,10 @@ use super::properties::{is_reorderable, is_unique};
 
 /// A smaller hash table is as fast as a merge.
 const MIN_BUILD_ROWS: f64 = 2_000.0;
+/// A hash join with up to this many build rows can tell its probe input's scan which keys it needs.
+const MAX_FILTERING_ROWS: f64 = 100_000.0;
+/// That beats a merge if the probe input has this many times as many keys.
+const FILTERING_FACTOR: f64 = 4.0;
 
 /// Applies the rule. The directions of scans must be final.
 pub(super) fn choose(node: &mut Node, facts: &Facts<'_>) {
@@ -35,7 +39,24 @@ fn method(join: &node::Join, facts: &Facts<'_>) -> Option<JoinMethod> {
         let key = SortKey::of(Expr::Slot(slot, ty), false);
         needs_reversal(input, &[key], facts) == Some(false)
     };
-    let build = if join.method == JoinMethod::BuildLeft { &join.left } else { &join.right };
+    let builds_left = join.method == JoinMethod::BuildLeft;
+    let beats_hashing = || {
+        let profile = |input| super::estimate::profile(input, SlotSet::ALL, facts);
+        let (build, probe, key) = match builds_left {
+            true => (&join.left, &join.right, right),
+            false => (&join.right, &join.left, left),
+        };
+        let rows = profile(build).cost.rows;
+        let filters = || {
+            let probe = profile(probe);
+            let keys = probe.columns.get(key).map_or(0.0, |key| key.distinct);
+            rows * FILTERING_FACTOR <= keys.min(probe.cost.rows)
+        };
+        let may_filter = rows <= MAX_FILTERING_ROWS
+            && matches!(ty.form(), F::Int2 | F::Int4 | F::Int8 | F::Date)
+            && (builds_left || matches!(join.kind, JoinKind::Inner | JoinKind::Semi));
+        rows >= MIN_BUILD_ROWS && !(may_filter && filters())
+    };
     let applies = join.kind != JoinKind::Full
         && !facts.avoids(PlanMethod::MergeJoin)
         && ty == right_ty
@@ -44,8 +65,7 @@ fn method(join: &node::Join, facts: &Facts<'_>) -> Option<JoinMethod> {
         && !join.condition.iter().any(Expr::waits)
         && ascends(&join.right, right)
         && ascends(&join.left, left)
-        && (facts.avoids(PlanMethod::HashJoin)
-            || super::estimate::profile(build, SlotSet::ALL, facts).cost.rows >= MIN_BUILD_ROWS);
+        && (facts.avoids(PlanMethod::HashJoin) || beats_hashing());
     if !applies {
         return None;
     }

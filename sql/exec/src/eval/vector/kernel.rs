@@ -8,7 +8,7 @@ use arrow_array::types::{Decimal128Type, Float64Type, Int32Type, Int64Type};
 use arrow_array::{Array, ArrayRef};
 use arrow_buffer::{BooleanBuffer, ScalarBuffer};
 use sql_catalog::function::{Body, Function, Kernel};
-use sql_rows::decimal::Decimal;
+use sql_rows::decimal::{Decimal, PRECISION};
 use sql_values::types::datetime::{DAY, civil_from_days};
 use sql_values::types::{Datum, Form, SqlType};
 
@@ -128,6 +128,9 @@ impl VectorKernel {
                 (Family::Integer, Kernel::Subtract) => integers(a, b, ty, rows, i64::checked_sub),
                 (Family::Integer, Kernel::Multiply) => integers(a, b, ty, rows, i64::checked_mul),
                 (Family::Integer, Kernel::Divide) => integers(a, b, ty, rows, i64::checked_div),
+                (Family::Numeric, _) if let Some(values) = narrow_decimals(kernel, a, b, rows) => {
+                    Some(values)
+                }
                 (Family::Numeric, Kernel::Add) => decimals(a, b, rows, Decimal::checked_add),
                 (Family::Numeric, Kernel::Subtract) => decimals(a, b, rows, Decimal::checked_sub),
                 (Family::Numeric, Kernel::Multiply) => decimals(a, b, rows, Decimal::checked_mul),
@@ -151,6 +154,12 @@ impl VectorKernel {
             VectorKernel::Extract => extract(text::single(a)?, b, rows),
         }
     }
+}
+
+/// Returns the operator of a built-in comparison, and what [`accepts`] says about it.
+pub(crate) fn comparison_of(function: &Function) -> Option<(Kernel, [bool; 3])> {
+    let VectorKernel::Compare(_, kernel) = VectorKernel::of(function)? else { return None };
+    Some((kernel, accepts(kernel)?))
 }
 
 /// Returns whether a comparison holds for a lesser, an equal and a greater left operand.
@@ -193,10 +202,14 @@ fn compare(
             let nan_last = |i: usize, j: usize| a[i].is_nan().cmp(&b[j].is_nan());
             rows.test(|i, j| holds(a[i].partial_cmp(&b[j]).unwrap_or_else(|| nan_last(i, j))))
         }
-        Family::Numeric => {
-            let (a, b) = (Decimals::of(a)?, Decimals::of(b)?);
-            rows.test(|i, j| holds(a.get(i)?.compare(b.get(j)?)))
-        }
+        Family::Numeric => match (Decimals::of(a)?, Decimals::of(b)?) {
+            (Decimals::Scaled(a, scale), Decimals::Scaled(b, other)) => rows.test(|i, j| {
+                let (a, b) =
+                    (Decimal { value: a[i], scale }, Decimal { value: b[j], scale: other });
+                holds(a.compare(b))
+            }),
+            (a, b) => rows.test(|i, j| holds(a.get(i)?.compare(b.get(j)?))),
+        },
         Family::Padded
             if accepts[0] == accepts[2]
                 && let Some(wanted) = text::single(b) =>
@@ -263,6 +276,37 @@ fn floats(kernel: Kernel, a: &ArrayRef, b: &ArrayRef, rows: &Operands) -> Option
         (value.is_finite() && (may_be_zero || value != 0.0)).then_some(value)
     })?;
     Some(Arc::new(values))
+}
+
+/// Computes with decimals of 64 bits, whose sums and products need no check.
+fn narrow_decimals(
+    kernel: Kernel,
+    a: &ArrayRef,
+    b: &ArrayRef,
+    rows: &Operands,
+) -> Option<ArrayRef> {
+    let (Decimals::Scaled(a, a_scale), Decimals::Scaled(b, b_scale)) =
+        (Decimals::of(a)?, Decimals::of(b)?)
+    else {
+        return None;
+    };
+    let is_wide = |values: &[i128]| {
+        values.iter().fold(0, |high, it| high | (it >> 64) as i64 ^ (*it as i64 >> 63)) != 0
+    };
+    let scale = if kernel == Kernel::Multiply { a_scale + b_scale } else { a_scale.max(b_scale) };
+    if scale > PRECISION || is_wide(a) || is_wide(b) {
+        return None;
+    }
+    let product = |a: i128, b: i64| i128::from(a as i64) * i128::from(b);
+    let values = if kernel == Kernel::Multiply {
+        rows.map_values::<_, Decimal128Type>((a, b), |a, b| product(a, b as i64))
+    } else {
+        let factor = |own: u8| 10_i64.checked_pow((scale - own).into());
+        let sign = if kernel == Kernel::Subtract { -1 } else { 1 };
+        let factors = (factor(a_scale)?, sign * factor(b_scale)?);
+        rows.map_values((a, b), |a, b| product(a, factors.0) + product(b, factors.1))
+    };
+    Some(Arc::new(values.with_data_type(column::decimal_type(scale))))
 }
 
 fn decimals(

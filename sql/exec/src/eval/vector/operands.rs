@@ -40,11 +40,33 @@ impl Operands {
         compute: impl Fn(usize, usize) -> Option<T::Native>,
     ) -> Option<PrimitiveArray<T>> {
         let mut values = vec![T::Native::default(); self.rows.len()];
-        for row in self.rows.set_indices() {
-            let (a, b) = self.indexes(row);
-            values[row] = compute(a, b)?;
+        if self.nulls.is_none() {
+            for (row, value) in values.iter_mut().enumerate() {
+                let (a, b) = self.indexes(row);
+                *value = compute(a, b)?;
+            }
+        } else {
+            for row in self.rows.set_indices() {
+                let (a, b) = self.indexes(row);
+                values[row] = compute(a, b)?;
+            }
         }
         Some(PrimitiveArray::new(values.into(), self.nulls.clone()))
+    }
+
+    /// Like [`Operands::map`], for a computation that cannot fail. It may run for other rows too.
+    #[inline]
+    pub(super) fn map_values<V: Copy, T: ArrowPrimitiveType>(
+        &self,
+        (a, b): (&[V], &[V]),
+        compute: impl Fn(V, V) -> T::Native,
+    ) -> PrimitiveArray<T> {
+        let values: Vec<T::Native> = match (a, b) {
+            (a, &[b]) => a.iter().map(|&a| compute(a, b)).collect(),
+            (&[a], b) => b.iter().map(|&b| compute(a, b)).collect(),
+            _ => a.iter().zip(b).map(|(&a, &b)| compute(a, b)).collect(),
+        };
+        PrimitiveArray::new(values.into(), self.nulls.clone())
     }
 
     /// Like [`Operands::map`], for a predicate.

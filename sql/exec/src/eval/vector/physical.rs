@@ -59,27 +59,30 @@ where
     Some(BooleanBuffer::new(Buffer::from_vec(words), 0, len))
 }
 
-/// Returns one bit for each pair of values.
+/// Returns one bit for each pair of values, in Arrow's order.
 fn pack<T: Copy>(a: &[T], b: &[T], holds: impl Fn(T, T) -> bool) -> Vec<u64> {
-    match (a, b) {
-        (a, &[b]) => a.chunks(64).map(|a| word(a.iter().map(|&a| holds(a, b)))).collect(),
-        (&[a], b) => b.chunks(64).map(|b| word(b.iter().map(|&b| holds(a, b)))).collect(),
+    let mut words: Vec<u64> = match (a, b) {
+        (a, &[b]) => a.chunks(64).map(|a| packed_bits(a.iter().map(|&a| holds(a, b)))).collect(),
+        (&[a], b) => b.chunks(64).map(|b| packed_bits(b.iter().map(|&b| holds(a, b)))).collect(),
         _ => {
-            let chunks = a.chunks(64).zip(b.chunks(64));
-            chunks.map(|(a, b)| word(a.iter().zip(b).map(|(&a, &b)| holds(a, b)))).collect()
+            let word =
+                |(a, b): (&[T], &[T])| packed_bits(a.iter().zip(b).map(|(&a, &b)| holds(a, b)));
+            a.chunks(64).zip(b.chunks(64)).map(word).collect()
         }
-    }
+    };
+    words.iter_mut().for_each(|word| *word = word.to_le());
+    words
 }
 
-/// Packs up to 64 bits, in Arrow's order. The detour through bytes lets the compiler vectorize the
-/// comparisons, and one multiplication then gathers the low bits of eight bytes.
+/// Packs up to 64 bits, with the first as the lowest. The detour through bytes lets the compiler
+/// vectorize the comparisons, and one multiplication then gathers the low bits of eight bytes.
 #[inline]
-fn word(bits: impl Iterator<Item = bool>) -> u64 {
+pub(crate) fn packed_bits(bits: impl Iterator<Item = bool>) -> u64 {
     let mut bytes = [0u8; 64];
     bytes.iter_mut().zip(bits).for_each(|(byte, bit)| *byte = bit.into());
     let gather =
         |bytes: &[u8; 8]| u64::from_le_bytes(*bytes).wrapping_mul(0x0102_0408_1020_4080) >> 56;
-    bytes.as_chunks::<8>().0.iter().rev().fold(0, |word, bytes| word << 8 | gather(bytes)).to_le()
+    bytes.as_chunks::<8>().0.iter().rev().fold(0, |word, bytes| word << 8 | gather(bytes))
 }
 
 fn bytes<T: ByteArrayType<Offset = i32>>(
@@ -94,7 +97,11 @@ fn bytes<T: ByteArrayType<Offset = i32>>(
         move |row: usize| &data[offsets[row * step] as usize..offsets[row * step + 1] as usize]
     });
     match test {
-        Test::Equal => BooleanBuffer::collect_bool(len, |row| a(row) == b(row)),
+        // Most values differ at one end, which saves the call of `memcmp`.
+        Test::Equal => BooleanBuffer::collect_bool(len, |row| {
+            let (a, b) = (a(row), b(row));
+            (a.first() == b.first()) & (a.last() == b.last()) && a == b
+        }),
         Test::Less => BooleanBuffer::collect_bool(len, |row| a(row) < b(row)),
     }
 }

@@ -136,6 +136,11 @@ impl CallState {
         Ok(())
     }
 
+    /// Returns the states, unless the call computes one group at a time.
+    pub(super) fn states(&self) -> Option<&dyn GroupStates> {
+        if let Method::Hashed(states) = &self.method { Some(&**states) } else { None }
+    }
+
     /// Returns a group's result. Called for every group, in ascending order.
     pub(super) async fn finish(
         &mut self,

@@ -6,6 +6,7 @@ use sql_values::memory::Pool;
 use sql_values::types::SqlType;
 
 use super::call::CallState;
+use crate::accumulators::results_of;
 use crate::batch::{Batch, BatchBuilder, FULL_BYTES, NONE, RowBuffer};
 use crate::context::Run;
 use crate::key_index::KeyIndex;
@@ -173,19 +174,28 @@ impl Groups {
         let rest = self.done as u32..self.keys.len() as u32;
         let Some(keys) = self.keys.take_within(rest, FULL_BYTES, pool)? else { return Ok(None) };
         let types: Vec<SqlType> = node.aggregates.iter().map(|call| call.ty).collect();
-        let mut results = BatchBuilder::new(&types, pool);
-        let (start, scratch, mut row) = (self.done, pool.scratch(), Vec::new());
-        while self.done < start + keys.len() && !results.is_full() {
-            run.ctx.eval.interrupt.spend(1)?;
-            row.clear();
-            for (call, state) in node.aggregates.iter().zip(&mut self.calls) {
-                row.push(state.finish(call, self.done, run).await?);
+        let (start, end) = (self.done, self.done + keys.len());
+        let calls = self.calls.iter().map(CallState::states).zip(types.iter().copied());
+        let mut results = results_of(calls, start..end);
+        if results.is_some() {
+            run.ctx.eval.interrupt.spend(keys.len() as u32)?;
+            self.done = end;
+        } else {
+            let (mut rows, scratch, mut row) =
+                (BatchBuilder::new(&types, pool), pool.scratch(), Vec::new());
+            while self.done < end && !rows.is_full() {
+                run.ctx.eval.interrupt.spend(1)?;
+                row.clear();
+                for (call, state) in node.aggregates.iter().zip(&mut self.calls) {
+                    row.push(state.finish(call, self.done, run).await?);
+                }
+                pool.set_scratch(scratch);
+                rows.push(&row)?;
+                self.done += 1;
             }
-            pool.set_scratch(scratch);
-            results.push(&row)?;
-            self.done += 1;
+            results = rows.finish();
         }
-        Ok(keys.slice(0, self.done - start).zip(results.finish()).map(|(keys, results)| {
+        Ok(keys.slice(0, self.done - start).zip(results).map(|(keys, results)| {
             let numbers = keys.project(node.keys.len()..keys.types().len());
             keys.truncate(node.keys.len()).zip(results).zip(numbers)
         }))

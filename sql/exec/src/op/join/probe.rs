@@ -93,6 +93,7 @@ impl Probe {
     }
 
     /// Pairs a row with its candidate, and advances the candidate.
+    #[inline(always)]
     fn pair(&mut self, row: usize, table: &Table, pairs: &mut Pairs) {
         let build = self.candidates[row];
         pairs.probe.push(row as u32);

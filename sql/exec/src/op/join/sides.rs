@@ -73,6 +73,18 @@ impl<'n> Sides<'n> {
         })
     }
 
+    /// Returns the slots of one input that the join needs, if its consumer reads those of `read`.
+    pub(super) fn input_slots(&self, side: Side, read: &[usize]) -> Vec<usize> {
+        let (width, is_left) = (self.node.left.types().len(), side == self.left);
+        let joined = read.iter().copied().chain(self.condition.into_iter().flat_map(Expr::slots));
+        let own = joined.filter_map(|at| match is_left {
+            true => (at < width).then_some(at),
+            false => at.checked_sub(width),
+        });
+        let keys = self.node.equal.iter().map(|(left, right)| if is_left { left } else { right });
+        own.chain(keys.flat_map(Expr::slots)).collect()
+    }
+
     /// Creates an index for the join's keys. In a nested loop, all rows have the same empty key.
     pub(super) fn new_index(&self, pool: &Pool) -> SqlResult<KeyIndex> {
         let types: Vec<_> = self.node.equal.iter().map(|(_, right)| right.ty()).collect();
