@@ -2,12 +2,16 @@
 //! literals share one syntax tree.
 //!
 //! The scanner accepts a small, unambiguous part of the lexical syntax and leaves other texts to
-//! the parser. It replaces only operands in WHERE, SET and VALUES, outside most calls. The
-//! planner verifies that the replacement keeps the statement's meaning.
+//! the parser. Texts that differ only in the literals among their operands have one *outline*. Only
+//! the literals that have varied within an outline become parameters, because the planner does more
+//! with a constant. It also verifies that the replacement keeps the statement's meaning.
 
 use std::fmt::Write;
+use std::hash::{DefaultHasher, Hasher};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::script::Script;
 use super::statement::{Literal, Literals, Parsed, Statement};
@@ -17,47 +21,38 @@ pub const MAX_SHARED_BYTES: usize = 8 << 10;
 const MAX_NUMBER_BYTES: usize = 40;
 const FIRST_WORDS: &[&str] = &[
     "select", "insert", "update", "delete", "with", "begin", "commit", "end", "rollback", "fetch",
+    "close",
 ];
-const VALUE_CLAUSES: &[&str] = &["where", "set", "values"];
-/// In these clauses a literal may be a column number, or decide the plan or a result column.
-const OTHER_CLAUSES: &[&str] = &["select", "by", "returning", "limit", "offset", "fetch", "on"];
-/// Words that an operand follows, including ARRAY and the functions of case-insensitive comparisons.
-const OPERATOR_WORDS: &[&str] =
-    &["and", "or", "not", "between", "in", "exists", "any", "all", "array", "lower", "upper"];
-
-/// Types whose casts a parameter can take over: those that drivers append to a value, and those by which a
-/// catalog query names its object. A literal of another type, such as an interval or a domain, may have
-/// no such parameter, and would keep the statement's other literals from sharing a plan.
-const PARAMETER_TYPES: &[&str] = &[
-    "bigint",
-    "date",
-    "float",
-    "float4",
-    "float8",
-    "inet",
-    "int",
-    "int2",
-    "int4",
-    "int8",
-    "integer",
-    "json",
-    "jsonb",
-    "numeric",
-    "oid",
-    "regclass",
-    "text",
-    "time",
-    "timestamp",
-    "timestamptz",
-    "timetz",
-    "uuid",
-    "varchar",
+/// Words that an operand follows.
+const OPERATOR_WORDS: &[&str] = &[
+    "and", "between", "else", "having", "ilike", "like", "limit", "not", "offset", "or", "select",
+    "then", "when", "where",
 ];
+/// Words that end a list of sort or grouping keys.
+const CLAUSE_WORDS: &[&str] = &["having", "limit", "offset", "select", "where"];
+/// After a minus sign, these numbers have a narrower type than they have alone.
+const NEGATED_MINIMA: &[&str] = &["2147483648", "9223372036854775808"];
+/// Stands for a literal in an outline. No text contains it.
+const GAP: char = '\0';
+/// Stands for the hash of a literal that has had several values.
+const VARIES: u32 = 0;
 
-/// A statement's text with parameters in place of its literals.
+/// A statement's text, with the places of its literals.
 pub struct SplitText<'t> {
     source: &'t str,
     /// The source from its first token to its last, without the semicolon.
+    statement: &'t str,
+    outline: String,
+    literals: Vec<Range<usize>>,
+}
+
+/// The hash of the only value that each literal of an outline has had, or [`VARIES`]. A collision
+/// merely keeps a literal in the template.
+pub struct SeenLiterals(Box<[AtomicU32]>);
+
+/// A statement's text with parameters in place of the literals that vary.
+pub struct Instance<'t> {
+    source: &'t str,
     statement: &'t str,
     template: String,
     values: Vec<Literal>,
@@ -124,46 +119,50 @@ fn number_len(text: &str) -> Option<usize> {
     .then_some(len)
 }
 
-/// Returns whether `text` begins with a cast to one of [`PARAMETER_TYPES`], or to an array of it.
-fn is_parameter_cast(text: &str) -> bool {
-    let Some(ty) = text.strip_prefix("::") else { return false };
-    let ty = ty.strip_prefix("pg_catalog.").unwrap_or(ty);
-    let (name, rest) = ty.split_at(prefix_len(ty, is_in_word));
-    let rest = rest.strip_prefix("[]").filter(|_| !is_among(&["regclass"], name)).unwrap_or(rest);
-    is_among(PARAMETER_TYPES, name)
-        && without_blanks(rest).is_some_and(|rest| !rest.starts_with(['[', '.']))
+fn hash(literal: &str) -> u32 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(literal.as_bytes());
+    (hasher.finish() as u32).max(VARIES + 1)
 }
 
 /// The scanner's position in the grammar.
 #[derive(Default)]
-struct Scanner {
-    in_values: bool,
-    expects_operand: bool,
-    /// `in_values` outside each open parenthesis.
+struct Scanner<'t> {
+    /// A number that begins an item of this clause is the position of a result column.
+    has_positions: bool,
+    /// `has_positions` outside each open parenthesis.
     outer: Vec<bool>,
+    expects_operand: bool,
+    previous: &'t str,
 }
 
-impl Scanner {
-    /// Returns the length of the next token and whether it is a literal to replace.
-    fn token(&mut self, text: &str) -> Option<(usize, bool)> {
+impl<'t> Scanner<'t> {
+    /// Returns the length of the next token and whether it is a literal that a parameter may replace.
+    fn token(&mut self, text: &'t str) -> Option<(usize, bool)> {
         let first = *text.as_bytes().first()?;
-        let is_operand = std::mem::take(&mut self.expects_operand) && self.in_values;
+        let is_operand = std::mem::take(&mut self.expects_operand);
         let is_negative = is_operand && first == b'-' && number_len(text).is_some();
-        if first == b'\'' || first.is_ascii_digit() || is_negative {
-            let len = if first == b'\'' { quoted_len(text, '\'') } else { number_len(text) }?;
-            let continues = without_blanks(&text[len..])?.starts_with([':', '[', '\'', '^']);
-            let is_cast = first == b'\'' && is_parameter_cast(&text[len..]);
-            return Some((len, is_operand && (!continues || is_cast)));
-        }
-        let mut len = 1;
+        let (mut len, mut is_literal) = (1, false);
         match first {
+            b'\'' => {
+                len = quoted_len(text, '\'')?;
+                is_literal = is_operand && !without_blanks(&text[len..])?.starts_with(['[', '\'']);
+            }
+            _ if first.is_ascii_digit() || is_negative => {
+                len = number_len(text)?;
+                let is_position = self.has_positions && matches!(self.previous, "," | "(");
+                // These operators bind more tightly than the sign.
+                let is_divided =
+                    is_negative && without_blanks(&text[len..])?.starts_with([':', '^']);
+                is_literal = is_operand
+                    && !(is_position || is_divided || NEGATED_MINIMA.contains(&&text[..len]));
+            }
             b'"' => len = quoted_len(text, '"')?,
             b'(' | b'[' => {
-                self.outer.push(self.in_values);
-                self.in_values = is_operand;
+                self.outer.push(self.has_positions);
                 self.expects_operand = true;
             }
-            b')' | b']' => self.in_values = self.outer.pop()?,
+            b')' | b']' => self.has_positions = self.outer.pop()?,
             b',' => self.expects_operand = true,
             b'.' | b':' => {}
             b';' if without_blanks(&text[1..]) == Some("") => {}
@@ -171,18 +170,22 @@ impl Scanner {
             _ if is_in_operator(first) => len = self.operator(text)?,
             _ => return None,
         }
-        Some((len, false))
+        self.previous = &text[..len];
+        Some((len, is_literal))
     }
 
     fn word(&mut self, text: &str) -> Option<usize> {
         let (word, rest) = text.split_at(prefix_len(text, is_in_word));
+        let is = |known: &str| word.eq_ignore_ascii_case(known);
         // A prefix changes a string's syntax. CURRENT OF and AS OF are resolved outside the plan.
-        if rest.starts_with(['\'', '&']) || word.eq_ignore_ascii_case("of") {
+        if rest.starts_with(['\'', '&']) || is("of") && is_among(&["as", "current"], self.previous)
+        {
             return None;
         }
-        let begins_values = is_among(VALUE_CLAUSES, word);
-        self.in_values = begins_values || self.in_values && !is_among(OTHER_CLAUSES, word);
-        self.expects_operand = begins_values || is_among(OPERATOR_WORDS, word);
+        self.has_positions = is("by")
+            || is("on") && self.previous.eq_ignore_ascii_case("distinct")
+            || self.has_positions && !is_among(CLAUSE_WORDS, word);
+        self.expects_operand = is_among(OPERATOR_WORDS, word);
         Some(word.len())
     }
 
@@ -191,8 +194,7 @@ impl Scanner {
             "=-" => "=",
             operator => operator,
         };
-        self.expects_operand =
-            matches!(operator, "=" | "<>" | "!=" | "<" | "<=" | ">" | ">=" | "+" | "-" | "*");
+        self.expects_operand = true;
         let has_comment = operator.as_bytes().windows(2).any(|pair| matches!(pair, b"--" | b"/*"));
         (!has_comment).then_some(operator.len())
     }
@@ -202,39 +204,72 @@ impl<'t> SplitText<'t> {
     /// Splits a text that has one statement. Returns `None` if it cannot be shared.
     pub fn new(source: &'t str) -> Option<Self> {
         let start = without_blanks(Some(source).filter(|it| it.len() <= MAX_SHARED_BYTES)?)?;
+        // A setting decides whether a backslash may precede a quote.
         if !is_among(FIRST_WORDS, &start[..prefix_len(start, is_in_word)])
-            || source.contains('\\')
-            || source.contains('\0')
+            || source.contains("\\'")
+            || source.contains(GAP)
         {
             return None;
         }
-        let (mut template, mut values) = (String::with_capacity(source.len() + 16), Vec::new());
-        let (mut scanner, mut rest, mut statement) = (Scanner::default(), source, "");
-        loop {
-            let next = without_blanks(rest)?;
-            template.push_str(&rest[..rest.len() - next.len()]);
-            if next.is_empty() {
-                break;
-            }
+        let (mut outline, mut literals) = (String::with_capacity(source.len()), Vec::new());
+        let (mut scanner, mut rest, mut statement) = (Scanner::default(), start, "");
+        let mut copied = 0;
+        while let next = without_blanks(rest)?
+            && !next.is_empty()
+        {
             let (len, is_literal) = scanner.token(next)?;
-            let token = &next[..len];
             rest = &next[len..];
-            if token != ";" {
+            if !next.starts_with(';') {
                 statement = &start[..start.len() - rest.len()];
             }
-            if !is_literal {
-                template.push_str(token);
-                continue;
+            if is_literal {
+                let at = source.len() - next.len();
+                outline.push_str(&source[copied..at]);
+                outline.push(GAP);
+                copied = at + len;
+                literals.push(at..copied);
             }
-            values.push(match token.starts_with('\'') {
-                true => Literal::String(token[1..len - 1].replace("''", "'")),
-                false => Literal::Number(token.to_owned()),
-            });
-            write!(template, " ${} ", values.len()).ok()?;
         }
-        Some(SplitText { source, statement, template, values })
+        outline.push_str(&source[copied..]);
+        Some(SplitText { source, statement, outline, literals })
     }
 
+    /// The text without its literals.
+    pub fn outline(&self) -> &str {
+        &self.outline
+    }
+
+    /// Begins the record of an outline with this text's literals.
+    pub fn first_seen(&self) -> SeenLiterals {
+        SeenLiterals(self.literals.iter().map(|at| hash(&self.source[at.clone()]).into()).collect())
+    }
+
+    /// Adds this text's literals to the record of its outline, and replaces those that vary.
+    pub fn instance(self, seen: &SeenLiterals) -> Instance<'t> {
+        let SplitText { source, statement, outline: mut template, literals } = self;
+        let (mut values, mut copied) = (Vec::new(), 0);
+        template.clear();
+        for (at, only) in literals.into_iter().zip(&seen.0) {
+            let token = &source[at.clone()];
+            match only.load(Relaxed) {
+                VARIES => {}
+                known if known == hash(token) => continue,
+                _ => only.store(VARIES, Relaxed),
+            }
+            values.push(match token.starts_with('\'') {
+                true => Literal::String(token[1..token.len() - 1].replace("''", "'")),
+                false => Literal::Number(token.to_owned()),
+            });
+            write!(template, "{} ${} ", &source[copied..at.start], values.len())
+                .expect("a string accepts all text");
+            copied = at.end;
+        }
+        template.push_str(&source[copied..]);
+        Instance { source, statement, template, values }
+    }
+}
+
+impl Instance<'_> {
     /// The text with parameters. It equals the source if no literal was replaced.
     pub fn template(&self) -> &str {
         &self.template

@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use sql_catalog::descriptor::TableId;
 
-use crate::Plan;
+use crate::{Expr, Plan};
 
 /// The most variants of one plan.
 const MAX_VARIANTS: usize = 2_048;
@@ -26,6 +26,8 @@ pub struct Variants {
     pub common_tables: Option<Vec<(TableId, u64)>>,
     /// The tables whose partitions those are.
     pub parents: Vec<TableId>,
+    /// In a template's plan, computes the parameters that follow those of its literals.
+    pub derived_parameters: Vec<Expr>,
     known: RwLock<BTreeMap<VariantKey, Variant>>,
 }
 

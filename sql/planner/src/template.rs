@@ -1,30 +1,19 @@
 //! Plans that statements share when they differ only in literals.
 //!
-//! A template is bound like a prepared statement. It is shared only if putting one statement's
-//! literals into it gives exactly that statement's own plan, which shows that none of them has a
-//! meaning that a parameter lacks.
+//! A template is planned and run like a prepared statement. It is shared only if putting one
+//! statement's literals into it gives exactly that statement's own bound plan, which shows that none
+//! of them has a meaning that a parameter lacks.
+//!
+//! An expression over constants fails its statement even if no row needs it. Each expression over
+//! only parameters and constants therefore becomes a further parameter, computed before the run.
 
-use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_parse::Query;
-use sql_plan::{Node, Plan, PlanOptions};
+use sql_plan::{Expr, Plan, PlanCacheMode, PlanOptions};
 use sql_values::stack::grow_stack;
+use sql_values::types::{Datum, SqlType};
 
-use crate::bind::{self, Environment, with_literals};
-use crate::optimize::{
-    IndexedExpressions, note_partitions, optimize, optimize_knowing, reads_by_key,
-};
-
-/// Limit on the nodes and expressions of a template, whose plan each statement copies.
-const MAX_SIZE: usize = 2_000;
-
-/// How much of the planning a template's statements share.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Sharing {
-    /// The final plan, which is good for all values.
-    Optimized,
-    /// The bound plan. Each statement is optimized for its own values.
-    Bound,
-}
+use crate::bind::{self, Environment, literal_values, with_literals};
+use crate::optimize::{StatisticsSource, is_of_parameters, value_with_parameters, with_variants};
 
 /// Plans the template of `query`, given the same statement as parsed from its own text. The
 /// environment's parameters have the literals' types. Returns `None` if no plan can be shared.
@@ -33,56 +22,70 @@ pub fn plan(
     original: &Query,
     options: &PlanOptions,
     environment: &Environment<'_>,
-) -> Option<(Plan, Sharing)> {
-    let without_parameters = &Environment { parameters: &[], ..*environment };
-    let mut own = bind::bind(original, without_parameters).ok()?;
-    let mut bound = bind::bind(query, environment).ok()?;
-    (own.options, bound.options) = (options.clone(), options.clone());
-    // A bound template serves all transactions, because each instance is optimized for its own.
-    (own.options.depends_on_tolerance, bound.options.depends_on_tolerance) = (false, false);
-    note_partitions(&mut bound);
-    // Binding many partitions costs more than copying their scans.
-    let has_partitions = bound.variants.common_tables.is_some();
-    let gives = |template: &Plan, own: &Plan| {
-        grow_stack(|| with_literals(template, query, environment).as_ref() == Some(own))
+) -> Option<Plan> {
+    let mut own = bind::bind(original, &Environment { parameters: &[], ..*environment }).ok()?;
+    let mut plan = bind::bind(query, environment).ok()?;
+    // `literal_values` looks up the names that have become parameters.
+    own.object_names.retain(|name| plan.object_names.contains(name));
+    let gives_own = |is_explicit| {
+        grow_stack(|| with_literals(&plan, query, is_explicit, environment).as_ref() == Some(&own))
     };
-    let size: usize = bound.ctes.iter().chain([&bound.root]).map(Node::size).sum();
-    if size > MAX_SIZE && !has_partitions || !gives(&bound, &own) {
+    if !gives_own(false) && !gives_own(true) {
         return None;
     }
-    let mut optimized = grow_stack(|| bound.clone());
-    optimize(&mut optimized, environment).ok()?;
-    let indexed = optimize_knowing(&mut own, IndexedExpressions::new(), without_parameters).ok()?;
-    // The own plan has lost partitions, which each instance prunes for itself.
-    let is_alike = || has_partitions || gives(&optimized, &own);
-    // System tables have no statistics by which one value could deserve another plan.
-    let is_catalog = optimized.root.contains(&|node| matches!(node, Node::VirtualScan(_)))
-        && optimized.tables.iter().all(|(id, _)| id.0 < FIRST_USER_OID);
-    let suits_all = is_catalog || reads_by_key(&optimized.root, true);
-    match optimized.ctes.is_empty() && suits_all && is_alike() {
-        true => Some((optimized, Sharing::Optimized)),
-        false => {
-            // Binding the expressions and predicates of indexes can take most of an instance's planning.
-            let size = indexed.values().flatten().map(|(expr, _)| expr.size()).sum();
-            bound.variants.source = Some((Box::new(indexed), size));
-            Some((bound, Sharing::Bound))
-        }
-    }
+    // These values only show which expressions can be computed ahead, so any time serves.
+    let sample = literal_values(&plan, query, 0, environment)?;
+    let derived = derive_parameters(&mut plan, &sample, environment)?;
+    // `plan_cache_mode` is for prepared statements.
+    plan.options = PlanOptions { mode: PlanCacheMode::Auto, ..options.clone() };
+    with_variants(&mut plan, StatisticsSource::Catalog, environment).ok()?;
+    plan.variants.derived_parameters = derived;
+    Some(plan)
 }
 
-/// Returns the plan of `query`, or `None` if it must be planned from its own text.
-pub fn instantiate(
-    template: &Plan,
-    sharing: Sharing,
-    query: &Query,
-    tolerates_stale_entries: bool,
+/// Replaces the largest expressions that have a value for `sample` with new parameters, and returns
+/// them. Returns `None` if the plan needs the text of a literal.
+fn derive_parameters(
+    plan: &mut Plan,
+    sample: &[Datum],
     environment: &Environment<'_>,
-) -> Option<Plan> {
-    let mut plan = with_literals(template, query, environment)?;
-    if sharing == Sharing::Bound {
-        plan.options.tolerates_stale_entries = tolerates_stale_entries;
-        let known = template.variants.source.as_ref().and_then(|(known, _)| known.downcast_ref());
-        optimize_knowing(&mut plan, known.cloned().unwrap_or_default(), environment).ok()?;
+) -> Option<Vec<Expr>> {
+    let (mut derived, mut needs_text) = (Vec::<Expr>::new(), false);
+    for root in plan.ctes.iter_mut().chain([&mut plan.root]) {
+        root.change(0, &mut |expr, _| {
+            // A parameter that names an object holds text until the run casts it.
+            let mut is_name = |part: &Expr| matches!(part, Expr::Param(_, SqlType::RegClass));
+            if matches!(expr, Expr::Param(..)) || !is_of_parameters(expr) || expr.any(&mut is_name)
+            {
+                return true;
+            }
+            // The fields of an interval's type decide how its literal is read.
+            needs_text |= expr.any(&mut |part| {
+                matches!(part, Expr::Cast { ty: ty @ SqlType::Interval(_), .. } if *ty != ty.base())
+            });
+            if value_with_parameters(expr, sample, Some(environment)).is_none() {
+                return true;
+            }
+            let parameter = Expr::Param(sample.len() + derived.len(), expr.ty());
+            derived.push(std::mem::replace(expr, parameter));
+            false
+        });
     }
-    Some(plan)
+    plan.parameters.extend(derived.iter().map(Expr::ty));
+    (!needs_text).then_some(derived)
+}
+
+/// Returns the parameters with which a template's plan runs `query`, in a transaction that began at
+/// `now`. Returns `None` after any error, which only the original text can report with its position.
+pub fn parameters(
+    plan: &Plan,
+    query: &Query,
+    now: i64,
+    environment: &Environment<'_>,
+) -> Option<Vec<Datum>> {
+    let mut values = literal_values(plan, query, now, environment)?;
+    for expr in &plan.variants.derived_parameters {
+        values.push(value_with_parameters(expr, &values, Some(environment))?);
+    }
+    Some(values)
 }

@@ -434,10 +434,17 @@ impl Session {
     ) -> SqlResult<String> {
         self.ensure_open();
         self.set_alone(last);
+        let (mut params, literal_values) = (params, &mut Vec::new());
         let plan = {
             let mut cx = self.statement_context()?;
             cx.defer_leaves();
-            let plan = cx.plan(query, text, types).await?;
+            let plan;
+            if let Some(literals) = &query.literals {
+                (plan, *literal_values) = cx.plan_template(query, literals).await?;
+                params = literal_values;
+            } else {
+                plan = cx.plan(query, text, types).await?;
+            }
             if !needs_values(&plan) {
                 plan
             } else if let Some(plan) = cx.plan_for_values(plan, params).await? {

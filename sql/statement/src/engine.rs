@@ -13,7 +13,7 @@ use sql_monitoring::Monitor;
 use sql_monitoring::activity::Activities;
 use sql_monitoring::events::{AuditLog, EventLog};
 use sql_parse::procedural::Block;
-use sql_parse::template::{MAX_SHARED_BYTES, SplitText, Template, without_blanks};
+use sql_parse::template::{MAX_SHARED_BYTES, without_blanks};
 use sql_parse::{Parsed, Script};
 use sql_plan::Plan;
 use sql_rows::OrSql;
@@ -31,7 +31,7 @@ use crate::limits::SessionLimits;
 use crate::node_blocks::NodeBlocks;
 use crate::notify::Hub;
 use crate::object_store::ObjectStores;
-use crate::parse_cache::{ParseCache, RepeatedTexts};
+use crate::parse_cache::{ParseCache, RepeatedTexts, Templates};
 use crate::plan_cache::{PlanKey, Plans};
 use crate::sampled_expression;
 use crate::sequence_reserve::Reserves;
@@ -129,7 +129,7 @@ pub struct SqlEngine {
     pub(crate) parsed_bodies: Arc<ParseCache<Block>>,
     pub(crate) parsed_statements: Arc<ParseCache<Parsed>>,
     prepared_texts: Arc<RepeatedTexts<Parsed>>,
-    templates: Arc<RepeatedTexts<Template>>,
+    templates: Arc<Templates>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
     pub(crate) sequence_call: Arc<txn::leaseholder_call::LeaseholderCall>,
     pub(crate) sequence_reserves: Arc<Reserves>,
@@ -252,9 +252,7 @@ impl SqlEngine {
 
     /// Returns a simple query without parsing it, if an earlier one differed only in literals.
     pub fn shared_script(&self, text: &str) -> Option<Script> {
-        let split = SplitText::new(text)?;
-        let template = self.templates.get(split.template(), || split.parse())?;
-        Some(split.into_script(Option::as_ref(&template)?))
+        self.templates.script(text)
     }
 
     /// Returns a query that clients keep sending in Parse messages, without parsing it again.

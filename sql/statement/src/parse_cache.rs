@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
 use crossbeam_utils::sync::ShardedLock;
+use sql_parse::Script;
+use sql_parse::template::{SeenLiterals, SplitText, Template};
 use sql_values::error::SqlResult;
 
 /// The cache is emptied when its texts exceed this size. Syntax trees are much larger.
@@ -69,5 +71,32 @@ impl<T> RepeatedTexts<T> {
             Some(_) => self.trees.get(text, |_| Ok(parse())).ok(),
             None => self.seen.get(text, |_| Ok(())).ok().and(None),
         })
+    }
+}
+
+/// The templates of simple queries. An outline that comes only once pays for no tree, and displaces
+/// no other.
+#[derive(Default)]
+pub(crate) struct Templates {
+    new_outlines: ParseCache<SeenLiterals>,
+    repeated_outlines: ParseCache<Arc<SeenLiterals>>,
+    /// `None` marks a template that has no tree to share.
+    trees: ParseCache<Option<Template>>,
+}
+
+impl Templates {
+    /// Returns a simple query without parsing it, if an earlier one differed only in literals.
+    pub(crate) fn script(&self, text: &str) -> Option<Script> {
+        let split = SplitText::new(text)?;
+        let outline = split.outline();
+        let seen = self.repeated_outlines.cached(outline).or_else(|| {
+            match self.new_outlines.cached(outline) {
+                Some(seen) => self.repeated_outlines.get(outline, |_| Ok(seen)).ok(),
+                None => self.new_outlines.get(outline, |_| Ok(split.first_seen())).ok().and(None),
+            }
+        })?;
+        let instance = split.instance(&seen);
+        let template = self.trees.get(instance.template(), |_| Ok(instance.parse())).ok()?;
+        Some(instance.into_script(Option::as_ref(&template)?))
     }
 }

@@ -61,8 +61,9 @@ pub enum Shape {
     As(Vec<SqlType>),
     /// One value of this type ([`sql_planner::plan_value`]).
     Value(SqlType),
-    /// The verified plan of a template ([`sql_planner::template::plan`]).
-    Template(sql_planner::template::Sharing),
+    /// The verified plan of a template ([`sql_planner::template::plan`]), and whether it is for
+    /// transactions that tolerate stale index entries.
+    Template(bool),
     /// A plan with the row security policies of the named role.
     ForRole(String, Box<Shape>),
 }

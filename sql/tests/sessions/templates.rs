@@ -12,11 +12,11 @@ const SCHEMA: &str = "create type mood as enum ('a', 'b');
 
 /// The first values are valid for most columns, so that the later ones meet a shared plan.
 const VALUES: &str = "1|2|3|0|-1|99|40000|-2147483648|2147483648|1.25|2.50|-0.0|1000.5|\
-    '1'|'2'|'a'|'b'|'2024-02-29'|'2023-02-29'|'01/02/2024'|''|'é''s'|'ab   '|'long'|1e1|1x";
+    '1'|'2'|'a'|'b'|'2024-02-29'|'2023-02-29'|'01/02/2024'|''|'é''s'|'ab   '|'long'|'a\\b'|1e1|1x";
 
-/// A text with a backslash is not shared.
+/// A text with a backslash before a quote is not shared.
 fn unshared(text: &str) -> String {
-    format!("{text} -- \\")
+    format!("{text} -- \\'")
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,6 +48,15 @@ async fn shared_statements_have_the_same_results_and_errors() {
         "select count(*) from t where exists (select from t u where u.id = t.id + ?)",
         "select x, pg_typeof(x) from (values (?), (- ?)) v (x)",
         "update t set n = ? * 1000, v = ?, p = ? where id = 777",
+        "select ?, pg_typeof(?), coalesce(?, n), case when id = 1 then ? end from t order by id",
+        "select id from t where id = 777 and n = 10 / coalesce(?, 1)",
+        "select id from t where n = 1 or ? = 2 order by 1",
+        "select id from t order by id limit ? offset ?",
+        "select id, n from t group by id, ? order by 1",
+        "select distinct on (?) id, n from t",
+        "select id + ? from t group by id + ? order by 1",
+        "select round(1.55, ?), ?::int, - ?::int, substr('abcdef', ?)",
+        "select id from t where id::text like '' || ? || '%' order by 1 for update of t",
     ];
     for statement in statements.into_iter().chain(updates.iter().map(String::as_str)) {
         let mut succeeded = 0;
@@ -70,6 +79,8 @@ async fn literals_with_casts_keep_their_meaning() {
         ("int2|int|pg_catalog.int8|numeric|numeric(3, 1)|float|oid|int::text|json|jsonb", numbers),
         ("text|varchar|varchar(2)|text collate \"C\"|text::name", "a|b|c|long|é''s|ab  |"),
         ("int2[]|text[]|int[][]|jsonb", "{}|{1}|{1,2}|{1,NULL}|{{1},{2}}|{a}|{\"a\": 1}|1"),
+        ("interval|interval day|interval hour to minute", "1 day|2 days|3|1:30|1 day 2|x"),
+        ("bytea|tsquery", "a|b|c|a & b||a b"),
         ("inet", "10.0.0.1|10.0.0.2|10.0.0.0/8|::1|10.0.0.256"),
     ] {
         for ty in types.split('|') {
@@ -93,28 +104,37 @@ async fn literals_with_casts_keep_their_meaning() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_statements_that_read_by_key_share_their_final_plan() {
+async fn statements_that_differ_in_literals_share_one_plan() {
     let engine = engine(&LocalCluster::new());
     let mut session = session(&engine);
     ok(&mut session, SCHEMA).await;
-    for (statement, new_plans) in [
-        ("insert into t (id, n, v, c, d) values (?, -?, '?', '?', ?.5)", 0),
-        ("select v from t where id = ?", 0),
-        ("select v from t where id between ? and 1? order by v", 0),
-        ("update t set n = n + -? where id = ?;", 0),
-        ("update t set day = '2024-01-0?T12:00:00+00:00'::timestamptz where id = '?'::int8", 0),
-        ("update t set v = '?'::jsonb, i = '1 day'::interval where id = ?", 0),
-        ("select v from t where id = any(array[?, 1?])", 0),
-        ("/* a */ select v -- b\n from t where id = ? /*action='show'*/;", 0),
-        ("delete from t where id=?", 0),
-        ("select v from t where n = ?", 3),
+    for number in 1..=5 {
+        ok(&mut session, &format!("create table t{number} ()")).await;
+    }
+    for statement in [
+        "insert into t (id, n, v, c, d) values (?, -?, '?', '?', ?.5)",
+        "select v from t where id = ?",
+        "select v from t where id between ? and 1? order by v",
+        "update t set n = n + -? where id = ?;",
+        "update t set day = '2024-01-0?T12:00:00+00:00'::timestamptz where id = '?'::int8",
+        "update t set v = '?'::jsonb, i = '1 day'::interval where id = ?",
+        "select v from t where id = any(array[?, 1?])",
+        "/* a */ select v -- b\n from t where id = ? /*action='show'*/;",
+        "delete from t where id=?",
+        "select v from t where n = ?",
+        "delete from t where v = '?x' and n > 1",
+        "select v, ? from t where v like '?%' order by n, v <> '?' limit 1? offset ?",
+        "select abs(-?), to_char(?, '99'), '?'::bytea, '? days'::interval",
+        "select id from t where v like 'a\\_?'",
+        "select relname from pg_class where oid = 't?'::regclass",
+        "select id from t where id > ?::int8 and p = 1::positive for update of t",
     ] {
         let mut counts = Vec::new();
         for value in ["1", "2", "3", "4", "5"] {
             ok(&mut session, &statement.replace('?', value)).await;
             counts.push(engine.cached_plans());
         }
-        assert_eq!(counts[4] - counts[1], new_plans, "{statement}");
+        assert_eq!(counts[4], counts[1], "{statement}");
     }
 }
 
@@ -130,15 +150,14 @@ async fn a_shared_plan_follows_schema_changes_and_privileges() {
         ("drop table t, public.t", Err("42P01")),
     ] {
         ok(&mut session, change).await;
-        for _ in 0..3 {
-            let rows = run(&mut session, "select * from t where id = 1").await;
+        for limit in 1..4 {
+            let rows = run(&mut session, &format!("select * from t where id <= {limit}")).await;
             let first = rows.as_ref().map(|rows| rows[0].as_str());
             assert_eq!(first.map_err(|error| code_of(error.state)), expected, "{change}");
         }
     }
 }
 
-/// A template keeps the bound expressions of its table's indexes.
 #[tokio::test(start_paused = true)]
 async fn a_shared_plan_follows_the_expressions_of_indexes() {
     let mut session = new_session();
@@ -158,4 +177,39 @@ async fn a_shared_plan_follows_the_expressions_of_indexes() {
             assert_eq!(ok(&mut session, &query).await[0], n.to_string(), "{change}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_plan_looks_up_each_name_even_without_rows() {
+    let mut session = new_session();
+    ok(&mut session, "create table a (x int); create table b (y int); create sequence s").await;
+    let query = |name: &str, test: &str| {
+        format!(
+            "select relname from pg_class where relkind {test} 'x' and oid = '{name}'::regclass"
+        )
+    };
+    for name in ["a", "b", "pg_class", "s", "a"] {
+        assert_eq!(ok(&mut session, &query(name, "<>")).await[0], name);
+        assert_eq!(ok(&mut session, &query(name, "=")).await, ["SELECT 0"]);
+    }
+    for test in ["=", "<>"] {
+        let error = run(&mut session, &query("missing", test)).await.unwrap_err();
+        assert_eq!(code_of(error.state), "42P01");
+    }
+}
+
+/// The planner knows a constant's value, and so can drop a condition that a partial index implies.
+#[tokio::test(start_paused = true)]
+async fn only_literals_that_have_varied_become_parameters() {
+    let engine = engine(&LocalCluster::new());
+    let text = |id, state| format!("select 1 from t where id = {id} and state = '{state}'");
+    let mut templates = Vec::new();
+    for (id, state) in [(1, "a"), (1, "a"), (2, "a"), (1, "a"), (1, "b")] {
+        let parsed = engine.shared_script(&text(id, state)).and_then(|mut it| it.next()?.ok());
+        templates.push(parsed.and_then(|parsed| match parsed.statement {
+            sql_parse::Statement::Query(query) => Some(query.literals?.values.len()),
+            _ => None,
+        }));
+    }
+    assert_eq!(templates, [None, None, Some(1), Some(1), Some(2)]);
 }

@@ -1,13 +1,15 @@
-//! Puts a statement's literals into the plan of its template.
+//! Gives a statement's literals to the plan of its template.
+
+use std::cell::LazyCell;
 
 use sql_parse::{Literal, Query};
 use sql_plan::{Expr, Plan};
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, SqlType, regconfig};
+use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::expr::number;
-use super::fold::fold_call;
+use super::fold::{constant_cast, fold_call};
 use super::{Binder, Environment};
 
 /// Returns the type of a literal before any coercion.
@@ -18,45 +20,59 @@ pub fn literal_type(literal: &Literal) -> SqlResult<SqlType> {
     }
 }
 
-/// Converts the query's literals to the types of its template's parameters.
-pub fn literal_constants(
+/// Reads the query's literals as values of its template's parameters, in a transaction that began at
+/// `now`. Returns `None` if one is invalid, or has a meaning that a value lacks.
+pub(crate) fn literal_values(
     plan: &Plan,
     query: &Query,
+    now: i64,
     environment: &Environment<'_>,
-) -> Option<Vec<Expr>> {
-    let mut binder = Binder::new(environment, query.source_map.clone());
-    let constant = |(literal, ty): (&Literal, &SqlType)| match literal {
-        Literal::Number(digits) => number(digits).ok(),
-        // Each execution looks the relation up, as it does for a parameter.
-        Literal::String(text) if *ty == SqlType::RegClass && text.contains(char::is_alphabetic) => {
-            let input = Box::new(Expr::Const(Datum::text(text.as_str()), SqlType::Text));
-            Some(Expr::Cast { input, ty: *ty, explicit: true })
+) -> Option<Vec<Datum>> {
+    let catalog = environment.catalog;
+    let format =
+        LazyCell::new(|| TextFormat::new(catalog.time_zone(), now).with_style(catalog.style()));
+    let value = |(literal, ty): (&Literal, &SqlType)| match (literal, *ty) {
+        (Literal::Number(digits), _) => match number(digits) {
+            Ok(Expr::Const(value, _)) => Some(value),
+            _ => None,
+        },
+        (Literal::String(text), SqlType::Unknown | SqlType::Text) => Some(Datum::text(&**text)),
+        // The plan looks the name up, but only if a row needs it. See `Plan::object_names`.
+        (Literal::String(text), SqlType::RegClass) => {
+            let name = Datum::text(&**text);
+            constant_cast(name.clone(), *ty, environment.functions, catalog).ok().and(Some(name))
         }
-        // Names add dependencies to a plan, and an interval's modifier affects how it is parsed.
-        Literal::String(_) if ty.holds_names() || matches!(ty, SqlType::Interval(_)) => None,
-        Literal::String(text)
-            if ty.is_search_object()
-                && (regconfig::built_in(*ty, text).is_none() || binder.lets_users_hide()) =>
-        {
-            None
+        // Other names add dependencies to a plan.
+        (_, ty) if ty.holds_names() || ty.is_search_object() => None,
+        // A value of a domain would bypass its checks.
+        (_, ty) if matches!(ty.uncollated(), SqlType::Domain(_)) => None,
+        // The fields of an interval's type decide how its literal is read.
+        (_, ty @ SqlType::Interval(_)) if ty != ty.base() => None,
+        // An empty query sends a notice.
+        (Literal::String(text), SqlType::TsQuery) if text.trim_ascii().is_empty() => None,
+        (Literal::String(text), ty) => {
+            Datum::parse_text(ty.base(), text, &format).ok()?.apply_modifier(ty, false).ok()
         }
-        // A constant of a domain would bypass its checks.
-        Literal::String(_) if matches!(ty, SqlType::Domain(_)) => None,
-        Literal::String(text) => binder.literal(text, *ty, false).ok(),
     };
-    let literals = query.literals.as_ref()?.values.iter();
-    literals.zip(&plan.parameters).map(constant).collect()
+    query.literals.as_ref()?.values.iter().zip(&plan.parameters).map(value).collect()
 }
 
 /// Copies a plan with the query's literals in place of its parameters, and folds the calls and
-/// casts that become constant. Returns `None` after any error, which only the original text can
-/// report with its position.
+/// casts that become constant. `is_explicit` says whether the strings have casts. Returns `None`
+/// after any error.
 pub(crate) fn with_literals(
     plan: &Plan,
     query: &Query,
+    is_explicit: bool,
     environment: &Environment<'_>,
 ) -> Option<Plan> {
-    let constants = literal_constants(plan, query, environment)?;
+    let mut binder = Binder::new(environment, query.source_map.clone());
+    let constant = |(literal, ty): (&Literal, &SqlType)| match literal {
+        Literal::Number(digits) => number(digits).ok(),
+        Literal::String(text) => binder.literal(text, *ty, is_explicit).ok(),
+    };
+    let literals = query.literals.as_ref()?.values.iter();
+    let constants = literals.zip(&plan.parameters).map(constant).collect::<Option<_>>()?;
     let mut plan = grow_stack(|| plan.clone());
     plan.parameters.clear();
     let mut substitution = Substitution { constants, environment, has_failed: false };

@@ -59,7 +59,7 @@ pub(crate) struct Facts<'a> {
 
 /// The expression of each hidden column, if it has one, and whether that uses a user's function or text
 /// search object.
-pub(crate) type IndexedExpressions = BTreeMap<(TableId, ColumnId), Option<(Expr, bool)>>;
+type IndexedExpressions = BTreeMap<(TableId, ColumnId), Option<(Expr, bool)>>;
 
 /// A comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

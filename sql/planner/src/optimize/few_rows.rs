@@ -101,7 +101,7 @@ fn few_here(node: &Node) -> Option<usize> {
 }
 
 /// True if each scan reads unique keys or, with `allows_range`, an unfiltered primary key range.
-pub(crate) fn reads_by_key(node: &Node, allows_range: bool) -> bool {
+pub(super) fn reads_by_key(node: &Node, allows_range: bool) -> bool {
     let mut by_key = match node {
         Node::Scan(scan) => scan.table.index(scan.index).is_some_and(|index| {
             let is_range = allows_range && scan.table.holds_rows(index) && scan.filter.is_none();

@@ -77,35 +77,18 @@ pub(crate) use custom::with_variants;
 use demand::SlotSet;
 pub use estimate::{Estimate, Estimates, estimates};
 use facts::Facts;
-pub(crate) use facts::IndexedExpressions;
-pub(crate) use few_rows::reads_by_key;
-pub(crate) use partition::note_partitions;
+use partition::note_partitions;
 pub use prune::columns as prune_columns;
 use question::Question;
+pub(crate) use question::is_of_parameters;
 use recheck_partners::NotIn;
+pub(crate) use simplify::value as value_with_parameters;
 pub(crate) use statistics::StatisticsSource;
 pub use unmapped::check as check_slots;
 
 /// Applies all rules, to the plan and to the plans within it.
 pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlResult<()> {
     optimize_with(plan, StatisticsSource::Catalog, &[], environment).map(drop)
-}
-
-/// Like [`optimize`], without binding the `known` expressions of indexes again. Returns those that
-/// hold for other plans over the same table versions.
-pub(crate) fn optimize_knowing(
-    plan: &mut Plan,
-    known: IndexedExpressions,
-    environment: &Environment<'_>,
-) -> SqlResult<IndexedExpressions> {
-    let mut facts =
-        Facts::new(plan, environment.functions, environment.catalog, StatisticsSource::Catalog);
-    facts.indexed = known.into();
-    apply_rules(plan, &mut facts, environment)?;
-    let mut known = facts.indexed.take();
-    // A user's function can change without its table.
-    known.retain(|_, bound| matches!(bound, Some((_, false))));
-    Ok(known)
 }
 
 /// Like [`optimize`], with a choice of statistics, and typical `values` of the parameters. Returns

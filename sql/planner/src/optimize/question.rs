@@ -41,7 +41,7 @@ impl Question {
 }
 
 /// True if the expression depends on parameters, and on nothing else.
-pub(super) fn is_of_parameters(expr: &Expr) -> bool {
+pub(crate) fn is_of_parameters(expr: &Expr) -> bool {
     !expr.any(&mut |part| {
         matches!(part, Expr::Slot(..) | Expr::Outer { .. } | Expr::Subquery { .. })
     }) && expr.any(&mut |part| matches!(part, Expr::Param(..)))

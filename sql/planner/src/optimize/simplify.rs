@@ -36,7 +36,7 @@ pub(crate) fn constants(node: &mut Node, env: &Environment<'_>) -> SqlResult<()>
 
 /// Computes an expression over constants and parameters, unless that fails or depends on settings.
 /// Without `env`, only knows constants, parameters, IS NULL and NOT.
-pub(super) fn value(expr: &Expr, params: &[Datum], env: Option<&Environment<'_>>) -> Option<Datum> {
+pub(crate) fn value(expr: &Expr, params: &[Datum], env: Option<&Environment<'_>>) -> Option<Datum> {
     match expr {
         Expr::Const(value, _) => return Some(value.clone()),
         Expr::Param(at, _) => return params.get(*at).cloned(),

@@ -40,8 +40,7 @@ impl StatementContext<'_> {
         parameters: &[SqlType],
     ) -> SqlResult<Arc<Plan>> {
         if let Some(literals) = &query.literals {
-            return pin_in_place(|| plan_cache::plan_with_literals(self, query, literals, text))
-                .await;
+            return plan_cache::plan_with_literals(self, query, literals).await;
         }
         self.plan_shaped(query, text, parameters, Shape::Plain).await.map(|(plan, _)| plan)
     }
@@ -124,14 +123,6 @@ impl StatementContext<'_> {
 
     /// Acquires the tables of a plan, and returns whether they are as the plan assumes (CONTEXT-1).
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
-        self.is_current_as(plan, false).await
-    }
-
-    pub(super) async fn is_current_as(
-        &mut self,
-        plan: &Plan,
-        is_template: bool,
-    ) -> SqlResult<bool> {
         plan.types.hold();
         let mut is_renewed = false;
         for (schema, name) in &plan.absent_names {
@@ -159,10 +150,9 @@ impl StatementContext<'_> {
         if !cold.is_empty() {
             pin_in_place(|| warm_up::for_plan(self, plan, cold)).await?;
         }
-        let (written, selection) = match (is_template, self.defers_leaves) {
-            (true, _) => (Reached::targets(plan), Selection::Template),
-            (false, true) => (Reached::targets(plan), Selection::Fixed),
-            (false, false) => (Reached::by(plan, &[]), Selection::By(&[])),
+        let (written, selection) = match self.defers_leaves {
+            true => (Reached::targets(plan), Selection::Fixed),
+            false => (Reached::by(plan, &[]), Selection::By(&[])),
         };
         pin_in_place(|| self.acquire_tables(plan, &written, selection)).await
     }

@@ -39,14 +39,6 @@ pub(in crate::context) fn partitions(plan: &Plan, params: &[Datum]) -> Vec<Vec<T
     key
 }
 
-/// Drops the partitions that the optimizer has pruned from a plan that gets no variants.
-pub(in crate::context) fn without_parameters(mut plan: Plan) -> Plan {
-    narrowed(&plan, &[]).unwrap_or_else(|| {
-        plan.variants.common_tables = None;
-        plan
-    })
-}
-
 fn add_choices(node: &Node, params: &[Datum], key: &mut Vec<Vec<TableId>>) {
     grow_stack(|| {
         node.subplans().into_iter().for_each(|plan| add_choices(plan, params, key));

@@ -34,8 +34,6 @@ pub(in crate::context) enum Selection<'p> {
     By(&'p [Datum]),
     /// Those that no parameter decides about. A later call acquires the others.
     Fixed,
-    /// None, because only the plan's instances run, and they are acquired in turn.
-    Template,
 }
 
 /// Acquires the tables of one plan, in the order of [`Plan::tables`].
@@ -176,7 +174,6 @@ pub(in crate::context) fn scanned_by(plan: &Plan, selection: Selection<'_>) -> B
     let params = match selection {
         Selection::By(params) => Some(params),
         Selection::Fixed => None,
-        Selection::Template => return BTreeSet::new(),
     };
     let mut found = BTreeSet::new();
     plan.ctes.iter().chain([&plan.root]).for_each(|root| add_scanned(root, params, &mut found));

@@ -3,17 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_parse::{Literals, Query, Script, Statement};
-use sql_plan::{Expr, Plan, PlanOptions};
-use sql_planner::bind::{Environment, literal_constants, literal_type};
-use sql_planner::template::{self, Sharing};
+use sql_plan::{Plan, PlanOptions};
+use sql_planner::bind::{Environment, literal_type};
+use sql_planner::template;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{Held, SqlType};
+use sql_values::types::{Datum, Held, SqlType};
 
 use super::descriptors;
 use crate::context::StatementContext;
-use crate::context::footprint::narrowed;
 use crate::plan_cache::{PlanKey, Shape};
 
 /// A template without a shared plan is tried at doubling intervals of up to this many statements.
@@ -100,100 +98,62 @@ pub(in crate::context) async fn find(
     }
     let has_other_types =
         plan.parameters.iter().zip(&key.parameters).any(|(old, new)| old.is_other_version_of(*new));
-    let is_template = matches!(key.shape, Shape::Template(_));
-    let is_valid = !has_other_types && cx.may_reuse_as(&plan, is_template).await?;
+    let is_valid = !has_other_types && cx.may_reuse(&plan).await?;
     Ok(is_valid.then_some(plan))
 }
 
-/// Plans a query that has the syntax tree of its template. The result has no parameters.
+fn template_key(cx: &StatementContext<'_>, literals: &Literals) -> SqlResult<PlanKey> {
+    let types = literals.values.iter().map(literal_type).collect::<SqlResult<Vec<_>>>()?;
+    Ok(key(cx, &literals.template, &types, Shape::Template(tolerates_stale_entries(cx))))
+}
+
+impl StatementContext<'_> {
+    /// Plans a query that has the syntax tree of its template. Returns the shared plan and its
+    /// parameters, or else a plan of the query's own text.
+    #[txn::boxed]
+    pub async fn plan_template(
+        &mut self,
+        query: &Query,
+        literals: &Literals,
+    ) -> SqlResult<(Arc<Plan>, Vec<Datum>)> {
+        let mut key = None;
+        // A session with `debug_plan_without` is the reference of a test.
+        if self.session.settings.present().without.is_none() {
+            let wanted = template_key(self, literals)?;
+            match find(self, &wanted).await? {
+                Some(plan) => {
+                    if plan.parameters.contains(&SqlType::RegClass) {
+                        self.open.catalog.browse(&mut self.open.txn).await?;
+                    }
+                    let environment = Environment {
+                        catalog: &self.view(),
+                        functions: sql_functions::registry(),
+                        parameters: &[],
+                        arguments: None,
+                        keeps_calls: false,
+                    };
+                    let values =
+                        template::parameters(&plan, query, self.open.started, &environment);
+                    if let Some(values) = values {
+                        return Ok((plan, values));
+                    }
+                }
+                None => key = Some(wanted),
+            }
+        }
+        Ok((Box::pin(plan_original(self, query, literals, key)).await?, Vec::new()))
+    }
+}
+
+/// Plans a query from its own text, and replaces its template's plan, which may be outdated.
 pub(super) async fn plan_with_literals(
     cx: &mut StatementContext<'_>,
     query: &Query,
     literals: &Literals,
-    text: &str,
 ) -> SqlResult<Arc<Plan>> {
-    let types = literals.values.iter().map(literal_type).collect::<SqlResult<Vec<_>>>()?;
-    let mut key = key(cx, &literals.template, &types, Shape::Plain);
-    if cx.session.settings.present().without.is_some() {
-        return Box::pin(plan_original(cx, query, literals, None)).await;
-    }
-    for sharing in [Sharing::Optimized, Sharing::Bound] {
-        key.shape = Shape::Template(sharing);
-        if let Some(shared) = find(cx, &key).await? {
-            return match instantiate(cx, &shared, sharing, query, text).await? {
-                Some(plan) => Ok(plan),
-                None => {
-                    // Only an instance shows that one of the template's partitions has changed.
-                    let key = shared.variants.common_tables.is_some().then_some(key);
-                    Box::pin(plan_original(cx, query, literals, key)).await
-                }
-            };
-        }
-    }
-    Box::pin(plan_original(cx, query, literals, Some(key))).await
-}
-
-async fn instantiate(
-    cx: &mut StatementContext<'_>,
-    shared: &Plan,
-    sharing: Sharing,
-    query: &Query,
-    text: &str,
-) -> SqlResult<Option<Arc<Plan>>> {
-    // A statement that repeats with the same values is optimized once.
-    let own_key = (sharing == Sharing::Bound).then(|| key(cx, text, &[], Shape::Plain));
-    if let Some(key) = &own_key
-        && let Some(plan) = find(cx, key).await?
-    {
-        return Ok(Some(plan));
-    }
-    let (engine, is_tolerant) = (cx.session.engine, tolerates_stale_entries(cx));
-    let instance = |environment: &Environment<'_>| {
-        let (plan, types) = Held::collect(|| {
-            shared.types.hold();
-            let mut variant = None;
-            if sharing == Sharing::Optimized && shared.variants.common_tables.is_some() {
-                let values = literal_constants(shared, query, environment)?.into_iter();
-                let values = values.map_while(|it| {
-                    if let Expr::Const(value, _) = it { Some(value) } else { None }
-                });
-                variant = narrowed::variant(engine, shared, &values.collect::<Vec<_>>());
-            }
-            let plan = template::instantiate(
-                variant.as_deref().unwrap_or(shared),
-                sharing,
-                query,
-                is_tolerant,
-                environment,
-            )?;
-            // An instance runs with these literals only, so it needs no other partition.
-            Some(narrowed::without_parameters(plan))
-        });
-        Ok(plan.map(|mut plan| {
-            plan.types = types;
-            plan.statistics = environment.catalog.statistics_used();
-            Arc::new(plan)
-        }))
-    };
-    let plan = cx.bind_with(&[], instance).await?;
-    let is_related = |(id, _): &(TableId, u64)| {
-        let table = cx.open.catalog.known_by_id(*id).and_then(Descriptor::relation);
-        table.is_some_and(|table| table.has_family() || table.family.is_partition)
-    };
-    // Only the literals decide which partitions the statement uses.
-    if let Some(plan) = &plan
-        && plan.tables.len() > 1
-        && plan.tables.iter().any(is_related)
-        && !cx.is_current(plan).await?
-    {
-        return Ok(None);
-    }
-    if let (Some(key), Some(plan)) = (own_key, &plan)
-        && !cx.open.catalog.is_changing()
-    {
-        keep(cx, key, plan.clone());
-    }
-    Ok(plan)
+    let key = template_key(cx, literals)?;
+    let key = cx.session.settings.present().without.is_none().then_some(key);
+    Box::pin(plan_original(cx, query, literals, key)).await
 }
 
 /// Plans a query from its own text. With `template_key`, also tries to cache its template's plan.
@@ -214,21 +174,22 @@ async fn plan_original(
     if !(misses + 1).is_power_of_two() {
         return Ok(plan);
     }
+    let options = options(cx, &parsed.text);
     let share = |environment: &Environment<'_>| {
         let (shared, types) =
-            Held::collect(|| template::plan(query, original, &plan.options, environment));
-        Ok(shared.map(|(mut shared, sharing)| {
+            Held::collect(|| template::plan(query, original, &options, environment));
+        Ok(shared.map(|mut shared| {
             shared.types = types;
             shared.statistics = environment.catalog.statistics_used();
-            (shared, sharing)
+            shared
         }))
     };
     cx.load_named(&parsed.text).await?;
     let (shared, absent_names) = descriptors::bind(cx, &key.parameters, share).await?;
-    if let (Some((mut shared, sharing)), Some(absent_names)) = (shared, absent_names) {
+    if let (Some(mut shared), Some(absent_names)) = (shared, absent_names) {
         shared.absent_names = absent_names;
         literals.misses.store(0, Ordering::Relaxed);
-        keep(cx, PlanKey { shape: Shape::Template(sharing), ..key }, Arc::new(shared));
+        keep(cx, key, Arc::new(shared));
     }
     Ok(plan)
 }

@@ -15,17 +15,11 @@ use crate::context::privileges::epoch;
 impl StatementContext<'_> {
     /// Returns whether a cached plan is valid for this transaction and role, and acquires its tables.
     pub async fn may_reuse(&mut self, plan: &Plan) -> SqlResult<bool> {
-        self.may_reuse_as(plan, false).await
-    }
-
-    /// Like [`Self::may_reuse`]. The instances of a template must pass [`Self::is_current`] if it
-    /// has partitions or children.
-    pub(super) async fn may_reuse_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
         Footprint::record(plan);
         if !self.has_options_of(plan) {
             return Ok(false);
         }
-        Ok(self.is_unchanged(plan) || self.compare_with_catalog(plan, is_template).await?)
+        Ok(self.is_unchanged(plan) || self.compare_with_catalog(plan).await?)
     }
 
     /// True if the optimizer would get the same options again.
@@ -62,11 +56,10 @@ impl StatementContext<'_> {
     }
 
     #[txn::boxed]
-    async fn compare_with_catalog(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
+    async fn compare_with_catalog(&mut self, plan: &Plan) -> SqlResult<bool> {
         // The statistics of the partitions that a run uses are checked with its variant.
-        let is_deferred =
-            (self.defers_leaves || is_template) && plan.variants.common_tables.is_some();
-        Ok(self.is_current_as(plan, is_template).await?
+        let is_deferred = self.defers_leaves && plan.variants.common_tables.is_some();
+        Ok(self.is_current(plan).await?
             && (is_deferred || self.open.catalog.statistics.are_current(&plan.statistics))
             && self.resolves_alike(plan).await?)
     }
