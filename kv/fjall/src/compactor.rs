@@ -1,8 +1,9 @@
 //! The compaction threads.
 //!
-//! These threads compact until every level is within its size (`levels`), and delete the files that no
-//! snapshot reads any more. fjall's worker only flushes, because a damaged block in one of its
-//! compactions would poison the database. Here it only delays compactions until it is repaired.
+//! These threads compact until every level is within its size (`levels`). fjall's worker only flushes,
+//! because a damaged block in one of its compactions would poison the database. Here it only delays
+//! compactions until it is repaired. They may all be busy for minutes, so one more thread releases
+//! outdated states (`state`) and syncs the growing files (`write_back`).
 //!
 //! Each ingestion adds two tables that overlap most of level 1. During a bulk load, the threads
 //! therefore wait for more tables, and merge them into a level of their own if they
@@ -14,6 +15,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
 
+mod write_back;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
 use std::thread::{self, JoinHandle};
@@ -24,10 +27,11 @@ use fjall::{AbstractTree, Database, Keyspace};
 use kv::engine::EngineError;
 use lsm_tree::compaction::{MoveDown, PullDown};
 
+use self::write_back::WriteBack;
+use crate::error::failure;
 use crate::levels::{Due, L1_BYTES, Levels};
 use crate::manifest::IDLE;
 use crate::meter::Meter;
-use crate::reclaim::delete_obsolete;
 use crate::state::LatestState;
 use crate::suspects::Suspects;
 use crate::tiers::Shape;
@@ -43,6 +47,8 @@ const L0_RUNS_CONGESTED: usize = 21;
 const BULK_PAUSE: Duration = Duration::from_secs(2);
 /// How often an idle thread looks for work.
 const POLL: Duration = Duration::from_millis(500);
+/// Replaces that interval while a table file grows.
+const WRITE_BACK_POLL: Duration = Duration::from_millis(50);
 /// Runs in level 0 up to which a fold or a new top level waits for other compactions to end.
 const L0_RUNS_PATIENT: usize = 18;
 /// Level 0 waits while a deep level that is being compacted has this multiple of its capacity. That
@@ -127,6 +133,9 @@ impl Compactor {
             let builder = thread::Builder::new().name("compaction".into());
             compactor.threads.push(builder.spawn(move || shared.run())?);
         }
+        let shared = compactor.shared.clone();
+        let builder = thread::Builder::new().name("upkeep".into());
+        compactor.threads.push(builder.spawn(move || shared.keep_up())?);
         Ok(compactor)
     }
 
@@ -207,7 +216,6 @@ impl Shared {
     fn run(&self) {
         thread::park_timeout(POLL);
         while !self.is_stopped.load(Ordering::SeqCst) {
-            self.state.forget_outdated(&self.space);
             if self.suspects.blocks_compaction() {
                 thread::park_timeout(POLL);
                 continue;
@@ -225,6 +233,22 @@ impl Shared {
                     return;
                 }
             }
+        }
+    }
+
+    fn keep_up(&self) {
+        let (mut files, mut pause) = (WriteBack::new(&self.space), POLL);
+        while !self.is_stopped.load(Ordering::SeqCst) {
+            let released = self.state.release(&self.db, &self.space).map_err(failure);
+            pause = match released.and_then(|()| Ok(files.step(&self.space)?)) {
+                Ok(0) => POLL.min(2 * pause),
+                Ok(_) => WRITE_BACK_POLL,
+                Err(error) => {
+                    self.failure.get_or_init(|| error);
+                    return;
+                }
+            };
+            thread::park_timeout(pause);
         }
     }
 
@@ -255,7 +279,7 @@ impl Shared {
             }
         }
         self.rewrite_crowded()?;
-        delete_obsolete(&self.db, &self.space)?;
+        self.state.release(&self.db, &self.space)?;
         Ok(tree.current_version().id() != before)
     }
 

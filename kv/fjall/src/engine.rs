@@ -569,7 +569,7 @@ impl Engine for FjallEngine {
         let _turn = self.compactor.share_turn();
         let step = || reclaim::step(&self.db, &self.space, &self.compactor.levels(), free, is_busy);
         let done = self.compactor.leveled(step);
-        self.compactor.state().forget_outdated(&self.space);
+        let done = self.compactor.state().release(&self.db, &self.space).and(done);
         let explain = |error| match error {
             fjall::Error::Poisoned => self.explain(error),
             error => self.suspects.compaction_failed(error),

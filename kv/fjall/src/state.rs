@@ -2,13 +2,19 @@
 //!
 //! lsm-tree hands that out only under its exclusive lock. A compaction shares the lock while it chooses
 //! and opens its tables, so a view that took it for each batch would make all requests wait.
+//!
+//! - FJALL-STATE-1. An outdated state stays until a background thread releases it. Freeing a full
+//!   memtable or deleting a compaction's inputs takes long. The last owner would otherwise be a request,
+//!   or the tree's history, which is trimmed under the lock that all requests need.
 
 use std::ops::{Bound, Range};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use fjall::{AbstractTree, Keyspace};
+use fjall::{AbstractTree, Database, Keyspace};
 use lsm_tree::{InternalValue, MemtableId, SeqNo, Slice, Table, Tree};
+
+use crate::reclaim::delete_obsolete;
 
 pub(crate) type Bounds = (Bound<Slice>, Bound<Slice>);
 pub(crate) type Entries =
@@ -57,34 +63,78 @@ fn overlapping(run: &[Table], span: &Range<Bytes>) -> Vec<Table> {
 }
 
 #[derive(Default)]
-pub(crate) struct LatestState(Mutex<Option<(Identity, Arc<State>)>>);
+pub(crate) struct LatestState(Mutex<Kept>);
+
+#[derive(Default)]
+struct Kept {
+    latest: Option<(Identity, Arc<State>)>,
+    /// They stay here until no view uses them (FJALL-STATE-1).
+    outdated: Vec<Arc<State>>,
+}
 
 fn identity(space: &Keyspace) -> Identity {
     (space.tree.current_version().id(), space.tree.active_memtable().id())
 }
 
 impl LatestState {
-    fn kept(&self) -> MutexGuard<'_, Option<(Identity, Arc<State>)>> {
+    fn kept(&self) -> MutexGuard<'_, Kept> {
         self.0.lock().expect("lock poisoned")
     }
 
     pub(crate) fn get(&self, space: &Keyspace) -> Arc<State> {
         // The state is read second, so it is never older than the identity that it is kept under.
         let now = identity(space);
-        if let Some((_, state)) = self.kept().as_ref().filter(|(kept, _)| *kept == now) {
+        if let Some((_, state)) = self.kept().latest.as_ref().filter(|(kept, _)| *kept == now) {
             return state.clone();
         }
         let state = Arc::new(State::latest(space));
-        let replaced = self.kept().replace((now, state.clone()));
-        drop(replaced);
+        let Kept { latest, outdated } = &mut *self.kept();
+        outdated.extend(latest.replace((now, state.clone())).map(|(_, replaced)| replaced));
         state
     }
 
-    /// Releases the memtables and tables that only an outdated state owns.
-    pub(crate) fn forget_outdated(&self, space: &Keyspace) {
+    /// Frees the memtables and deletes the tables that only outdated states own. This takes long.
+    pub(crate) fn release(&self, db: &Database, space: &Keyspace) -> fjall::Result<()> {
         let now = identity(space);
-        let outdated = self.kept().take_if(|(kept, _)| *kept != now);
-        // Freeing a memtable takes long, so that happens without the lock.
-        drop(outdated);
+        let unused: Vec<_> = {
+            let Kept { latest, outdated } = &mut *self.kept();
+            outdated.extend(latest.take_if(|(kept, _)| *kept != now).map(|(_, state)| state));
+            outdated.extract_if(.., |state| Arc::strong_count(state) == 1).collect()
+        };
+        // The tree's history goes first, so that it is not the last owner (FJALL-STATE-1).
+        let trimmed = delete_obsolete(db, space);
+        drop(unused);
+        trimmed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fjall::KeyspaceCreateOptions;
+
+    use super::*;
+    use crate::compactor::idle_strategy;
+
+    #[test]
+    fn neither_the_history_nor_a_view_frees_a_flushed_memtable() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Database::builder(dir.path()).open().unwrap();
+        let options = || KeyspaceCreateOptions::default().compaction_strategy(idle_strategy());
+        let (space, states) = (db.keyspace("test", options).unwrap(), LatestState::default());
+        for is_viewed in [false, true] {
+            space.insert("key", "value").unwrap();
+            let memtable = Arc::downgrade(&space.tree.active_memtable());
+            let view = Some(states.get(&space)).filter(|_| is_viewed);
+            space.tree.flush_active_memtable(0).unwrap();
+            states.get(&space);
+            delete_obsolete(&db, &space).unwrap();
+            if is_viewed {
+                states.release(&db, &space).unwrap();
+            }
+            drop(view);
+            assert_eq!(memtable.strong_count(), 1);
+            states.release(&db, &space).unwrap();
+            assert_eq!(memtable.strong_count(), 0);
+        }
     }
 }
