@@ -1,14 +1,16 @@
 //! Kills each node in turn with SIGKILL under an insert load.
 //!
 //! Every node must then return all acknowledged inserts and no unexpected rows, and no client may
-//! wait longer than [`MAX_STALL`] for an acknowledgement.
+//! wait longer than [`MAX_STALL`] for an acknowledgement. A single node also keeps the commits that it
+//! has not synced.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, connect};
+use crate::harness::{Cluster, Node, connect, free};
+use crate::http::metric;
 
 /// A longer gap between successes counts as a hang. A dead node's lease expires within 2 s, and an
 /// election takes at most about as long.
@@ -123,4 +125,36 @@ fn no_acknowledged_insert_is_lost_when_each_node_is_killed_in_turn() {
     }
     assert!(all.longest_stall < MAX_STALL, "a client waited {:?}", all.longest_stall);
     assert_eq!(cluster.terminate(), [Some(0); 3]);
+}
+
+#[test]
+fn a_single_node_syncs_no_unlogged_commit_and_keeps_it_after_a_kill() {
+    const COMMITS: u64 = 60;
+    let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
+    let mut node = Node::start_alone(directory.path(), &addresses);
+    node.sql("CREATE UNLOGGED TABLE u (k int PRIMARY KEY, v int UNIQUE); CREATE TABLE t (k int)");
+    let syncs = |statements: &str| {
+        let count = || metric(&addresses[2], "meridian_raft_log_syncs_total");
+        let before = count();
+        node.sql(&format!(
+            "DO $$ BEGIN CREATE TEMP TABLE own (k int); COMMIT;
+            FOR n IN 1..{COMMITS} LOOP {statements}; COMMIT; END LOOP; END $$"
+        ));
+        count() - before
+    };
+    for durable in [
+        "INSERT INTO t VALUES (n); INSERT INTO u VALUES (-n, -n)",
+        "INSERT INTO t VALUES (n); NOTIFY c",
+    ] {
+        assert!(syncs(durable) >= COMMITS, "{durable}");
+    }
+    for expendable in ["NOTIFY c", "INSERT INTO own VALUES (n)", "INSERT INTO u VALUES (n, n)"] {
+        let count = syncs(expendable);
+        assert!(count < COMMITS / 2, "{expendable}: {count}");
+    }
+    node.sql("UPDATE u SET v = 100 WHERE k = 1");
+    node.signal("KILL");
+    node.ended();
+    let node = Node::start_alone(directory.path(), &addresses);
+    assert_eq!(node.sql("SELECT count(*) + max(v) FROM u"), "220\n");
 }

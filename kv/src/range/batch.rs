@@ -97,6 +97,8 @@ pub struct WriteBatch {
     pub ops: Vec<BatchOp>,
     /// A change to a whole span, which precedes `ops`.
     pub bulk: Option<Bulk>,
+    /// A power loss may undo the whole batch, so it need not wait for a sync of the log.
+    pub is_expendable: bool,
     bytes: usize,
     growth: Size,
     /// Each with its position in `ops`.

@@ -71,6 +71,7 @@ impl RangeState {
         };
         self.applied.index = entry.index;
         self.applied.term = entry.term;
+        let unsynced = std::mem::take(&mut self.applied.unsynced);
         let outcome = match data.is_empty() && !changes_members {
             true => Ok(SideEffects::default()),
             false => {
@@ -78,6 +79,9 @@ impl RangeState {
                     .or_else(|| Command::from_entry_data(data))
                     .filter(|command| command.changes_members() == changes_members)
                     .ok_or_else(|| damaged("undecodable log entry", range))?;
+                if command.is_unsynced {
+                    self.applied.unsynced = unsynced + 1;
+                }
                 self.execute(command, batch, mutation)?
             }
         };

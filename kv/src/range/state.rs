@@ -66,6 +66,16 @@ pub struct AppliedState {
     /// A new lease starts it ([`crate::range::command::LeaseChange::starts_write_bound`]).
     #[prost(fixed64, optional, tag = "11")]
     pub write_bound: Option<u64>,
+    /// How many of the last entries the log may lack after a power loss (UNSYNCED-4).
+    #[prost(uint64, tag = "12")]
+    pub unsynced: u64,
+}
+
+impl AppliedState {
+    /// Returns true if a log that ends at `last_index` lacks applied entries, but only unsynced ones.
+    pub fn explains_gap(&self, last_index: u64) -> bool {
+        (1..=self.unsynced).contains(&self.index.saturating_sub(last_index))
+    }
 }
 
 /// A range's replicated metadata.
@@ -105,6 +115,7 @@ impl RangeState {
             is_counted: true,
             merging: None,
             write_bound: None,
+            unsynced: 0,
         };
         let (nodes, spans, segments) = Default::default();
         RangeState {

@@ -21,7 +21,8 @@
 //!
 //! - CORE-5. As in CockroachDB, a batch may be acknowledged before it is applied if it cannot fail
 //!   to apply: all unapplied entries before it are batches under the same lease ([`certain`]). That
-//!   happens only if its application has to wait, and in the order of the log.
+//!   happens only if its application has to wait, and in the order of the log. A store without peers
+//!   also commits some batches without a sync ([`unsynced`]).
 //!
 //! See also [`uninitialised`] replicas, [`snapshots`], membership ([`members`]) and quiescence
 //! ([`quiesce`]), the [`refill`] of damaged replicas, and [`full_followers`].
@@ -44,6 +45,7 @@ mod refill;
 mod retention;
 mod snapshots;
 mod uninitialised;
+mod unsynced;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -161,6 +163,8 @@ struct Replica {
     last_rule: (u64, u64),
     /// The next turn writes a dependent batch, or one that others may follow ([`certain`]).
     has_dependents: bool,
+    /// How many of the next turn's entries need no sync ([`unsynced`]).
+    unsynced: usize,
     lease_in_flight: Option<oneshot::Receiver<ProposalResult>>,
     truncation_in_flight: Option<oneshot::Receiver<ProposalResult>>,
     members_in_flight: Option<oneshot::Receiver<ProposalResult>>,
@@ -216,6 +220,7 @@ impl Replica {
             lease_index: (0, 0),
             last_rule: (0, 0),
             has_dependents: false,
+            unsynced: 0,
             lease_in_flight: None,
             truncation_in_flight: None,
             members_in_flight: None,
@@ -544,6 +549,8 @@ impl Core {
             let applied = state.applied_index;
             replica.has_only_batches_after(applied)
         };
+        command.is_unsynced &= waiter.is_certain && replica.may_skip_sync(&self.env);
+        let is_unsynced = command.is_unsynced;
         waiter.is_certain |= is_batch && self.env.mutation(Mutant::CertainTooSoon);
         if is_batch && self.env.mutation(Mutant::AnswerWhenProposed) {
             waiter.is_certain = true;
@@ -566,7 +573,10 @@ impl Core {
             // Until this entry applies, it may invalidate later batches, so those are not
             // acknowledged at commit (CORE-5).
             Ok(index) if !is_batch => replica.last_rule.1 = index,
-            Ok(index) => replica.batch_appended(index, &self.env),
+            Ok(index) => {
+                replica.unsynced += usize::from(is_unsynced);
+                replica.batch_appended(index, &self.env);
+            }
             Err(waiter) => waiter.settle(ProposalResult::Superseded),
         }
         self.active.insert(range);
@@ -830,7 +840,8 @@ impl Core {
                         }
                     }
                 }
-                effects.must_sync |= turn.must_sync
+                effects.must_sync |= !replica.skips_sync(&turn.write)
+                    && turn.must_sync
                     && !(turn.write.entries.is_empty() && self.env.mutation(Mutant::VotesUnsynced));
                 let persisting = |turn| Persisting { range, group: replica.number, turn };
                 effects.persisting.extend(turn.number.map(persisting));

@@ -58,7 +58,7 @@ impl LogReset {
             {
                 continue;
             }
-            if known.last_index < applied.index {
+            if known.last_index < applied.index && !applied.explains_gap(known.last_index) {
                 return Err(LogError::NoEntry { range, index: applied.index });
             }
             let mut next = known.truncated.0 + 1;

@@ -186,9 +186,12 @@ impl Store {
                 false => install::forget(&*engine, descriptor.id())?,
             }
         }
-        for range in states.keys() {
+        for (range, stored) in &states {
             let state = shared.published(*range).expect("published above");
-            match resets.contains(range) {
+            // UNSYNCED-4.
+            let lags =
+                log.state(*range)?.is_some_and(|it| stored.applied.explains_gap(it.last_index));
+            match lags || resets.contains(range) {
                 true => core.installed(*range, Some(Installed { state, answer: None })),
                 false => core.open_group(*range, state)?,
             }

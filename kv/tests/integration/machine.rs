@@ -81,6 +81,7 @@ impl World {
             max_lease_index: number("index")?,
             write_ts: number("ts")?,
             closed_ts: number("closed")?,
+            is_unsynced: false,
             kind: Some(kind),
         };
         self.entry(command.to_entry_data())

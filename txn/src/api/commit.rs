@@ -39,6 +39,8 @@ pub struct Commit {
     pub max_wait_ms: Option<u32>,
     /// See [`BatchRequest::tickets`].
     pub tickets: Vec<Ticket>,
+    /// A power loss may undo the commit. Only the gateway's own node learns this.
+    pub is_expendable: bool,
 }
 
 impl Commit {

@@ -60,6 +60,7 @@
 //!    resolves it in the background.
 
 mod evidence;
+mod unlogged;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +80,7 @@ use super::heartbeat::{Heartbeater, aborted_error, status};
 use super::locks::release;
 use super::passing::pushed_above;
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
-use super::spans::named_or_covered;
+use super::spans::{SpanSet, named_or_covered};
 use super::wait::{LockWait, millis};
 use super::{Phase, TxnHandle};
 use crate::api::{
@@ -120,6 +121,8 @@ pub(super) struct CommitState {
     pub(super) is_final: bool,
     /// See [`TxnHandle::put_witness`].
     witness: Option<Bytes>,
+    /// See [`TxnHandle::declare_writes`].
+    unlogged: SpanSet,
 }
 
 impl CommitState {
@@ -419,6 +422,7 @@ impl TxnHandle {
             is_joint,
             max_wait_ms: Some(millis(self.wait_budget(wait)?)),
             tickets: wait.tickets(),
+            is_expendable: self.writes_only_unlogged(),
         };
         self.phase.enter(Phase::InDoubt);
         let attempt = match self.sender.commit(&range, &commit, deadline).await {

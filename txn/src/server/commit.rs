@@ -350,6 +350,7 @@ impl Share<'_> {
         let Share { evaluation, part, replaced } = self;
         let (id, ts, locks) = (&commit.txn.id, evaluation.write_ts, &evaluation.server.locks);
         evaluation.batch.ops.reserve(2 * part.writes.len());
+        evaluation.batch.is_expendable = commit.is_expendable;
         let mut kept = Vec::new();
         for (put, Replaced { newest, is_locked }) in part.writes.iter().zip(replaced.iter_mut()) {
             let version = Version::new(ts, evaluation.written_by(), put.value.clone());

@@ -144,6 +144,9 @@ macro_rules! commands {
             /// Closed timestamp: neither this command nor a later one writes at or below it.
             #[prost(fixed64, tag = "15")]
             pub closed_ts: u64,
+            /// The proposer did not sync the log for this batch (`store::core::unsynced`).
+            #[prost(bool, tag = "20")]
+            pub is_unsynced: bool,
             /// The operation.
             #[prost(oneof = "CommandKind", tags = $tags)]
             pub kind: Option<CommandKind>,

@@ -28,8 +28,10 @@ impl Core {
             parts.into_iter().for_each(|part| part.waiter.settle(ProposalResult::Overloaded));
             return Ok(());
         }
-        for (number, part) in parts.into_iter().enumerate() {
+        for (number, mut part) in parts.into_iter().enumerate() {
             let range = part.range;
+            // The engine alone could keep only some of the parts (UNSYNCED-2).
+            part.command.is_unsynced = false;
             let last = |core: &Core| core.replicas.get(&range).map(|it| it.group.last_index());
             let before = last(self);
             self.wake(range);

@@ -241,6 +241,7 @@ fn batch_command(
     let is_read = eval.min_write_ts() == Timestamp::ZERO;
     batch.pack();
     let has_followers = eval.descriptor.replicas.len() > 1;
+    let is_unsynced = batch.is_expendable;
     let saves = has_followers || batch.bytes() > WHOLE_BYTES_MAX;
     let batch = match saves {
         true => Batch::copying(batch, has_followers),
@@ -249,6 +250,7 @@ fn batch_command(
     let command = Command {
         lease_sequence: eval.lease.sequence,
         write_ts: write_ts.raw(),
+        is_unsynced,
         kind: Some(CommandKind::Batch(batch)),
         ..Command::default()
     };

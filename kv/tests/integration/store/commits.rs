@@ -9,18 +9,23 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use kv::api::{Access, ProposalCallbacks, ProposalOutcome, Ranges};
 use kv::clock::{Clock, TimeSource};
+use kv::engine::Engine;
 use kv::env::{Env, TaskScope};
 use kv::ids::NodeId;
+use kv::keys::Space;
 use kv::range::bootstrap::{FIRST_DATA_RANGE, StoreIdent, bootstrap};
-use kv::store::{Store, StoreConfig, StoreHandle};
+use kv::store::{OpenError, Store, StoreConfig, StoreHandle};
 use kv_sim::disk::{SimDisk, Stall};
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
+use kv_sim::rng::Seeded;
 use kv_sim::store::{batch, frozen_env};
+use kv_sim::watermark::SimWatermark;
 use tokio::time::{Instant, sleep};
 
 use super::copies::Unobserved;
 
+const LOG: &str = "raft-log";
 const MS: Duration = Duration::from_millis(1);
 
 /// Tokio's paused time, a store's tasks by name, and whether its cores are busy.
@@ -50,14 +55,32 @@ impl TaskScope for World {
 /// Runs `test` beside the loops of a store that has its leases.
 async fn with_store(is_saturated: bool, test: impl AsyncFnOnce(&StoreHandle, &SimDisk)) {
     let world = Arc::new(World(Instant::now(), Mutex::default(), is_saturated));
+    let disk = bootstrapped().await;
+    let store = open(&world, &disk, false).unwrap();
+    run(&world, store, async |store| test(store, &disk).await).await;
+}
+
+async fn bootstrapped() -> Arc<SimDisk> {
     let disk = SimDisk::new();
     let engine = SimEngine::open(disk.clone()).unwrap();
     bootstrap(&engine, &StoreIdent::first(1, NodeId(1)), &[NodeId(1)]).await.unwrap();
-    let env =
-        Env { clock: Clock::new(world.clone(), 500 * MS), tasks: world.clone(), ..frozen_env() };
+    disk
+}
+
+/// Opens a store just after its machine has started. If it `is_alone`, it has never had a peer.
+fn open(world: &Arc<World>, disk: &Arc<SimDisk>, is_alone: bool) -> Result<Store, OpenError> {
+    let clock = Clock::new(world.clone(), 500 * MS);
+    if is_alone {
+        clock.keep_watermark_in(Arc::new(SimWatermark::default()));
+    }
+    let rng = Arc::new(Seeded::new(world.wall_ms()));
+    let env = Env { clock, rng, tasks: world.clone(), ..frozen_env() };
     let config = StoreConfig { commit_window: 20 * MS, ..StoreConfig::recommended() };
     let log = Arc::new(SimLog::open(disk.clone(), false).unwrap());
-    let store = Store::open(env, config, Arc::new(engine), log).unwrap();
+    Store::open(env, config, Arc::new(SimEngine::open(disk.clone()).unwrap()), log)
+}
+
+async fn run(world: &World, store: Store, test: impl AsyncFnOnce(&StoreHandle)) {
     let handle = store.handle();
     store.start(Arc::new(Unobserved));
     let task = |name| world.1.lock().unwrap().remove(name).unwrap();
@@ -65,7 +88,7 @@ async fn with_store(is_saturated: bool, test: impl AsyncFnOnce(&StoreHandle, &Si
     let test = async {
         sleep(5_000 * MS).await;
         commit(&handle, 1, false).await;
-        test(&handle, &disk).await;
+        test(&handle).await;
     };
     futures::future::select(Box::pin(test), loops).await;
     assert!(handle.failure().is_none());
@@ -187,5 +210,79 @@ async fn a_crowd_waits_only_on_busy_cores_and_while_no_request_is_blocked() {
             assert_eq!(waited.iter().any(|time| !time.is_zero()), waits, "{waited:?}");
         })
         .await;
+    }
+}
+
+/// Returns the length of the value that the last commit has written.
+fn stored_bytes(store: &StoreHandle) -> usize {
+    let access = Access::read((b"k", b"l"), store.env.clock.now());
+    let eval = store.begin(FIRST_DATA_RANGE, &access).unwrap();
+    eval.snapshot.get(Space::Data, b"k", &[]).unwrap().unwrap().len()
+}
+
+async fn commit_expendable(store: &StoreHandle, bytes: usize) {
+    let ts = store.env.clock.now();
+    let access = Access { min_write_ts: Some(ts), ..Access::read((b"k", b"l"), ts) };
+    let eval = store.begin(FIRST_DATA_RANGE, &access).unwrap();
+    let mut batch = batch(bytes);
+    batch.is_expendable = true;
+    store.propose(eval, batch, ts, Box::new(Calls(Arc::default(), false))).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_expendable_commits_of_a_store_without_peers_skip_the_sync() {
+    for is_alone in [true, false] {
+        let world = Arc::new(World(Instant::now(), Mutex::default(), false));
+        let disk = bootstrapped().await;
+        let is_durable = || disk.lengths(LOG).0 == disk.lengths(LOG).1;
+        run(&world, open(&world, &disk, is_alone).unwrap(), async |store| {
+            commit_expendable(store, 7).await;
+            assert_eq!((stored_bytes(store), is_durable()), (7, !is_alone), "UNSYNCED-1");
+            // The stall makes the last two commits share a turn.
+            disk.set_stalled(Some(Stall::All));
+            let resume = async {
+                sleep(MS).await;
+                disk.set_stalled(None);
+            };
+            let durable = async || commit(store, 8, false).await;
+            futures::join!(durable(), durable(), commit_expendable(store, 9), resume);
+            assert!(is_durable(), "UNSYNCED-3");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_opens_if_its_log_has_lost_only_unsynced_entries() {
+    let world = Arc::new(World(Instant::now(), Mutex::default(), false));
+    let (disk, mut ends) = (bootstrapped().await, Vec::new());
+    run(&world, open(&world, &disk, true).unwrap(), async |store| {
+        ends.push(disk.lengths(LOG).0);
+        commit(store, 2, false).await;
+        for bytes in [3, 4] {
+            ends.push(disk.lengths(LOG).0);
+            commit_expendable(store, bytes).await;
+        }
+    })
+    .await;
+    world.1.lock().unwrap().clear();
+    // The engine keeps all commits. The log loses the last three, two or one.
+    for (kept, end) in ends.into_iter().enumerate() {
+        let copy = SimDisk::new();
+        copy.restore(disk.image());
+        copy.truncate(LOG, end).unwrap();
+        sleep(5_000 * MS).await;
+        let opened = open(&world, &copy, true);
+        if kept == 0 {
+            let error = opened.err().expect("a synced entry is missing").to_string();
+            assert!(error.contains("but its log covers"), "{error}");
+            continue;
+        }
+        let store = opened.unwrap();
+        let key = kv::keys::engine_key(Space::Data, b"k", &[]);
+        assert_eq!(store.engine().snapshot().get(&key).unwrap().unwrap().len(), 4);
+        run(&world, store, async |store| assert_eq!(stored_bytes(store), 1)).await;
+        world.1.lock().unwrap().clear();
+        assert!(open(&world, &copy, true).is_ok());
     }
 }

@@ -41,7 +41,7 @@ pub enum Persistence {
     /// Until it is dropped.
     #[default]
     Permanent,
-    /// UNLOGGED: treated as permanent. Unlike in PostgreSQL, the rows survive a crash.
+    /// UNLOGGED: not published. A power loss of a single node may undo its last commits.
     Unlogged,
     /// Until the session ends, or until commit with ON COMMIT DROP.
     Temporary(OnCommit),

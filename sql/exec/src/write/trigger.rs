@@ -11,11 +11,14 @@
 //! - WRITE-TRIGGER-4. Modifying a row that a trigger or function has already changed fails
 //!   with 27000.
 
+use std::ops::Range;
+
+use bytes::Bytes;
 use sql_catalog::descriptor::trigger::{Event, Timing};
-use sql_catalog::descriptor::{ColumnId, Deferral, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, Deferral, Persistence, TableDescriptor};
 use sql_plan::node::MergeAction;
 use sql_plan::{BoundTrigger, Node, WriteRules, node};
-use sql_rows::Row;
+use sql_rows::{Row, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -25,6 +28,21 @@ use crate::store;
 
 /// PostgreSQL enforces foreign keys by triggers whose names begin with this text.
 const CONSTRAINT_TRIGGERS: &str = "RI_ConstraintTrigger_";
+
+/// Returns the span of a write's table, if that is temporary or unlogged.
+fn unlogged_span(node: &Node) -> Option<Range<Bytes>> {
+    match node {
+        Node::Insert(node::Insert { table, .. })
+        | Node::Update(node::Update { table, .. })
+        | Node::Delete(node::Delete { table, .. })
+        | Node::Merge(node::Merge { table, .. })
+            if table.persistence != Persistence::Permanent =>
+        {
+            Some(row::table_span(table.place()))
+        }
+        _ => None,
+    }
+}
 
 /// Returns a write's table, rules and events, in the firing order of BEFORE statement triggers.
 /// Returns `None` if the table has no triggers.
@@ -165,7 +183,7 @@ impl Run<'_> {
         let mut deferrable = table.maintained().filter(|index| index.deferral != Deferral::Never);
         deferrable.any(|index| index.key.iter().any(differs))
             && (table.primary())
-                .and_then(|primary| sql_rows::row::primary_key(table, primary, old).ok())
+                .and_then(|primary| row::primary_key(table, primary, old).ok())
                 .is_some_and(|key| self.txn.known_own_write(&key) != Some(None))
     }
 
@@ -227,6 +245,7 @@ impl Run<'_> {
 
     /// Fires BEFORE statement triggers, before the statement reads anything.
     pub(crate) async fn begin_write(&mut self, node: &Node) -> SqlResult<()> {
+        self.txn.declare_writes(unlogged_span(node));
         if self.must_choose_lock(node) {
             Box::pin(self.choose_lock(node)).await?;
         }

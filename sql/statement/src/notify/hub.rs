@@ -153,6 +153,9 @@ impl Hub {
             }
         }
         if part > 0 {
+            // The rows are only for listeners, which a power loss of their only node disconnects.
+            let (start, end) = keys::all_notes();
+            txn.declare_writes(Some(start..end));
             // Commit after all notifications received so far, however old the transaction is.
             txn.commit_after(now);
             txn.commit_before(CommitDeadline::new(now.saturating_add(MAX_COMMIT)));
