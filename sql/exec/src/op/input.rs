@@ -3,11 +3,15 @@
 use sql_plan::{Expr, Node};
 use sql_rows::Row;
 use sql_values::error::SqlResult;
+use sql_values::memory::row_bytes;
 
 use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::spill::Threshold;
+
+/// A batch that ends with a larger row is freed before that row is processed.
+const KEPT_ROW_BYTES: usize = 1 << 20;
 
 /// An input and the batch of it that is being read.
 pub(crate) struct Input {
@@ -36,6 +40,10 @@ impl Input {
             {
                 let row = batch.row(self.at)?;
                 self.at += 1;
+                // The row has copies of its values, which may be huge.
+                if self.at == batch.len() && row_bytes(&row) > KEPT_ROW_BYTES {
+                    self.batch = None;
+                }
                 return Ok(Some(row));
             }
             if self.ended {
