@@ -103,6 +103,23 @@ async fn a_write_pushes_down_the_search_for_its_rows() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transaction_with_intents_pushes_down_the_spans_that_it_has_not_written() {
+    let (cluster, mut other, _) = numbers(4_000).await;
+    ok(&mut other, "create index on t (v)").await;
+    let config = Config { flush_keys: 20, flush_locks: 20, max_page_rows: 10, ..Config::default() };
+    let mut client = session(&super::configured(&cluster, config));
+    ok(&mut client, "begin isolation level read committed").await;
+    // The statement sends its first deletions long before its scan ends.
+    let [rows, ..] = counters(&mut client, "delete from t where k % 20 = 0 and k + 0 < 3000").await;
+    assert!(rows > 3_000, "{rows}");
+    let rest = "select count(*), max(s) from t where k > 3000";
+    assert!(counters(&mut client, rest).await[0] > 500);
+    assert_eq!(ok(&mut client, rest).await[0], "1000,s4000");
+    assert_eq!(ok(&mut client, "select count(*), count(s) from t").await[0], "3851,3851");
+    assert_eq!(ok(&mut client, "select count(*) from t where v >= 0").await[0], "3851");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_tests_a_pushed_down_match_again_after_a_wait() {
     for level in ["read committed", "serializable"] {
         let (_, mut client, mut holder) = numbers(4_000).await;

@@ -89,7 +89,7 @@ fn stretches(all: &Arc<[Put]>, anchor_bytes: usize) -> Vec<Stretch> {
 }
 
 /// Cuts writes where neighbouring keys share the shortest prefixes.
-fn clusters(puts: &[Put]) -> impl Iterator<Item = &[Put]> {
+pub(super) fn clusters(puts: &[Put]) -> impl Iterator<Item = &[Put]> {
     let shared = |at: usize| {
         let (before, key) = (&puts[at - 1].key, &puts[at].key);
         (before.iter().zip(key).take_while(|(a, b)| a == b).count(), at)

@@ -11,6 +11,7 @@
 //!   scan. That scan waits for locks, refreshes and merges buffered writes.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -144,8 +145,12 @@ impl ScanStream {
         txn.ensure_open()?;
         txn.ensure_no_span_deletion()?;
         txn.set_visible_sequence(txn.policy.own_writes.until);
-        // A transaction with intents would have to prove that it still has them (TXN-READ-3).
-        if txn.flushed || txn.flight.is_some() {
+        // A transaction with intents there would have to prove that it still has them (TXN-READ-3).
+        // A successor does not know where the ignored intents of its host are.
+        let Span { start, end } = &self.scan.span;
+        if txn.may_have_sent(start, Bound::Excluded(end))
+            || txn.flushed && !txn.state.meta.ignored.is_empty()
+        {
             return Ok(None);
         }
         txn.select_snapshot();

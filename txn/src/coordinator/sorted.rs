@@ -17,6 +17,7 @@ use super::TxnHandle;
 use super::error::TxnError;
 use super::pipeline::Inserts;
 use super::row_lock::RowLock;
+use super::runs::clusters;
 use crate::api::{MAX_VALUE_BYTES, Put};
 
 /// Unconfirmed inserts that are locked and read together.
@@ -158,13 +159,15 @@ impl TxnHandle {
         let sequence = self.buffer.number_sent_writes()?;
         self.requests.note_write();
         self.hold(first);
-        for writes in writes.chunks(self.sender.config.batch_requests.max(1)) {
-            self.cover_span(&writes[0].0, &successor(&writes[writes.len() - 1].0));
-        }
         self.flushed = true;
         (self.state.meta.sequence, self.state.meta.keep) = (sequence, self.buffer.kept());
         let put = |(key, value)| Put { key, value, sequence, lock: None };
         let mut puts: Vec<Put> = writes.into_iter().map(put).collect();
+        // A span across two indexes would cover the rest of the first, and end its pushed-down scan.
+        let batch = self.sender.config.batch_requests.max(1);
+        for puts in clusters(&puts).flat_map(|puts| puts.chunks(batch)) {
+            self.cover_span(&puts[0].key, &successor(&puts[puts.len() - 1].key));
+        }
         self.locks.attach(&mut puts);
         Ok(Some(puts.into()))
     }

@@ -67,7 +67,7 @@ impl TxnHandle {
             || self.may_have_sent(&span.start, Bound::Excluded(&span.end))
     }
 
-    fn may_have_sent(&self, first: &Bytes, last: Bound<&Bytes>) -> bool {
+    pub(super) fn may_have_sent(&self, first: &Bytes, last: Bound<&Bytes>) -> bool {
         self.flushed && self.sent_spans.end_before(last).is_some_and(|end| end > *first)
     }
 

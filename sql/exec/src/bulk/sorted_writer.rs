@@ -48,6 +48,12 @@ struct Unsent {
 }
 
 impl Unsent {
+    /// True if the entries have arrived in key order, and fill a part of at most these sizes.
+    fn is_due(&self, (keys, bytes): (usize, usize)) -> bool {
+        // The rest of a batch of rows would make a part of its own, too small to be ingested.
+        self.ascending.is_some() && (self.count >= keys - keys / 16 || self.sorter.bytes() >= bytes)
+    }
+
     fn note(&mut self, repeat: Repeat) {
         if self.repeat.as_ref().is_none_or(|known| repeat.number < known.number) {
             self.repeat = Some(repeat);
@@ -149,24 +155,31 @@ impl SortedWriter {
         txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
-        let (keys, bytes) = txn.sorted_room();
         for at in 0..self.indexes.len() {
-            let Unsent { ascending, count, sorter, .. } = &self.indexes[at];
-            // The rest of a batch of rows would make a part of its own, too small to be ingested.
-            let is_due = *count >= keys - keys / 16 || sorter.bytes() >= bytes;
-            if ascending.is_some() && is_due {
+            if self.indexes[at].is_due(txn.sorted_room()) {
                 self.send(at, txn, interrupt).await?;
             }
         }
         self.limit_memory(txn, interrupt).await
     }
 
-    /// Like [`SortedWriter::make_room`], but sends nothing while the entries fit in memory.
-    pub(crate) async fn limit_memory(
+    /// Like [`SortedWriter::make_room`] for rows that are not locked. While the entries fit in memory,
+    /// none precedes its row, whose holder could otherwise deadlock with the statement.
+    pub(crate) async fn make_room_behind_rows(
         &mut self,
         txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
+        match self.indexes.first() {
+            Some(rows) if rows.is_primary && rows.is_due(txn.sorted_room()) => {
+                self.make_room(txn, interrupt).await
+            }
+            _ => self.limit_memory(txn, interrupt).await,
+        }
+    }
+
+    /// Like [`SortedWriter::make_room`], but sends nothing while the entries fit in memory.
+    async fn limit_memory(&mut self, txn: &mut TxnHandle, interrupt: &Interrupt) -> SqlResult<()> {
         loop {
             let bytes = self.indexes.iter().map(|index| index.sorter.bytes()).sum();
             // The statement's next batch needs memory too.

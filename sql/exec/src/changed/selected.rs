@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use sql_plan::{RowLock, node};
+use sql_plan::{Expr, RowLock, node};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
@@ -18,12 +18,15 @@ pub(crate) struct Selected<'n> {
     scan: &'n node::Scan,
     lock: RowLock,
     /// The last tested value of each key, with the result. A volatile filter runs once per version.
+    /// Under a pure filter, a key enters only when it matches.
     tested: BTreeMap<Bytes, (Bytes, bool)>,
+    /// Whether the filter is pure, once a row has failed it.
+    is_pure: Option<bool>,
 }
 
 impl<'n> Selected<'n> {
     pub(crate) fn new(scan: &'n node::Scan, lock: RowLock) -> Self {
-        Selected { scan, lock, tested: BTreeMap::new() }
+        Selected { scan, lock, tested: BTreeMap::new(), is_pure: None }
     }
 
     /// Locks and reads keys whose rows have matched in a read at `read_ts`.
@@ -90,9 +93,11 @@ impl<'n> Selected<'n> {
 
     /// True if a version of a row satisfies the filter.
     pub(crate) async fn matches(&mut self, row: &Row, run: &mut Run<'_>) -> SqlResult<bool> {
-        if let Some((_, matches)) = self.tested.get(&row.key).filter(|(old, _)| *old == row.value) {
+        let earlier = self.tested.get(&row.key);
+        if let Some((_, matches)) = earlier.filter(|(old, _)| *old == row.value) {
             return Ok(*matches);
         }
+        let is_listed = earlier.is_some();
         run.step().await?;
         let node::Scan { table, columns, filter, .. } = self.scan;
         let matches = match filter {
@@ -102,7 +107,10 @@ impl<'n> Selected<'n> {
             }
             None => true,
         };
-        self.tested.insert(row.key.clone(), (row.value.clone(), matches));
+        let is_pure = || filter.as_ref().is_some_and(Expr::is_pure);
+        if matches || is_listed || !*self.is_pure.get_or_insert_with(is_pure) {
+            self.tested.insert(row.key.clone(), (row.value.clone(), matches));
+        }
         Ok(matches)
     }
 }

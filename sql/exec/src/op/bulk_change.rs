@@ -170,8 +170,7 @@ async fn delete_all(
         (count, unchecked) = (count + 1, unchecked + 1);
         if unchecked >= CHECKED_KEYS {
             unchecked = 0;
-            // The first intent ends the scan's pushdown, so hold the deletions back if possible.
-            writer.limit_memory(run.txn, run.ctx.eval.interrupt).await?;
+            writer.make_room_behind_rows(run.txn, run.ctx.eval.interrupt).await?;
         }
     }
     writer.finish(run.txn, run.ctx.eval.interrupt).await?;

@@ -146,11 +146,10 @@ impl TxnHandle {
     }
 
     /// Locks as many of the ascending keys as possible, from the first on, and appends their values to
-    /// `found`. Call [`TxnHandle::may_lock`] first. A transaction with intents always needs a request
-    /// (TXN-READ-3).
+    /// `found`. Call [`TxnHandle::may_lock`] first. No write of these keys may be in flight.
     pub(super) fn lock_here(&mut self, mut keys: &[Bytes], lock: RowLock, found: &mut Values) {
         let replication = self.lock_replication();
-        let mut goes_on = !self.flushed && replication != Replication::Sync;
+        let mut goes_on = replication != Replication::Sync && self.has_its_intents();
         while goes_on && let Some((first, later)) = keys.split_first() {
             let (number, before) = (self.locks.number(first, lock.strength), found.len());
             let mode = lock.mode(number, replication);
@@ -163,6 +162,10 @@ impl TxnHandle {
                 };
                 let alike = &keys[..=later.iter().take_while(is_alike).count()];
                 goes_on = here.lock(&self.state.meta, alike, mode, LockOn::Row, found).is_ok();
+                // A request takes these locks again, and finds out about an abort (TXN-READ-3).
+                if !self.has_its_intents() {
+                    return found.truncate(before);
+                }
             }
             let (locked, rest) = keys.split_at(found.len() - before);
             debug_assert!(!goes_on || !locked.is_empty(), "a call that succeeds locks a key");

@@ -257,3 +257,25 @@ async fn unconfirmed_inserts_and_unsorted_writes_are_refused() {
     assert_clean(&cluster).await;
     assert_eq!(cluster.count(Space::Data), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_with_intents_locks_other_local_keys_without_requests() {
+    let cluster = LocalCluster::new();
+    set(&cluster, [1, 3].into_iter(), "old").await;
+    let gateway = db(&cluster).beside(cluster.server().local_server());
+    let mut large = gateway.begin(TxnOptions::default());
+    large.write_sorted(writes(2, Some("large"))).await.unwrap();
+    // The first read of its own intent confirms the record.
+    assert_eq!(large.get_for_update(key(0)).await.unwrap().unwrap(), "large");
+    let before = cluster.sent().len();
+    assert_eq!(large.get_for_update(key(1)).await.unwrap().unwrap(), "old");
+    assert_eq!(cluster.sent().len(), before);
+    let values = large.get_many_for_update(&[2, 3, 4].map(key)).await.unwrap();
+    assert_eq!(values, ["large", "old", "large"].map(|value| Some(Bytes::from(value))));
+    let at_once = RowLock { policy: txn::db::WaitPolicy::Error, ..RowLock::UPDATE };
+    for n in [1, 3] {
+        assert_eq!(begin(&cluster).get_locked(key(n), at_once).await, Err(TxnError::Locked));
+    }
+    large.commit().await.unwrap();
+    assert_clean(&cluster).await;
+}
