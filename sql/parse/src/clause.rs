@@ -1,8 +1,15 @@
-//! Clauses that sqlparser does not support, stored beside its tree in
-//! [`super::source_map::SourceMap`].
+//! Clauses that sqlparser lacks, and that the token rewrites parse.
 
-use sqlparser::ast::Value;
-use sqlparser::tokenizer::Location;
+use super::literal::Value;
+
+/// The OVERRIDING clause, for identity columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overriding {
+    /// SYSTEM VALUE: use the supplied values.
+    System,
+    /// USER VALUE: use the sequence's values.
+    User,
+}
 
 /// A window frame's EXCLUDE option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +55,7 @@ pub struct Recursion {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Search {
     /// Where the clause begins.
-    pub place: Location,
+    pub position: Option<u32>,
     /// DEPTH.
     pub depth_first: bool,
     /// The BY columns.
@@ -61,7 +68,7 @@ pub struct Search {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cycle {
     /// Where the clause begins.
-    pub place: Location,
+    pub position: Option<u32>,
     /// The columns used to detect cycles.
     pub columns: Vec<String>,
     /// The column that says whether a row closes a cycle.

@@ -3,9 +3,9 @@
 use sql_values::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::name::Name;
 use super::name::fold_text;
 use super::source::Source;
-use super::statement::Name;
 
 /// A position in a statement's tokens.
 pub(crate) struct Cursor<'a> {

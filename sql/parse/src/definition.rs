@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
@@ -110,19 +109,17 @@ pub fn as_copied(text: &str) -> String {
 
 /// Parses an expression from a user's statement, without source positions.
 pub fn parse_written_expression(text: &str) -> SqlResult<Expression> {
-    let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    Ok(Expression { ast, source_map: Arc::new(SourceMap::unplaced(!text.starts_with(COPIED))) })
+    Source::expression(text, SourceMap::unplaced(!text.starts_with(COPIED)))
 }
 
 /// Parses an expression and keeps the positions of its tokens.
 pub fn parse_placed_expression(text: &str) -> SqlResult<Expression> {
-    let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
     let mut source_map = SourceMap::of(text, 0);
     source_map.is_written = !text.starts_with(COPIED);
     for (tokens, _) in Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?.pieces {
         source_map.record_operators(&tokens);
     }
-    Ok(Expression { ast, source_map: Arc::new(source_map) })
+    Source::expression(text, source_map)
 }
 
 fn string_value(token: &Token) -> Option<&str> {

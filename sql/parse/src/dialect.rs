@@ -6,8 +6,11 @@ pub(crate) mod subquery;
 
 use std::any::TypeId;
 use std::cell::Cell;
+use std::ops::ControlFlow;
 
-use sqlparser::ast::{Array, Expr, FunctionArguments};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::stack::grow_stack;
+use sqlparser::ast::{Array, Expr, FunctionArguments, Visit, visit_expressions};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -61,6 +64,21 @@ impl Postgres {
             _ => Ok(whole),
         }
     }
+}
+
+/// Passes each expression in a tree of sqlparser to `visit`, until that fails. The callback has one
+/// type, because each visitor compiles the traversal again for several hundred kinds of node.
+pub(crate) fn each_expression(
+    tree: &impl Visit,
+    visit: &mut dyn FnMut(&Expr) -> SqlResult<()>,
+) -> SqlResult<()> {
+    grow_stack(|| visit_expressions(tree, until_error(visit))).break_value().map_or(Ok(()), Err)
+}
+
+fn until_error(
+    visit: &mut dyn FnMut(&Expr) -> SqlResult<()>,
+) -> impl FnMut(&Expr) -> ControlFlow<SqlError> {
+    |expr| visit(expr).map_or_else(ControlFlow::Break, ControlFlow::Continue)
 }
 
 /// Frees the spare capacity of vectors whose elements are large.

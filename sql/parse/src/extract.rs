@@ -4,9 +4,10 @@ use sqlparser::ast::Ident;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
+use super::clause::Overriding;
 use super::dialect::subquery::is_word;
 use super::parts::is;
-use super::source_map::{Overriding, SourceMap};
+use super::source_map::SourceMap;
 
 /// Extracts the columns in `REFERENCES t ON DELETE SET NULL (a, b)`, keyed by the table name's
 /// location.
@@ -46,23 +47,34 @@ pub(super) fn set_columns(
     }
 }
 
-/// Moves OVERRIDING { SYSTEM | USER } VALUE from the tokens to `source_map`.
+/// Moves each OVERRIDING { SYSTEM | USER } VALUE from the tokens to `source_map`.
 pub(super) fn overriding(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
-    let writes = [Keyword::INSERT, Keyword::WITH, Keyword::MERGE];
-    if !writes.iter().any(|word| is(tokens.first(), *word)) {
-        return;
+    let (mut at, mut insert) = (0, None);
+    while let Some(token) = tokens.get(at) {
+        if is(Some(token), Keyword::INSERT) {
+            insert = insert_keyword(tokens, at).or(insert);
+        }
+        let overriding = match &tokens[at..] {
+            [first, _, last, ..]
+                if !is(Some(first), Keyword::OVERRIDING) || !is(Some(last), Keyword::VALUE) =>
+            {
+                None
+            }
+            [_, kind, _, ..] if is(Some(kind), Keyword::SYSTEM) => Some(Overriding::System),
+            [_, kind, _, ..] if is(Some(kind), Keyword::USER) => Some(Overriding::User),
+            _ => None,
+        };
+        if let Some((insert, overriding)) = insert.zip(overriding) {
+            source_map.record_overriding(insert, overriding);
+            tokens.drain(at..at + 3);
+            continue;
+        }
+        at += 1;
     }
-    let word = |at: usize, word: &str| {
-        matches!(tokens.get(at).map(|token| &token.token),
-            Some(Token::Word(w)) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word))
-    };
-    let starts = |at: &usize| word(*at, "overriding") && word(at + 2, "value");
-    let Some(at) = (0..tokens.len()).find(starts) else { return };
-    let overriding = match () {
-        () if word(at + 1, "system") => Overriding::System,
-        () if word(at + 1, "user") => Overriding::User,
-        () => return,
-    };
-    source_map.record_overriding(overriding);
-    tokens.drain(at..at + 3);
+}
+
+/// Returns the location of the word INSERT, unless it is the name of a table or a column.
+fn insert_keyword(tokens: &[TokenWithSpan], at: usize) -> Option<Location> {
+    let is_action = is(tokens[..at].last(), Keyword::THEN);
+    (is_action || at == 0 || is(tokens.get(at + 1), Keyword::INTO)).then(|| tokens[at].span.start)
 }

@@ -1,13 +1,14 @@
 //! The SQL parser. It combines sqlparser's PostgreSQL dialect, a small custom parser for utility
-//! statements, and token-level rewrites for syntax that sqlparser lacks. Other crates read
-//! rewritten syntax through [`syntax`] and [`source_map::SourceMap`].
+//! statements, and token-level rewrites for syntax that sqlparser lacks. sqlparser's tree stays in
+//! this crate: other crates read queries and expressions as a [`syntax`] tree.
 //!
 //! The modules are listed in reading order.
 
 pub mod cancel;
+mod literal;
+
 mod clause;
 pub mod source_map;
-pub mod walk;
 
 mod escapes;
 pub mod scan;
@@ -18,10 +19,9 @@ mod conflict;
 mod frame;
 mod only;
 mod row_lock;
-mod statement;
 
 pub mod name;
-pub mod phrase;
+mod phrase;
 
 mod current_of;
 
@@ -40,9 +40,14 @@ mod storage;
 pub mod types;
 mod xml;
 
-mod source;
-pub mod sql_json;
 pub mod syntax;
+
+mod convert;
+pub mod sql_json;
+mod statement;
+pub mod walk;
+
+mod source;
 
 mod cursor;
 mod display;
@@ -68,15 +73,13 @@ pub mod procedural;
 
 mod utility;
 
-use std::sync::Arc;
-
 use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
 use sql_values::types::SqlType;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 pub use bounds::{MAX_NESTING, too_complex};
-pub use clause::{AsOf, ConflictKey, CurrentOf, Cycle, FrameExclude, Recursion, Search};
+pub use clause::{AsOf, CurrentOf};
 pub use control::*;
 use cursor::Cursor;
 pub use ddl::*;
@@ -87,11 +90,11 @@ pub use definition::{
 pub use display::{
     Edits, edited, with_literals, with_names_quoted, with_type_names, without_parentheses,
 };
+pub use name::Name;
 pub use relation::{mentions_column, normalized_expression, with_column_renamed};
 pub use scan::forbid_backslash_quote;
 pub use script::Script;
 use source::{Source, Text};
-pub use source_map::Overriding;
 pub use statement::*;
 
 /// Parses any number of statements, skipping empty ones. A syntax error in any statement fails the
@@ -102,8 +105,7 @@ pub fn parse(text: &str) -> SqlResult<Vec<Parsed>> {
 
 /// Parses a stored expression, such as a default or CHECK, without source positions.
 pub fn parse_expression(text: &str) -> SqlResult<Expression> {
-    let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    Ok(Expression { ast, source_map: Arc::new(source_map::SourceMap::none()) })
+    Source::expression(text, source_map::SourceMap::none())
 }
 
 /// Parses a view's stored query. Error positions refer to that text, not to the client's.

@@ -4,15 +4,32 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast;
 
 use super::source_map::SourceMap;
-use super::statement::Name;
 
 /// The longest identifier, in bytes.
 const MAX_IDENTIFIER: usize = 63;
 
+/// A possibly schema-qualified name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Name {
+    /// The database, if written: [`Name::within`] checks it.
+    pub database: Option<String>,
+    /// The schema, if written.
+    pub schema: Option<String>,
+    /// The name.
+    pub name: String,
+    /// The one-based character position in the query text.
+    pub position: Option<u32>,
+}
+
 /// Folds an identifier as PostgreSQL does: lowercases it unless quoted and truncates it to 63
 /// bytes.
-pub fn fold(ident: &ast::Ident) -> String {
+pub(crate) fn fold(ident: &ast::Ident) -> String {
     fold_text(&ident.value, ident.quote_style.is_some())
+}
+
+/// Like [`fold`], without copying the text.
+pub(crate) fn into_folded(ident: ast::Ident) -> String {
+    folded(ident.value, ident.quote_style.is_some())
 }
 
 /// True for a word that the parser inserted to stand for syntax that sqlparser lacks. A marker is
@@ -28,63 +45,61 @@ pub(crate) fn is_marked(name: &ast::ObjectName, marker: &str) -> bool {
 
 /// Like `fold`, for a token's text.
 pub(crate) fn fold_text(value: &str, quoted: bool) -> String {
-    let mut name = if quoted { value.to_owned() } else { value.to_ascii_lowercase() };
-    if name.len() > MAX_IDENTIFIER {
-        let mut end = MAX_IDENTIFIER;
-        while !name.is_char_boundary(end) {
-            end -= 1;
-        }
-        name.truncate(end);
+    folded(value.to_owned(), quoted)
+}
+
+fn folded(mut name: String, quoted: bool) -> String {
+    if !quoted {
+        name.make_ascii_lowercase();
     }
+    name.truncate(name.floor_char_boundary(MAX_IDENTIFIER));
     name
 }
 
-/// Folds a column or table alias. Rejects string literals, which sqlparser accepts without
-/// recording a position.
-pub fn alias(ident: &ast::Ident) -> SqlResult<String> {
-    if ident.quote_style == Some('\'') {
-        let text = ident.value.replace('\'', "''");
-        let message = format!("syntax error at or near \"'{text}'\"");
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+/// Returns the name in a text that is one quoted identifier.
+pub(crate) fn unquoted(text: &str) -> Option<String> {
+    Some(text.strip_prefix('"')?.strip_suffix('"')?.replace("\"\"", "\""))
+}
+
+/// Returns a part of a dotted name.
+pub(crate) fn identifier(part: ast::ObjectNamePart) -> SqlResult<ast::Ident> {
+    match part {
+        ast::ObjectNamePart::Identifier(ident) => Ok(ident),
+        ast::ObjectNamePart::Function(_) => Err(SqlError::unsupported("a computed name")),
     }
-    Ok(fold(ident))
 }
 
 /// The parts of a name, folded.
-pub fn parts(name: &ast::ObjectName) -> SqlResult<Vec<String>> {
-    name.0
-        .iter()
-        .map(|part| match part {
-            ast::ObjectNamePart::Identifier(ident) => Ok(fold(ident)),
-            ast::ObjectNamePart::Function(_) => Err(SqlError::unsupported("a computed name")),
-        })
-        .collect()
+pub(crate) fn parts(name: &ast::ObjectName) -> SqlResult<Vec<String>> {
+    name.0.iter().map(|part| identifier(part.clone()).map(into_folded)).collect()
 }
 
 /// A table's or index's name.
-pub fn object(name: &ast::ObjectName, source_map: &SourceMap) -> SqlResult<Name> {
-    let mut parts = parts(name)?;
-    let position = source_map.of_name(name);
-    let last = parts.pop();
-    match (last, parts.len()) {
-        (Some(name), 0..=2) => {
-            let schema = parts.pop();
-            Ok(Name { database: parts.pop(), schema, name, position })
-        }
-        _ => {
-            let error = SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("improper qualified name (too many dotted names): {name}"),
-            );
-            Err(match position {
-                Some(position) => error.at(position),
-                None => error,
-            })
-        }
+pub(crate) fn object(name: &ast::ObjectName, source_map: &SourceMap) -> SqlResult<Name> {
+    into_object(name.clone(), source_map.of_name(name))
+}
+
+/// Like [`object`], without copying the text.
+pub(crate) fn into_object(mut name: ast::ObjectName, position: Option<u32>) -> SqlResult<Name> {
+    if !(1..=3).contains(&name.0.len()) {
+        let text = format!("improper qualified name (too many dotted names): {name}");
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
     }
+    let mut last = || name.0.pop().map(|part| identifier(part).map(into_folded)).transpose();
+    Ok(Name { name: last()?.unwrap_or_default(), schema: last()?, database: last()?, position })
 }
 
 impl Name {
+    /// Returns the parts that are written, in order.
+    pub fn parts(&self) -> impl Iterator<Item = &str> {
+        self.database.iter().chain(&self.schema).chain([&self.name]).map(String::as_str)
+    }
+
+    /// Returns the name if it has no schema.
+    pub fn unqualified(&self) -> Option<&str> {
+        self.schema.is_none().then_some(&self.name)
+    }
+
     /// Fails with 0A000 if the name is qualified with a database other than `database`.
     pub fn within(&self, database: &str) -> SqlResult<()> {
         let Some(other) = self.database.as_ref().filter(|other| *other != database) else {

@@ -1,33 +1,20 @@
-//! Refuses the clauses of other SQL dialects that sqlparser accepts and no later stage reads.
+//! Refuses the clauses of other SQL dialects that sqlparser accepts in DDL and in calls, and that no
+//! later stage reads. `convert` refuses those of queries.
 //!
 //! Stored views and expressions are not checked.
 
-use std::ops::ControlFlow;
-
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::grow_stack;
 use sqlparser::ast::{
     self, AlterTableOperation, ColumnOption, Expr, FunctionArg, FunctionArgExpr,
-    FunctionArgumentClause, FunctionArguments, SetExpr, Statement, TableConstraint, TableFactor,
+    FunctionArgumentClause, FunctionArguments, Statement, TableConstraint,
 };
 
-use crate::walk::{self, Node};
+use crate::dialect::each_expression;
 
-type Checked = ControlFlow<SqlError>;
-
-const PASSED: Checked = ControlFlow::Continue(());
-
-/// Fails with PostgreSQL's error if the statement has such a clause.
+/// Fails with PostgreSQL's error if a DDL statement has such a clause.
 pub(crate) fn check(statement: &Statement) -> SqlResult<()> {
-    let check = |node: Node<'_>| match node {
-        Node::Statement(statement) => Checker.pre_visit_statement(statement),
-        Node::Query(query) => Checker.pre_visit_query(query),
-        Node::Select(select) => Checker.pre_visit_select(select),
-        Node::TableFactor(factor) => Checker.pre_visit_table_factor(factor),
-        Node::Expr(expr) => Checker.pre_visit_expr(expr),
-        Node::Relation(_) => PASSED,
-    };
-    grow_stack(|| walk::nodes(statement, check)).break_value().map_or(Ok(()), Err)
+    definition(statement)?;
+    each_expression(statement, &mut expression)
 }
 
 fn is_named(call: &ast::Function, name: &str) -> bool {
@@ -36,184 +23,61 @@ fn is_named(call: &ast::Function, name: &str) -> bool {
 }
 
 /// Reports the first clause that is present, by the token at which PostgreSQL would stop.
-fn refuse(clauses: &[(bool, &str)]) -> Checked {
+pub(crate) fn refuse(clauses: &[(bool, &str)]) -> SqlResult<()> {
     let Some((_, token)) = clauses.iter().find(|(is_present, _)| *is_present) else {
-        return PASSED;
+        return Ok(());
     };
     let text = format!("syntax error at or near \"{token}\"");
-    ControlFlow::Break(SqlError::new(SqlState::SYNTAX_ERROR, text))
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
 }
 
 /// Reports a clause, if present, by its first word.
-fn refuse_any(clause: Option<impl ToString>) -> Checked {
-    let Some(text) = clause.map(|clause| clause.to_string().to_lowercase()) else { return PASSED };
+pub(crate) fn refuse_any(clause: Option<impl ToString>) -> SqlResult<()> {
+    let Some(text) = clause.map(|clause| clause.to_string().to_lowercase()) else { return Ok(()) };
     refuse(&[(true, text.split_whitespace().next().unwrap_or_default())])
 }
 
-struct Checker;
-
-impl Checker {
-    fn pre_visit_statement(&mut self, statement: &Statement) -> Checked {
-        match statement {
-            Statement::Insert(insert) => {
-                let with = insert.source.iter().flat_map(|source| &source.with);
-                if with.flat_map(|with| &with.cte_tables).any(|cte| writes(&cte.query)) {
-                    let text = "WITH clause containing a data-modifying statement must be at the top level";
-                    return ControlFlow::Break(SqlError::new(
-                        SqlState::FEATURE_NOT_SUPPORTED,
-                        text,
-                    ));
-                }
-                unlabelled_stars(insert.returning.iter().flatten())?;
-                refuse(&[
-                    (insert.or.is_some(), "or"),
-                    (insert.partitioned.is_some(), "partition"),
-                    (!insert.after_columns.is_empty(), "("),
-                ])
-            }
-            Statement::Update(update) => {
-                unlabelled_stars(update.returning.iter().flatten())?;
-                written_table(&update.table.relation)?;
-                refuse(&[
-                    (update.or.is_some(), "or"),
-                    (update.on_cluster.is_some(), "on"),
-                    (update.settings.is_some(), "settings"),
-                ])
-            }
-            Statement::Delete(delete) => {
-                let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
-                    &delete.from;
-                from.iter().try_for_each(|table| written_table(&table.relation))?;
-                refuse(&[
-                    (delete.on_cluster.is_some(), "on"),
-                    (delete.settings.is_some(), "settings"),
-                ])?;
-                unlabelled_stars(delete.returning.iter().flatten())?;
-                refuse_any(delete.tables.first())
-            }
-            Statement::Merge(merge) => {
-                if let Some(ast::OutputClause::Returning { select_items, .. }) = &merge.output {
-                    unlabelled_stars(select_items)?;
-                }
-                written_table(&merge.table)
-            }
-            Statement::CreateTable(create) => create_table(create),
-            Statement::CreateIndex(create) => {
-                refuse_any(create.index_options.first())?;
-                refuse_any(create.alter_options.first())?;
-                let has_operator = create.columns.iter().any(|part| {
-                    matches!(part.column.options.sort, Some(ast::OrderBySort::Using(_)))
-                });
-                refuse(&[
-                    (has_operator, "using"),
-                    (create.name.as_ref().is_some_and(|name| name.0.len() > 1), "."),
-                ])
-            }
-            Statement::AlterTable(alter) => {
-                refuse(&[
-                    (alter.location.is_some(), "location"),
-                    (alter.on_cluster.is_some(), "on"),
-                ])?;
-                alter.operations.iter().try_for_each(alter_operation)
-            }
-            _ => PASSED,
+fn definition(statement: &Statement) -> SqlResult<()> {
+    match statement {
+        Statement::CreateTable(create) => create_table(create),
+        Statement::CreateIndex(create) => {
+            refuse_any(create.index_options.first())?;
+            refuse_any(create.alter_options.first())?;
+            let has_operator = create
+                .columns
+                .iter()
+                .any(|part| matches!(part.column.options.sort, Some(ast::OrderBySort::Using(_))));
+            refuse(&[
+                (has_operator, "using"),
+                (create.name.as_ref().is_some_and(|name| name.0.len() > 1), "."),
+            ])
         }
-    }
-
-    fn pre_visit_query(&mut self, query: &ast::Query) -> Checked {
-        for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
-            untyped(Some(&cte.alias))?;
-            refuse(&[(cte.from.is_some(), "from")])?;
+        Statement::AlterTable(alter) => {
+            refuse(&[(alter.location.is_some(), "location"), (alter.on_cluster.is_some(), "on")])?;
+            alter.operations.iter().try_for_each(alter_operation)
         }
-        if let Some(ast::LimitClause::LimitOffset { limit: Some(limit), .. }) = &query.limit_clause
-            && let Some(fetch) = &query.fetch
-        {
-            // `rewrite::fetched` moves a parenthesized FETCH count into a LIMIT.
-            let is_moved =
-                fetch.quantity.is_none() && matches!(limit, Expr::Nested(_) | Expr::Subquery(_));
-            refuse(&[(!is_moved, "fetch")])?;
-        }
-        let writes = writes(query);
-        refuse(&[
-            (query.for_clause.is_some() || writes && !query.locks.is_empty(), "for"),
-            (writes && query.order_by.is_some(), "order"),
-            (writes && query.limit_clause.is_some(), "limit"),
-            (writes && query.fetch.is_some(), "fetch"),
-        ])
-    }
-
-    fn pre_visit_select(&mut self, select: &ast::Select) -> Checked {
-        unlabelled_stars(&select.projection)?;
-        let mut joins = select.from.iter().flat_map(|table| &table.joins);
-        refuse(&[
-            (joins.any(|join| join.global), "global"),
-            (!select.cluster_by.is_empty(), "cluster"),
-        ])
-    }
-
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> Checked {
-        match factor {
-            TableFactor::Table { alias, args, with_hints, with_ordinality, sample, .. } => {
-                untyped(alias.as_ref().filter(|_| args.is_none()))?;
-                refuse(&[
-                    (!with_hints.is_empty() || *with_ordinality && args.is_none(), "with"),
-                    (sample.is_some() && args.is_some(), "tablesample"),
-                ])?;
-                let Some(
-                    ast::TableSampleKind::BeforeTableAlias(sample)
-                    | ast::TableSampleKind::AfterTableAlias(sample),
-                ) = sample
-                else {
-                    return PASSED;
-                };
-                let unit = sample.quantity.as_ref().and_then(|quantity| quantity.unit.as_ref());
-                refuse_any(unit)?;
-                // sqlparser takes the query's OFFSET for a part of the sample.
-                let error = || SqlError::unsupported("OFFSET directly after TABLESAMPLE");
-                sample.offset.as_ref().map_or(PASSED, |_| ControlFlow::Break(error()))
-            }
-            TableFactor::Derived { alias, .. } | TableFactor::NestedJoin { alias, .. } => {
-                untyped(alias.as_ref())
-            }
-            _ => PASSED,
-        }
-    }
-
-    fn pre_visit_expr(&mut self, expr: &Expr) -> Checked {
-        match expr {
-            Expr::Function(call) => function(call),
-            Expr::CompoundFieldAccess { access_chain, .. } => {
-                let has_stride = |step: &ast::AccessExpr| {
-                    matches!(
-                        step,
-                        ast::AccessExpr::Subscript(ast::Subscript::Slice { stride: Some(_), .. })
-                    )
-                };
-                refuse(&[(access_chain.iter().any(has_stride), ":")])
-            }
-            _ => PASSED,
-        }
+        _ => Ok(()),
     }
 }
 
-fn writes(query: &ast::Query) -> bool {
-    matches!(
-        *query.body,
-        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
-    )
+fn expression(expr: &Expr) -> SqlResult<()> {
+    match expr {
+        Expr::Function(call) => function(call),
+        Expr::CompoundFieldAccess { access_chain, .. } => {
+            let has_stride = |step: &ast::AccessExpr| {
+                matches!(
+                    step,
+                    ast::AccessExpr::Subscript(ast::Subscript::Slice { stride: Some(_), .. })
+                )
+            };
+            refuse(&[(access_chain.iter().any(has_stride), ":")])
+        }
+        _ => Ok(()),
+    }
 }
-
-/// Only a qualified star may have a label.
-fn unlabelled_stars<'a>(items: impl IntoIterator<Item = &'a ast::SelectItem>) -> Checked {
-    let is_labelled = |item: &ast::SelectItem| match item {
-        ast::SelectItem::Wildcard(star) => star.opt_alias.is_some(),
-        _ => false,
-    };
-    refuse(&[(items.into_iter().any(is_labelled), "AS")])
-}
-
-fn function(call: &ast::Function) -> Checked {
-    let FunctionArguments::List(list) = &call.args else { return PASSED };
+/// Refuses the modifiers that PostgreSQL's grammar does not allow in this call.
+pub(crate) fn function(call: &ast::Function) -> SqlResult<()> {
+    let FunctionArguments::List(list) = &call.args else { return Ok(()) };
     let is_order =
         |clause: &FunctionArgumentClause| matches!(clause, FunctionArgumentClause::OrderBy(_));
     refuse_any(list.clauses.iter().find(|clause| !is_order(clause)))?;
@@ -243,19 +107,7 @@ fn function(call: &ast::Function) -> Checked {
     ])
 }
 
-/// Only the alias of a function may give column types.
-fn untyped(alias: Option<&ast::TableAlias>) -> Checked {
-    let mut columns = alias.into_iter().flat_map(|alias| &alias.columns);
-    refuse_any(columns.find_map(|column| column.data_type.as_ref()))
-}
-
-fn written_table(factor: &TableFactor) -> Checked {
-    let TableFactor::Table { alias, sample, .. } = factor else { return PASSED };
-    let has_columns = alias.as_ref().is_some_and(|alias| !alias.columns.is_empty());
-    refuse(&[(has_columns, "("), (sample.is_some(), "tablesample")])
-}
-
-fn create_table(create: &ast::CreateTable) -> Checked {
+fn create_table(create: &ast::CreateTable) -> SqlResult<()> {
     create.columns.iter().try_for_each(column)?;
     create.constraints.iter().try_for_each(constraint)?;
     match &create.table_options {
@@ -282,7 +134,7 @@ fn create_table(create: &ast::CreateTable) -> Checked {
     refuse_any(create.sqlite_table_options.options.first())
 }
 
-fn alter_operation(operation: &AlterTableOperation) -> Checked {
+fn alter_operation(operation: &AlterTableOperation) -> SqlResult<()> {
     match operation {
         AlterTableOperation::AddConstraint { constraint: added, .. } => constraint(added),
         AlterTableOperation::AddColumn { column_def, column_position, .. } => {
@@ -292,11 +144,11 @@ fn alter_operation(operation: &AlterTableOperation) -> Checked {
         AlterTableOperation::RenameTable {
             table_name: ast::RenameTableNameKind::To(name) | ast::RenameTableNameKind::As(name),
         } => refuse(&[(name.0.len() > 1, ".")]),
-        _ => PASSED,
+        _ => Ok(()),
     }
 }
 
-fn column(column: &ast::ColumnDef) -> Checked {
+fn column(column: &ast::ColumnDef) -> SqlResult<()> {
     let count = |test: fn(&ColumnOption) -> bool| {
         column.options.iter().filter(|given| test(&given.option)).count()
     };
@@ -313,7 +165,7 @@ fn column(column: &ast::ColumnDef) -> Checked {
     ])
 }
 
-fn constraint(constraint: &TableConstraint) -> Checked {
+fn constraint(constraint: &TableConstraint) -> SqlResult<()> {
     match constraint {
         TableConstraint::Unique(ast::UniqueConstraint {
             index_name,
@@ -340,6 +192,6 @@ fn constraint(constraint: &TableConstraint) -> Checked {
             ])
         }
         TableConstraint::ForeignKey(key) => refuse_any(key.index_name.as_ref()),
-        _ => PASSED,
+        _ => Ok(()),
     }
 }

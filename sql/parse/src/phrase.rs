@@ -6,63 +6,52 @@
 
 use sqlparser::ast::{self, BinaryOperator, Expr, Ident, Value};
 
-/// What follows the keywords of a [`Part`].
-#[derive(Clone, Copy)]
-pub enum Operand<'a> {
-    /// Nothing.
+use crate::name::unquoted;
+
+/// What follows the keywords of a part.
+pub(crate) enum Operand {
     None,
-    /// An expression.
-    Expr(&'a Expr),
-    /// A type.
-    Type(&'a ast::DataType),
-    /// A name that is no column, in double quotes.
-    Name(&'a str),
+    Expr(Box<Expr>),
+    Type(ast::DataType),
+    /// A name that is no column.
+    Name(String),
 }
 
-/// A part of a phrase.
-#[derive(Clone, Copy)]
-pub struct Part<'a> {
-    /// Keywords in upper case, or punctuation. May be empty.
-    pub words: &'a str,
-    /// The operand.
-    pub operand: Operand<'a>,
+/// True for the prefix operator above a phrase.
+pub(crate) fn is_start(prefix: &Ident) -> bool {
+    prefix.value.is_empty()
 }
 
-impl Operand<'_> {
-    /// Returns a name without its quotes.
-    pub fn name(self) -> Option<String> {
-        let Operand::Name(quoted) = self else { return None };
-        Some(quoted.strip_prefix('"')?.strip_suffix('"')?.replace("\"\"", "\""))
-    }
-}
-
-/// Returns the parts of a phrase, or `None` for any other expression.
-pub fn parts(expr: &Expr) -> Option<Vec<Part<'_>>> {
-    let Expr::Prefixed { prefix, value } = expr else { return None };
+/// Returns the keywords and operands below that operator. Keywords are in upper case, and may also
+/// be punctuation or empty.
+pub(crate) fn into_parts(phrase: Expr) -> Vec<(String, Operand)> {
     let mut parts = Vec::new();
-    prefix.value.is_empty().then(|| {
-        collect("", value, &mut parts);
-        parts
-    })
+    collect(String::new(), phrase, &mut parts);
+    parts
 }
 
-fn collect<'a>(words: &'a str, tree: &'a Expr, parts: &mut Vec<Part<'a>>) {
+fn collect(words: String, tree: Expr, parts: &mut Vec<(String, Operand)>) {
     let operand = match tree {
-        Expr::BinaryOp { left, op: BinaryOperator::Custom(next), right } if is_words(next) => {
-            collect(words, left, parts);
-            return collect(next, right, parts);
+        Expr::BinaryOp { left, op: BinaryOperator::Custom(next), right } if is_words(&next) => {
+            collect(words, *left, parts);
+            return collect(next, *right, parts);
         }
-        Expr::TypedString(typed) if matches!(&typed.value.value, Value::Placeholder(it) if it.is_empty()) => {
-            Operand::Type(&typed.data_type)
+        Expr::TypedString(typed) if is_nothing(&typed.value.value) => {
+            Operand::Type(typed.data_type)
         }
-        Expr::Value(value) => match &value.value {
-            Value::Placeholder(text) if text.is_empty() => Operand::None,
-            Value::Placeholder(text) if text.starts_with('"') => Operand::Name(text),
-            _ => Operand::Expr(tree),
-        },
-        _ => Operand::Expr(tree),
+        Expr::Value(value) if is_nothing(&value.value) => Operand::None,
+        Expr::Value(ast::ValueWithSpan { value: Value::Placeholder(ref text), .. })
+            if let Some(name) = unquoted(text) =>
+        {
+            Operand::Name(name)
+        }
+        expr => Operand::Expr(Box::new(expr)),
     };
-    parts.push(Part { words, operand });
+    parts.push((words, operand));
+}
+
+fn is_nothing(value: &Value) -> bool {
+    matches!(value, Value::Placeholder(text) if text.is_empty())
 }
 
 /// True for the words of a part, which begin with no character of a real operator.

@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::{Tree, grow_stack};
-use sqlparser::ast::{self, SetExpr};
-use sqlparser::parser::Parser;
+use sqlparser::ast;
+use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::cursor::Cursor;
 use super::source::Source;
-use super::statement::{Expression, Parsed, Query, QueryKind, SharedTree, Statement};
+use super::source_map::SourceMap;
+use super::statement::{Parsed, Query, QueryKind, SharedTree, Statement};
+use super::syntax::{self, Body, Expr, SelectItem, Value};
 use super::walk;
 
 /// Parses EXECUTE, after its keyword.
@@ -20,21 +22,20 @@ pub(crate) fn execute(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
     let rest = cursor.rest();
     let mut arguments = Vec::new();
     if !rest.is_empty() {
-        let list = cursor.source.parse(rest, cursor.end, |parser| {
-            parser.expect_token(&Token::LParen)?;
-            let item = |parser: &mut Parser<'_>| parser.parse_expr().map(Tree::new);
-            let list = parser.parse_comma_separated(item)?;
-            parser.expect_token(&Token::RParen)?;
-            Ok(list)
-        })?;
-        let source_map = &cursor.source.source_map;
-        arguments = list
-            .iter()
-            .map(|ast| Expression { ast: ast.clone(), source_map: source_map.clone() })
-            .collect();
+        let source = cursor.source;
+        arguments = source
+            .parse_into(rest, cursor.end, parenthesized_list, |list| source.expressions(list))?;
         cursor.index = cursor.tokens.len();
     }
     Ok(Statement::Execute { name, arguments })
+}
+
+/// Parses a list of expressions in parentheses.
+pub(crate) fn parenthesized_list(parser: &mut Parser<'_>) -> Result<Vec<ast::Expr>, ParserError> {
+    parser.expect_token(&Token::LParen)?;
+    let list = parser.parse_comma_separated(Parser::parse_expr)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(list)
 }
 
 /// Parses a query.
@@ -45,22 +46,14 @@ pub(crate) fn parse(
 ) -> SqlResult<Query> {
     let tokens = tokens.into();
     let first = tokens.first().cloned();
-    let ast = source.statement(tokens, end)?;
-    let kind = match &*ast {
-        ast::Statement::Query(query) => kind_of(&query.body),
-        ast::Statement::Insert(_) => QueryKind::Insert,
-        ast::Statement::Update(_) => QueryKind::Update,
-        ast::Statement::Delete(_) => QueryKind::Delete,
-        ast::Statement::Merge(_) => QueryKind::Merge,
-        _ => {
-            return Err(match &first {
-                Some(token) => source.near(token, end),
-                None => SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at end of input"),
-            });
-        }
-    };
-    let ast = SharedTree(ast.into());
-    Ok(Query { kind, ast, source_map: source.source_map.clone(), literals: None })
+    let convert = |statement| Ok(source.converter().statement(statement)?.map(Tree::new));
+    match source.parse_into(tokens, end, |parser| parser.parse_statement(), convert)? {
+        Some(tree) => Ok(Query::of(tree, source.source_map.clone())),
+        None => Err(match &first {
+            Some(token) => source.near(token, end),
+            None => SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at end of input"),
+        }),
+    }
 }
 
 /// Parses CALL as a SELECT from the procedure, which yields at most one row.
@@ -75,17 +68,6 @@ pub(crate) fn call(cursor: &mut Cursor<'_>) -> SqlResult<Query> {
     tokens.extend_from_slice(cursor.rest());
     cursor.index = cursor.tokens.len();
     Ok(Query { kind: QueryKind::Call, ..parse(cursor.source, tokens, cursor.end)? })
-}
-
-fn kind_of(body: &SetExpr) -> QueryKind {
-    match body {
-        SetExpr::Insert(_) => QueryKind::Insert,
-        SetExpr::Update(_) => QueryKind::Update,
-        SetExpr::Delete(_) => QueryKind::Delete,
-        SetExpr::Merge(_) => QueryKind::Merge,
-        SetExpr::Query(query) => kind_of(&query.body),
-        _ => QueryKind::Select,
-    }
 }
 
 /// Like [`inner`], where the grammar has no INSERT, UPDATE, DELETE or MERGE.
@@ -116,6 +98,21 @@ pub(crate) fn inner(cursor: &mut Cursor<'_>) -> SqlResult<Box<Parsed>> {
     Ok(Box::new(Parsed { text, statement, as_of, query_id: Default::default(), _held: None }))
 }
 
+impl Query {
+    fn of(tree: Tree<syntax::Query>, source_map: Arc<SourceMap>) -> Query {
+        let kind = match tree.innermost_body() {
+            Body::Insert(_) => QueryKind::Insert,
+            Body::Update(_) => QueryKind::Update,
+            Body::Delete(_) => QueryKind::Delete,
+            Body::Merge(_) => QueryKind::Merge,
+            Body::Select(_) | Body::Values(_) | Body::Nested(_) | Body::SetOperation(_) => {
+                QueryKind::Select
+            }
+        };
+        Query { kind, ast: SharedTree(Arc::new(tree)), source_map, literals: None }
+    }
+}
+
 /// The parts of an INSERT whose query runs separately, because it reads the past.
 impl Query {
     /// Returns whether this is an INSERT of a query's rows, without a WITH clause before it.
@@ -123,69 +120,56 @@ impl Query {
         self.inserted().is_some()
     }
 
-    fn inserted(&self) -> Option<&ast::Query> {
-        let ast::Statement::Insert(insert) = &*self.ast else { return None };
-        insert.source.as_deref().filter(|source| !matches!(*source.body, SetExpr::Values(_)))
-    }
-
-    fn with_tree(&self, kind: QueryKind, tree: ast::Statement) -> Query {
-        let (ast, source_map) = (SharedTree(Arc::new(Tree::new(tree))), self.source_map.clone());
-        Query { kind, ast, source_map, literals: None }
+    fn inserted(&self) -> Option<&syntax::Query> {
+        let (None, Body::Insert(insert)) = (&self.ast.with, &self.ast.body) else { return None };
+        insert.source.as_ref().filter(|source| !matches!(source.body, Body::Values(_)))
     }
 
     /// Returns the query of such an INSERT.
     pub fn inserted_query(&self) -> SqlResult<Query> {
         let source = self.inserted().ok_or_else(|| SqlError::internal("expected an INSERT"))?;
-        let tree = ast::Statement::Query(Box::new(grow_stack(|| source.clone())));
-        Ok(self.with_tree(kind_of(&source.body), tree))
+        Ok(Query::of(Tree::new(grow_stack(|| source.clone())), self.source_map.clone()))
     }
 
     /// Returns this INSERT with the list `VALUES (...)` in place of its source, or else with
     /// DEFAULT VALUES. The list must hold the statement's only parameters.
     pub fn with_source(&self, values: Option<&Query>) -> SqlResult<Query> {
-        let ast::Statement::Insert(insert) = &*self.ast else {
+        let Body::Insert(insert) = &self.ast.body else {
             return Err(SqlError::internal("expected an INSERT"));
         };
         if insert.returning.is_some() {
             return Err(SqlError::unsupported("RETURNING with AS OF SYSTEM TIME"));
         }
-        let mut insert = grow_stack(|| insert.clone());
-        // A deep tree must be dropped on a stack that can grow.
-        drop(Tree::new(insert.source.take()));
-        let mut tree = ast::Statement::Insert(insert);
-        let parameter = grow_stack(|| {
-            walk::expressions(&tree, |expr| match expr {
-                ast::Expr::Value(it) if matches!(it.value, ast::Value::Placeholder(_)) => {
+        grow_stack(|| {
+            let with =
+                |source| Body::Insert(Box::new(syntax::Insert { source, ..*insert.clone() }));
+            let parameter = walk::expressions(&with(None), |expr| match expr {
+                Expr::Literal(it) if matches!(it.value, Value::Parameter(_)) => {
                     ControlFlow::Break(())
                 }
                 _ => ControlFlow::Continue(()),
-            })
-        });
-        if let (ast::Statement::Insert(insert), Some(ast::Statement::Query(values))) =
-            (&mut tree, values.map(|values| &*values.ast))
-        {
-            insert.source = Some(values.clone());
-        }
-        let query = self.with_tree(QueryKind::Insert, tree);
-        if parameter.is_break() {
-            return Err(SqlError::unsupported("a parameter in ON CONFLICT with AS OF SYSTEM TIME"));
-        }
-        Ok(query)
+            });
+            if parameter.is_break() {
+                return Err(SqlError::unsupported(
+                    "a parameter in ON CONFLICT with AS OF SYSTEM TIME",
+                ));
+            }
+            let body = with(values.map(|values| (*values.ast).clone()));
+            let tree = Tree::new(syntax::Query::of(body, self.ast.position));
+            Ok(Query::of(tree, self.source_map.clone()))
+        })
     }
 
     /// Returns the positions of the untyped literals among the `width` columns of a SELECT. They
     /// would take the types of an INSERT's columns.
     pub fn untyped_columns(&self, width: usize) -> Vec<usize> {
-        let ast::Statement::Query(query) = &*self.ast else { return Vec::new() };
-        let SetExpr::Select(select) = &*query.body else { return Vec::new() };
-        let is_untyped = |item: &ast::SelectItem| match item {
-            ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-                Some(matches!(expr, ast::Expr::Value(_)))
-            }
-            _ => None,
+        let Body::Select(select) = &self.ast.body else { return Vec::new() };
+        let is_untyped = |item: &SelectItem| match item {
+            SelectItem::Expr { expr, .. } => Some(matches!(expr, Expr::Literal(_))),
+            SelectItem::Star(_) | SelectItem::Fields(_) => None,
         };
         // The width of `*` is unknown here, so the positions count from both ends of the list.
-        let items = &select.projection;
+        let items = &select.items;
         let first = items.iter().map_while(is_untyped).zip(0..width);
         let last = items.iter().rev().map_while(is_untyped).zip((0..width).rev());
         first.chain(last).filter_map(|(is_untyped, at)| is_untyped.then_some(at)).collect()

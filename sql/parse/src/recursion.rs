@@ -1,10 +1,10 @@
 //! The SEARCH and CYCLE clauses of WITH queries, which sqlparser does not support. They are removed
 //! and recorded in `SourceMap`, keyed by the query's closing parenthesis.
 
-use sqlparser::ast::Value;
-use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use super::clause::{Cycle, Recursion, Search};
+use super::literal::Value;
 use super::name::fold_text;
 use super::source_map::SourceMap;
 
@@ -12,7 +12,7 @@ use super::source_map::SourceMap;
 pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
     let clause = |at: usize| {
         let closes = tokens[at].token == Token::RParen;
-        closes.then(|| read(&tokens[at + 1..])).flatten().map(|clause| (at, clause))
+        closes.then(|| read(&tokens[at + 1..], source_map)).flatten().map(|clause| (at, clause))
     };
     let clauses: Vec<_> = (0..tokens.len()).filter_map(clause).collect();
     for (at, (recursion, _)) in &clauses {
@@ -30,7 +30,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
 }
 
 /// Parses the clauses at the start of `tokens` and returns them with their token count.
-fn read(tokens: &[TokenWithSpan]) -> Option<(Recursion, usize)> {
+fn read(tokens: &[TokenWithSpan], source_map: &SourceMap) -> Option<(Recursion, usize)> {
     let mut reader = Reader { tokens, at: 0 };
     let mut recursion = Recursion::default();
     if let Some(place) = reader.begin("search") {
@@ -40,11 +40,12 @@ fn read(tokens: &[TokenWithSpan]) -> Option<(Recursion, usize)> {
         }
         let columns = reader.names()?;
         let sequence = reader.eat("set").then(|| reader.name())??;
-        recursion.search = Some(Search { place, depth_first, columns, sequence });
+        recursion.search =
+            Some(Search { position: source_map.of_span(place), depth_first, columns, sequence });
     }
     let before = reader.at;
     if let Some(place) = reader.begin("cycle") {
-        match reader.cycle(place) {
+        match reader.cycle(source_map.of_span(place)) {
             Some(cycle) => recursion.cycle = Some(cycle),
             None => reader.at = before,
         }
@@ -66,8 +67,8 @@ impl Reader<'_> {
     }
 
     /// Consumes a clause's keyword, if it is next, and returns its location.
-    fn begin(&mut self, word: &str) -> Option<Location> {
-        let place = self.tokens.get(self.at)?.span.start;
+    fn begin(&mut self, word: &str) -> Option<Span> {
+        let place = self.tokens.get(self.at)?.span;
         self.eat(word).then_some(place)
     }
 
@@ -88,8 +89,8 @@ impl Reader<'_> {
 
     fn value(&mut self) -> Option<Value> {
         let value = match &self.tokens.get(self.at)?.token {
-            Token::Number(digits, long) => Value::Number(digits.clone(), *long),
-            Token::SingleQuotedString(text) => Value::SingleQuotedString(text.clone()),
+            Token::Number(digits, _) => Value::Number(digits.clone()),
+            Token::SingleQuotedString(text) => Value::String(text.clone()),
             Token::Word(word) if word.value.eq_ignore_ascii_case("true") => Value::Boolean(true),
             Token::Word(word) if word.value.eq_ignore_ascii_case("false") => Value::Boolean(false),
             _ => return None,
@@ -98,7 +99,7 @@ impl Reader<'_> {
         Some(value)
     }
 
-    fn cycle(&mut self, place: Location) -> Option<Cycle> {
+    fn cycle(&mut self, position: Option<u32>) -> Option<Cycle> {
         let columns = self.names()?;
         let mark = self.eat("set").then(|| self.name())??;
         let values = match self.eat("to") {
@@ -109,6 +110,6 @@ impl Reader<'_> {
             }
         };
         let path = self.eat("using").then(|| self.name())??;
-        Some(Cycle { place, columns, mark, values, path })
+        Some(Cycle { position, columns, mark, values, path })
     }
 }

@@ -4,15 +4,16 @@ use std::ops::ControlFlow;
 
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
+use sql_values::stack::grow_stack;
 use sqlparser::ast::{self, AccessExpr, Expr, FunctionArg, FunctionArguments};
 use sqlparser::tokenizer::Span;
 
+use crate::dialect::each_expression;
 use crate::dialect::operators::plain_call;
 use crate::display::{Edits, edited};
 use crate::name::fold;
 use crate::source::Source;
 use crate::source_map::SourceMap;
-use crate::walk;
 
 /// Finds where an expression names a column. Fields and argument names do not count.
 fn column_spans(text: &str, name: &str) -> SqlResult<Vec<Span>> {
@@ -22,7 +23,7 @@ fn column_spans(text: &str, name: &str) -> SqlResult<Vec<Span>> {
         Expr::Identifier(ident) => Some(ident.span),
         _ => None,
     };
-    let _: ControlFlow<()> = walk::expressions(&*parsed, |part| {
+    each_expression(&*parsed, &mut |part| {
         match part {
             Expr::Identifier(ident) => columns.push(ident.clone()),
             Expr::CompoundIdentifier(idents) => columns.extend(idents.last().cloned()),
@@ -43,8 +44,8 @@ fn column_spans(text: &str, name: &str) -> SqlResult<Vec<Span>> {
             }
             _ => {}
         }
-        ControlFlow::Continue(())
-    });
+        Ok(())
+    })?;
     columns.retain(|ident| fold(ident) == name && !others.contains(&ident.span));
     Ok(columns.into_iter().map(|ident| ident.span).collect())
 }
@@ -65,7 +66,8 @@ pub fn with_column_renamed(text: &str, from: &str, to: &str) -> SqlResult<String
 
 /// Spells an expression as CREATE INDEX and CHECK store it, so that copies compare equal.
 pub fn normalized_expression(text: &str) -> SqlResult<String> {
-    Ok(plainly(&crate::parse_expression(text)?.ast))
+    let expr = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
+    Ok(grow_stack(|| plainly(&expr)))
 }
 
 /// Formats an expression for storage, with folded names that are quoted only where necessary.

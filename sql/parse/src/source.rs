@@ -15,6 +15,7 @@ use super::as_of;
 use super::bounds::{self, MAX_RECURSION, too_complex};
 use super::cancel;
 use super::conflict;
+use super::convert::Converter;
 use super::current_of;
 use super::dialect::{Postgres, json_clauses};
 use super::escapes;
@@ -30,6 +31,7 @@ use super::row_lock;
 use super::rows_from::{self, ROWS_FROM};
 use super::scan;
 use super::source_map::SourceMap;
+use super::statement::Expression;
 use super::{other_dialects, storage};
 
 /// The longest text that is parsed, in bytes.
@@ -205,12 +207,40 @@ impl<'a> Source<'a> {
         what: &str,
         run: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
     ) -> SqlResult<Tree<T>> {
+        let (source, tokens) = Source::of_element(text, what)?;
+        source.parse(tokens, None, run)
+    }
+
+    /// Parses an entire text as an expression, whose positions come from `source_map`.
+    pub(crate) fn expression(text: &'a str, source_map: SourceMap) -> SqlResult<Expression> {
+        let (source, tokens) = Source::of_element(text, "an expression")?;
+        let mut converter = Converter::new(&source.source_map, &source_map, source.is_stored);
+        let convert = |expr| converter.expr(expr).map(Tree::new);
+        let ast = source.parse_into(tokens, None, |parser| parser.parse_expr(), convert)?;
+        Ok(Expression { ast, source_map: Arc::new(source_map) })
+    }
+
+    fn of_element(text: &'a str, what: &str) -> SqlResult<(Self, Vec<TokenWithSpan>)> {
         let mut read = Text::stored(text)?;
         let (Some((mut tokens, None)), None) = (read.pieces.pop(), read.pieces.pop()) else {
             let text = format!("{what} must not contain a semicolon");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         };
-        read.source(&mut tokens)?.parse(tokens, None, run)
+        Ok((read.source(&mut tokens)?, tokens))
+    }
+
+    /// Returns a converter for the trees of this statement.
+    pub(crate) fn converter(&self) -> Converter<'_> {
+        Converter::new(&self.source_map, &self.source_map, self.is_stored)
+    }
+
+    /// Converts a list of this statement's expressions.
+    pub(crate) fn expressions(&self, list: Vec<ast::Expr>) -> SqlResult<Vec<Expression>> {
+        let expression = |expr| {
+            let ast = Tree::new(self.converter().expr(expr)?);
+            Ok(Expression { ast, source_map: self.source_map.clone() })
+        };
+        list.into_iter().map(expression).collect()
     }
 
     /// The text from one token to another.
@@ -226,22 +256,35 @@ impl<'a> Source<'a> {
         end: Option<&TokenWithSpan>,
         run: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
     ) -> SqlResult<Tree<T>> {
+        self.parse_into(tokens, end, run, |tree| Ok(Tree::new(tree)))
+    }
+
+    /// Like [`Source::parse`], and gives the tree to `convert` on a stack that suffices to drop it.
+    pub(crate) fn parse_into<T, U>(
+        &self,
+        tokens: impl Into<Vec<TokenWithSpan>>,
+        end: Option<&TokenWithSpan>,
+        run: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
+        convert: impl FnOnce(T) -> SqlResult<U>,
+    ) -> SqlResult<U> {
         let dialect = Postgres::default();
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(MAX_RECURSION)
             .with_tokens_with_locations(tokens.into());
         configure_parser_stack();
-        let result = grow_stack(|| run(&mut parser).map(Tree::new));
-        cancel::check_not_stopped()?;
-        let result = result.map_err(|error| self.error(error, end, &parser))?;
-        let next = parser.peek_token();
-        if next.token != Token::EOF {
-            return Err(self.near(&next, end));
-        }
-        Ok(result)
+        grow_stack(|| {
+            let result = run(&mut parser);
+            cancel::check_not_stopped()?;
+            let tree = result.map_err(|error| self.error(error, end, &parser))?;
+            let next = parser.peek_token();
+            if next.token != Token::EOF {
+                return Err(self.near(&next, end));
+            }
+            convert(tree)
+        })
     }
 
-    /// Parses a statement with sqlparser, and refuses the clauses that would be ignored.
+    /// Parses a DDL statement with sqlparser, and refuses the clauses that would be ignored.
     pub(crate) fn statement(
         &self,
         tokens: Vec<TokenWithSpan>,

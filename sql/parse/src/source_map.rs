@@ -1,8 +1,7 @@
-//! Source positions, and side tables for clauses that sqlparser's tree cannot hold.
+//! Source positions, and the clauses that the token rewrites remove because sqlparser lacks them.
 //!
-//! The side tables are keyed by the location of a name or a single token, never by an expression's
-//! span. Some expressions, such as `ARRAY[]`, have no span. That may leave an error without a
-//! position, but must not change a statement's meaning.
+//! A removed clause is keyed by the location of a name or a single token, never by an expression's
+//! span, since some expressions have none. `convert` puts the clauses into the syntax tree.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use sql_values::types::TextStyle;
 use sqlparser::ast::{self, Spanned};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 
-use super::clause::{AsOf, ConflictKey, CurrentOf, FrameExclude, Recursion};
+use super::clause::{AsOf, ConflictKey, CurrentOf, FrameExclude, Overriding, Recursion};
 
 /// The number of characters between cached byte offsets.
 const STRIDE: usize = 256;
@@ -24,8 +23,8 @@ pub struct SourceMap {
     marks: Arc<LineIndex>,
     /// Sorted operator locations, which sqlparser's tree does not record.
     operators: Vec<Location>,
-    /// An INSERT's OVERRIDING clause.
-    overriding: Option<Overriding>,
+    /// OVERRIDING clauses, by the word INSERT.
+    overriding: BTreeMap<Location, Overriding>,
     /// The AS OF SYSTEM TIME clause.
     as_of: Option<Arc<AsOf>>,
     /// FOR NO KEY UPDATE and FOR KEY SHARE: the name after OF, and whether it is a placeholder for
@@ -54,15 +53,6 @@ pub struct SourceMap {
     pub literal_format: Option<(Arc<str>, TextStyle)>,
     /// The time that literals such as `'now'` stand for, if the statement outlives its transaction.
     pub literal_time: Option<i64>,
-}
-
-/// The OVERRIDING clause, for identity columns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Overriding {
-    /// SYSTEM VALUE: use the supplied values.
-    System,
-    /// USER VALUE: use the sequence's values.
-    User,
 }
 
 /// An index of a text's line and byte offsets.
@@ -157,8 +147,8 @@ impl SourceMap {
         }
     }
 
-    pub(crate) fn record_overriding(&mut self, overriding: Overriding) {
-        self.overriding = Some(overriding);
+    pub(crate) fn record_overriding(&mut self, insert: Location, overriding: Overriding) {
+        self.overriding.insert(insert, overriding);
     }
 
     pub(crate) fn record_as_of(&mut self, as_of: Arc<AsOf>) {
@@ -170,9 +160,9 @@ impl SourceMap {
         self.as_of.clone()
     }
 
-    /// Returns the OVERRIDING clause.
-    pub fn overriding(&self) -> Option<Overriding> {
-        self.overriding
+    /// Returns the OVERRIDING clause that follows the word INSERT.
+    pub(crate) fn overriding(&self, insert: Span) -> Option<Overriding> {
+        self.overriding.get(&insert.start).copied()
     }
 
     /// Remembers the target of an ON CONFLICT. Returns its number.
@@ -194,10 +184,10 @@ impl SourceMap {
         self.current_of.as_ref().map(|(_, current_of)| current_of)
     }
 
-    /// Returns the cursor reference, if this WHERE condition is CURRENT OF.
-    pub fn current_of_at(&self, condition: &ast::Expr) -> Option<&CurrentOf> {
+    /// Returns the CURRENT OF clause, if this token is its placeholder.
+    pub(crate) fn current_of_at(&self, token: Span) -> Option<&CurrentOf> {
         let (location, current_of) = self.current_of.as_ref()?;
-        (start(condition) == *location).then_some(current_of)
+        (token.start == *location).then_some(current_of)
     }
 
     /// Remembers that FOR NO KEY UPDATE or FOR KEY SHARE was written, by the name after its OF.
@@ -218,10 +208,9 @@ impl SourceMap {
         self.recursions.insert(closing, recursion);
     }
 
-    /// Returns a WITH query's SEARCH and CYCLE clauses.
-    pub fn recursion(&self, cte: &ast::Cte) -> Recursion {
-        let closing = cte.closing_paren_token.0.span.start;
-        self.recursions.get(&closing).cloned().unwrap_or_default()
+    /// Returns the SEARCH and CYCLE clauses after the parenthesis that closes a WITH query.
+    pub(crate) fn recursion(&self, closing: Span) -> Recursion {
+        self.recursions.get(&closing.start).cloned().unwrap_or_default()
     }
 
     /// Remembers which part of a column is assigned to, by the column's name.
@@ -230,7 +219,7 @@ impl SourceMap {
     }
 
     /// Returns the subscripts and field names of an assignment target.
-    pub fn part(&self, column: &ast::ObjectName) -> Vec<ast::AccessExpr> {
+    pub(crate) fn part(&self, column: &ast::ObjectName) -> Vec<ast::AccessExpr> {
         match self.parts.get(&column.span().start).map(|part| &**part) {
             Some(ast::Expr::CompoundFieldAccess { access_chain, .. }) => access_chain.clone(),
             _ => Vec::new(),
@@ -243,7 +232,7 @@ impl SourceMap {
     }
 
     /// True if the table name is marked ONLY.
-    pub fn is_only(&self, name: &ast::ObjectName) -> bool {
+    pub(crate) fn is_only(&self, name: &ast::ObjectName) -> bool {
         !self.only.is_empty() && self.only.contains(&name.span().start)
     }
 
@@ -257,7 +246,7 @@ impl SourceMap {
     }
 
     /// Returns a call's column definition list in ROWS FROM.
-    pub fn row_columns(&self, call: &ast::ObjectName) -> &[ast::TableAliasColumnDef] {
+    pub(crate) fn row_columns(&self, call: &ast::ObjectName) -> &[ast::TableAliasColumnDef] {
         self.row_columns.get(&call.span().start).map_or(&[], Vec::as_slice)
     }
 
@@ -300,203 +289,44 @@ impl SourceMap {
         self.at(location).map_or(text.len(), |position| self.byte_of(text, position))
     }
 
-    /// Returns the position of the operator after an expression.
-    pub fn operator_after(&self, left: &ast::Expr) -> Option<u32> {
-        let from = end(left);
-        let index = self.operators.partition_point(|location| *location < from);
-        self.operators.get(index).and_then(|location| self.at(*location))
+    /// Returns the position of the first operator after an operand that ends here.
+    pub(crate) fn operator_after(&self, end: Location) -> Option<u32> {
+        // An operand without names or constants has no location.
+        self.at(end)?;
+        let index = self.operators.partition_point(|location| *location < end);
+        self.at(*self.operators.get(index)?)
     }
 
-    /// Returns the position of the operator before an expression.
-    pub fn operator_before(&self, right: &ast::Expr) -> Option<u32> {
-        let to = start(right);
-        let index = self.operators.partition_point(|location| *location < to);
-        self.operators.get(index.checked_sub(1)?).and_then(|location| self.at(*location))
+    /// Returns the position of the last operator before an operand that begins here.
+    pub(crate) fn operator_before(&self, start: u32) -> Option<u32> {
+        let index = self.operators.partition_point(|location| self.at(*location) < Some(start));
+        self.at(*self.operators.get(index.checked_sub(1)?)?)
     }
 
     /// Converts a location to a character position.
-    pub fn at(&self, location: Location) -> Option<u32> {
+    pub(crate) fn at(&self, location: Location) -> Option<u32> {
         let line = usize::try_from(location.line).ok()?.checked_sub(1)?;
         let before = self.marks.before + *self.marks.lines.get(line)?;
         Some(before + u32::try_from(location.column).ok()?)
     }
 
-    /// Where a query begins.
-    pub fn of_query(&self, query: &ast::Query) -> Option<u32> {
-        self.at(query_start(query))
-    }
-
     /// Where a span begins.
-    pub fn of_span(&self, span: Span) -> Option<u32> {
+    pub(crate) fn of_span(&self, span: Span) -> Option<u32> {
         self.at(span.start)
     }
 
     /// Returns the position just after a span.
-    pub fn end_of(&self, span: Span) -> Option<u32> {
+    pub(crate) fn end_of(&self, span: Span) -> Option<u32> {
         self.at(span.end)
     }
 
-    /// Where an expression begins.
-    pub fn of_expr(&self, expr: &ast::Expr) -> Option<u32> {
-        self.at(start(expr))
-    }
-
     /// Where an identifier begins.
-    pub fn of_ident(&self, ident: &ast::Ident) -> Option<u32> {
+    pub(crate) fn of_ident(&self, ident: &ast::Ident) -> Option<u32> {
         self.of_span(ident.span)
     }
 
     /// Where a name begins.
-    pub fn of_name(&self, name: &ast::ObjectName) -> Option<u32> {
+    pub(crate) fn of_name(&self, name: &ast::ObjectName) -> Option<u32> {
         self.of_span(name.span())
-    }
-}
-
-/// Returns an expression's start by walking its left edge. `span()` traverses the whole expression,
-/// so calling it on every subexpression would be quadratic.
-fn start(expr: &ast::Expr) -> Location {
-    walk_left_edge(expr, &mut |_| {})
-}
-
-/// Counts the prefix operators with this symbol that precede an expression's position.
-pub fn leading_operators(expr: &ast::Expr, symbol: &str) -> usize {
-    let mut count = 0;
-    walk_left_edge(expr, &mut |part| {
-        count += usize::from(match part {
-            ast::Expr::UnaryOp { op, .. } => op.to_string() == symbol,
-            ast::Expr::Prefixed { prefix, .. } => prefix.value.rsplit('.').next() == Some(symbol),
-            _ => false,
-        });
-    });
-    count
-}
-
-fn walk_left_edge(expr: &ast::Expr, visit: &mut dyn FnMut(&ast::Expr)) -> Location {
-    use ast::Expr as E;
-    let mut expr = expr;
-    loop {
-        visit(expr);
-        expr = match expr {
-            E::BinaryOp { left, .. } | E::AnyOp { left, .. } | E::AllOp { left, .. } => left,
-            E::IsDistinctFrom(left, _) | E::IsNotDistinctFrom(left, _) => left,
-            E::CompoundFieldAccess { root, .. } => root,
-            E::AtTimeZone { timestamp, .. } => timestamp,
-            E::In { expr, .. }
-            | E::Between { expr, .. }
-            | E::Like { expr, .. }
-            | E::ILike { expr, .. }
-            | E::SimilarTo { expr, .. }
-            | E::Collate { expr, .. } => expr,
-            E::Substring { expr, .. } | E::Overlay { expr, .. } | E::Position { expr, .. } => expr,
-            E::Trim { expr, trim_what, .. } => trim_what.as_deref().unwrap_or(expr),
-            E::Tuple(parts) | E::Array(ast::Array { elem: parts, .. }) => match parts.first() {
-                Some(first) => first,
-                None => return expr.span().start,
-            },
-            E::Function(function) => return function.name.span().start,
-            E::Case { case_token, .. } => return case_token.0.span.start,
-            E::Subquery(query) | E::Exists { subquery: query, .. } => return query_start(query),
-            other => match only_part(other) {
-                Some(part) => part,
-                None => return other.span().start,
-            },
-        };
-    }
-}
-
-/// Where an expression ends, as its span says.
-fn end(expr: &ast::Expr) -> Location {
-    use ast::Expr as E;
-    let mut expr = expr;
-    loop {
-        expr = match expr {
-            E::BinaryOp { right, .. } | E::AnyOp { right, .. } | E::AllOp { right, .. } => right,
-            E::IsDistinctFrom(_, right) | E::IsNotDistinctFrom(_, right) => right,
-            E::AtTimeZone { time_zone, .. } => time_zone,
-            E::Between { high, .. } => high,
-            E::Like { pattern, .. } | E::ILike { pattern, .. } | E::SimilarTo { pattern, .. } => {
-                pattern
-            }
-            E::In { expr, target: ast::InTarget::List(list), .. } => list.last().unwrap_or(expr),
-            E::Position { r#in, .. } => r#in,
-            E::Substring { expr, substring_from, substring_for, .. } => {
-                substring_for.as_deref().or(substring_from.as_deref()).unwrap_or(expr)
-            }
-            E::Overlay { overlay_from, overlay_for, .. } => {
-                overlay_for.as_deref().unwrap_or(overlay_from)
-            }
-            E::Tuple(parts) | E::Array(ast::Array { elem: parts, .. }) => match parts.last() {
-                Some(last) => last,
-                None => return expr.span().end,
-            },
-            E::Function(function) => match last_argument(function) {
-                Some(last) => last,
-                None => return function.span().end,
-            },
-            E::Case { end_token, .. } => return end_token.0.span.end,
-            other => match only_part(other) {
-                Some(part) => part,
-                None => return other.span().end,
-            },
-        };
-    }
-}
-
-/// Returns a call's last argument, if the call has no further clauses.
-fn last_argument(function: &ast::Function) -> Option<&ast::Expr> {
-    if function.filter.is_some() || !function.within_group.is_empty() {
-        return None;
-    }
-    let ast::FunctionArguments::List(list) = &function.args else { return None };
-    match list.args.last() {
-        Some(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(last)))
-            if list.clauses.is_empty() =>
-        {
-            Some(last)
-        }
-        _ => None,
-    }
-}
-
-/// Returns the sole operand, if it has the same span as the expression.
-fn only_part(expr: &ast::Expr) -> Option<&ast::Expr> {
-    use ast::Expr as E;
-    match expr {
-        E::Nested(part)
-        | E::IsNull(part)
-        | E::IsNotNull(part)
-        | E::IsTrue(part)
-        | E::IsNotTrue(part)
-        | E::IsFalse(part)
-        | E::IsNotFalse(part)
-        | E::IsUnknown(part)
-        | E::IsNotUnknown(part) => Some(part),
-        E::UnaryOp { expr, .. }
-        | E::Cast { expr, .. }
-        | E::Extract { expr, .. }
-        | E::Ceil { expr, .. }
-        | E::Floor { expr, .. } => Some(expr),
-        E::Interval(interval) => Some(&interval.value),
-        E::Prefixed { value, .. } => Some(value),
-        _ => None,
-    }
-}
-
-/// Where a query begins.
-fn query_start(query: &ast::Query) -> Location {
-    let mut query = query;
-    loop {
-        if let Some(with) = &query.with {
-            return with.with_token.0.span.start;
-        }
-        let mut body = &*query.body;
-        while let ast::SetExpr::SetOperation { left, .. } = body {
-            body = left;
-        }
-        match body {
-            ast::SetExpr::Query(inner) => query = inner,
-            ast::SetExpr::Select(select) => return select.select_token.0.span.start,
-            other => return other.span().start,
-        }
     }
 }

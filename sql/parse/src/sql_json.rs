@@ -1,9 +1,9 @@
-//! Typed access to the SQL/JSON syntax, and to AT LOCAL.
+//! Interprets the arguments of the SQL/JSON functions.
 
-use sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr};
-
-use crate::dialect::json_clauses::{FUNCTIONS, QUERY, QUERY_ALIAS};
-use crate::phrase::{self, Operand, Part};
+use crate::dialect::json_clauses::FUNCTIONS;
+use crate::syntax::{
+    self, Clause, Direction, Expr, Operand, OrderKey, OrderOptions, Query, TypeName,
+};
 
 /// An argument.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ pub enum Wrapper {
 #[derive(Clone, Copy, Default)]
 pub struct Output<'a> {
     /// The type. A column FOR ORDINALITY has none.
-    pub ty: Option<&'a ast::DataType>,
+    pub ty: Option<&'a TypeName>,
     /// FORMAT JSON.
     pub is_formatted: bool,
     /// The wrapper.
@@ -88,9 +88,9 @@ pub struct Call<'a> {
     /// The arguments. Keys alternate with their values.
     pub args: Vec<Argument<'a>>,
     /// The query of JSON_ARRAY.
-    pub query: Option<&'a ast::Query>,
+    pub query: Option<&'a Query>,
     /// The ORDER BY of JSON_ARRAYAGG.
-    pub order: Vec<ast::OrderByExpr>,
+    pub order: Vec<OrderKey>,
     /// ABSENT ON NULL or NULL ON NULL.
     pub skips_nulls: Option<bool>,
     /// WITH UNIQUE KEYS.
@@ -114,29 +114,10 @@ pub fn is_function(name: &str) -> bool {
     FUNCTIONS.contains(&name)
 }
 
-/// Returns the phrase of a call that has SQL/JSON clauses.
-pub fn phrase_of(args: &[FunctionArg]) -> Option<Vec<Part<'_>>> {
-    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(only))] = args else { return None };
-    phrase::parts(only).filter(|_| postfix(only).is_none())
-}
-
-/// Returns the query of JSON_ARRAY, if this part has it.
-pub fn query_of<'a>(part: &Part<'a>) -> Option<&'a ast::Query> {
-    match part.operand {
-        Operand::Expr(Expr::Subquery(query)) if part.words == QUERY => Some(query),
-        _ => None,
-    }
-}
-
-/// True for a part that only makes a printed tree valid.
-pub fn is_filler(part: &Part<'_>) -> bool {
-    part.words == QUERY_ALIAS || part.words.is_empty() && matches!(part.operand, Operand::None)
-}
-
 impl<'a> Output<'a> {
     /// Takes a part that describes a result. `pending` holds a behavior until its ON.
-    fn read(&mut self, part: Part<'a>, pending: &mut Option<Behavior<'a>>) {
-        match (part.words, part.operand) {
+    fn read(&mut self, part: &'a Clause, pending: &mut Option<Behavior<'a>>) {
+        match (part.words.as_str(), &part.operand) {
             (_, Operand::Type(ty)) => self.ty = Some(ty),
             ("FORMAT JSON", _) => self.is_formatted = true,
             ("WITHOUT WRAPPER", _) => self.wrapper = Some(Wrapper::Without),
@@ -161,28 +142,26 @@ impl<'a> Output<'a> {
 
 impl<'a> Call<'a> {
     /// Reads the arguments of a call. Returns `None` if some are named, variadic or stars.
-    pub fn read(args: &'a [FunctionArg]) -> Option<Call<'a>> {
-        let Some(parts) = phrase_of(args) else {
-            let plain = |arg: &'a FunctionArg| match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => {
-                    Some(Argument { expr, is_formatted: false })
-                }
+    pub fn read(args: &'a [syntax::Argument]) -> Option<Call<'a>> {
+        let [syntax::Argument::Clauses(parts)] = args else {
+            let plain = |arg: &'a syntax::Argument| match arg {
+                syntax::Argument::Value(expr) => Some(Argument { expr, is_formatted: false }),
                 _ => None,
             };
             let args = args.iter().map(plain).collect::<Option<_>>()?;
             return Some(Call { args, ..Call::default() });
         };
         let mut call = Call { has_clauses: true, ..Call::default() };
-        let (mut parts, mut pending) = (parts.into_iter(), None);
+        let (mut parts, mut pending) = (parts.iter(), None);
         while let Some(part) = parts.next() {
             let is_passing = part.words == "PASSING" || !call.passed.is_empty();
             let is_sorting = part.words == "ORDER BY" || !call.order.is_empty();
             let list = if is_passing { &mut call.passed } else { &mut call.args };
-            match (part.words, part.operand) {
-                (QUERY, _) => call.query = query_of(&part),
+            match (part.words.as_str(), &part.operand) {
+                (_, Operand::Query(query)) => call.query = Some(query),
                 ("ORDER BY" | ",", Operand::Expr(expr)) if is_sorting => {
-                    let (expr, options) = (expr.clone(), ast::OrderByOptions::default());
-                    call.order.push(ast::OrderByExpr { expr, options, with_fill: None });
+                    call.order
+                        .push(OrderKey { expr: expr.clone(), options: OrderOptions::default() });
                 }
                 ("" | "," | ":" | "PASSING", Operand::Expr(expr)) => {
                     list.push(Argument { expr, is_formatted: false });
@@ -190,11 +169,11 @@ impl<'a> Call<'a> {
                 ("FORMAT JSON", _) if call.output.ty.is_none() => {
                     list.last_mut()?.is_formatted = true;
                 }
-                ("DESC", _) => call.order.last_mut()?.options.sort = Some(ast::OrderBySort::Desc),
+                ("DESC", _) => call.order.last_mut()?.options.direction = Direction::Descending,
                 ("NULLS FIRST", _) => call.order.last_mut()?.options.nulls_first = Some(true),
                 ("NULLS LAST", _) => call.order.last_mut()?.options.nulls_first = Some(false),
-                ("AS", name) if is_passing => call.variables.extend(name.name()),
-                ("AS", name) => call.path_names.extend(name.name()),
+                ("AS", Operand::Name(name)) if is_passing => call.variables.push(name.clone()),
+                ("AS", Operand::Name(name)) => call.path_names.push(name.clone()),
                 ("NULL ON NULL", _) => call.skips_nulls = Some(false),
                 ("ABSENT ON NULL", _) => call.skips_nulls = Some(true),
                 ("WITH UNIQUE KEYS", _) => call.is_unique = true,
@@ -206,21 +185,21 @@ impl<'a> Call<'a> {
     }
 
     /// Reads the outermost COLUMNS list, after its opening parenthesis.
-    fn read_columns(&mut self, parts: &mut dyn Iterator<Item = Part<'a>>) -> Option<()> {
+    fn read_columns(&mut self, parts: &mut dyn Iterator<Item = &'a Clause>) -> Option<()> {
         self.paths.push(RowPath { path: self.args.get(1)?.expr, depth: 0, columns: Vec::new() });
         let (mut open, mut pending) = (vec![0], None);
         while let Some(&current) = open.last() {
             let part = parts.next()?;
-            match (part.words, part.operand) {
+            match (part.words.as_str(), &part.operand) {
                 (")", _) => open.truncate(open.len() - 1),
                 ("," | "COLUMNS (", _) => {}
                 ("NESTED PATH", Operand::Expr(path)) => {
                     self.paths.push(RowPath { path, depth: open.len(), columns: Vec::new() });
                     open.push(self.paths.len() - 1);
                 }
-                ("AS", name) => self.path_names.extend(name.name()),
-                (_, name @ Operand::Name(_)) => {
-                    let column = Column { name: name.name()?, ..Column::default() };
+                ("AS", Operand::Name(name)) => self.path_names.push(name.clone()),
+                (_, Operand::Name(name)) => {
+                    let column = Column { name: name.clone(), ..Column::default() };
                     self.paths[current].columns.push(column);
                 }
                 (words, operand) => {
@@ -235,12 +214,4 @@ impl<'a> Call<'a> {
         }
         Some(())
     }
-}
-
-/// Matches IS JSON and AT LOCAL. Returns the operand and the keywords after it.
-pub fn postfix(expr: &Expr) -> Option<(&Expr, Vec<&str>)> {
-    let parts = phrase::parts(expr)?;
-    let [Part { operand: Operand::Expr(value), .. }, first, ..] = parts[..] else { return None };
-    matches!(first.words, "AT LOCAL" | "IS JSON" | "IS NOT JSON")
-        .then(|| (value, parts[1..].iter().map(|part| part.words).collect()))
 }

@@ -8,9 +8,10 @@ use std::sync::{Arc, OnceLock};
 
 use sql_values::memory::Reservation;
 use sql_values::stack::Tree;
-use sqlparser::ast;
 
+use super::name::Name;
 use super::source_map::SourceMap;
+use super::syntax;
 use crate::{AsOf, Control, Ddl};
 
 /// A statement and its source text.
@@ -44,19 +45,6 @@ impl TreeReservation {
     pub(crate) fn new(bytes: Reservation) -> Self {
         TreeReservation { _bytes: Arc::new(bytes) }
     }
-}
-
-/// A possibly schema-qualified name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Name {
-    /// The database, if written: [`Name::within`] checks it.
-    pub database: Option<String>,
-    /// The schema, if written.
-    pub schema: Option<String>,
-    /// The name.
-    pub name: String,
-    /// The one-based character position in the query text.
-    pub position: Option<u32>,
 }
 
 /// A parsed statement. Execution matches exhaustively on each kind, so an unhandled statement is a
@@ -140,12 +128,12 @@ impl Query {
 
 /// A statement's syntax tree. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct SharedTree(pub(crate) Arc<Tree<ast::Statement>>);
+pub struct SharedTree(pub(crate) Arc<Tree<syntax::Query>>);
 
 impl Deref for SharedTree {
-    type Target = ast::Statement;
+    type Target = syntax::Query;
 
-    fn deref(&self) -> &ast::Statement {
+    fn deref(&self) -> &syntax::Query {
         &self.0
     }
 }
@@ -176,7 +164,7 @@ pub enum Literal {
 #[derive(Clone, Debug)]
 pub struct Expression {
     /// The tree.
-    pub ast: Tree<ast::Expr>,
+    pub ast: Tree<syntax::Expr>,
     /// The source map.
     pub source_map: Arc<SourceMap>,
 }

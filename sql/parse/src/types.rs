@@ -8,12 +8,50 @@ use sqlparser::ast::{
     TimezoneInfo,
 };
 
-use super::name;
+use super::name::{self, Name};
 use super::source_map::SourceMap;
-use super::statement::Name;
+
+/// A type as a query or an expression names it.
+#[derive(Clone, Debug)]
+pub struct TypeName {
+    written: DataType,
+    position: Option<u32>,
+}
+
+impl TypeName {
+    pub(crate) fn new(written: DataType, source_map: &SourceMap) -> TypeName {
+        TypeName { position: position_of(&written, source_map), written }
+    }
+
+    /// Names a type of `pg_catalog`.
+    pub fn built_in(name: &str) -> TypeName {
+        let parts = Vec::from(["pg_catalog", name].map(ast::Ident::new));
+        TypeName { written: DataType::Custom(parts.into(), Vec::new()), position: None }
+    }
+
+    /// Resolves a built-in type. Also returns the name if that may mean a user-defined type.
+    pub fn resolve(&self) -> SqlResult<(SqlType, Option<NamedType>)> {
+        resolve_at(&self.written, self.position)
+    }
+
+    /// Returns whether this is BIT without a length.
+    pub fn is_plain_bit(&self) -> bool {
+        self.written == DataType::Bit(None)
+    }
+
+    /// Returns the name that `pg_type` has for the type, or for an array's element type.
+    pub fn typname(&self) -> Option<String> {
+        match resolve(&self.written) {
+            Ok(SqlType::Array(element)) => Some(element.scalar().typname()),
+            Ok(ty) => Some(ty.typname()),
+            // A user-defined type.
+            Err(_) => last_name(&self.written),
+        }
+    }
+}
 
 /// Resolves a built-in type name. Fails on an invalid length or precision.
-pub fn resolve(ty: &DataType) -> SqlResult<SqlType> {
+pub(crate) fn resolve(ty: &DataType) -> SqlResult<SqlType> {
     Ok(match ty {
         DataType::Double(ExactNumberInfo::None) => SqlType::Float8,
         DataType::Float(info) => float(info)?,
@@ -123,7 +161,7 @@ fn with_dimensions(ty: SqlType, modifiers: &[String]) -> SqlResult<SqlType> {
 }
 
 /// Returns the unqualified name of a type or array element type that is not a grammar keyword.
-pub fn last_name(ty: &DataType) -> Option<String> {
+pub(crate) fn last_name(ty: &DataType) -> Option<String> {
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(inner, _)) => last_name(inner),
         DataType::Custom(name, _) => name::parts(name).ok()?.pop(),
@@ -155,11 +193,15 @@ pub(crate) fn bare_name(ty: &DataType) -> Option<(String, Box<[String]>)> {
 }
 
 /// Resolves a built-in type. Also returns the name if that may mean a user-defined type.
-pub fn resolve_or_name(
+pub(crate) fn resolve_or_name(
     ty: &DataType,
     source_map: &SourceMap,
 ) -> SqlResult<(SqlType, Option<NamedType>)> {
-    let resolved = resolve(ty);
+    resolve_at(ty, position_of(ty, source_map))
+}
+
+/// Strips the brackets of an array type, and returns whether it had any.
+fn element_of(ty: &DataType) -> (&DataType, bool) {
     let (mut element, mut is_array) = (ty, false);
     while let DataType::Array(
         ArrayElemTypeDef::SquareBracket(inner, _) | ArrayElemTypeDef::Qualified(inner, _),
@@ -167,13 +209,21 @@ pub fn resolve_or_name(
     {
         (element, is_array) = (inner, true);
     }
+    (element, is_array)
+}
+
+/// Returns the position of a type's name. sqlparser records none for a keyword.
+fn position_of(ty: &DataType, source_map: &SourceMap) -> Option<u32> {
+    let (DataType::Custom(name, _), _) = element_of(ty) else { return None };
+    source_map.of_name(name)
+}
+
+fn resolve_at(ty: &DataType, position: Option<u32>) -> SqlResult<(SqlType, Option<NamedType>)> {
+    let resolved = resolve(ty);
+    let (element, is_array) = element_of(ty);
     let basic = |ty: SqlType| {
         let bare = bare_name(element).filter(|(name, _)| SqlType::from_typname(name).is_some());
         let named = bare.map(|(name, modifiers)| {
-            let position = match element {
-                DataType::Custom(name, _) => source_map.of_name(name),
-                _ => None,
-            };
             let name = Name { database: None, schema: None, name, position };
             NamedType { name, is_array, modifiers, basic: Some(ty) }
         });
@@ -201,7 +251,7 @@ pub fn resolve_or_name(
     if !needs_catalog {
         return resolved.map(basic);
     }
-    let (name, modifiers) = (name::object(name, source_map)?, texts(modifiers));
+    let (name, modifiers) = (name::into_object(name.clone(), position)?, texts(modifiers));
     Ok((SqlType::Unknown, Some(NamedType { name, is_array, modifiers, basic: None })))
 }
 
@@ -227,7 +277,7 @@ fn digits(precision: Option<u64>) -> Option<u8> {
 }
 
 /// Builds an interval type from its field restriction and precision.
-pub fn interval(fields: Option<&IntervalFields>, precision: Option<u64>) -> SqlType {
+fn interval(fields: Option<&IntervalFields>, precision: Option<u64>) -> SqlType {
     use sql_values::types::IntervalFields as Own;
     let fields = match fields {
         None => Own::ALL,
@@ -246,6 +296,36 @@ pub fn interval(fields: Option<&IntervalFields>, precision: Option<u64>) -> SqlT
         Some(IntervalFields::MinuteToSecond) => Own::MINUTE | Own::SECOND,
     };
     SqlType::Interval(IntervalModifier::new(fields, digits(precision)))
+}
+
+/// Returns the type for an interval's fields and precision, or `None` if they are invalid.
+pub(crate) fn of_interval(interval: &ast::Interval) -> Option<SqlType> {
+    use ast::{DateTimeField as D, IntervalFields as I};
+    let fields = match (&interval.leading_field, &interval.last_field) {
+        (None, None) => None,
+        (Some(D::Year), None) => Some(I::Year),
+        (Some(D::Month), None) => Some(I::Month),
+        (Some(D::Day), None) => Some(I::Day),
+        (Some(D::Hour), None) => Some(I::Hour),
+        (Some(D::Minute), None) => Some(I::Minute),
+        (Some(D::Second), None) => Some(I::Second),
+        (Some(D::Year), Some(D::Month)) => Some(I::YearToMonth),
+        (Some(D::Day), Some(D::Hour)) => Some(I::DayToHour),
+        (Some(D::Day), Some(D::Minute)) => Some(I::DayToMinute),
+        (Some(D::Day), Some(D::Second)) => Some(I::DayToSecond),
+        (Some(D::Hour), Some(D::Minute)) => Some(I::HourToMinute),
+        (Some(D::Hour), Some(D::Second)) => Some(I::HourToSecond),
+        (Some(D::Minute), Some(D::Second)) => Some(I::MinuteToSecond),
+        _ => return None,
+    };
+    // sqlparser stores the digits of `SECOND(2)` as a leading precision, which PostgreSQL allows on
+    // no other field.
+    let digits = match (&fields, interval.leading_precision) {
+        (Some(I::Second) | None, Some(digits)) => Some(digits),
+        (_, None) => interval.fractional_seconds_precision,
+        (_, Some(_)) => return None,
+    };
+    Some(self::interval(fields.as_ref(), digits))
 }
 
 fn float(info: &ExactNumberInfo) -> SqlResult<SqlType> {
@@ -315,7 +395,7 @@ fn bits(length: Option<u64>, ty: &str) -> SqlResult<Option<u32>> {
 }
 
 /// Returns the integer type of a serial pseudo-type, which is valid only in column definitions.
-pub fn serial(ty: &DataType) -> SqlResult<Option<SqlType>> {
+pub(crate) fn serial(ty: &DataType) -> SqlResult<Option<SqlType>> {
     let (ty, is_array) = match ty {
         DataType::Array(
             ArrayElemTypeDef::SquareBracket(inner, _)

@@ -3,10 +3,9 @@
 use std::ops::ControlFlow;
 
 use futures::future::join;
-use sql_parse::{Parsed, Query, Statement, name, walk};
+use sql_parse::{Parsed, Query, Statement, walk};
 use sql_statement::context::transaction::State;
 use sql_values::error::SqlResult;
-use sql_values::stack::grow_stack;
 
 use super::Session;
 
@@ -84,21 +83,17 @@ impl Session {
     /// Returns the qualified names that the query's relations may have.
     fn names_in(&self, query: &Query) -> Vec<(String, String)> {
         let (path, mut names) = (&self.settings.present().search_path, Vec::new());
-        let _: ControlFlow<()> = grow_stack(|| {
-            walk::relations(&*query.ast, |relation| {
-                if let Ok(found) = name::object(relation, &query.source_map) {
-                    let in_path = || path.iter().map(String::as_str).chain([self.settings.user()]);
-                    let schemas = match &found.schema {
-                        Some(schema) => vec![schema.as_str()],
-                        None => in_path().collect(),
-                    };
-                    names.extend(schemas.iter().map(|it| (it.to_string(), found.name.clone())));
-                }
-                match names.len() < MAX_NAMES {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(()),
-                }
-            })
+        let _: ControlFlow<()> = walk::relations(&*query.ast, |found| {
+            let in_path = || path.iter().map(String::as_str).chain([self.settings.user()]);
+            let schemas = match &found.schema {
+                Some(schema) => vec![schema.as_str()],
+                None => in_path().collect(),
+            };
+            names.extend(schemas.iter().map(|it| (it.to_string(), found.name.clone())));
+            match names.len() < MAX_NAMES {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
         });
         names
     }

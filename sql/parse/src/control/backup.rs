@@ -9,7 +9,7 @@ use sqlparser::tokenizer::Token;
 
 use crate::clause::AsOf;
 use crate::cursor::Cursor;
-use crate::statement::Name;
+use crate::name::Name;
 
 /// The options that take no value.
 const FLAGS: [&str; 5] = [

@@ -7,7 +7,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::drop::{Drop, dropped};
 use super::role::RoleSpec;
 use crate::cursor::Cursor;
-use crate::statement::Name;
+use crate::name::Name;
 
 /// Returns the error for an unknown collation (42704).
 pub fn no_collation(name: &Name) -> SqlError {

@@ -1,12 +1,11 @@
 //! ALTER TABLE and ALTER INDEX ... SPLIT AT.
 
 use sql_values::error::SqlResult;
-use sql_values::stack::Tree;
-use sqlparser::ast;
+
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::Token;
 
 use crate::cursor::Cursor;
+use crate::query::parenthesized_list;
 use crate::{Expression, Name};
 
 /// ALTER TABLE or ALTER INDEX ... SPLIT AT VALUES.
@@ -30,22 +29,11 @@ impl SplitAt {
         if !cursor.eat("split at values") {
             return Ok(None);
         }
-        let parsed = cursor.source.parse(cursor.rest(), cursor.end, |parser| {
-            parser.parse_comma_separated(|parser| {
-                parser.expect_token(&Token::LParen)?;
-                let item = |parser: &mut Parser<'_>| parser.parse_expr().map(Tree::new);
-                let row = parser.parse_comma_separated(item)?;
-                parser.expect_token(&Token::RParen)?;
-                Ok(row)
-            })
-        })?;
+        let source = cursor.source;
+        let rows = |parser: &mut Parser<'_>| parser.parse_comma_separated(parenthesized_list);
+        let convert = |rows: Vec<_>| rows.into_iter().map(|row| source.expressions(row)).collect();
+        let rows = source.parse_into(cursor.rest(), cursor.end, rows, convert)?;
         cursor.index = cursor.tokens.len();
-        let source_map = &cursor.source.source_map;
-        let expression = |tree: &Tree<ast::Expr>| Expression {
-            ast: tree.clone(),
-            source_map: source_map.clone(),
-        };
-        let rows = parsed.iter().map(|row| row.iter().map(expression).collect());
-        Ok(Some(SplitAt { name, of_index, rows: rows.collect() }))
+        Ok(Some(SplitAt { name, of_index, rows }))
     }
 }

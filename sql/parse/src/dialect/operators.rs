@@ -56,15 +56,7 @@ pub(crate) enum Kind {
 
 /// sqlparser's BETWEEN has no SYMMETRIC flag, so it is stored as a prefix operator on the lower
 /// bound. No real operator has this name.
-const SYMMETRIC: &str = "SYMMETRIC";
-
-/// Returns the unwrapped lower bound, if the BETWEEN is SYMMETRIC.
-pub(crate) fn symmetric(low: &Expr) -> Option<&Expr> {
-    match low {
-        Expr::Prefixed { prefix, value } if prefix.value == SYMMETRIC => Some(value),
-        _ => None,
-    }
-}
+pub(crate) const SYMMETRIC: &str = "SYMMETRIC";
 
 /// Maps sqlparser's named precedences to levels.
 pub(crate) fn level(level: Precedence) -> u8 {

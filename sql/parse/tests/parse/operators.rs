@@ -1,32 +1,28 @@
 //! Compares the precedence of every pair of operators with PostgreSQL's.
 
-use std::ops::ControlFlow;
-
 use sql_parse::{Statement, parse};
-use sqlparser::ast::{self, Expr, VisitMut, VisitorMut};
 
-/// Takes the parentheses away.
-struct Bare;
-
-impl VisitorMut for Bare {
-    type Break = ();
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        while let Expr::Nested(inner) = expr {
-            *expr = std::mem::replace(inner, Expr::Value(ast::Value::Null.into()));
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-/// An expression's tree, or its error.
-fn tree(text: &str) -> Result<ast::Statement, String> {
+/// Returns an expression's tree without positions and parentheses, or its error.
+fn tree(text: &str) -> Result<String, String> {
     let text = format!("select {text} from t");
     let parsed = parse(&text).map_err(|error| error.state.as_str().to_owned())?;
     let Statement::Query(query) = &parsed[0].statement else { panic!("{text} is no query") };
-    let mut ast = (*query.ast).clone();
-    assert!(ast.visit(&mut Bare).is_continue());
-    Ok(ast)
+    let printed = format!("{:?}", *query.ast);
+    // For each open parenthesis, whether it is kept.
+    let (mut bare, mut open, mut rest) = (String::new(), Vec::new(), printed.as_str());
+    while let Some(next) = rest.chars().next() {
+        if ["position: Some(", "end: Some(", "Location("].iter().any(|it| rest.starts_with(it)) {
+            rest = rest.split_once(')').unwrap().1;
+        } else if let Some(inner) = rest.strip_prefix("Nested(") {
+            open.push(false);
+            rest = inner;
+        } else {
+            open.extend((next == '(').then_some(true));
+            bare.extend((next != ')' || open.pop().unwrap()).then_some(next));
+            rest = &rest[next.len_utf8()..];
+        }
+    }
+    Ok(bare)
 }
 
 #[test]
@@ -40,14 +36,11 @@ fn operators_group_as_in_postgresql() {
         let found = tree(written);
         let same = match grouped {
             "!42601" => found.as_ref().is_err_and(|error| error == "42601"),
-            // Tree equality ignores source positions.
+
             _ => found.is_ok() && found == tree(grouped),
         };
         if !same {
-            let found = match found {
-                Ok(tree) => format!("{tree}"),
-                Err(state) => state,
-            };
+            let (Ok(found) | Err(found)) = found;
             wrong.push(format!("{written}\n    is {grouped}\n    not {found}"));
         }
     }

@@ -1,9 +1,10 @@
 //! Tests of statements, syntax errors and limits.
 
-use sql_parse::{Ddl, Parsed, Script, Statement, parse, parse_expression, scan};
+use std::ops::ControlFlow;
+
+use sql_parse::{Ddl, Parsed, Script, Statement, parse, parse_expression, scan, walk};
 use sql_values::error::SqlState;
 use sql_values::memory::Pool;
-use sql_values::stack::grow_stack;
 
 fn error(text: &str) -> (String, Option<u32>, &'static str) {
     let error = parse(text).expect_err(text);
@@ -148,8 +149,7 @@ fn statements_are_parsed_one_by_one_and_none_if_one_is_wrong() {
         let parsed = parsed.unwrap();
         assert_eq!(parsed.text, "select 'é', 2");
         let Statement::Query(query) = &parsed.statement else { panic!("{parsed:?}") };
-        let sqlparser::ast::Statement::Query(tree) = &*query.ast else { panic!("{parsed:?}") };
-        assert_eq!(query.source_map.of_query(tree), Some(before + 1));
+        assert_eq!(query.ast.position, Some(before + 1));
         before += 15;
         assert_eq!(script.len(), 5_000 - before as usize / 15);
     }
@@ -199,19 +199,35 @@ fn on_small_stack(run: impl FnOnce() + Send) {
     });
 }
 
-/// The deepest syntax trees can be cloned, compared, printed, spanned and dropped within the stack
-/// that `grow_stack` provides (STACK-3).
+/// The deepest syntax trees can be converted, cloned, walked and dropped within the stack that
+/// `grow_stack` provides (STACK-3), also if the conversion fails.
 #[test]
 fn the_deepest_syntax_trees_fit_the_stack() {
-    let text = format!("1{}", " + a".repeat(20_900));
-    on_small_stack(|| {
-        let parsed = parse_expression(&text).unwrap();
-        let other = parsed.clone();
-        grow_stack(|| {
-            use sqlparser::ast::Spanned;
-            assert_eq!(*parsed.ast, *other.ast);
-            assert_eq!(parsed.ast.to_string(), text);
-            assert!(parsed.ast.span().end.column > 20_900);
+    for (link, nodes) in
+        [(" + a", 2), ("::int", 1), (" is null", 1), (" collate c", 1), (" in (1)", 2)]
+    {
+        let chain = link.repeat(20_900);
+        on_small_stack(|| {
+            let mut count = 0;
+            let copy = parse_expression(&format!("1{chain}")).unwrap().clone();
+            let _: ControlFlow<()> = walk::expressions(&*copy.ast, |_| {
+                count += 1;
+                ControlFlow::Continue(())
+            });
+            assert_eq!(count, 1 + nodes * 20_900, "{link}");
+            for wrong in
+                [format!("$0{chain}"), format!("f($0, 1{chain})"), format!("f(1{chain}, $0)")]
+            {
+                let error = parse_expression(&wrong).unwrap_err();
+                assert_eq!(error.message, "syntax error at or near \"$0\"", "{link}");
+            }
         });
-    });
+    }
+}
+
+/// DDL prints sqlparser's tree, without converting it.
+#[test]
+fn the_deepest_expression_of_a_definition_fits_the_stack() {
+    let text = format!("1{}", " + a".repeat(20_900));
+    on_small_stack(|| assert_eq!(sql_parse::normalized_expression(&text).unwrap(), text));
 }

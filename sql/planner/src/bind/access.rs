@@ -1,11 +1,10 @@
 //! Reads of and assignments to array elements, slices, row fields, `jsonb` and `hstore` keys.
 
 use sql_catalog::function::{Body, CastContext, Function};
-use sql_parse::name;
+use sql_parse::syntax::{self, Ident, Step, Subscript};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, MAX_ARRAY_DIMENSIONS, SqlType, TypeId, too_many_dimensions};
-use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::domain::without_domain;
 use super::function_columns::set_types;
@@ -13,46 +12,26 @@ use super::level::{Levels, SETS, WINDOWS};
 use super::scope::Field;
 use super::{Binder, Budget, LocatedExpr, geometric_element};
 
-/// Splits off a column's name: in `schema.table.column[index]`, the parts before the subscript.
-pub(super) fn leading_name<'c>(
-    root: &ast::Expr,
-    mut chain: &'c [AccessExpr],
-) -> (Vec<ast::Ident>, &'c [AccessExpr]) {
-    let ast::Expr::Identifier(first) = root else { return (Vec::new(), chain) };
-    let mut idents = vec![first.clone()];
-    while let [AccessExpr::Dot(ast::Expr::Identifier(field)), rest @ ..] = chain {
-        idents.push(field.clone());
-        chain = rest;
-    }
-    (idents, chain)
-}
-
 impl Binder<'_> {
     /// Binds a chain such as `value[index].field`.
     pub(super) fn bind_access(
         &mut self,
-        root: &ast::Expr,
-        chain: &[AccessExpr],
+        root: &syntax::Expr,
+        mut chain: &[Step],
     ) -> SqlResult<Expr> {
-        let position = self.pos(root);
-        let (idents, mut chain) = leading_name(root, chain);
+        let position = root.position();
         let mut expr = match chain.first() {
-            _ if idents.len() > 1 => self.compound(&idents)?,
-            Some(AccessExpr::Dot(_)) => self.field_operand(root)?,
+            Some(Step::Field(_)) => self.field_operand(root)?,
             _ => self.expr(root)?,
         };
         while let Some(first) = chain.first() {
             match first {
-                AccessExpr::Dot(ast::Expr::Identifier(name)) => {
-                    let (name, place) = (name::fold(name), self.origin.source_map.of_ident(name));
-                    self.origin.record_field(place, &expr, &name);
-                    expr = self.field_by_name(expr, &name).map_err(|error| error.at_if(place))?;
+                Step::Field(Ident { name, position: place, .. }) => {
+                    self.origin.record_field(*place, &expr, name);
+                    expr = self.field_by_name(expr, name).map_err(|error| error.at_if(*place))?;
                     chain = &chain[1..];
                 }
-                AccessExpr::Dot(_) => {
-                    return Err(SqlError::unsupported("this field of a value").at_if(position));
-                }
-                AccessExpr::Subscript(_) => {
+                Step::Subscript(_) => {
                     let places = subscripts(chain);
                     chain = &chain[places.len()..];
                     expr = match expr.ty().underlying() {
@@ -113,14 +92,14 @@ impl Binder<'_> {
         let mut places = Vec::with_capacity(written.len() * 2);
         for place in written {
             match place {
-                Subscript::Index { index } => {
+                Subscript::Index(index) => {
                     if is_slice {
                         places.push(bound(1));
                     }
                     places.push(self.bind_array_index(index)?);
                 }
-                Subscript::Slice { lower_bound, upper_bound, .. } => {
-                    for (written, open) in [(lower_bound, i32::MIN), (upper_bound, i32::MAX)] {
+                Subscript::Slice { lower, upper } => {
+                    for (written, open) in [(lower, i32::MIN), (upper, i32::MAX)] {
                         places.push(match written {
                             Some(place) => self.bind_array_index(place)?,
                             None => bound(open),
@@ -133,7 +112,7 @@ impl Binder<'_> {
     }
 
     /// Binds one array subscript.
-    fn bind_array_index(&mut self, index: &ast::Expr) -> SqlResult<Expr> {
+    fn bind_array_index(&mut self, index: &syntax::Expr) -> SqlResult<Expr> {
         let (index, place) = self.located(index)?;
         let from = index.ty();
         let index = self.try_coerce(index, SqlType::Int4, CastContext::Assignment, place)?;
@@ -145,7 +124,7 @@ impl Binder<'_> {
 
     /// Binds the subscript of an `hstore` as text.
     fn hstore_key(&mut self, written: &[&Subscript]) -> SqlResult<LocatedExpr> {
-        let [Subscript::Index { index }] = written else {
+        let [Subscript::Index(index)] = written else {
             let text = "hstore allows only one subscript";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         };
@@ -170,10 +149,10 @@ impl Binder<'_> {
         let (mut path, mut begins_with_place) = (Vec::with_capacity(written.len()), false);
         for subscript in written {
             let index = match subscript {
-                Subscript::Index { index } => index,
-                Subscript::Slice { lower_bound, upper_bound, .. } => {
-                    let bound = upper_bound.as_ref().or(lower_bound.as_ref());
-                    let position = bound.and_then(|bound| self.pos(bound));
+                Subscript::Index(index) => index,
+                Subscript::Slice { lower, upper } => {
+                    let bound = upper.as_ref().or(lower.as_ref());
+                    let position = bound.and_then(|bound| bound.position());
                     let text = "jsonb subscript does not support slices";
                     return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position));
                 }
@@ -258,7 +237,7 @@ impl Binder<'_> {
         &mut self,
         column: (&str, SqlType),
         before: Expr,
-        chain: &[AccessExpr],
+        chain: &[Step],
         value: LocatedExpr,
     ) -> SqlResult<Expr> {
         let (name, ty) = column;
@@ -270,8 +249,8 @@ impl Binder<'_> {
         };
         match chain.first() {
             None => self.assign(value.0, name, ty, position),
-            Some(AccessExpr::Dot(ast::Expr::Identifier(field))) => {
-                let (field, place) = (name::fold(field), self.origin.source_map.of_ident(field));
+            Some(Step::Field(field)) => {
+                let (field, place) = (field.name.as_str(), field.position);
                 let SqlType::Composite(composite) = ty.underlying() else {
                     let text = format!(
                         "cannot assign to field \"{field}\" of column \"{name}\" because its type {} is not a composite type",
@@ -294,12 +273,12 @@ impl Binder<'_> {
                 }
                 let inner = std::mem::replace(&mut parts[found], Expr::Const(Datum::Null, ty));
                 parts[found] =
-                    self.assign_to_path((&field, fields[found].ty), inner, &chain[1..], value)?;
+                    self.assign_to_path((field, fields[found].ty), inner, &chain[1..], value)?;
                 let row = Expr::Row(parts, None);
                 self.assign(row, name, ty, position)
             }
-            Some(AccessExpr::Dot(_)) => Err(SqlError::unsupported("this part of a column")),
-            Some(AccessExpr::Subscript(_)) => {
+
+            Some(Step::Subscript(_)) => {
                 let written = subscripts(chain);
                 let rest = &chain[written.len()..];
                 if ty.underlying() == SqlType::Hstore && rest.is_empty() {
@@ -361,7 +340,7 @@ impl Binder<'_> {
         written: &[&Subscript],
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        let [Subscript::Index { index }] = written else {
+        let [Subscript::Index(index)] = written else {
             return Err(SqlError::unsupported("slicing a value of type name").at_if(position));
         };
         let at = |expr| (expr, position);
@@ -489,10 +468,10 @@ fn fields_of(function: &Function) -> Option<Vec<Field>> {
 }
 
 /// The subscripts that a chain begins with.
-fn subscripts(chain: &[AccessExpr]) -> Vec<&Subscript> {
+fn subscripts(chain: &[Step]) -> Vec<&Subscript> {
     let subscripts = chain.iter().map_while(|access| match access {
-        AccessExpr::Subscript(subscript) => Some(subscript),
-        AccessExpr::Dot(_) => None,
+        Step::Subscript(subscript) => Some(subscript),
+        Step::Field(_) => None,
     });
     subscripts.collect()
 }

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use sql_catalog::descriptor::{
     ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor, TableId,
 };
+use sql_parse::Expression;
 use sql_parse::source_map::SourceMap;
-use sql_parse::syntax::{self, ConflictTarget};
-use sql_parse::{ConflictKey, Expression, name};
+use sql_parse::syntax::{ConflictKey, ConflictTarget, Ident};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use sqlparser::ast;
 
 use super::implication::implies;
 use super::leaves::none_matches;
@@ -29,28 +28,23 @@ impl Binder<'_> {
         &mut self,
         target: &Target,
         item: &Item,
-        conflict: Option<&ast::ConflictTarget>,
+        conflict: Option<&ConflictTarget>,
     ) -> SqlResult<Arbiter> {
         let table: &Arc<TableDescriptor> = target;
-        let conflict =
-            conflict.map(|target| syntax::conflict_target(target, &self.origin.source_map));
         let index = match conflict {
             None if table.indexes.iter().any(|index| index.deferral != Deferral::Never) => {
                 Err(no_arbiter())
             }
             None => Ok(None),
-            Some(ConflictTarget::Columns(columns)) => {
-                index_on_columns(&self.origin.source_map, target, columns).map(Some)
-            }
-            Some(ConflictTarget::Key(key)) => return self.index_on_expressions(target, item, &key),
-            Some(ConflictTarget::Constraint(constraint)) => {
-                let name = name::object(constraint, &self.origin.source_map)?;
-                let found = table.indexes.iter().find(|i| i.constraint && i.name == name.name);
+            Some(ConflictTarget::Columns(columns)) => index_on_columns(target, columns).map(Some),
+            Some(ConflictTarget::Key(key)) => return self.index_on_expressions(target, item, key),
+            Some(ConflictTarget::Constraint(name)) => {
+                let found = table.indexes.iter().find(|i| i.constraint && i.name == *name);
                 if found.is_some_and(|index| index.deferral != Deferral::Never) {
                     return Err(no_arbiter());
                 }
                 found.map(|index| Some(index.id)).ok_or_else(|| {
-                    let (name, table) = (&name.name, &table.name);
+                    let table = &table.name;
                     let text =
                         format!("constraint \"{name}\" for table \"{table}\" does not exist");
                     SqlError::new(SqlState::UNDEFINED_OBJECT, text)
@@ -137,18 +131,12 @@ impl Binder<'_> {
 }
 
 /// The unique index over exactly these columns.
-fn index_on_columns(
-    source_map: &SourceMap,
-    target: &Target,
-    columns: &[ast::Ident],
-) -> SqlResult<IndexId> {
+fn index_on_columns(target: &Target, columns: &[Ident]) -> SqlResult<IndexId> {
     let mut wanted = Vec::new();
-    for ident in columns {
-        let position = source_map.of_ident(ident);
-        let name = name::fold(ident);
-        let at = target.find(&name).ok_or_else(|| {
+    for Ident { name, position, .. } in columns {
+        let at = target.find(name).ok_or_else(|| {
             let text = format!("column \"{name}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_COLUMN, text).at_if(position)
+            SqlError::new(SqlState::UNDEFINED_COLUMN, text).at_if(*position)
         })?;
         wanted.push(target.columns[at].id);
     }

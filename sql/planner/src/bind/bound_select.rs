@@ -1,7 +1,7 @@
 //! The bound expressions of a SELECT, before plan nodes are built.
 
+use sql_parse::syntax;
 use sql_plan::Expr;
-use sqlparser::ast;
 
 use super::level::Level;
 use super::output::Output;
@@ -19,7 +19,7 @@ pub(crate) struct BoundSelect {
     pub(crate) is_grouped: bool,
     pub(crate) having: Option<Expr>,
     /// ORDER BY keys, as indexes into `outputs` followed by `extras`.
-    pub(crate) order: Vec<(usize, ast::OrderByOptions)>,
+    pub(crate) order: Vec<(usize, syntax::OrderOptions)>,
     pub(crate) distinct_on: Vec<usize>,
     /// Sort keys that are not in the select list.
     pub(crate) extras: Vec<Expr>,

@@ -4,15 +4,12 @@ use sql_catalog::function::{
     Body, CastContext, CastMethod, Function, FunctionRef, ParamType, Registry,
 };
 use sql_catalog::system;
-use sql_parse::{name, syntax};
+use sql_parse::name;
+use sql_parse::syntax::{self, Argument, Name};
 use sql_plan::walk::own_slot;
 use sql_plan::{AggregateCall, Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Field, Form, MAX_TIME_DIGITS, SqlType, UserType};
-use sqlparser::ast::{
-    self, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments,
-};
 
 use super::access::{field_at, row_fields};
 use super::aggregate::{nested_aggregate, query_of};
@@ -33,50 +30,35 @@ use super::{Binder, LocatedExpr, Resolver};
 
 impl Binder<'_> {
     /// Binds a call or function-like expression.
-    pub(crate) fn call(&mut self, call: &ast::Function) -> SqlResult<Expr> {
+    pub(crate) fn call(&mut self, call: &syntax::Call) -> SqlResult<Expr> {
         // The binder may search for an equal call, in this query or an enclosing one.
         self.resolver.report_comparisons(self.levels.shared_calls())?;
-        let position = self.origin.source_map.of_name(&call.name);
-        let callee = self.callee(&call.name).map_err(|error| error.at_if(position))?;
+        let position = call.name.position;
+        let callee = self.callee(&call.name)?;
         let name = callee.name.clone();
-        let list = match &call.args {
-            FunctionArguments::None => return self.special(&name, position),
-            FunctionArguments::Subquery(query) if name == "array" => {
-                return self.array_subquery(query);
-            }
-            FunctionArguments::Subquery(query) => {
-                // f((SELECT …)) with one pair of parentheses lost.
-                let arg = (self.scalar_subquery(query)?, position);
-                return self.invoke(&name, vec![arg], position);
-            }
-            FunctionArguments::List(list) => list,
-        };
-        if let Some(json) = self.json_syntax_of(&callee, &list.args, position) {
+        if let Some(json) = self.json_syntax_of(&callee, &call.args, position) {
             return self.bind_json_query_call(&name, &json, call, position);
         }
         if !call.within_group.is_empty() {
-            return self.bind_ordered_set(&name, call, list, position);
+            return self.bind_ordered_set(&name, call, position);
         }
         if name == "merge_action"
-            && let Some(action) = self.bind_merge_action_call(call, list)
+            && let Some(action) = self.bind_merge_action_call(call)
         {
             return Ok(action);
         }
         if name == "grouping" {
-            return self.bind_grouping_call(list, position);
+            return self.bind_grouping_call(&call.args, position);
         }
         if let Some(over) = &call.over {
-            return self.bind_window_call(&callee, call, list, over, position);
+            return self.bind_window_call(&callee, call, over, position);
         }
         // A qualified or quoted name is no keyword, so it can mean a user's function.
-        let is_keyword = matches!(call.name.0.as_slice(),
-            [ast::ObjectNamePart::Identifier(word)] if word.quote_style.is_none());
         let is_syntax = SPECIAL_FORMS.contains(&name.as_str())
             && !callee.is_elsewhere()
-            && (is_keyword || !self.has_rivals(&callee));
-        let has_star =
-            matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
-        let is_expected = !is_syntax && self.expects_aggregate(&callee, &list.args)?;
+            && (call.is_bare || !self.has_rivals(&callee));
+        let has_star = matches!(call.args.as_slice(), [Argument::Star]);
+        let is_expected = !is_syntax && self.expects_aggregate(&callee, &call.args)?;
         if has_star && !is_expected && !self.has_rivals(&callee) && !callee.is_elsewhere() {
             return Err(star_without_aggregate(&name, position));
         }
@@ -84,9 +66,9 @@ impl Binder<'_> {
         let mut is_within = is_expected && self.levels.enter_aggregate()?;
         let given = match name.as_str() {
             "coalesce" if is_syntax => self
-                .forbid_set_calls("COALESCE", |b| b.arguments(&name, &list.args, position))?
+                .forbid_set_calls("COALESCE", |b| b.arguments(&name, &call.args, position))?
                 .into(),
-            _ => self.arguments_of(&callee, &list.args, position)?,
+            _ => self.arguments_of(&callee, &call.args, position)?,
         };
         let aggregate =
             !is_syntax && self.resolves_to_aggregate(&callee, &given)?.unwrap_or(is_expected);
@@ -94,7 +76,7 @@ impl Binder<'_> {
             (true, false) => {
                 // The arguments are plain columns and constants, which GROUP BY must now check.
                 set_in_aggregate(&mut self.levels, is_within);
-                self.rebind(|binder| binder.arguments_of(&callee, &list.args, position))?
+                self.rebind(|binder| binder.arguments_of(&callee, &call.args, position))?
             }
             (false, true) => {
                 is_within = self.levels.enter_late_aggregate(&given, reads, position)?;
@@ -108,8 +90,8 @@ impl Binder<'_> {
             return Err(star_without_aggregate(&name, position));
         }
         if aggregate {
-            self.require_star(&callee, list, position)?;
-            let noted = self.aggregate(&callee, call, list, given, position)?;
+            self.require_star(&callee, call, position)?;
+            let noted = self.aggregate(&callee, call, given, position)?;
             set_in_aggregate(&mut self.levels, is_within);
             // A nested aggregate is allowed if it belongs to an outer query.
             return match noted {
@@ -117,7 +99,7 @@ impl Binder<'_> {
                 noted => Ok(noted),
             };
         }
-        if list.duplicate_treatment.is_some() || call.filter.is_some() || !list.clauses.is_empty() {
+        if call.has_modifiers() {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("{name} is not an aggregate function"),
@@ -168,10 +150,10 @@ impl Binder<'_> {
     pub(super) fn require_star(
         &mut self,
         callee: &Callee,
-        list: &ast::FunctionArgumentList,
+        call: &syntax::Call,
         position: Option<u32>,
     ) -> SqlResult<()> {
-        if !list.args.is_empty() {
+        if !call.args.is_empty() {
             return Ok(());
         }
         let all = self.overloads(callee, Signature::positional(&[]))?;
@@ -187,7 +169,7 @@ impl Binder<'_> {
     pub(crate) fn arguments(
         &mut self,
         name: &str,
-        written: &[FunctionArg],
+        written: &[Argument],
         position: Option<u32>,
     ) -> SqlResult<Vec<LocatedExpr>> {
         let callee = Callee::built_in(name);
@@ -206,13 +188,13 @@ impl Binder<'_> {
     pub(crate) fn arguments_of(
         &mut self,
         callee: &Callee,
-        written: &[FunctionArg],
+        written: &[Argument],
         position: Option<u32>,
     ) -> SqlResult<CallArguments> {
         let name = callee.name.as_str();
         let (mut args, mut named) = (Vec::new(), Vec::new());
         for arg in written {
-            let is_plain = matches!(arg, FunctionArg::Unnamed(_));
+            let is_plain = !matches!(arg, Argument::Named { .. } | Argument::Variadic(_));
             if is_plain && !named.is_empty() {
                 let text = "positional argument cannot follow named argument";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
@@ -225,17 +207,16 @@ impl Binder<'_> {
             }
             match arg {
                 // A Unicode normalization form is a keyword.
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Identifier(form)))
+                Argument::Value(syntax::Expr::Identifier(form))
                     if name == "normalize" && args.len() == 1 && is_form(form) =>
                 {
-                    args.push((Expr::Const(Datum::text(name::fold(form)), SqlType::Text), None));
+                    args.push((Expr::Const(Datum::text(form.name.as_str()), SqlType::Text), None));
                 }
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => args.push(self.located(expr)?),
+                Argument::Value(expr) => args.push(self.located(expr)?),
                 // `*` in a zero-argument aggregate.
-                FunctionArg::Unnamed(FunctionArgExpr::Wildcard)
+                Argument::Star
                     if name == "count" || self.resolver.functions.functions(name).is_empty() => {}
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
-                    let table = name::object(table, &self.origin.source_map)?;
+                Argument::WholeRow(table) => {
                     let row = self.starred(&table.name, table.position)?;
                     match row_fields(&self.levels, &row).filter(|_| name == "row") {
                         Some(fields) => {
@@ -250,28 +231,22 @@ impl Binder<'_> {
                         None => args.push((row, table.position)),
                     }
                 }
-                FunctionArg::Unnamed(_) => {
+                Argument::Star => {
                     let text = "syntax error at or near \"*\"";
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
                 }
-                argument if let Some(expr) = syntax::variadic_argument(argument) => {
-                    let (array, place) = self.located(expr)?;
+                Argument::Variadic(array) => {
+                    let (array, place) = self.located(array)?;
                     args.push((Expr::Elements(Box::new(array)), place));
                 }
-                argument if let Some((name, expr)) = syntax::named_variadic_argument(argument) => {
-                    let (array, place) = self.located(expr)?;
-                    named.push((name, (Expr::Elements(Box::new(array)), place)));
+                Argument::Named { name, is_variadic, value } => {
+                    let (value, place) = self.located(value)?;
+                    let value = if *is_variadic { Expr::Elements(Box::new(value)) } else { value };
+                    named.push((name.clone(), (value, place)));
                 }
-                FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. } => {
-                    named.push((name::fold(name), self.located(expr)?));
-                }
-                FunctionArg::ExprNamed {
-                    name: ast::Expr::Identifier(name),
-                    arg: FunctionArgExpr::Expr(expr),
-                    ..
-                } => named.push((name::fold(name), self.located(expr)?)),
-                FunctionArg::Named { .. } | FunctionArg::ExprNamed { .. } => {
-                    return Err(SqlError::unsupported("this named argument").at_if(position));
+                Argument::Clauses(_) => {
+                    let what = format!("SQL/JSON syntax in a call of {name}");
+                    return Err(SqlError::unsupported(what).at_if(position));
                 }
             }
         }
@@ -295,7 +270,7 @@ impl Binder<'_> {
     }
 
     /// FILTER.
-    pub(crate) fn filter(&mut self, call: &ast::Function) -> SqlResult<Option<Expr>> {
+    pub(crate) fn filter(&mut self, call: &syntax::Call) -> SqlResult<Option<Expr>> {
         let Some(filter) = &call.filter else { return Ok(None) };
         let (filter, place) = self.located(filter)?;
         Ok(Some(self.boolean(filter, "FILTER", place)?))
@@ -481,30 +456,23 @@ impl Binder<'_> {
     fn aggregate(
         &mut self,
         callee: &Callee,
-        call: &ast::Function,
-        list: &ast::FunctionArgumentList,
+        call: &syntax::Call,
+
         given: CallArguments,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let (mut order, mut places) = (Vec::new(), Vec::new());
-        for clause in &list.clauses {
-            match clause {
-                FunctionArgumentClause::OrderBy(keys) => {
-                    for key in keys {
-                        let (expr, place) = self.located(&key.expr)?;
-                        let expr = self.settle(expr, place)?;
-                        order.push(super::output::written_key(expr, &key.options)?);
-                        places.push(place);
-                    }
-                }
-                other => return Err(SqlError::unsupported(other).at_if(position)),
-            }
+        for key in &call.order {
+            let (expr, place) = self.located(&key.expr)?;
+            let expr = self.settle(expr, place)?;
+            order.push(super::output::written_key(expr, &key.options)?);
+            places.push(place);
         }
         let filter = self.filter(call)?;
         if let Some(level) = self.levels.last_mut() {
             level.in_aggregate = false;
         }
-        let distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
+        let distinct = call.is_distinct;
         let (function, args, ty) = self.any_function(callee, given, position)?;
         let fold = self.bind_user_aggregate(&function, &args)?;
         for (key, place) in order.iter_mut().zip(places).filter(|_| distinct) {
@@ -780,9 +748,8 @@ fn star_without_aggregate(name: &str, position: Option<u32>) -> SqlError {
 }
 
 /// True iff a word is the name of one of Unicode's normal forms.
-pub(super) fn is_form(word: &ast::Ident) -> bool {
-    let is = |form: &&str| word.quote_style.is_none() && word.value.eq_ignore_ascii_case(form);
-    ["NFC", "NFD", "NFKC", "NFKD"].iter().any(is)
+pub(super) fn is_form(word: &syntax::Ident) -> bool {
+    ["nfc", "nfd", "nfkc", "nfkd"].into_iter().any(|form| word.is_keyword(form))
 }
 
 /// Strips implicit casts.
@@ -806,16 +773,14 @@ type TableFunction = (Option<FunctionRef>, Vec<Expr>, Vec<(String, SqlType)>);
 
 impl Binder<'_> {
     /// Reads the name in a call.
-    pub(crate) fn callee(&self, name: &ast::ObjectName) -> SqlResult<Callee> {
-        let mut parts = name::parts(name)?;
-        if let [other, schema, function] = parts.as_slice()
-            && other != self.resolver.catalog.database()
-        {
-            return Err(name::cross_database(&[other, schema, function]));
+    pub(crate) fn callee(&self, name: &Name) -> SqlResult<Callee> {
+        if name.database.as_deref().is_some_and(|other| other != self.resolver.catalog.database()) {
+            let parts: Vec<&str> = name.parts().collect();
+            return Err(name::cross_database(&parts).at_if(name.position));
         }
-        let name = parts.pop().unwrap_or_default();
-        let is_built_in = parts.last().is_some_and(|schema| system::is_virtual_schema(schema));
-        Ok(Callee { schema: parts.pop().filter(|_| !is_built_in), name, is_built_in })
+        let is_built_in = name.schema.as_deref().is_some_and(system::is_virtual_schema);
+        let schema = name.schema.clone().filter(|_| !is_built_in);
+        Ok(Callee { schema, name: name.name.clone(), is_built_in })
     }
 }
 

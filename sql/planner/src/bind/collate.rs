@@ -9,7 +9,8 @@
 use sql_catalog::FoundCollation;
 use sql_catalog::function::{Body, Function, FunctionRef, ParamType};
 use sql_catalog::resolve::CORE;
-use sql_parse::{Name, name};
+use sql_parse::Name;
+use sql_parse::syntax;
 use sql_plan::Expr;
 use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -17,7 +18,6 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{
     CollationDef, DEFAULT_COLLATION, Datum, Derivation, SqlType, TextOrder, TypeId,
 };
-use sqlparser::ast;
 
 use super::comparable::{constant, internal_function};
 use super::fold::fold_constant;
@@ -159,20 +159,15 @@ fn order_argument(order: &str) -> Expr {
 
 impl Binder<'_> {
     /// `value COLLATE name`.
-    pub(super) fn bind_collate(
-        &mut self,
-        value: &ast::Expr,
-        written: &ast::ObjectName,
-    ) -> SqlResult<Expr> {
+    pub(super) fn bind_collate(&mut self, value: &syntax::Expr, name: &Name) -> SqlResult<Expr> {
         let (value, place) = self.located(value)?;
-        let (value, name) =
-            (self.settle(value, place)?, name::object(written, &self.origin.source_map)?);
+        let value = self.settle(value, place)?;
         if !value.ty().is_collatable() {
             return Err(sql_parse::not_collatable(value.ty()).at_if(name.position));
         }
         name.within(self.resolver.catalog.database())?;
-        let found = self.named_collation(&name)?;
-        let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
+        let found = self.named_collation(name)?;
+        let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(name))?;
         if let Some(made) = made {
             self.resolver.depend(&made);
         }
@@ -192,19 +187,19 @@ impl Binder<'_> {
     /// of its own, although [`Binder::bind_collate`] has made it text.
     pub(super) fn as_collated_array(
         &mut self,
-        written: &ast::Expr,
+        written: &syntax::Expr,
         (bound, place): LocatedExpr,
         wanted: SqlType,
         records_cast: bool,
     ) -> SqlResult<LocatedExpr> {
         match (written, bound) {
-            (ast::Expr::Collate { expr, .. }, Expr::Const(value, own))
-                if matches!(**expr, ast::Expr::Value(_)) && wanted.element().is_some() =>
+            (syntax::Expr::Collate { operand: expr, .. }, Expr::Const(value, own))
+                if matches!(**expr, syntax::Expr::Literal(_)) && wanted.element().is_some() =>
             {
                 let literal = Expr::Const(value, SqlType::Unknown);
                 let array = self.explicit_cast(literal, wanted.base(), place, place)?;
                 if records_cast {
-                    self.origin.record_typed_constant(self.pos(expr), wanted.base());
+                    self.origin.record_typed_constant(expr.position(), wanted.base());
                 }
                 Ok((with_collation(array, own.derivation())?, place))
             }

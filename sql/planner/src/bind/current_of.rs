@@ -1,10 +1,10 @@
 //! WHERE CURRENT OF, and the row keys that it needs from the cursor's query.
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_parse::syntax::{self, Where};
 use sql_plan::{CursorSource, Expr, MORE_SLOTS};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
-use sqlparser::ast;
 
 use super::Binder;
 use super::level::Clause;
@@ -16,12 +16,12 @@ impl Binder<'_> {
     pub(super) fn bind_dml_where(
         &mut self,
         target: &Target,
-        condition: Option<&ast::Expr>,
+        filter: Option<&Where>,
     ) -> SqlResult<Option<Expr>> {
-        let clause =
-            condition.and_then(|condition| self.origin.source_map.current_of_at(condition));
-        let Some(first) = clause.map(|current_of| current_of.parameters) else {
-            return self.bind_where(condition);
+        let first = match filter {
+            None => return self.bind_where(None),
+            Some(Where::Condition(condition)) => return self.bind_where(Some(condition)),
+            Some(Where::CurrentOf(current_of)) => current_of.parameters,
         };
         // In a function, the key follows the variables.
         let first =
@@ -69,7 +69,7 @@ impl Binder<'_> {
     }
 
     /// Binds WHERE in the current scope.
-    fn bind_where(&mut self, condition: Option<&ast::Expr>) -> SqlResult<Option<Expr>> {
+    fn bind_where(&mut self, condition: Option<&syntax::Expr>) -> SqlResult<Option<Expr>> {
         self.clause(Clause::Where);
         let Some(condition) = condition else { return Ok(None) };
         let (condition, place) = self.located(condition)?;

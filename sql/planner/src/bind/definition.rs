@@ -19,14 +19,14 @@ use sql_catalog::descriptor::{ColumnId, Header, TableDescriptor, TableId, table_
 use sql_catalog::function::{Body, CastContext, Function, newer};
 use sql_catalog::{CatalogView, resolve};
 use sql_parse::source_map::SourceMap;
+use sql_parse::syntax;
 use sql_parse::walk;
-use sql_parse::{FunctionAlias, Resolution, VALUE, name};
+use sql_parse::{FunctionAlias, Resolution, VALUE};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, Names, SqlType, TextFormat, TypeId, UserType, geometry};
-use sqlparser::ast::{self, AccessExpr};
 
 use super::coerce::CLOCK_PROBE;
 use super::extension;
@@ -233,22 +233,20 @@ impl Binder<'_> {
 
     /// Records the decisions that need no context: collations, interval constants, and calls that
     /// name a type. In an expression over one table, also drops the table's name from its columns.
-    fn record_syntax(&mut self, expr: &ast::Expr, is_one_table: bool) -> SqlResult<()> {
+    fn record_syntax(&mut self, expr: &syntax::Expr, is_one_table: bool) -> SqlResult<()> {
         match expr {
-            ast::Expr::Collate { collation, .. } => {
-                let name = name::object(collation, &self.origin.source_map)?;
-                if let Some((_, Some(found))) = self.named_collation(&name)? {
+            syntax::Expr::Collate { collation: name, .. } => {
+                if let Some((_, Some(found))) = self.named_collation(name)? {
                     self.origin.record_object(name.position, &found);
                 }
             }
-            ast::Expr::Interval(interval) => {
-                let ty = self.expr(expr)?.ty();
-                if let Expr::Const(Datum::Text(text), _) = self.expr(&interval.value)? {
-                    self.origin.record_constant(&text, ty);
+            syntax::Expr::Interval { ty, text, position } => {
+                if let Expr::Const(Datum::Text(text), _) = self.origin.string(text, *position) {
+                    self.origin.record_constant(&text, *ty);
                 }
             }
-            ast::Expr::Function(call) if matches!(call.args, ast::FunctionArguments::List(_)) => {
-                let name = name::object(&call.name, &self.origin.source_map)?;
+            syntax::Expr::Call(call) => {
+                let name = &call.name;
                 let is_built_in = !self.resolver.functions.functions(&name.name).is_empty()
                     || SqlType::from_name(&name.name).is_some()
                     || SPECIAL_FORMS.contains(&name.name.as_str());
@@ -262,20 +260,13 @@ impl Binder<'_> {
                 if is_geometric {
                     self.origin.record_provider(name.position, Provider::Core);
                 }
-                let callee = Callee { schema: name.schema, ..Callee::bare(&name.name) };
+                let callee = Callee { schema: name.schema.clone(), ..Callee::bare(&name.name) };
                 if let Some(ty) = extension::type_called(&mut self.resolver, &callee)? {
                     self.origin.record_provider(name.position, Provider::of_oid(ty.oid()));
                 }
             }
-            ast::Expr::CompoundIdentifier(_) if is_one_table => {
-                self.origin.record(self.pos(expr), || Resolution::Column);
-            }
-            ast::Expr::CompoundFieldAccess { root, access_chain }
-                if is_one_table
-                    && matches!(**root, ast::Expr::Identifier(_))
-                    && matches!(access_chain.first(), Some(AccessExpr::Dot(_))) =>
-            {
-                self.origin.record(self.pos(expr), || Resolution::Column);
+            syntax::Expr::Qualified(_) if is_one_table => {
+                self.origin.record(expr.position(), || Resolution::Column);
             }
             _ => {}
         }
@@ -531,13 +522,10 @@ impl Origin {
     }
 
     /// Records the fields that `(row).*` selects, since the row's type may gain more.
-    pub(crate) fn record_star(&mut self, item: &ast::Expr, row: SqlType) {
-        if let ast::Expr::CompoundFieldAccess { root, access_chain } = item
-            && matches!(
-                **root,
-                ast::Expr::Nested(_) | ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_)
-            )
-            && let Some(AccessExpr::Dot(ast::Expr::Identifier(star))) = access_chain.last()
+    pub(crate) fn record_star(&mut self, item: &syntax::Fields, row: SqlType) {
+        use syntax::Expr::{Identifier, Nested, Qualified};
+        if !item.is_enclosed
+            && matches!(item.root, Nested(_) | Identifier(_) | Qualified(_))
             && let SqlType::Composite(old) = row.underlying()
             && !old.get().fields.is_empty()
         {
@@ -547,7 +535,7 @@ impl Origin {
             };
             let (named, old) = (named.get(), old.get());
             let names = named.fields.iter().take(old.fields.len()).map(|it| it.name.to_string());
-            self.record(self.source_map.of_ident(star), || Resolution::Fields(names.collect()));
+            self.record(item.position, || Resolution::Fields(names.collect()));
         }
     }
 
@@ -556,7 +544,7 @@ impl Origin {
         &mut self,
         position: Option<u32>,
         symbol: &str,
-        prefixed: Option<&ast::Expr>,
+        prefixed: Option<&syntax::Expr>,
         operator: ObjectRef,
     ) -> SqlResult<()> {
         let Some(recorder) = self.recorder() else { return Ok(()) };
@@ -566,7 +554,7 @@ impl Origin {
             let what = format!("operator {symbol} at this place in a stored definition");
             return Err(SqlError::unsupported(what));
         };
-        let skipped = prefixed.map(|it| sql_parse::source_map::leading_operators(it, symbol));
+        let skipped = prefixed.map(|it| it.leading_operators(symbol));
         let new = (symbol.to_owned(), operator.qualifier(), skipped);
         // The binder may bind one expression several times.
         if !all.contains(&new) {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use sql_catalog::descriptor::policy::PolicyCommand;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
+use sql_parse::syntax;
 use sql_plan::{Node, OutputColumn, node};
-use sql_values::error::{SqlError, SqlResult};
-use sqlparser::ast::{self, FromTable};
+use sql_values::error::SqlResult;
 
 use super::Binder;
 use super::level::{Clause, Level};
@@ -19,24 +19,17 @@ impl Binder<'_> {
     /// Binds a DELETE.
     pub(super) fn bind_delete(
         &mut self,
-        delete: &ast::Delete,
+        delete: &syntax::Delete,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = &delete.from;
-        let [target] = from.as_slice() else {
-            return Err(SqlError::unsupported("DELETE from several tables"));
-        };
-        if !target.joins.is_empty() || !delete.order_by.is_empty() || delete.limit.is_some() {
-            return Err(SqlError::unsupported("DELETE with JOIN, ORDER BY or LIMIT"));
-        }
-        let (source, written) = self.target_source(&target.relation, Write::Delete)?;
+        let (source, written) = self.target_source(&delete.target, Write::Delete)?;
         self.require_written(&written, Privileges::DELETE, &[]);
-        let source = self.join_target(source, delete.using.as_deref().unwrap_or(&[]))?;
+        let source = self.join_target(source, &delete.using)?;
         let mut node = source.node;
         let level = Level::new(source.scope, Clause::Where);
-        let (filter, level) = self
-            .within(level, |binder| binder.bind_dml_where(&written, delete.selection.as_ref()))?;
+        let (filter, level) =
+            self.within(level, |binder| binder.bind_dml_where(&written, delete.filter.as_ref()))?;
         let Returning { exprs: returning, columns, reads_versions } =
-            self.bind_returning(&written, delete.returning.as_deref(), level.scope)?;
+            self.bind_returning(&written, delete.returning.as_ref(), level.scope)?;
         let exprs = &mut returning.iter().flatten().chain(&filter);
         self.protect_modified(&written, PolicyCommand::Delete, &mut node, exprs)?;
         if let Some(predicate) = filter {

@@ -1,21 +1,20 @@
 //! Expressions.
 
 use sql_catalog::system::PostgresVersion;
-use sql_parse::{name, types};
+use sql_parse::name;
+use sql_parse::syntax::{self, Connective, Literal, Operator, TypeName, Value};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Bits, Datum, Numeric, SqlType, TextFormat};
-use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
 use super::domain::without_domain;
 use super::operand::SharedOperand;
-use super::resolve::operator_name;
-use super::user_operator::written_name;
+use super::resolve::catalog_operator;
 
 impl Binder<'_> {
     /// Binds an expression. Its type may still be unknown.
-    pub(crate) fn expr(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
+    pub(crate) fn expr(&mut self, expr: &syntax::Expr) -> SqlResult<Expr> {
         let bound = self.part(|binder| binder.expr_here(expr))?;
         if matches!(
             bound,
@@ -27,55 +26,65 @@ impl Binder<'_> {
     }
 
     /// Binds an expression and returns its source position.
-    pub(crate) fn located(&mut self, expr: &ast::Expr) -> SqlResult<(Expr, Option<u32>)> {
-        Ok((self.expr(expr)?, self.pos(expr)))
+    pub(crate) fn located(&mut self, expr: &syntax::Expr) -> SqlResult<(Expr, Option<u32>)> {
+        Ok((self.expr(expr)?, expr.position()))
     }
 
-    fn expr_here(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
+    fn expr_here(&mut self, expr: &syntax::Expr) -> SqlResult<Expr> {
+        use syntax::Expr as E;
         match expr {
-            ast::Expr::Identifier(ident) => {
-                let (name, position) = (name::fold(ident), self.origin.source_map.of_ident(ident));
-                match name.as_str() {
-                    "current_role" | "current_schema" if ident.quote_style.is_none() => {
-                        self.special(&name, position)
-                    }
-                    _ => self.column(&name, position),
-                }
+            E::Identifier(word)
+                if word.is_keyword("current_role") || word.is_keyword("current_schema") =>
+            {
+                self.special(&word.name, word.position)
             }
-            ast::Expr::CompoundIdentifier(idents) => self.compound(idents),
-            ast::Expr::Value(value) => self.value(value),
-            ast::Expr::Nested(inner) => self.expr(inner),
-            ast::Expr::BinaryOp { left, op, right } => self.binary(left, op, right),
-            ast::Expr::UnaryOp { op, expr: operand } => self.unary(op, operand),
-            ast::Expr::Function(function) => self.call(function),
-            ast::Expr::Cast { kind, expr: input, data_type, .. } => {
-                self.written_cast(expr, kind, input, data_type)
+            E::Identifier(ident) => self.column(&ident.name, ident.position),
+            E::Qualified(idents) => self.compound(idents),
+            E::WholeRow(table) => self.starred(&table.name, table.position),
+            E::Literal(literal) => self.value(literal),
+            E::TypedLiteral { ty, literal } => self.typed_literal(ty, literal),
+            E::Interval { ty, text, position } => {
+                self.literal(text, *ty, true).map_err(|error| error.at_if(*position))
             }
-            ast::Expr::TypedString(typed) => {
-                let ty = match &typed.data_type {
-                    // The length comes from the literal.
-                    ast::DataType::Bit(None) => SqlType::Bit(None),
-                    ty => self.type_of(ty)?,
-                };
-                let literal = self.value(&typed.value)?;
-                let position = self.pos(expr);
-                self.explicit_cast(literal, ty, position, position)
+            E::Nested(inner) => self.expr(inner),
+            E::Logic { left, connective, right } => self.logical(left, *connective, right),
+            E::Not(operand) => self.negation(operand),
+            E::Infix { left, operator, right } => self.infix(left, operator, right),
+            E::Prefix { operator, operand } => self.prefix(operator, operand),
+            E::Is { operand, negated, test } => self.bind_test(operand, *test, *negated),
+            E::DistinctFrom { left, negated, right, position } => {
+                let (left, right) = (self.located(left)?, self.located(right)?);
+                self.bind_distinct_from(left, right, *negated, *position)
             }
-            ast::Expr::Case { operand, conditions, else_result, .. } => self
-                .forbid_set_calls("CASE", |binder| {
-                    binder.case(operand.as_deref(), conditions, else_result.as_deref())
-                }),
-            ast::Expr::Exists { subquery, negated } => self.bind_exists(subquery, *negated),
-            ast::Expr::Subquery(query) => self.scalar_subquery(query),
-            ast::Expr::In { expr, target: ast::InTarget::Subquery(subquery), negated, .. } => {
-                self.in_subquery(expr, subquery, *negated)
+            E::InList { value, negated, list, position } => {
+                let value = self.located(value)?;
+                let list = list.iter().map(|item| self.located(item)).collect::<SqlResult<_>>()?;
+                self.bind_in_list(value, list, *negated, *position)
             }
-            ast::Expr::Tuple(exprs) => {
-                let exprs = exprs.iter().map(|e| self.expr(e)).collect::<SqlResult<Vec<_>>>()?;
-                self.row(exprs)
+            E::InQuery { value, negated, query } => self.in_subquery(value, query, *negated),
+            E::Between { value, negated, is_symmetric, low, high, position } => {
+                self.written_between([value, low, high], *negated, *is_symmetric, *position)
             }
-            ast::Expr::Array(array) => self.array(array, None),
-            other => self.bind_special_form(other),
+            E::Pattern(pattern) => self.bind_pattern(pattern),
+            E::Quantified { left, operator, all, right } => {
+                self.bind_quantified(left, operator, right, *all)
+            }
+            E::Cast { operand, ty, position } => self.written_cast(operand, ty, *position),
+            E::Collate { operand, collation } => self.bind_collate(operand, collation),
+            E::Case(case) => self.forbid_set_calls("CASE", |binder| binder.case(case)),
+            E::Exists { negated, query } => self.bind_exists(query, *negated),
+            E::Subquery(query) => self.scalar_subquery(query),
+            E::ArrayQuery { query, position: _ } => self.array_subquery(query),
+            E::Array(elements) => self.array(elements, None),
+            E::Row(fields) => {
+                let fields =
+                    fields.iter().map(|field| self.expr(field)).collect::<SqlResult<_>>()?;
+                self.row(fields)
+            }
+            E::Call(call) => self.call(call),
+            E::ValueFunction(word) => self.special(&word.name, word.position),
+            E::Form(form) => self.bind_form(form, expr.position()),
+            E::Access { root, steps } => self.bind_access(root, steps),
         }
     }
 
@@ -87,10 +96,10 @@ impl Binder<'_> {
         Ok(Expr::Row(exprs, None))
     }
 
-    pub(crate) fn compound(&mut self, idents: &[ast::Ident]) -> SqlResult<Expr> {
-        let position = idents.first().and_then(|ident| self.origin.source_map.of_ident(ident));
-        let parts: Vec<String> = idents.iter().map(name::fold).collect();
-        match parts.as_slice() {
+    fn compound(&mut self, idents: &[syntax::Ident]) -> SqlResult<Expr> {
+        let position = idents.first().and_then(|ident| ident.position);
+        let parts: Vec<&str> = idents.iter().map(|ident| ident.name.as_str()).collect();
+        match *parts.as_slice() {
             [table, column] => self.qualified_column(None, table, column, position),
             [schema, table, column] => self.qualified_column(Some(schema), table, column, position),
             [database, schema, table, column] => {
@@ -110,75 +119,57 @@ impl Binder<'_> {
         }
     }
 
-    fn value(&mut self, value: &ast::ValueWithSpan) -> SqlResult<Expr> {
-        let position = self.origin.source_map.of_span(value.span);
-        match &value.value {
-            Value::Number(digits, _) => number(digits).map_err(|error| error.at_if(position)),
-            Value::SingleQuotedString(s)
-            | Value::EscapedStringLiteral(s)
-            | Value::UnicodeStringLiteral(s)
-            | Value::NationalStringLiteral(s) => Ok(self.origin.string(s, position)),
-            Value::DollarQuotedString(s) => Ok(self.origin.string(&s.value, position)),
+    fn value(&mut self, literal: &Literal) -> SqlResult<Expr> {
+        let position = literal.position;
+        match &literal.value {
+            Value::Number(digits) => number(digits).map_err(|error| error.at_if(position)),
+            Value::String(text) => Ok(self.origin.string(text, position)),
+            Value::Bits(text) => bits(text, position),
             Value::Boolean(value) => Ok(Expr::Const(Datum::Bool(*value), SqlType::Bool)),
             Value::Null => Ok(Expr::Const(Datum::Null, SqlType::Unknown)),
-            Value::Placeholder(name) => {
-                let index = name.strip_prefix('$').and_then(|n| n.parse::<usize>().ok());
-                match index {
-                    Some(index) if index > 0 => self.parameters.parameter(index - 1, position),
-                    _ => Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        format!("syntax error at or near \"{name}\""),
-                    )
-                    .at_if(position)),
-                }
-            }
-            Value::SingleQuotedByteStringLiteral(digits) => bits(&format!("b{digits}"), position),
-            Value::HexStringLiteral(digits) => bits(&format!("x{digits}"), position),
-            other => Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("syntax error at or near \"{other}\""),
-            )
-            .at_if(position)),
+            Value::Parameter(index) => self.parameters.parameter(*index, position),
         }
     }
 
-    fn binary(
+    fn typed_literal(&mut self, ty: &TypeName, literal: &Literal) -> SqlResult<Expr> {
+        // A plain BIT takes its length from the literal.
+        let ty = if ty.is_plain_bit() { SqlType::Bit(None) } else { self.type_of(ty)? };
+        let value = self.value(literal)?;
+        self.explicit_cast(value, ty, literal.position, literal.position)
+    }
+
+    /// Binds a chain of infix operators, which is deep on its left side, without recursion.
+    fn infix(
         &mut self,
-        left: &ast::Expr,
-        op: &BinaryOperator,
-        right: &ast::Expr,
+        left: &syntax::Expr,
+        operator: &Operator,
+        right: &syntax::Expr,
     ) -> SqlResult<Expr> {
-        if matches!(op, BinaryOperator::And | BinaryOperator::Or) {
-            return self.logical(left, op, right);
-        }
-        // sqlparser builds left-deep trees, so bind an operator chain iteratively.
-        let mut spine = vec![(op, right)];
+        let mut spine = vec![(operator, right)];
         let mut first = left;
-        while let ast::Expr::BinaryOp { left, op, right } = first {
-            if matches!(op, BinaryOperator::And | BinaryOperator::Or) {
-                break;
-            }
-            spine.push((op, right));
+        while let syntax::Expr::Infix { left, operator, right } = first {
+            spine.push((operator, right));
             first = left;
         }
         let (mut expr, mut place) = self.located(first)?;
-        for (op, right) in spine.into_iter().rev() {
-            let (written, position) = (right, self.origin.source_map.operator_before(right));
-            let right = match (&expr, bare(right)) {
-                (Expr::Row(parts, None), ast::Expr::Subquery(query)) => {
-                    (self.compared_subquery(query, parts.len(), position)?, self.pos(right))
+        for (operator, right) in spine.into_iter().rev() {
+            let (written, position) = (right, operator.position);
+            let right = match (&expr, right.bare()) {
+                (Expr::Row(parts, None), syntax::Expr::Subquery(query)) => {
+                    (self.compared_subquery(query, parts.len(), position)?, right.position())
                 }
                 _ => self.located(right)?,
             };
             // `||` also takes an element, so bound SQL states the constant's type.
-            let is_concat = matches!(op, BinaryOperator::Custom(name) if name == "||");
-            let right = self.as_collated_array(bare(written), right, expr.ty(), is_concat)?;
+            let is_concat = operator.name == "||";
+            let right = self.as_collated_array(written.bare(), right, expr.ty(), is_concat)?;
             let mut left =
-                self.as_collated_array(bare(first), (expr, place), right.0.ty(), is_concat)?;
-            if [first, written].iter().any(|side| matches!(bare(side), ast::Expr::Cast { .. })) {
+                self.as_collated_array(first.bare(), (expr, place), right.0.ty(), is_concat)?;
+            if [first, written].iter().any(|side| matches!(side.bare(), syntax::Expr::Cast { .. }))
+            {
                 left.0 = as_record_value(left.0, &right.0);
             }
-            expr = self.operate(op, left, right, position)?;
+            expr = self.operate(&operator.name, left, right, position)?;
             place = position;
         }
         Ok(expr)
@@ -186,93 +177,78 @@ impl Binder<'_> {
 
     fn operate(
         &mut self,
-        op: &BinaryOperator,
+        name: &str,
         left: (Expr, Option<u32>),
         right: (Expr, Option<u32>),
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let types = [left.0.ty(), right.0.ty()];
         if !matches!((&left.0, &right.0), (Expr::Row(_, None), Expr::Row(_, None)))
-            && let Some(operator) =
-                self.find_user_operator(&written_name(op), &types, None, position)?
+            && let Some(operator) = self.find_user_operator(name, &types, None, position)?
         {
             return self.user_operation(&operator, vec![left, right], position);
         }
-        self.compare_or_call(&operator_name(op), left, right, position)
+        self.compare_or_call(catalog_operator(name), left, right, position)
     }
 
     /// Binds a chain of AND or OR as one list.
     fn logical(
         &mut self,
-        left: &ast::Expr,
-        op: &BinaryOperator,
-        right: &ast::Expr,
+        left: &syntax::Expr,
+        connective: Connective,
+        right: &syntax::Expr,
     ) -> SqlResult<Expr> {
         let mut operands = vec![right];
         let mut first = left;
         // As in PostgreSQL, flatten only the left side. A right operand stays intact and can match
         // a group key.
-        while let ast::Expr::BinaryOp { left, op: inner, right } = bare(first) {
-            if inner != op {
-                break;
-            }
+        while let syntax::Expr::Logic { left, connective: inner, right } = first.bare()
+            && *inner == connective
+        {
             operands.push(right);
             first = left;
         }
         operands.push(first);
-        let is_and = *op == BinaryOperator::And;
-        let what = if is_and { "AND" } else { "OR" };
         let mut exprs = Vec::with_capacity(operands.len());
         for operand in operands.into_iter().rev() {
             let (expr, place) = self.located(operand)?;
-            exprs.push(self.boolean(expr, what, place)?);
+            exprs.push(self.boolean(expr, connective.keyword(), place)?);
         }
-        Ok(if is_and { Expr::And(exprs) } else { Expr::Or(exprs) })
+        Ok(if connective == Connective::And { Expr::And(exprs) } else { Expr::Or(exprs) })
     }
 
-    fn unary(&mut self, op: &UnaryOperator, operand: &ast::Expr) -> SqlResult<Expr> {
-        let position = self.origin.source_map.operator_before(operand);
-        if let (UnaryOperator::Minus, Some((negative, digits))) = (op, literal(operand)) {
+    fn negation(&mut self, operand: &syntax::Expr) -> SqlResult<Expr> {
+        let (expr, place) = self.located(operand)?;
+        Ok(Expr::Not(Box::new(self.boolean(expr, "NOT", place)?)))
+    }
+
+    fn prefix(&mut self, operator: &Operator, operand: &syntax::Expr) -> SqlResult<Expr> {
+        let position = operator.position;
+        if operator.name == "-"
+            && let Some((negative, digits)) = signed_number(operand)
+        {
             // Fold the sign so that the minimum integer keeps its type.
             let sign = if negative { "" } else { "-" };
             return number(&format!("{sign}{digits}")).map_err(|error| error.at_if(position));
         }
-        let (expr, place) = self.located(operand)?;
-        let name = match op {
-            UnaryOperator::Not => {
-                let expr = self.boolean(expr, "NOT", place)?;
-                return Ok(Expr::Not(Box::new(expr)));
-            }
-            UnaryOperator::Minus => "-",
-            UnaryOperator::Plus => "+",
-            UnaryOperator::BitwiseNot => "~",
-            UnaryOperator::PGAbs => "@",
-            UnaryOperator::PGSquareRoot => "|/",
-            UnaryOperator::PGCubeRoot => "||/",
-            other => return Err(SqlError::unsupported(other).at_if(position)),
-        };
-        self.written_prefix(name, (operand, (expr, place)), position)
+        let bound = self.located(operand)?;
+        self.written_prefix(&operator.name, (operand, bound), position)
     }
 
     fn written_cast(
         &mut self,
-        whole: &ast::Expr,
-        kind: &ast::CastKind,
-        input: &ast::Expr,
-        ty: &ast::DataType,
+        input: &syntax::Expr,
+        ty: &TypeName,
+        position: Option<u32>,
     ) -> SqlResult<Expr> {
-        let position = match kind {
-            ast::CastKind::DoubleColon => self.origin.source_map.operator_after(input),
-            _ => self.pos(whole),
-        };
         let ty = match self.type_of(ty) {
             Ok(ty) => ty,
-            Err(_) if types::last_name(ty).is_some_and(|name| name == "anyarray") => {
+            Err(_) if ty.typname().is_some_and(|name| name == "anyarray") => {
                 return cast_to_any_array(self.expr(input)?).map_err(|error| error.at_if(position));
             }
             Err(error) => return Err(error.at_if(position)),
         };
-        if let (ast::Expr::Array(array), Some(element)) = (bare(input), ty.element()) {
+        if let (syntax::Expr::Array(array), Some(element)) = (input.bare(), ty.element()) {
             // A domain's constraints apply to the whole array, not to each of its dimensions.
             let array = self.array(array, Some((element, ty.underlying())))?;
             return self.explicit_cast(array, ty, position, position);
@@ -299,19 +275,14 @@ impl Binder<'_> {
         self.explicit_cast(expr, ty, place, position)
     }
 
-    fn case(
-        &mut self,
-        operand: Option<&ast::Expr>,
-        conditions: &[ast::CaseWhen],
-        otherwise: Option<&ast::Expr>,
-    ) -> SqlResult<Expr> {
-        let mut operand = operand.map(|operand| self.located(operand)).transpose()?;
+    fn case(&mut self, case: &syntax::Case) -> SqlResult<Expr> {
+        let mut operand = case.operand.as_ref().map(|operand| self.located(operand)).transpose()?;
         let shared =
             operand.as_mut().map(|(value, _)| SharedOperand::take(value)).unwrap_or_default();
         let mut whens = Vec::new();
         let (mut results, mut places) = (Vec::new(), Vec::new());
-        for branch in conditions {
-            let (when, place) = self.located(&branch.condition)?;
+        for (when, then) in &case.branches {
+            let (when, place) = self.located(when)?;
             whens.push(match &operand {
                 None => self.boolean(when, "CASE/WHEN", place)?,
                 Some((value, at)) => {
@@ -319,12 +290,12 @@ impl Binder<'_> {
                     self.compare_or_call("=", value, (when, place), place)?
                 }
             });
-            let (result, place) = self.located(&branch.result)?;
+            let (result, place) = self.located(then)?;
             results.push(result);
             places.push(place);
         }
         // As in PostgreSQL, ELSE (or its implicit NULL) comes first in type resolution.
-        let (result, place) = match otherwise {
+        let (result, place) = match &case.otherwise {
             Some(otherwise) => self.located(otherwise)?,
             None => (Expr::Const(Datum::Null, SqlType::Unknown), None),
         };
@@ -332,18 +303,22 @@ impl Binder<'_> {
         places.insert(0, place);
         let (results, ty) = self.unify(results, &places, "CASE")?;
         let mut results = results.into_iter();
-        let otherwise = results.next().filter(|_| otherwise.is_some()).map(Box::new);
+        let otherwise = results.next().filter(|_| case.otherwise.is_some()).map(Box::new);
         let branches = whens.into_iter().zip(results).collect();
         Ok(shared.around(Expr::Case { branches, otherwise, ty }))
     }
 
     /// Binds an ARRAY constructor. An enclosing cast supplies the element type.
-    fn array(&mut self, array: &ast::Array, cast: Option<(SqlType, SqlType)>) -> SqlResult<Expr> {
+    fn array(
+        &mut self,
+        elements: &[syntax::Expr],
+        cast: Option<(SqlType, SqlType)>,
+    ) -> SqlResult<Expr> {
         let (mut exprs, mut places) = (Vec::new(), Vec::new());
-        for element in &array.elem {
+        for element in elements {
             let (expr, place) = match element {
-                ast::Expr::Array(inner) => {
-                    let place = self.pos(element);
+                syntax::Expr::Array(inner) => {
+                    let place = element.position();
                     (self.part(|binder| binder.array(inner, cast))?, place)
                 }
                 _ => self.located(element)?,
@@ -401,25 +376,15 @@ fn as_record_value(expr: Expr, other: &Expr) -> Expr {
     if is_alike { Expr::Coalesce(vec![expr], SqlType::Record) } else { expr }
 }
 
-/// Strips enclosing parentheses.
-pub(super) fn bare(mut expr: &ast::Expr) -> &ast::Expr {
-    while let ast::Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    expr
-}
-
 /// Matches a signed numeric literal. Returns whether it is negative, and its digits.
-fn literal(expr: &ast::Expr) -> Option<(bool, &str)> {
-    match expr {
-        ast::Expr::Nested(inner) => literal(inner),
-        ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
-            literal(expr).map(|(negative, digits)| (!negative, digits))
+fn signed_number(expr: &syntax::Expr) -> Option<(bool, &str)> {
+    match expr.bare() {
+        syntax::Expr::Prefix { operator, operand } if operator.name == "-" => {
+            signed_number(operand).map(|(negative, digits)| (!negative, digits))
         }
-        ast::Expr::Value(value) => match &value.value {
-            Value::Number(digits, _) => Some((false, digits)),
-            _ => None,
-        },
+        syntax::Expr::Literal(Literal { value: Value::Number(digits), .. }) => {
+            Some((false, digits))
+        }
         _ => None,
     }
 }

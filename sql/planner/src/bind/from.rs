@@ -6,14 +6,14 @@ mod value_function;
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::function::{Function, ParamType};
-use sql_parse::{FunctionAlias, name, syntax};
+use sql_parse::FunctionAlias;
+use sql_parse::syntax::{
+    self, AliasColumn, Argument, FromItem, FunctionItem, FunctionSource, JoinTree, Name, Value,
+};
 use sql_plan::node::{self, SetCall};
 use sql_plan::{Expr, JoinKind, Node, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
-use sqlparser::ast::{
-    self, FunctionArg, FunctionArgExpr, TableFactor, TableSampleKind, TableWithJoins,
-};
 
 use super::function_columns::{populated_domain, reads_rows};
 use super::join::{Source, move_outer, pair, reads_row};
@@ -28,7 +28,7 @@ use super::{Binder, Functions};
 
 impl Binder<'_> {
     /// Binds FROM. A missing clause yields one empty row.
-    pub(crate) fn from(&mut self, from: &[TableWithJoins]) -> SqlResult<(Node, Scope)> {
+    pub(crate) fn from(&mut self, from: &[JoinTree]) -> SqlResult<(Node, Scope)> {
         let mut result: Option<Source> = None;
         for tables in from {
             let left = result.as_ref().map(|source| &source.scope);
@@ -59,16 +59,16 @@ impl Binder<'_> {
     /// Binds a table and its joins. `left` is the scope visible to LATERAL items.
     pub(crate) fn table_with_joins(
         &mut self,
-        tables: &TableWithJoins,
+        tables: &JoinTree,
         left: Option<&Scope>,
     ) -> SqlResult<Source> {
         self.in_join(tables, false, |binder| binder.join_tree(tables, left))
     }
 
-    fn join_tree(&mut self, tables: &TableWithJoins, left: Option<&Scope>) -> SqlResult<Source> {
-        let mut source = self.factor(&tables.relation, left)?;
+    fn join_tree(&mut self, tables: &JoinTree, left: Option<&Scope>) -> SqlResult<Source> {
+        let mut source = self.factor(&tables.first, left)?;
         let sees_left = left.is_some_and(|left| !left.items.is_empty())
-            && tables.joins.iter().any(|join| may_be_lateral(&join.relation));
+            && tables.joins.iter().any(|join| may_be_lateral(&join.item));
         if !source.lateral && !sees_left {
             return self.joins(source, &tables.joins);
         }
@@ -100,7 +100,7 @@ impl Binder<'_> {
         Ok(result?.0)
     }
 
-    fn joins(&mut self, mut source: Source, joins: &[ast::Join]) -> SqlResult<Source> {
+    fn joins(&mut self, mut source: Source, joins: &[syntax::Join]) -> SqlResult<Source> {
         for join in joins {
             source = self.deeper(|binder| binder.bind_join(source, join))?;
         }
@@ -108,107 +108,11 @@ impl Binder<'_> {
     }
 
     /// Binds one FROM item.
-    pub(crate) fn factor(
-        &mut self,
-        factor: &TableFactor,
-        left: Option<&Scope>,
-    ) -> SqlResult<Source> {
+    pub(crate) fn factor(&mut self, factor: &FromItem, left: Option<&Scope>) -> SqlResult<Source> {
         match factor {
-            TableFactor::Table { name, alias, args: None, version, sample, .. } => {
-                if version.is_some() {
-                    return Err(SqlError::unsupported("AS OF"));
-                }
-                if let Some(rows) = self.shown_rows(name, alias.as_ref())? {
-                    return Ok(rows);
-                }
-                if let Some(mut row) = self.bind_value_function_item(name, alias.as_ref())? {
-                    rename(&mut row.scope, alias.as_ref())?;
-                    return Ok(row);
-                }
-                let row_use = self.row_use(name, alias.as_ref());
-                let outer_use = std::mem::replace(&mut self.access.policies.view_use, row_use);
-                let source = self.named_table(name);
-                self.access.policies.view_use = outer_use;
-                let mut source = source?;
-                // A write through a view needs the view's columns as plain slots.
-                if row_use != RowUse::Write
-                    && let Some(Item { table: Some(table), oid, .. }) = source.scope.items.first()
-                {
-                    source.scope.virtual_values = self.virtual_values(table, oid.is_some())?;
-                }
-                rename(&mut source.scope, alias.as_ref())?;
-                self.record_table_alias(&mut source.scope, name, alias.as_ref())?;
-                let named = source.scope.items.first().map(|item| item.name.as_str());
-                let wanted = named.and_then(|name| self.locking.of(name));
-                let table = source.scope.items.first().and_then(|item| item.table.clone());
-                if let (Some(_), Some(table)) = (wanted, table) {
-                    self.require_on(&table, Privileges::UPDATE);
-                }
-                match &mut source.node {
-                    Node::Scan(node::Scan { lock, .. }) => *lock = wanted,
-                    Node::VirtualScan(node::VirtualScan { table, .. }) if wanted.is_some() => {
-                        let what = format!("a row lock on \"{}\"", table.name);
-                        return Err(SqlError::unsupported(what));
-                    }
-                    Node::VirtualScan(_) | Node::CteScan(_) => {}
-                    node if source.scope.items.iter().any(|i| i.table.is_some()) => {
-                        // Locking a view locks the rows of its underlying tables.
-                        if let Some(wanted) = wanted
-                            && !lock_rows(node, wanted)
-                        {
-                            return Err(SqlError::unsupported("a row lock on this view"));
-                        }
-                        if wanted.is_some() {
-                            self.require_locks_behind(node);
-                        }
-                    }
-                    _ => {}
-                }
-                if let Some(
-                    TableSampleKind::BeforeTableAlias(sample)
-                    | TableSampleKind::AfterTableAlias(sample),
-                ) = sample
-                {
-                    let has_family = source.scope.items.iter().any(|item| item.oid.is_some());
-                    if !has_family && !matches!(source.node, Node::Scan(_)) {
-                        let text = "TABLESAMPLE clause can only be applied to tables and materialized views";
-                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
-                    }
-                    source.node = self.sample(source.node, sample)?;
-                }
-                self.protect_read(&mut source.node, &source.scope, row_use)?;
-                Ok(source)
-            }
-            TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {
-                self.function_factor(name, &args.args, *with_ordinality, alias.as_ref(), left)
-            }
-            TableFactor::Function { name, args, with_ordinality, alias, .. } => {
-                self.function_factor(name, args, *with_ordinality, alias.as_ref(), left)
-            }
-            TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
-                let position = array_exprs.first().and_then(|array| self.pos(array));
-                // Only the form with one array is an ordinary call.
-                let callee =
-                    Callee { is_built_in: array_exprs.len() > 1, ..Callee::bare("unnest") };
-                let arrays = array_exprs.iter();
-                let calls = arrays.map(|array| {
-                    let array = FunctionArg::Unnamed(FunctionArgExpr::Expr(array.clone()));
-                    RowSource::Call((callee.clone(), vec![array], position))
-                });
-                self.function_source(
-                    calls.collect(),
-                    Vec::new(),
-                    *with_ordinality,
-                    alias.as_ref(),
-                    left,
-                    position,
-                )
-            }
-            TableFactor::Derived { sample: Some(_), .. } => {
-                let text = "syntax error at or near \"tablesample\"";
-                Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
-            }
-            TableFactor::Derived { lateral, subquery, alias, .. } => {
+            FromItem::Table(table) => self.table_item(table),
+            FromItem::Function(item) => self.function_item(item, left),
+            FromItem::Subquery { is_lateral: lateral, query: subquery, alias } => {
                 let before = left.filter(|_| !*lateral);
                 let left = left.filter(|_| *lateral);
                 let lateral = left.is_some();
@@ -235,9 +139,9 @@ impl Binder<'_> {
                 rename(&mut scope, alias.as_ref())?;
                 Ok(Source { node, scope, lateral })
             }
-            TableFactor::NestedJoin { table_with_joins, alias } => {
-                let mut source = self.in_join(table_with_joins, alias.is_some(), |binder| {
-                    binder.deeper(|b| b.join_tree(table_with_joins, left))
+            FromItem::Joined { tree, alias } => {
+                let mut source = self.in_join(tree, alias.is_some(), |binder| {
+                    binder.deeper(|b| b.join_tree(tree, left))
                 })?;
                 if let Some(alias) = alias {
                     let mut entries = Vec::new();
@@ -257,56 +161,108 @@ impl Binder<'_> {
                 }
                 Ok(source)
             }
-            other => Err(SqlError::unsupported(format!("FROM {other}"))),
         }
+    }
+
+    /// Binds a FROM item that is a name.
+    fn table_item(&mut self, written: &syntax::Table) -> SqlResult<Source> {
+        let syntax::Table { name, alias, sample, .. } = written;
+        if let Some(rows) = self.shown_rows(name, alias.as_ref())? {
+            return Ok(rows);
+        }
+        if let Some(mut row) = self.bind_value_function_item(written)? {
+            rename(&mut row.scope, alias.as_ref())?;
+            return Ok(row);
+        }
+        let row_use = self.row_use(written);
+        let outer_use = std::mem::replace(&mut self.access.policies.view_use, row_use);
+        let source = self.named_table(name, written.is_only);
+        self.access.policies.view_use = outer_use;
+        let mut source = source?;
+        // A write through a view needs the view's columns as plain slots.
+        if row_use != RowUse::Write
+            && let Some(Item { table: Some(table), oid, .. }) = source.scope.items.first()
+        {
+            source.scope.virtual_values = self.virtual_values(table, oid.is_some())?;
+        }
+        rename(&mut source.scope, alias.as_ref())?;
+        self.record_table_alias(&mut source.scope, name, alias.as_ref())?;
+        let named = source.scope.items.first().map(|item| item.name.as_str());
+        let wanted = named.and_then(|name| self.locking.of(name));
+        let table = source.scope.items.first().and_then(|item| item.table.clone());
+        if let (Some(_), Some(table)) = (wanted, table) {
+            self.require_on(&table, Privileges::UPDATE);
+        }
+        match &mut source.node {
+            Node::Scan(node::Scan { lock, .. }) => *lock = wanted,
+            Node::VirtualScan(node::VirtualScan { table, .. }) if wanted.is_some() => {
+                let what = format!("a row lock on \"{}\"", table.name);
+                return Err(SqlError::unsupported(what));
+            }
+            Node::VirtualScan(_) | Node::CteScan(_) => {}
+            node if source.scope.items.iter().any(|i| i.table.is_some()) => {
+                // Locking a view locks the rows of its underlying tables.
+                if let Some(wanted) = wanted
+                    && !lock_rows(node, wanted)
+                {
+                    return Err(SqlError::unsupported("a row lock on this view"));
+                }
+                if wanted.is_some() {
+                    self.require_locks_behind(node);
+                }
+            }
+            _ => {}
+        }
+        if let Some(sample) = sample {
+            let has_family = source.scope.items.iter().any(|item| item.oid.is_some());
+            if !has_family && !matches!(source.node, Node::Scan(_)) {
+                let text =
+                    "TABLESAMPLE clause can only be applied to tables and materialized views";
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            }
+            source.node = self.sample(source.node, sample)?;
+        }
+        self.protect_read(&mut source.node, &source.scope, row_use)?;
+        Ok(source)
     }
 
     /// Resolves a name as a trigger transition table.
     fn shown_rows(
         &mut self,
-        written: &ast::ObjectName,
-        alias: Option<&ast::TableAlias>,
+        written: &Name,
+        alias: Option<&syntax::Alias>,
     ) -> SqlResult<Option<Source>> {
-        let (Some(arguments), [part]) = (self.parameters.arguments, written.0.as_slice()) else {
+        let (Some(arguments), Some(name)) = (self.parameters.arguments, written.unqualified())
+        else {
             return Ok(None);
         };
-        let Some(ident) = part.as_ident() else { return Ok(None) };
-        let name = name::fold(ident);
         let is_with = || self.subplans.withs.iter().any(|with| with.name == name);
         let found = arguments.tables.iter().find(|(known, _)| *known == name);
         let Some((_, at)) = found.filter(|_| self.origin.view.is_none() && !is_with()) else {
             return Ok(None);
         };
-        let parameter = ast::Expr::value(ast::Value::Placeholder(format!("${}", at + 1)));
-        let rows = FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter));
-        let unnest = Callee::built_in("unnest");
-        let call = RowSource::Call((unnest, vec![rows], self.origin.source_map.of_name(written)));
+        let rows = [Argument::Value(Value::Parameter(*at).into())];
+        let call = RowSource::Call(Callee::built_in("unnest"), &rows, written.position);
         let mut source = self.function_source(vec![call], Vec::new(), false, None, None, None)?;
         if let Some(item) = source.scope.items.first_mut() {
-            item.name = name;
+            item.name = name.to_owned();
         }
         rename(&mut source.scope, alias)?;
         Ok(Some(source))
     }
 
     /// TABLESAMPLE.
-    fn sample(&mut self, input: Node, sample: &ast::TableSample) -> SqlResult<Node> {
-        let method = sample.name.map(|name| name.to_string().to_ascii_lowercase());
-        let (Some(method), Some(quantity)) = (method, &sample.quantity) else {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "TABLESAMPLE requires a method and a percentage",
-            ));
-        };
+    fn sample(&mut self, input: Node, sample: &syntax::Sample) -> SqlResult<Node> {
+        let method = &sample.method;
         if !matches!(method.as_str(), "bernoulli" | "system") {
             let text = format!("tablesample method {method} does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
         }
-        let seed = sample.seed.as_ref().map(|seed| ast::Expr::Value(seed.value.clone()));
+        let seed = sample.seed.clone().map(syntax::Expr::Literal);
         let level = Level::new(Scope::default(), Clause::From);
         let (exprs, _) = self.within(level, |binder| {
             let mut exprs = Vec::new();
-            for expr in [&quantity.value].into_iter().chain(&seed) {
+            for expr in [&sample.percent].into_iter().chain(&seed) {
                 let (expr, place) = binder.located(expr)?;
                 exprs.push(binder.common(expr, SqlType::Float8, "TABLESAMPLE", place)?);
             }
@@ -320,14 +276,13 @@ impl Binder<'_> {
     }
 
     /// A table, or a WITH query of that name.
-    fn named_table(&mut self, written: &ast::ObjectName) -> SqlResult<Source> {
-        let name = name::object(written, &self.origin.source_map)?;
+    fn named_table(&mut self, name: &Name, is_only: bool) -> SqlResult<Source> {
         if name.schema.is_none()
             && let Some(CteReference { node, columns, hidden }) = self.resolve_cte(&name.name)?
         {
             let mut scope = Scope::default();
             scope.add(
-                Item::derived(name.name),
+                Item::derived(name.name.clone()),
                 columns.iter().map(|c| (c.name.clone(), c.ty, c.source, false)),
             );
             for (entry, column) in scope.entries.iter_mut().zip(columns) {
@@ -336,12 +291,12 @@ impl Binder<'_> {
             scope.star.truncate(scope.star.len() - hidden);
             return Ok(Source { node, scope, lateral: false });
         }
-        let table = self.table(&name)?;
+        let table = self.table(name)?;
         self.require_on(&table, Privileges::SELECT);
         let mut scope = Scope::default();
         let item = Item { name: name.name.clone(), ..Item::of(&table) };
-        scope.add(item, relation_columns(&self.origin, &table, &name));
-        let family = match self.origin.source_map.is_only(written) {
+        scope.add(item, relation_columns(&self.origin, &table, name));
+        let family = match is_only {
             true => None,
             false => self.expand_hierarchy(&table)?,
         };
@@ -355,100 +310,52 @@ impl Binder<'_> {
         Ok(Source { node, scope, lateral: false })
     }
 
-    fn function_factor(
-        &mut self,
-        name: &ast::ObjectName,
-        args: &[FunctionArg],
-        ordinality: bool,
-        alias: Option<&ast::TableAlias>,
-        left: Option<&Scope>,
-    ) -> SqlResult<Source> {
-        let is_rows_from = syntax::is_rows_from(name);
-        let (name, args, position) = self.written_call(name, args)?;
-        if !ordinality && let Some(mut rows) = self.bind_system_view_call(&name, &args, position)? {
+    fn function_item(&mut self, item: &FunctionItem, left: Option<&Scope>) -> SqlResult<Source> {
+        let (ordinality, alias) = (item.ordinality, item.alias.as_ref());
+        let call = match &item.source {
+            FunctionSource::Call(call) => call,
+            FunctionSource::RowsFrom { functions, position } => {
+                let (mut calls, mut declared) = (Vec::new(), Vec::new());
+                for (function, columns) in functions {
+                    calls.extend(self.zipped_calls(function)?);
+                    declared.resize(calls.len(), self.declared_columns(columns)?);
+                }
+                return self.function_source(calls, declared, ordinality, alias, left, *position);
+            }
+        };
+        let (name, args, position) = (self.callee(&call.name)?, &call.args, call.name.position);
+        if !ordinality && let Some(mut rows) = self.bind_system_view_call(&name, args, position)? {
             rename(&mut rows.scope, alias)?;
             return Ok(rows);
         }
-        if let Some(call) = self.json_syntax_of(&name, &args, position) {
+        if let Some(call) = self.json_syntax_of(&name, args, position) {
             let written = sql_json::Written { name: &name.name, call, ordinality, position };
             return self.bind_sql_json_item(&written, alias, left);
         }
-        let mut declared = Vec::new();
-        let calls = match name.name.as_str() {
-            // Multi-argument `unnest` zips one call per array.
-            "unnest" if args.len() > 1 && name.schema.is_none() => {
-                let name = Callee::built_in("unnest");
-                let arrays = args
-                    .into_iter()
-                    .map(|array| RowSource::Call((name.clone(), vec![array], position)));
-                arrays.collect()
-            }
-            "trim" if name.schema.is_none() && !self.has_leading_rival(&name) => {
-                vec![RowSource::Call((Callee::built_in("btrim"), args, position))]
-            }
-            _ if is_rows_from => {
-                let mut calls = Vec::with_capacity(args.len());
-                for arg in &args {
-                    let expr = match arg {
-                        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) if is_call(expr) => expr,
-                        _ => {
-                            let text = "ROWS FROM requires function calls";
-                            let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
-                            return Err(error.at_if(position));
-                        }
-                    };
-                    let Some((call, (name, args, position))) = self.ordinary_call(expr)? else {
-                        declared.push(None);
-                        calls.push(RowSource::Value(Box::new(expr.clone())));
-                        continue;
-                    };
-                    let source_map = self.origin.source_map.clone();
-                    let columns = self.declared_columns(source_map.row_columns(&call.name))?;
-                    let is_several =
-                        name.name == "unnest" && args.len() > 1 && name.schema.is_none();
-                    let name = if is_several { Callee::built_in("unnest") } else { name };
-                    let parts = match is_several {
-                        true => args.into_iter().map(|array| vec![array]).collect(),
-                        false => vec![args],
-                    };
-                    for args in parts {
-                        declared.push(columns.clone());
-                        calls.push(RowSource::Call((name.clone(), args, position)));
-                    }
-                }
-                calls
-            }
-            _ => vec![RowSource::Call((name, args, position))],
-        };
-        self.function_source(calls, declared, ordinality, alias, left, position)
+        let is_trim =
+            name.name == "trim" && name.schema.is_none() && !self.has_leading_rival(&name);
+        let name = if is_trim { Callee::built_in("btrim") } else { name };
+        self.function_source(row_sources(name, call), Vec::new(), ordinality, alias, left, position)
     }
 
-    /// Returns the parts of a call in ROWS FROM, unless it has a syntax of its own.
-    fn ordinary_call<'e>(
-        &mut self,
-        expr: &'e ast::Expr,
-    ) -> SqlResult<Option<(&'e ast::Function, CallSyntax)>> {
-        let ast::Expr::Function(call) = expr else { return Ok(None) };
-        let ast::FunctionArguments::List(list) = &call.args else { return Ok(None) };
-        let (name, args, position) = self.written_call(&call.name, &list.args)?;
-        let is_json = self.json_syntax_of(&name, &args, position).is_some();
-        Ok((!is_json).then_some((call, (name, args, position))))
-    }
-
-    /// Extracts a call's name, arguments and source position.
-    fn written_call(&self, name: &ast::ObjectName, args: &[FunctionArg]) -> SqlResult<CallSyntax> {
-        let position = self.origin.source_map.of_name(name);
-        let name = self.callee(name).map_err(|error| error.at_if(position))?;
-        Ok((name, args.to_vec(), position))
+    /// Returns the calls that a function in ROWS FROM stands for.
+    fn zipped_calls<'e>(&mut self, function: &'e syntax::Expr) -> SqlResult<Vec<RowSource<'e>>> {
+        if let syntax::Expr::Call(call) = function {
+            let name = self.callee(&call.name)?;
+            if self.json_syntax_of(&name, &call.args, call.name.position).is_none() {
+                return Ok(row_sources(name, call));
+            }
+        }
+        Ok(vec![RowSource::Value(function)])
     }
 
     /// Binds zipped function calls. `declared` holds each call's ROWS FROM column definition list.
     fn function_source(
         &mut self,
-        calls: Vec<RowSource>,
+        calls: Vec<RowSource<'_>>,
         declared: Vec<Option<Vec<(String, SqlType)>>>,
         ordinality: bool,
-        alias: Option<&ast::TableAlias>,
+        alias: Option<&syntax::Alias>,
         left: Option<&Scope>,
         position: Option<u32>,
     ) -> SqlResult<Source> {
@@ -466,7 +373,7 @@ impl Binder<'_> {
             for (at, call) in calls.iter().enumerate() {
                 let mut row = SqlType::Unknown;
                 let (function, args, columns) = match call {
-                    RowSource::Call((name, args, position)) => {
+                    RowSource::Call(name, args, position) => {
                         // A subquery among the arguments calls no procedure.
                         let is_call = std::mem::take(&mut binder.mode.is_call);
                         let args = binder.arguments_of(name, args, *position)?;
@@ -505,7 +412,7 @@ impl Binder<'_> {
             if let (Some(alias), true, [(column, _)]) = (alias, is_only, of_function.as_mut_slice())
                 && *column == name
             {
-                *column = name::fold(&alias.name);
+                *column = alias.name.name.clone();
             }
             let slots = of_function.len();
             columns.append(&mut of_function);
@@ -549,7 +456,7 @@ impl Binder<'_> {
             scope.keep_field_names();
         }
         rename(&mut scope, alias)?;
-        let place = alias.map_or(position, |alias| self.origin.source_map.of_ident(&alias.name));
+        let place = alias.map_or(position, |alias| alias.name.position);
         if let (Some(position), Some(item), true) =
             (place, scope.items.first(), self.origin.recorder.is_some())
         {
@@ -607,40 +514,31 @@ impl Binder<'_> {
     }
 }
 
-/// A call's name, arguments and source position.
-type CallSyntax = (Callee, Vec<FunctionArg>, Option<u32>);
-
 /// One of the functions that a FROM item zips.
-enum RowSource {
-    Call(CallSyntax),
+enum RowSource<'e> {
+    /// A call's name, arguments and source position.
+    Call(Callee, &'e [Argument], Option<u32>),
     /// A form such as CAST or JSON_VALUE, which yields one row.
-    Value(Box<ast::Expr>),
+    Value(&'e syntax::Expr),
 }
 
-impl RowSource {
+impl RowSource<'_> {
     fn name(&self) -> String {
         match self {
-            RowSource::Call((callee, ..)) => callee.name.clone(),
+            RowSource::Call(callee, ..) => callee.name.clone(),
             RowSource::Value(expr) => super::output::column_name(expr),
         }
     }
 }
 
-/// True for the expressions that PostgreSQL's grammar counts as function calls.
-fn is_call(expr: &ast::Expr) -> bool {
-    use ast::Expr as E;
-    matches!(
-        expr,
-        E::Function(_)
-            | E::Cast { kind: ast::CastKind::Cast, .. }
-            | E::Trim { .. }
-            | E::Substring { .. }
-            | E::Extract { .. }
-            | E::Position { .. }
-            | E::Overlay { .. }
-            | E::Ceil { .. }
-            | E::Floor { .. }
-    )
+/// Returns a call, or else one for each array of an `unnest` that has several.
+fn row_sources(name: Callee, call: &syntax::Call) -> Vec<RowSource<'_>> {
+    let position = call.name.position;
+    if name.name != "unnest" || call.args.len() < 2 || name.schema.is_some() {
+        return vec![RowSource::Call(name, &call.args, position)];
+    }
+    let arrays = call.args.chunks(1);
+    arrays.map(|array| RowSource::Call(Callee::built_in("unnest"), array, position)).collect()
 }
 
 /// Returns a call that yields one integer, which marks the row in which a scalar has its value.
@@ -660,11 +558,11 @@ impl Binder<'_> {
     /// Binds a column definition list, if present.
     fn declared_columns(
         &mut self,
-        columns: &[ast::TableAliasColumnDef],
+        columns: &[AliasColumn],
     ) -> SqlResult<Option<Vec<(String, SqlType)>>> {
-        let column = |column: &ast::TableAliasColumnDef| {
-            let ty = column.data_type.as_ref().map(|ty| self.type_of(ty)).transpose()?;
-            Ok(ty.map(|ty| (name::fold(&column.name), ty)))
+        let column = |column: &AliasColumn| {
+            let ty = column.ty.as_ref().map(|ty| self.type_of(ty)).transpose()?;
+            Ok(ty.map(|ty| (column.name.clone(), ty)))
         };
         let columns: Vec<_> = columns.iter().map(column).collect::<SqlResult<_>>()?;
         Ok(columns.into_iter().collect::<Option<Vec<_>>>().filter(|columns| !columns.is_empty()))
@@ -682,16 +580,12 @@ fn returns_rows(function: Option<&Function>, args: &[Expr]) -> bool {
 }
 
 /// True iff a part of FROM may refer to others: LATERAL, or a function.
-fn may_be_lateral(factor: &TableFactor) -> bool {
+fn may_be_lateral(factor: &FromItem) -> bool {
     match factor {
-        TableFactor::Derived { lateral, .. } => *lateral,
-        TableFactor::Table { args, .. } => args.is_some(),
-        TableFactor::Function { .. } | TableFactor::UNNEST { .. } => true,
-        TableFactor::NestedJoin { table_with_joins, .. } => {
-            let joined = table_with_joins.joins.iter().map(|join| &join.relation);
-            std::iter::once(&table_with_joins.relation).chain(joined).any(may_be_lateral)
-        }
-        _ => false,
+        FromItem::Table(_) => false,
+        FromItem::Subquery { is_lateral, .. } => *is_lateral,
+        FromItem::Function(_) => true,
+        FromItem::Joined { tree, .. } => tree.items().any(may_be_lateral),
     }
 }
 
@@ -720,9 +614,9 @@ fn lock_rows(node: &mut Node, wanted: RowLock) -> bool {
 }
 
 /// Applies table and column aliases.
-pub(crate) fn rename(scope: &mut Scope, alias: Option<&ast::TableAlias>) -> SqlResult<()> {
+pub(crate) fn rename(scope: &mut Scope, alias: Option<&syntax::Alias>) -> SqlResult<()> {
     let Some(alias) = alias else { return Ok(()) };
-    let new = name::alias(&alias.name)?;
+    let new = &alias.name.name;
     if let Some(item) = scope.items.first_mut() {
         if item.table.is_some() {
             item.real = Some(item.name.clone());
@@ -745,7 +639,7 @@ pub(crate) fn rename(scope: &mut Scope, alias: Option<&ast::TableAlias>) -> SqlR
     }
     for (index, column) in scope.star.clone().into_iter().zip(&alias.columns) {
         if let Some(entry) = scope.entries.get_mut(index) {
-            entry.name = name::fold(&column.name);
+            entry.name = column.name.clone();
         }
     }
     Ok(())

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use sql_parse::{name, syntax};
+use sql_parse::syntax::{self, GroupBy, Grouping};
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, Node, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TypeId};
-use sqlparser::ast;
 
 use super::aggregate::query_of;
 use super::bound_select::BoundSelect;
@@ -21,16 +20,16 @@ impl Binder<'_> {
     /// Resolves an ORDER BY or DISTINCT ON key: an output name, an ordinal or an expression.
     pub(super) fn sort_target(
         &mut self,
-        expr: &ast::Expr,
+        expr: &syntax::Expr,
         parts: &mut BoundSelect,
         clause: &str,
     ) -> SqlResult<usize> {
-        let position = self.pos(expr);
-        if let ast::Expr::Identifier(ident) = expr {
-            let name = name::fold(ident);
+        let position = expr.position();
+        if let syntax::Expr::Identifier(ident) = expr {
+            let name = &ident.name;
             let mut found: Option<usize> = None;
             for (index, output) in parts.outputs.iter().enumerate() {
-                if output.name != name {
+                if output.name != *name {
                     continue;
                 }
                 match found {
@@ -71,20 +70,16 @@ impl Binder<'_> {
     /// Binds GROUP BY as the cross product of its items' grouping sets.
     pub(super) fn bind_group_by(
         &mut self,
-        exprs: &[ast::Expr],
+        clause: &GroupBy,
         parts: &mut BoundSelect,
     ) -> SqlResult<()> {
-        parts.is_grouped = !exprs.is_empty();
+        parts.is_grouped = !clause.items.is_empty();
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
-        let mut is_plain = true;
-        let syntax::GroupBy { is_distinct, items } = syntax::group_by(exprs);
-        let has_sets = |expr: &ast::Expr| {
-            matches!(expr, ast::Expr::Rollup(_) | ast::Expr::Cube(_) | ast::Expr::GroupingSets(_))
-        };
-        parts.output_keys = exprs.iter().any(has_sets).then(Vec::new);
-        for expr in items {
-            let (more, plain) = self.grouping_sets(expr, parts)?;
-            is_plain &= plain;
+
+        parts.output_keys = clause.has_sets().then(Vec::new);
+        for item in &clause.items {
+            let more = self.grouping_sets(item, parts)?;
+
             check_sets(sets.len().saturating_mul(more.len()))?;
             let mut product = Vec::with_capacity(sets.len() * more.len());
             for set in sets {
@@ -92,40 +87,34 @@ impl Binder<'_> {
             }
             sets = product;
         }
-        if is_distinct {
+        if clause.is_distinct {
             let mut seen = BTreeSet::new();
             sets.retain(|set| seen.insert(set.iter().copied().collect::<BTreeSet<_>>()));
         }
-        if !is_plain {
+        if clause.has_sets() {
             parts.sets = sets;
         }
         Ok(())
     }
 
-    /// Expands a GROUP BY item into grouping sets, and returns whether it is a plain key.
+    /// Expands a GROUP BY item into grouping sets.
     fn grouping_sets(
         &mut self,
-        expr: &ast::Expr,
+        item: &Grouping,
         parts: &mut BoundSelect,
-    ) -> SqlResult<(Vec<Vec<usize>>, bool)> {
-        use ast::Expr as E;
-        if let Some(nested) = syntax::nested_grouping(expr) {
-            return self.grouping_sets(&nested, parts);
-        }
-        let (E::Rollup(items) | E::Cube(items) | E::GroupingSets(items)) = expr else {
-            return Ok((vec![self.group_key(expr, parts)?], true));
-        };
-        if let E::GroupingSets(_) = expr {
-            let mut sets = Vec::new();
-            for item in items {
-                match item.as_slice() {
-                    [only] => sets.extend(self.grouping_sets(only, parts)?.0),
-                    exprs => sets.push(self.group_keys(exprs, parts)?),
+    ) -> SqlResult<Vec<Vec<usize>>> {
+        let items = match item {
+            Grouping::Key(key) => return Ok(vec![self.group_key(key, parts)?]),
+            Grouping::Sets(items) => {
+                let mut sets = Vec::new();
+                for item in items {
+                    sets.extend(self.grouping_sets(item, parts)?);
+                    check_sets(sets.len())?;
                 }
-                check_sets(sets.len())?;
+                return Ok(sets);
             }
-            return Ok((sets, false));
-        }
+            Grouping::Rollup(items) | Grouping::Cube(items) => items,
+        };
         let mut keys = Vec::with_capacity(items.len());
         for item in items {
             keys.push(self.group_keys(item, parts)?);
@@ -134,21 +123,21 @@ impl Binder<'_> {
             let chosen = keys.iter().enumerate().filter(|(at, _)| chosen(*at));
             chosen.fold(Vec::new(), |set, (_, keys)| union(&set, keys))
         };
-        if let E::Rollup(_) = expr {
+        if let Grouping::Rollup(_) = item {
             check_sets(keys.len() + 1)?;
-            return Ok(((0..=keys.len()).rev().map(|count| of(&|at| at < count)).collect(), false));
+            return Ok((0..=keys.len()).rev().map(|count| of(&|at| at < count)).collect());
         }
         if keys.len() > MAX_CUBE {
             let text = format!("CUBE is limited to {MAX_CUBE} elements");
             return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
         }
         let count = 1usize << keys.len();
-        Ok(((0..count).rev().map(|bits| of(&|at| bits >> at & 1 == 1)).collect(), false))
+        Ok((0..count).rev().map(|bits| of(&|at| bits >> at & 1 == 1)).collect())
     }
 
     fn group_keys(
         &mut self,
-        exprs: &[ast::Expr],
+        exprs: &[syntax::Expr],
         parts: &mut BoundSelect,
     ) -> SqlResult<Vec<usize>> {
         let mut keys = Vec::new();
@@ -160,13 +149,13 @@ impl Binder<'_> {
 
     /// Resolves a GROUP BY key as an input column, output name, ordinal or expression, in that
     /// order. A row expands to its fields.
-    fn group_key(&mut self, expr: &ast::Expr, parts: &mut BoundSelect) -> SqlResult<Vec<usize>> {
-        let position = self.pos(expr);
+    fn group_key(&mut self, expr: &syntax::Expr, parts: &mut BoundSelect) -> SqlResult<Vec<usize>> {
+        let position = expr.position();
         match expr {
-            ast::Expr::Tuple(exprs) => return self.group_keys(exprs, parts),
-            ast::Expr::Nested(inner) => return self.group_key(inner, parts),
-            ast::Expr::Identifier(ident) => {
-                let name = name::fold(ident);
+            syntax::Expr::Row(exprs) => return self.group_keys(exprs, parts),
+            syntax::Expr::Nested(inner) => return self.group_key(inner, parts),
+            syntax::Expr::Identifier(ident) => {
+                let name = ident.name.as_str();
                 let is_column = self.levels.last().is_some_and(|level| {
                     level.scope.entries.iter().any(|e| !e.qualified && e.name == name)
                 });
@@ -196,11 +185,11 @@ impl Binder<'_> {
     /// Binds GROUPING(…), a bit mask of the arguments absent from the row's grouping set.
     pub(super) fn bind_grouping_call(
         &mut self,
-        list: &ast::FunctionArgumentList,
+        written: &[syntax::Argument],
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let mut args = Vec::new();
-        for (expr, place) in self.arguments("grouping", &list.args, position)? {
+        for (expr, place) in self.arguments("grouping", written, position)? {
             args.push((self.settle(expr, place)?, place));
         }
         if args.len() > 31 {

@@ -7,15 +7,14 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
 use sql_catalog::system::PostgresVersion;
-use sql_parse::source_map::SourceMap;
-use sql_parse::{Overriding, name};
+use sql_parse::syntax::{self, AssignedColumn, Body, Overriding, Step};
+
 use sql_plan::{Expr, Node, OnConflict, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use sqlparser::ast::{self, OnConflictAction, OnInsert, SetExpr, TableObject};
 
 use super::level::{Clause, Level};
-use super::returning::{Returning, assigned_part, is_default};
+use super::returning::{Returning, is_default};
 use super::scope::{Item, Scope};
 use super::system_column::add_upsert_xmax;
 use super::target::{Target, Write};
@@ -27,62 +26,43 @@ impl Binder<'_> {
     /// Binds an INSERT.
     pub(super) fn bind_insert(
         &mut self,
-        insert: &ast::Insert,
+        insert: &syntax::Insert,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let TableObject::TableName(target) = &insert.table else {
-            return Err(SqlError::unsupported("INSERT into a non-table target"));
-        };
-        let target = self.bind_target(target, Write::Insert)?;
+        let target = self.bind_target(&insert.target, Write::Insert)?;
         let table = &target;
-        let implicit = insert.columns.is_empty();
-        let width = match insert.source.as_deref().map(|query| &*query.body) {
+        let width = match &insert.source {
             // Without a column list, a short row leaves the last columns to their defaults.
-            Some(SetExpr::Values(values))
-                if implicit
-                    && !values.rows.is_empty()
-                    && insert.source.as_deref().is_some_and(is_plain) =>
+            Some(query)
+                if insert.columns.is_empty()
+                    && let Some([first, ..]) = plain_values(query) =>
             {
-                self.expand_row_variables(&values.rows[0].content)?.len()
+                self.expand_row_variables(first)?.len()
             }
             Some(_) => usize::MAX,
             None => 0,
         };
-        let targets = target_columns(&self.origin.source_map, &target, &insert.columns, width)?;
-        let written: Vec<usize> = targets.iter().take(width).map(|target| target.column).collect();
+        let targets = InsertColumns::new(&target, &insert.columns, insert.overriding, width)?;
+        let written: Vec<usize> = targets.written(width);
         self.require_written(&target, Privileges::INSERT, &written);
         let before = match &insert.source {
             Some(query) => self.push_with(query.with.as_ref())?,
             None => self.push_with(None)?,
         };
-        let input = match insert.source.as_deref() {
+        let input = match &insert.source {
             None => {
                 let rows = vec![self.default_values(table)?];
                 Node::Values(node::Values { rows, types: types_of(table) })
             }
-            Some(query) => match &*query.body {
-                SetExpr::Values(values) if is_plain(query) => {
-                    self.insert_values(table, &targets, values, implicit)?
-                }
-                _ => self.insert_query(table, &targets, query, implicit)?,
+            Some(query) => match plain_values(query) {
+                Some(values) => self.insert_values(table, &targets, values)?,
+                None => self.insert_query(table, &targets, query)?,
             },
         };
         pop_with(&mut self.subplans, before);
-        let item = match &insert.table_alias {
-            Some(alias) => target.aliased(name::fold(&alias.alias)),
-            None => target.item(),
-        };
-        let on_conflict = match &insert.on {
-            None => None,
-            Some(OnInsert::OnConflict(conflict)) => {
-                Some(self.bind_on_conflict(&target, &item, conflict)?)
-            }
-            Some(_) => {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "syntax error at or near \"DUPLICATE\"",
-                ));
-            }
-        };
+        let item = target.written_item(&insert.target);
+        let on_conflict =
+            insert.on_conflict.as_ref().map(|it| self.bind_on_conflict(&target, &item, it));
+        let on_conflict = on_conflict.transpose()?;
         let mut writes = WriteEvents::of(Event::Insert);
         if let Some(assignments) =
             on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref())
@@ -95,7 +75,7 @@ impl Binder<'_> {
             add_upsert_xmax(&mut scope);
         }
         let Returning { exprs: returning, columns, reads_versions } =
-            self.bind_returning(&target, insert.returning.as_deref(), scope)?;
+            self.bind_returning(&target, insert.returning.as_ref(), scope)?;
         rules.returns_versions = reads_versions;
         rules.policies = self.insert_checks(&target, on_conflict.as_ref(), returning.as_deref())?;
         let leaves = match target.family() {
@@ -154,28 +134,27 @@ impl Binder<'_> {
     fn insert_values(
         &mut self,
         table: &Target,
-        targets: &[InsertColumn],
-        values: &ast::Values,
-        implicit: bool,
+        targets: &InsertColumns<'_>,
+        values: &[Vec<syntax::Expr>],
     ) -> SqlResult<Node> {
         let default = self.default_values(table)?;
-        let clause = if values.rows.len() == 1 { Clause::InsertedRow } else { Clause::Values };
+        let clause = if values.len() == 1 { Clause::InsertedRow } else { Clause::Values };
         let level = Level::new(Scope::default(), clause);
         let mut width = None;
         let (mut rows, mut level) = self.within(level, |binder| {
-            let mut rows = Vec::with_capacity(values.rows.len());
-            for row in &values.rows {
-                let row = binder.expand_row_variables(&row.content)?;
-                let row: &[ast::Expr] = &row;
+            let mut rows = Vec::with_capacity(values.len());
+            for row in values {
+                let row = binder.expand_row_variables(row)?;
+                let row: &[syntax::Expr] = &row;
                 if row.len() != *width.get_or_insert(row.len()) {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,
                         "VALUES lists must all be the same length",
                     )
-                    .at_if(row.first().and_then(|expr| binder.pos(expr))));
+                    .at_if(row.first().and_then(|expr| expr.position())));
                 }
                 let mut full = default.clone();
-                binder.insert_row(table, targets, row, implicit, &mut full)?;
+                binder.insert_row(table, targets, row, &mut full)?;
                 rows.push(full);
             }
             Ok(rows)
@@ -187,24 +166,23 @@ impl Binder<'_> {
             let exprs = std::mem::take(row);
             return Ok(Node::Project(node::Project { input: Box::new(node), exprs }));
         }
-        let written: Vec<usize> =
-            targets.iter().take(width.unwrap_or(0)).map(|it| it.column).collect();
+        let written: Vec<usize> = targets.written(width.unwrap_or(0));
         Ok(in_written_order(rows, types_of(table), &written))
     }
 
     /// Expands row variables such as `new.*` into their fields.
     fn expand_row_variables<'v>(
         &mut self,
-        values: &'v [ast::Expr],
-    ) -> SqlResult<Cow<'v, [ast::Expr]>> {
-        let is_row = |value: &ast::Expr| matches!(value, ast::Expr::QualifiedWildcard(..));
+        values: &'v [syntax::Expr],
+    ) -> SqlResult<Cow<'v, [syntax::Expr]>> {
+        let is_row = |value: &syntax::Expr| matches!(value, syntax::Expr::WholeRow(_));
         if !values.iter().any(is_row) {
             return Ok(Cow::Borrowed(values));
         }
         let mut spread = Vec::with_capacity(values.len());
         for value in values {
             let fields = match value {
-                ast::Expr::QualifiedWildcard(table, _) => self.fields_of_argument(table)?,
+                syntax::Expr::WholeRow(table) => self.fields_of_argument(table)?,
                 _ => None,
             };
             spread.extend(fields.unwrap_or_else(|| vec![value.clone()]));
@@ -216,22 +194,22 @@ impl Binder<'_> {
     pub(super) fn insert_row(
         &mut self,
         table: &Arc<TableDescriptor>,
-        targets: &[InsertColumn],
-        row: &[ast::Expr],
-        implicit: bool,
+        columns: &InsertColumns<'_>,
+        row: &[syntax::Expr],
         full: &mut [Expr],
     ) -> SqlResult<()> {
-        check_count(&self.origin.source_map, row.len(), targets, row, implicit)?;
+        columns.check_count(row.len(), row)?;
+        let (targets, overriding) = (&columns.list, columns.overriding);
         for (at, (expr, target)) in row.iter().zip(targets).enumerate() {
             if is_default(expr) {
                 target.check_no_default()?;
                 continue;
             }
             let Some(column) = table.columns.get(target.column) else { continue };
-            if ignores_value(&self.origin.source_map, column) {
+            if ignores_value(overriding, column) {
                 continue;
             }
-            self.check_may_insert(column)?;
+            self.check_may_insert(column, overriding)?;
             let (bound, place) = self.located(expr)?;
             let slot = full.get_mut(target.column);
             let slot = slot.ok_or_else(|| SqlError::internal("target column missing from row"))?;
@@ -241,7 +219,7 @@ impl Binder<'_> {
                     let before = first_part(&targets[..at], target, slot, column.ty);
                     let ty = target.column_type(column.ty, &targets[at + 1..]);
                     let column = (column.name.as_str(), ty);
-                    self.assign_to_path(column, before, &target.part, (bound, place))?
+                    self.assign_to_path(column, before, target.part, (bound, place))?
                 }
             };
         }
@@ -251,24 +229,24 @@ impl Binder<'_> {
     fn insert_query(
         &mut self,
         table: &Target,
-        targets: &[InsertColumn],
-        query: &ast::Query,
-        implicit: bool,
+        inserted: &InsertColumns<'_>,
+        query: &syntax::Query,
     ) -> SqlResult<Node> {
-        let wanted = |target: &InsertColumn| {
-            Some(part_type(table.columns.get(target.column)?.ty, &target.part))
+        let (targets, overriding) = (&inserted.list, inserted.overriding);
+        let wanted = |target: &InsertColumn<'_>| {
+            Some(part_type(table.columns.get(target.column)?.ty, target.part))
         };
         let wanted: Vec<SqlType> = targets.iter().filter_map(wanted).collect();
-        let plain = ast::Query { with: None, ..query.clone() };
+        let plain = syntax::Query { with: None, ..query.clone() };
         let (node, columns) = self.query(&plain, Some(&wanted))?;
-        check_count(&self.origin.source_map, columns.len(), targets, &[], implicit)?;
+        inserted.check_count(columns.len(), &[])?;
         let mut exprs = self.default_values(table)?;
         for (slot, (output, target)) in columns.iter().zip(targets).enumerate() {
             let Some(column) = table.columns.get(target.column) else { continue };
-            if ignores_value(&self.origin.source_map, column) {
+            if ignores_value(overriding, column) {
                 continue;
             }
-            self.check_may_insert(column)?;
+            self.check_may_insert(column, overriding)?;
             let value = Expr::Slot(slot, output.ty);
             let place = exprs.get_mut(target.column);
             let place =
@@ -279,7 +257,7 @@ impl Binder<'_> {
                     let before = first_part(&targets[..slot], target, place, column.ty);
                     let ty = target.column_type(column.ty, &targets[slot + 1..]);
                     let column = (column.name.as_str(), ty);
-                    self.assign_to_path(column, before, &target.part, (value, None))?
+                    self.assign_to_path(column, before, target.part, (value, None))?
                 }
             };
         }
@@ -290,18 +268,14 @@ impl Binder<'_> {
         &mut self,
         target: &Target,
         item: &Item,
-        conflict: &ast::OnConflict,
+        conflict: &syntax::OnConflict,
     ) -> SqlResult<OnConflict> {
-        let (index, candidates) =
-            self.infer_arbiter(target, item, conflict.conflict_target.as_ref())?;
+        let (index, candidates) = self.infer_arbiter(target, item, conflict.target.as_ref())?;
         if target.view_name().is_none() {
             self.require_arbiter(target, index);
         }
-        let update = match &conflict.action {
-            OnConflictAction::DoNothing => {
-                return Ok(OnConflict { index, candidates, update: None, condition: None });
-            }
-            OnConflictAction::DoUpdate(update) => update,
+        let Some(update) = &conflict.update else {
+            return Ok(OnConflict { index, candidates, update: None, condition: None });
         };
         if index.is_none() {
             return Err(SqlError::new(
@@ -316,7 +290,7 @@ impl Binder<'_> {
         let ((assignments, condition), _) = self.within(level, |binder| {
             let assignments = binder.bind_assignments(target, &update.assignments)?;
             binder.clause(Clause::Where);
-            let condition = match &update.selection {
+            let condition = match &update.filter {
                 None => None,
                 Some(condition) => {
                     let (condition, place) = binder.located(condition)?;
@@ -358,98 +332,100 @@ fn in_written_order(mut rows: Vec<Vec<Expr>>, types: Vec<SqlType>, written: &[us
     Node::Project(node::Project { input, exprs })
 }
 
-/// Resolves the target column list, which defaults to all visible columns. A view's computed
-/// column ends that list if the `width` values of a row do not reach it.
-pub(super) fn target_columns(
-    source_map: &SourceMap,
-    target: &Target,
-    names: &[ast::ObjectName],
-    width: usize,
-) -> SqlResult<Vec<InsertColumn>> {
-    if names.is_empty() {
-        let whole = |column| InsertColumn { column, part: Vec::new(), position: None };
-        let all = target
-            .all_columns()
-            .into_iter()
-            .take_while(|(at, place)| place.is_some() || *at < width);
-        let column = |(at, place): (usize, Option<usize>)| {
-            place.map(whole).ok_or_else(|| target.refuse(at, Write::Insert))
-        };
-        return all.map(column).collect();
-    }
-    let mut targets: Vec<InsertColumn> = Vec::new();
-    for column in names {
-        let position = source_map.of_name(column);
-        let (column, part) = assigned_part(source_map, target, column)?;
-        let column = name::parts(&column)?.pop().unwrap_or_default();
-        let index = target.column(&column, position, Write::Insert)?;
-        let is_whole = |target: &InsertColumn| target.part.is_empty() || part.is_empty();
-        if targets.iter().any(|target| target.column == index && is_whole(target)) {
-            return Err(SqlError::new(
-                SqlState::DUPLICATE_COLUMN,
-                format!("column \"{column}\" specified more than once"),
-            )
-            .at_if(position));
+/// The columns that an INSERT, or such a clause of MERGE, gives values to.
+pub(super) struct InsertColumns<'s> {
+    list: Vec<InsertColumn<'s>>,
+    /// True without a column list, when a row may be shorter than `list`.
+    is_implicit: bool,
+    overriding: Option<Overriding>,
+}
+
+impl<'s> InsertColumns<'s> {
+    /// Resolves the column list, which defaults to all visible columns. A view's computed column
+    /// ends that list if the `width` values of a row do not reach it.
+    pub(super) fn new(
+        target: &Target,
+        written: &'s [AssignedColumn],
+        overriding: Option<Overriding>,
+        width: usize,
+    ) -> SqlResult<Self> {
+        let mut list: Vec<InsertColumn<'s>> = Vec::new();
+        if written.is_empty() {
+            for (at, place) in target.all_columns() {
+                match place {
+                    Some(column) => list.push(InsertColumn { column, part: &[], position: None }),
+                    None if at < width => return Err(target.refuse(at, Write::Insert)),
+                    None => break,
+                }
+            }
         }
-        targets.push(InsertColumn { column: index, part, position });
+        for assigned in written {
+            let position = assigned.column.position;
+            // A dotted name means `column.field` only if it starts with a column.
+            let (name, part) = match assigned.last_of_dotted() {
+                Some(last) if target.find(&assigned.column.name).is_none() => (&last.name, &[][..]),
+                _ => (&assigned.column.name, &assigned.steps[..]),
+            };
+            let column = target.column(name, position, Write::Insert)?;
+            let is_whole = |other: &InsertColumn<'_>| other.part.is_empty() || part.is_empty();
+            if list.iter().any(|other| other.column == column && is_whole(other)) {
+                let text = format!("column \"{name}\" specified more than once");
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text).at_if(position));
+            }
+            list.push(InsertColumn { column, part, position });
+        }
+        Ok(InsertColumns { list, is_implicit: written.is_empty(), overriding })
     }
-    Ok(targets)
+
+    /// Returns the positions of the columns that a row of `width` values fills.
+    pub(super) fn written(&self, width: usize) -> Vec<usize> {
+        self.list.iter().take(width).map(|target| target.column).collect()
+    }
+
+    /// Checks the number of values.
+    fn check_count(&self, count: usize, row: &[syntax::Expr]) -> SqlResult<()> {
+        if count > self.list.len() {
+            let text = "INSERT has more expressions than target columns";
+            let position = row.get(self.list.len()).and_then(syntax::Expr::position);
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+        }
+        if let Some(unfilled) = self.list.get(count).filter(|_| !self.is_implicit) {
+            let text = "INSERT has more target columns than expressions";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(unfilled.position));
+        }
+        Ok(())
+    }
 }
 
 /// Returns whether OVERRIDING USER VALUE discards the value for this column.
-fn ignores_value(source_map: &SourceMap, column: &ColumnDescriptor) -> bool {
-    column.identity.is_some() && source_map.overriding() == Some(Overriding::User)
-}
-
-/// Checks the number of values. A short row is allowed only without a column list.
-fn check_count(
-    source_map: &SourceMap,
-    count: usize,
-    targets: &[InsertColumn],
-    row: &[ast::Expr],
-    implicit: bool,
-) -> SqlResult<()> {
-    if count > targets.len() {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            "INSERT has more expressions than target columns",
-        )
-        .at_if(row.get(targets.len()).and_then(|expr| source_map.of_expr(expr))));
-    }
-    if count < targets.len() && !implicit {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            "INSERT has more target columns than expressions",
-        )
-        .at_if(targets.get(count).and_then(|target| target.position)));
-    }
-    Ok(())
+fn ignores_value(overriding: Option<Overriding>, column: &ColumnDescriptor) -> bool {
+    column.identity.is_some() && overriding == Some(Overriding::User)
 }
 
 /// An INSERT target: a column or part of one.
-pub(crate) struct InsertColumn {
+struct InsertColumn<'s> {
     /// The column's position.
-    pub(crate) column: usize,
+    column: usize,
     /// The subscripts and fields after the column name; empty for the whole column.
-    part: Vec<ast::AccessExpr>,
+    part: &'s [Step],
     /// The source position, if listed explicitly.
     position: Option<u32>,
 }
 
-impl InsertColumn {
+impl InsertColumn<'_> {
     /// Fails with 0A000 if DEFAULT targets an element or field.
     fn check_no_default(&self) -> SqlResult<()> {
         let text = match self.part.last() {
             None => return Ok(()),
-            Some(ast::AccessExpr::Subscript(_)) => "cannot set an array element to DEFAULT",
-            Some(ast::AccessExpr::Dot(_)) => "cannot set a subfield to DEFAULT",
+            Some(Step::Subscript(_)) => "cannot set an array element to DEFAULT",
+            Some(Step::Field(_)) => "cannot set a subfield to DEFAULT",
         };
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(self.position))
     }
 
     /// Returns the type after this assignment. Domain checks wait until the column's last part is
     /// assigned.
-    fn column_type(&self, ty: SqlType, later: &[InsertColumn]) -> SqlType {
+    fn column_type(&self, ty: SqlType, later: &[InsertColumn<'_>]) -> SqlType {
         match later.iter().any(|other| other.column == self.column) {
             true => ty.underlying(),
             false => ty,
@@ -459,8 +435,8 @@ impl InsertColumn {
 
 /// Returns the value to assign into: the result of earlier partial assignments, or NULL.
 fn first_part(
-    before: &[InsertColumn],
-    target: &InsertColumn,
+    before: &[InsertColumn<'_>],
+    target: &InsertColumn<'_>,
     made: &mut Expr,
     ty: SqlType,
 ) -> Expr {
@@ -472,24 +448,23 @@ fn first_part(
 }
 
 /// The type of a part of a value.
-fn part_type(ty: SqlType, part: &[ast::AccessExpr]) -> SqlType {
+fn part_type(ty: SqlType, part: &[Step]) -> SqlType {
     let mut ty = ty;
     let mut part = part;
     while let Some(first) = part.first() {
-        let is_place = |access: &&ast::AccessExpr| matches!(access, ast::AccessExpr::Subscript(_));
+        let is_place = |access: &&Step| matches!(access, Step::Subscript(_));
         let count = part.iter().take_while(is_place).count();
-        let is_slice = part[..count].iter().any(|access| {
-            matches!(access, ast::AccessExpr::Subscript(ast::Subscript::Slice { .. }))
-        });
+        let is_slice = part[..count]
+            .iter()
+            .any(|access| matches!(access, Step::Subscript(syntax::Subscript::Slice { .. })));
         match (first, ty.underlying()) {
-            (ast::AccessExpr::Dot(ast::Expr::Identifier(name)), SqlType::Composite(composite)) => {
-                let name = name::fold(name);
+            (Step::Field(name), SqlType::Composite(composite)) => {
                 let composite = composite.get();
-                let field = composite.fields.iter().find(|field| *field.name == *name);
+                let field = composite.fields.iter().find(|field| *field.name == *name.name);
                 ty = field.map_or(ty, |field| field.ty);
                 part = &part[1..];
             }
-            (ast::AccessExpr::Subscript(_), array) => {
+            (Step::Subscript(_), array) => {
                 ty = if is_slice { array } else { array.element().unwrap_or(ty) };
                 part = &part[count..];
             }
@@ -504,7 +479,8 @@ fn types_of(table: &TableDescriptor) -> Vec<SqlType> {
     table.columns.iter().map(|column| column.ty).collect()
 }
 
-/// Returns whether the query has no ORDER BY, LIMIT or FETCH.
-fn is_plain(query: &ast::Query) -> bool {
-    query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none()
+/// Returns the rows of a VALUES list without ORDER BY, LIMIT, FETCH or OFFSET.
+fn plain_values(query: &syntax::Query) -> Option<&[Vec<syntax::Expr>]> {
+    let Body::Values(rows) = &query.body else { return None };
+    (query.order.is_empty() && !query.is_limited()).then_some(rows)
 }

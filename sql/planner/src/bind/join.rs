@@ -1,11 +1,11 @@
 //! Joins: conditions, USING, NATURAL.
 
-use sql_parse::name;
+use sql_parse::syntax::JoinKind as JoinSyntax;
+use sql_parse::syntax::{self, JoinCondition};
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 
 use super::Binder;
 use super::level::{Clause, Level};
@@ -19,28 +19,12 @@ pub(crate) struct Source {
     pub(crate) lateral: bool,
 }
 
-/// A join as written.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum JoinSyntax {
-    Inner,
-    Left,
-    Right,
-    Full,
-}
-
 impl Binder<'_> {
     /// Joins a FROM item to `left`.
-    pub(super) fn bind_join(&mut self, left: Source, join: &ast::Join) -> SqlResult<Source> {
+    pub(super) fn bind_join(&mut self, left: Source, join: &syntax::Join) -> SqlResult<Source> {
         self.budget.joined()?;
-        let (written, constraint) = match &join.join_operator {
-            JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinSyntax::Inner, c),
-            JoinOperator::CrossJoin(_) => (JoinSyntax::Inner, &JoinConstraint::None),
-            JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinSyntax::Left, c),
-            JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinSyntax::Right, c),
-            JoinOperator::FullOuter(c) => (JoinSyntax::Full, c),
-            _ => return Err(SqlError::unsupported("this kind of join")),
-        };
-        let mut right = self.factor(&join.relation, Some(&left.scope))?;
+        let written = join.kind;
+        let mut right = self.factor(&join.item, Some(&left.scope))?;
         if right.lateral && matches!(written, JoinSyntax::Right | JoinSyntax::Full) {
             if reads_row(&mut right.node) {
                 return Err(lateral_refused(right.node, &left.scope));
@@ -69,10 +53,7 @@ impl Binder<'_> {
             })?;
         }
         // Only USING and NATURAL need the two scopes separately.
-        let merges = matches!(
-            constraint,
-            JoinConstraint::Using(_) | JoinConstraint::UsingAlias(..) | JoinConstraint::Natural
-        );
+        let merges = matches!(join.condition, JoinCondition::Using { .. } | JoinCondition::Natural);
         let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
         let (left_scope, right_scope) = sides.unwrap_or_default();
         let (left_width, right_width) = (left.scope.width, right.scope.width);
@@ -83,15 +64,9 @@ impl Binder<'_> {
             let side = if at < before { JoinSyntax::Right } else { JoinSyntax::Left };
             item.nullable |= written == JoinSyntax::Full || written == side;
         }
-        let condition = match constraint {
-            JoinConstraint::None if matches!(join.join_operator, JoinOperator::CrossJoin(_)) => {
-                None
-            }
-            JoinConstraint::None => {
-                let text = "syntax error: JOIN needs ON, USING or NATURAL";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-            }
-            JoinConstraint::On(on) => {
+        let condition = match &join.condition {
+            JoinCondition::Cross => None,
+            JoinCondition::On(on) => {
                 let level = Level::new(scope, Clause::On);
                 let (condition, level) = self.within(level, |binder| {
                     let (condition, place) = binder.located(on)?;
@@ -100,19 +75,15 @@ impl Binder<'_> {
                 scope = level.scope;
                 Some(condition)
             }
-            JoinConstraint::Using(names) | JoinConstraint::UsingAlias(names, _) => {
-                let names = names
-                    .iter()
-                    .map(|name| Ok(name::object(name, &self.origin.source_map)?.name))
-                    .collect::<SqlResult<Vec<_>>>()?;
+            JoinCondition::Using { columns, alias } => {
                 let condition =
-                    self.merge_columns(&names, written, &left_scope, &right_scope, &mut scope)?;
-                if let JoinConstraint::UsingAlias(_, alias) = constraint {
-                    scope.name_merged(name::fold(alias), names.len())?;
+                    self.merge_columns(columns, written, &left_scope, &right_scope, &mut scope)?;
+                if let Some(alias) = alias {
+                    scope.name_merged(alias.clone(), columns.len())?;
                 }
                 condition
             }
-            JoinConstraint::Natural => {
+            JoinCondition::Natural => {
                 let names = common_names(&left_scope, &right_scope);
                 self.merge_columns(&names, written, &left_scope, &right_scope, &mut scope)?
             }

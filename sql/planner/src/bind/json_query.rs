@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use sql_catalog::function::CastContext;
 use sql_catalog::function::sql_json::{Operation, QUERY, Step, TABLE};
 use sql_parse::sql_json::{Behavior, Call, Column, Output, Wrapper};
+use sql_parse::syntax::{self, Value};
 use sql_plan::Expr;
 use sql_plan::node::SetCall;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::json::{text_of, write_string};
 use sql_values::types::{Datum, Form, SqlType};
-use sqlparser::ast;
 
 use super::Binder;
 use super::comparable::constant;
@@ -24,19 +24,13 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         call: &Call<'_>,
-        written: &ast::Function,
+        written: &syntax::Call,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         if name.ends_with("agg") {
             return self.bind_json_aggregate(name, call, written, position);
         }
-        let has_modifiers = matches!(&written.args, ast::FunctionArguments::List(list)
-            if list.duplicate_treatment.is_some() || !list.clauses.is_empty());
-        if has_modifiers
-            || written.filter.is_some()
-            || written.over.is_some()
-            || !written.within_group.is_empty()
-        {
+        if written.has_modifiers() {
             let text = format!("{name} is not an aggregate function");
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
         }
@@ -121,7 +115,7 @@ impl Binder<'_> {
         }
         let (mut arguments, mut columns) = (Arguments::of(self, call, position)?, Vec::new());
         for rows in &call.paths {
-            if !matches!(rows.path, ast::Expr::Value(value) if value.value.clone().into_string().is_some())
+            if !matches!(rows.path, syntax::Expr::Literal(it) if matches!(it.value, Value::String(_)))
             {
                 let text = "only string constants are supported in JSON_TABLE path specification";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
@@ -143,7 +137,7 @@ impl Binder<'_> {
         ))
     }
 
-    fn json_path_of(&mut self, written: &ast::Expr) -> SqlResult<Expr> {
+    fn json_path_of(&mut self, written: &syntax::Expr) -> SqlResult<Expr> {
         let (path, place) = self.located(written)?;
         let from = path.ty();
         self.try_coerce(path, SqlType::Jsonpath, CastContext::Explicit, place)?.ok_or_else(|| {
@@ -156,7 +150,7 @@ impl Binder<'_> {
     }
 
     /// Binds a DEFAULT expression.
-    fn json_default(&mut self, written: &ast::Expr, ty: SqlType) -> SqlResult<Expr> {
+    fn json_default(&mut self, written: &syntax::Expr, ty: SqlType) -> SqlResult<Expr> {
         let (value, place) = self.located(written)?;
         if value.any(&mut |part| matches!(part, Expr::Slot(..) | Expr::Outer { .. }))
             || value.has_subquery()
@@ -242,9 +236,9 @@ impl Arguments {
     /// Begins with the document and the variables.
     fn of(binder: &mut Binder<'_>, call: &Call<'_>, position: Option<u32>) -> SqlResult<Arguments> {
         let written = call.args.first().ok_or_else(|| SqlError::internal("missing document"))?;
-        let place = binder.pos(written.expr);
+        let place = written.expr.position();
         let document = match written.expr {
-            ast::Expr::Value(value) if !matches!(value.value, ast::Value::Placeholder(_)) => {
+            syntax::Expr::Literal(value) if !matches!(value.value, Value::Parameter(_)) => {
                 binder.expr(written.expr)?
             }
             _ => binder.json_argument(written)?,

@@ -1,16 +1,15 @@
 //! The select list.
 
 use sql_catalog::descriptor::{ColumnId, TableId};
-use sql_parse::{name, syntax};
+use sql_parse::syntax::{self, SelectItem};
 use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, SelectItem};
 
+use super::Binder;
 use super::access::{field_at, record_fields, row_fields};
-use super::level::Levels;
+use super::level::{Level, Levels};
 use super::output::{self, Output};
-use super::{Binder, Scope};
 
 /// Maximum number of target list entries, including sort and group keys.
 const MAX_TARGETS: usize = 1664;
@@ -32,24 +31,6 @@ impl Output {
     }
 }
 
-/// For `(t.*)` and `((row).*)`, returns the item without its parentheses, and their number.
-fn parenthesized_star(item: &SelectItem) -> Option<(SelectItem, usize)> {
-    let SelectItem::UnnamedExpr(ast::Expr::Nested(inner)) = item else { return None };
-    let (mut expr, mut count) = (&**inner, 1);
-    while let ast::Expr::Nested(inner) = expr {
-        (expr, count) = (inner, count + 1);
-    }
-    let item = match expr {
-        ast::Expr::QualifiedWildcard(table, token) => SelectItem::QualifiedWildcard(
-            ast::SelectItemQualifiedWildcardKind::ObjectName(table.clone()),
-            ast::WildcardAdditionalOptions { wildcard_token: token.clone(), ..Default::default() },
-        ),
-        ast::Expr::CompoundFieldAccess { .. } => SelectItem::UnnamedExpr(expr.clone()),
-        _ => return None,
-    };
-    Some((item, count))
-}
-
 impl Binder<'_> {
     /// Binds a select or RETURNING list, expanding `*`.
     pub(super) fn bind_select_list(
@@ -59,35 +40,18 @@ impl Binder<'_> {
     ) -> SqlResult<Vec<Output>> {
         let mut outputs = Vec::new();
         for item in items {
-            let unwrapped = parenthesized_star(item);
-            let (item, parentheses) =
-                unwrapped.as_ref().map_or((item, 0), |(item, count)| (item, *count));
-            if let Some(fields) = self.expand_fields(item, parentheses)? {
-                outputs.extend(fields);
-                check_targets(outputs.len())?;
-                continue;
-            }
             let (expr, alias) = match item {
-                SelectItem::UnnamedExpr(expr) => (expr, None),
-                SelectItem::ExprWithAlias { expr, alias } => (expr, Some(name::alias(alias)?)),
-                SelectItem::Wildcard(options) => {
-                    let position = self.origin.source_map.of_span(options.wildcard_token.0.span);
-                    let first = outputs.len();
-                    self.expand_star(None, position, &mut outputs)?;
-                    self.qualify_star(position, options, &outputs[first..], parentheses);
+                SelectItem::Expr { expr, alias } => (expr, alias),
+                SelectItem::Fields(fields) => {
+                    outputs.extend(self.expand_fields(fields)?);
+                    check_targets(outputs.len())?;
                     continue;
                 }
-                SelectItem::QualifiedWildcard(
-                    ast::SelectItemQualifiedWildcardKind::ObjectName(table),
-                    options,
-                ) => {
-                    let table = name::object(table, &self.origin.source_map)?;
-                    let first = outputs.len();
-                    self.expand_star(Some(&table), table.position, &mut outputs)?;
-                    self.qualify_star(table.position, options, &outputs[first..], parentheses);
+                SelectItem::Star(star) => {
+                    self.bind_star(star, &mut outputs)?;
+                    check_targets(outputs.len())?;
                     continue;
                 }
-                other => return Err(SqlError::unsupported(format!("the column {other}"))),
             };
             let (bound, position) = self.located(expr)?;
             let bound = match wanted {
@@ -100,64 +64,53 @@ impl Binder<'_> {
                     _ => bound,
                 },
             };
-            let plain = matches!(expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_));
+            let plain = matches!(expr, syntax::Expr::Identifier(_) | syntax::Expr::Qualified(_));
             let source = if plain { source_of(&self.levels, &bound) } else { None };
-            let name = alias.unwrap_or_else(|| output::column_name(expr));
+            let name = alias.clone().unwrap_or_else(|| output::column_name(expr));
             let fields = record_fields(&self.levels, &bound);
             outputs.push(Output { expr: bound, name, source, position, fields });
             check_targets(outputs.len())?;
         }
-        check_targets(outputs.len())?;
         Ok(outputs)
     }
 
-    /// Expands `(row).*` or `table.column.*`. Returns `None` for other items.
-    fn expand_fields(
-        &mut self,
-        item: &SelectItem,
-        parentheses: usize,
-    ) -> SqlResult<Option<Vec<Output>>> {
-        let (row, position) = match item {
-            SelectItem::UnnamedExpr(expr)
-                if let Some((root, chain)) = syntax::field_wildcard(expr) =>
-            {
-                let position = self.pos(root);
-                match chain {
-                    [] => (self.field_operand(root)?, position),
-                    chain => (self.bind_access(root, chain)?, position),
-                }
-            }
-            SelectItem::QualifiedWildcard(
-                ast::SelectItemQualifiedWildcardKind::ObjectName(name),
-                _,
-            ) => {
-                let table = name::object(name, &self.origin.source_map)?;
-                let scope = self.levels.last().map(|level| &level.scope);
-                let Some(schema) = &table.schema else {
-                    if scope.is_none_or(|scope| scope.item(None, &table.name).is_some()) {
-                        return Ok(None);
-                    }
-                    // Try a function's variable.
-                    let Some(row) = self.resolve_argument(None, &table.name, table.position)?
-                    else {
-                        return Ok(None);
-                    };
-                    return self.fields_as_columns(row, table.position).map(Some);
-                };
-                let is_table = |scope: &Scope| scope.item(Some(schema), &table.name).is_some();
-                let is_column = |scope: &Scope| scope.item(None, schema).is_some();
-                if scope.is_none_or(|scope| is_table(scope) || !is_column(scope)) {
-                    return Ok(None);
-                }
-                let (schema, column) = (schema.clone(), table.name.clone());
-                (self.qualified_column(None, &schema, &column, table.position)?, table.position)
-            }
-            _ => return Ok(None),
+    /// Expands `(row).*`.
+    fn expand_fields(&mut self, item: &syntax::Fields) -> SqlResult<Vec<Output>> {
+        let row = match item.steps.as_slice() {
+            [] => self.field_operand(&item.root)?,
+            steps => self.bind_access(&item.root, steps)?,
         };
-        if let (SelectItem::UnnamedExpr(expr), 0) = (item, parentheses) {
-            self.origin.record_star(expr, row.ty());
+        self.origin.record_star(item, row.ty());
+        self.fields_as_columns(row, item.root.position())
+    }
+
+    /// Expands `*` or `name.*`.
+    fn bind_star(&mut self, star: &syntax::Star, outputs: &mut Vec<Output>) -> SqlResult<()> {
+        if let Some(name) = &star.table
+            && let Some(row) = self.row_before_star(name)?
+        {
+            outputs.extend(self.fields_as_columns(row, star.position)?);
+            return Ok(());
         }
-        self.fields_as_columns(row, position).map(Some)
+        let first = outputs.len();
+        self.expand_star(star.table.as_ref(), star.position, outputs)?;
+        self.qualify_star(star, &outputs[first..]);
+        Ok(())
+    }
+
+    /// Binds the name in `variable.*` or `table.column.*`. Returns `None` for any other name.
+    fn row_before_star(&mut self, name: &sql_parse::Name) -> SqlResult<Option<Expr>> {
+        let Some(Level { scope, .. }) = self.levels.last() else { return Ok(None) };
+        if scope.item(name.schema.as_deref(), &name.name).is_some() {
+            return Ok(None);
+        }
+        match &name.schema {
+            None => self.resolve_argument(None, &name.name, name.position),
+            Some(table) if scope.item(None, table).is_some() => {
+                self.qualified_column(None, table, &name.name, name.position).map(Some)
+            }
+            Some(_) => Ok(None),
+        }
     }
 
     fn fields_as_columns(&mut self, row: Expr, position: Option<u32>) -> SqlResult<Vec<Output>> {

@@ -1,15 +1,13 @@
 //! Row locking clauses, such as FOR UPDATE.
 
-use sql_parse::source_map::SourceMap;
-use sql_parse::syntax::{self, RowLockMode};
-use sql_parse::{Query, name};
+use sql_parse::Query;
+use sql_parse::syntax::{self, FromItem, JoinTree, Lock, LockMode, LockWait};
 use sql_plan::{LockStrength, Node, RowLock, WaitPolicy, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
-use sqlparser::ast::{self, TableFactor};
 
+use super::Binder;
 use super::scope::Scope;
-use super::{Binder, Origin};
 
 /// Which tables of a FROM are locked.
 #[derive(Clone, Debug, Default)]
@@ -22,11 +20,28 @@ struct Clause {
     lock: RowLock,
 }
 
+impl Clause {
+    fn of(written: &Lock) -> Clause {
+        let strength = match written.mode {
+            LockMode::Update => LockStrength::Update,
+            LockMode::NoKeyUpdate => LockStrength::NoKeyUpdate,
+            LockMode::Share => LockStrength::Share,
+            LockMode::KeyShare => LockStrength::KeyShare,
+        };
+        let policy = match written.wait {
+            LockWait::Wait => WaitPolicy::Block,
+            LockWait::NoWait => WaitPolicy::Error,
+            LockWait::SkipLocked => WaitPolicy::Skip,
+        };
+        let of = written.of.as_ref().map(|of| of.name.clone());
+        Clause { of, lock: RowLock { strength, policy } }
+    }
+}
+
 impl Locking {
     /// Resolves the clauses of one query.
-    pub(crate) fn new(source_map: &SourceMap, locks: &[ast::LockClause]) -> SqlResult<Self> {
-        let clauses = locks.iter().map(|lock| bind_lock_clause(source_map, lock));
-        clauses.collect::<SqlResult<_>>().map(Locking)
+    pub(crate) fn new(locks: &[Lock]) -> Self {
+        Locking(locks.iter().map(Clause::of).collect())
     }
 
     /// Returns the position of the first clause that applies to a table.
@@ -35,7 +50,7 @@ impl Locking {
     }
 
     /// Returns the clauses that apply to all tables within a subquery of FROM.
-    pub(super) fn within(&self, alias: Option<&ast::TableAlias>) -> Locking {
+    pub(super) fn within(&self, alias: Option<&syntax::Alias>) -> Locking {
         let applies =
             |clause: &&Clause| clause.of.as_ref().is_none_or(|of| *of == subquery_name(alias));
         let inherited = self.0.iter().filter(applies);
@@ -68,56 +83,16 @@ pub fn shown(lock: RowLock) -> &'static str {
     }
 }
 
-fn strength(clause: &ast::LockClause, source_map: &SourceMap) -> LockStrength {
-    match syntax::lock_mode(clause, source_map) {
-        RowLockMode::Update => LockStrength::Update,
-        RowLockMode::NoKeyUpdate => LockStrength::NoKeyUpdate,
-        RowLockMode::Share => LockStrength::Share,
-        RowLockMode::KeyShare => LockStrength::KeyShare,
-    }
-}
-
 /// Returns the name of a query's first locking clause, for errors.
 pub fn first_lock(query: &Query) -> Option<&'static str> {
-    let ast::Statement::Query(ast) = &*query.ast else { return None };
-    let clause = ast.locks.first()?;
-    let strength = strength(clause, &query.source_map);
-    Some(shown(RowLock { strength, policy: WaitPolicy::Block }))
-}
-
-/// Resolves a locking clause's table and mode.
-fn bind_lock_clause(source_map: &SourceMap, clause: &ast::LockClause) -> SqlResult<Clause> {
-    let strength = strength(clause, source_map);
-    let policy = match &clause.nonblock {
-        None => WaitPolicy::Block,
-        Some(ast::NonBlock::Nowait) => WaitPolicy::Error,
-        Some(ast::NonBlock::SkipLocked) => WaitPolicy::Skip,
-    };
-    let lock = RowLock { strength, policy };
-    let of = match syntax::locked_table(clause, source_map) {
-        None => None,
-        Some(of) => {
-            let name = name::object(of, source_map)?;
-            if name.schema.is_some() {
-                let text = format!("{} must specify unqualified relation names", shown(lock));
-                let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
-                return Err(error.at_if(name.position));
-            }
-            Some(name.name)
-        }
-    };
-    Ok(Clause { of, lock })
+    Some(query.ast.locks.first()?.mode.keywords())
 }
 
 impl Binder<'_> {
     /// Sets the locks for FROM: the query's own clauses, plus enclosing ones without OF.
-    pub(super) fn set_locks(&mut self, locks: &[ast::LockClause]) -> SqlResult<()> {
+    pub(super) fn set_locks(&mut self, locks: &[Lock]) {
         self.locking.0.retain(|clause| clause.of.is_none());
-        for lock in locks {
-            let clause = bind_lock_clause(&self.origin.source_map, lock)?;
-            self.locking.0.push(clause);
-        }
-        Ok(())
+        self.locking.0.extend(locks.iter().map(Clause::of));
     }
 }
 
@@ -144,44 +119,31 @@ fn waits_for_locks(node: &Node) -> bool {
 
 /// Returns whether FROM has a subquery of this name, or a table that a join's alias hides.
 /// `is_hidden` says whether such a join encloses `from`.
-fn has_other_item(from: &[ast::TableWithJoins], wanted: &str, is_hidden: bool) -> bool {
-    let is_wanted = |item: &TableFactor| match item {
-        TableFactor::Derived { alias, .. } => subquery_name(alias.as_ref()) == wanted,
-        TableFactor::Table { name: table, alias, args: None, .. } if is_hidden => {
-            let own = alias.as_ref().map(|it| &it.name).or_else(|| table.0.last()?.as_ident());
-            own.is_some_and(|own| name::fold(own) == wanted)
-        }
-        TableFactor::NestedJoin { table_with_joins, alias } => {
-            let within = std::slice::from_ref(&**table_with_joins);
+fn has_other_item(from: &[JoinTree], wanted: &str, is_hidden: bool) -> bool {
+    from.iter().flat_map(JoinTree::items).any(|item| match item {
+        FromItem::Subquery { alias, .. } => subquery_name(alias.as_ref()) == wanted,
+        FromItem::Table(table) => is_hidden && table.visible_name() == wanted,
+        FromItem::Joined { tree, alias } => {
+            let within = std::slice::from_ref(&**tree);
             grow_stack(|| has_other_item(within, wanted, is_hidden || alias.is_some()))
         }
-        _ => false,
-    };
-    from.iter().any(|tables| {
-        is_wanted(&tables.relation) || tables.joins.iter().any(|join| is_wanted(&join.relation))
+        FromItem::Function(_) => false,
     })
 }
 
 /// Returns the name by which OF knows a subquery, which is empty if it has no alias.
-pub(super) fn subquery_name(alias: Option<&ast::TableAlias>) -> String {
-    alias.map(|alias| name::fold(&alias.name)).unwrap_or_default()
+pub(super) fn subquery_name(alias: Option<&syntax::Alias>) -> String {
+    alias.map(|alias| alias.name.name.clone()).unwrap_or_default()
 }
 
 /// Checks that every name after OF is a table or a subquery in FROM.
-pub(super) fn check_locks(
-    origin: &Origin,
-    locks: &[ast::LockClause],
-    from: &[ast::TableWithJoins],
-    scope: &Scope,
-) -> SqlResult<()> {
+pub(super) fn check_locks(locks: &[Lock], from: &[JoinTree], scope: &Scope) -> SqlResult<()> {
     for lock in locks {
-        let clause = bind_lock_clause(&origin.source_map, lock)?;
-        let Some(of) = clause.of else { continue };
-        let position = lock.of.as_ref().and_then(|name| origin.source_map.of_name(name));
-        let what = shown(clause.lock);
+        let Some(written) = &lock.of else { continue };
+        let (of, position, what) = (written.name.as_str(), written.position, lock.mode.keywords());
         match scope.items.iter().find(|item| item.name == of) {
             Some(item) if item.table.is_some() => {}
-            _ if has_other_item(from, &of, false) => {}
+            _ if has_other_item(from, of, false) => {}
             Some(_) => {
                 let error =
                     SqlError::unsupported(format!("{what} of a FROM item that is not a table"));
@@ -197,13 +159,8 @@ pub(super) fn check_locks(
 }
 
 /// Returns error 0A000 for a query whose rows do not map to lockable table rows.
-pub(super) fn not_lockable(
-    source_map: &SourceMap,
-    locks: &[ast::LockClause],
-    what: &str,
-) -> SqlError {
-    let clause = locks.first().and_then(|lock| bind_lock_clause(source_map, lock).ok());
-    let clause = clause.map_or("FOR UPDATE", |clause| shown(clause.lock));
+pub(super) fn not_lockable(locks: &[Lock], what: &str) -> SqlError {
+    let clause = locks.first().map_or("FOR UPDATE", |lock| lock.mode.keywords());
     let text = format!("{clause} is not allowed with {what}");
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
 }

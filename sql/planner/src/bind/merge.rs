@@ -5,15 +5,15 @@ use std::sync::Arc;
 use sql_catalog::descriptor::policy::PolicyCommand;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::{Event, Timing};
-use sql_parse::name;
+use sql_parse::syntax;
+use sql_parse::syntax::MergeCase as Case;
 use sql_plan::node::{self, MergeAction, MergeClause};
 use sql_plan::{Expr, JoinKind, Node, OutputColumn, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind};
 
 use super::Binder;
-use super::insert::target_columns;
+use super::insert::InsertColumns;
 use super::join::{pair, right_join, with_presence_markers};
 use super::level::{Clause, Level};
 use super::returning::Returning;
@@ -49,50 +49,37 @@ impl Binder<'_> {
     /// Binds a MERGE.
     pub(super) fn bind_merge(
         &mut self,
-        merge: &ast::Merge,
+        merge: &syntax::Merge,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let list = match &merge.output {
-            None => None,
-            Some(ast::OutputClause::Returning { select_items, .. }) => {
-                Some(select_items.as_slice())
-            }
-            Some(ast::OutputClause::Output { .. }) => {
-                let text = "syntax error at or near \"output\"";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-            }
-        };
-        let (mut target, table) = self.target_source(&merge.table, Write::Update)?;
+        let (mut target, table) = self.target_source(&merge.target, Write::Update)?;
         if let Some(view) = table.item().table
             && view.triggers.iter().any(|trigger| trigger.timing == Timing::InsteadOf)
         {
             return Err(SqlError::unsupported("MERGE into a view with INSTEAD OF triggers"));
         }
-        if merge.clauses.iter().all(|it| matches!(it.action, ast::MergeAction::DoNothing { .. })) {
+        if merge.clauses.iter().all(|it| matches!(it.action, syntax::MergeAction::Nothing)) {
             // Even without any clause, the statement reads its target. SELECT suffices for that,
             // and gives no right to lock rows.
             self.require_written(&table, Privileges::SELECT, &[]);
             target.node = table.rows(None);
-        } else if merge.clauses.iter().any(|it| matches!(it.action, ast::MergeAction::Update(_))) {
-            target.node = table.rows(Some(RowLock::NO_KEY_UPDATE));
-        } else if !merge
-            .clauses
-            .iter()
-            .any(|it| matches!(it.action, ast::MergeAction::Delete { .. }))
+        } else if merge.clauses.iter().any(|it| matches!(it.action, syntax::MergeAction::Update(_)))
         {
+            target.node = table.rows(Some(RowLock::NO_KEY_UPDATE));
+        } else if !merge.clauses.iter().any(|it| matches!(it.action, syntax::MergeAction::Delete)) {
             // It only inserts. The executor decides whether a lookup by key locks, which it can do
             // only if no view or condition keeps the lock in the scan.
             let is_plain = table.view_name().is_none()
                 && merge
                     .clauses
                     .iter()
-                    .all(|it| case_of(it) == Case::NoTarget || it.predicate.is_none());
+                    .all(|it| it.case == Case::NoTarget || it.condition.is_none());
             target.node = table.rows(is_plain.then_some(RowLock::NO_KEY_UPDATE));
         }
         let protected = self.protected_target(&table);
         if let Some(protected) = &protected {
             protected.filter(self, table_rows(&mut target.node).0, &[PolicyCommand::Select])?;
         }
-        let has = |case| merge.clauses.iter().any(|clause| case_of(clause) == case);
+        let has = |case| merge.clauses.iter().any(|clause| clause.case == case);
         let mut source = self.factor(&merge.source, None)?;
         let width = target.scope.width;
         let mut has_source = None;
@@ -132,12 +119,12 @@ impl Binder<'_> {
         let mut clauses: Vec<MergeClause> = Vec::with_capacity(merge.clauses.len());
         let mut unconditional = Vec::new();
         for clause in &merge.clauses {
-            let case = case_of(clause);
+            let case = clause.case;
             if unconditional.contains(&case) {
                 let text = "unreachable WHEN clause specified after unconditional WHEN clause";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
             }
-            unconditional.extend(clause.predicate.is_none().then_some(case));
+            unconditional.extend(clause.condition.is_none().then_some(case));
             let scope = match case {
                 Case::Matched => both.clone(),
                 Case::NoSource => only_target.clone(),
@@ -153,7 +140,7 @@ impl Binder<'_> {
         both.merge_action = Some(Expr::Slot(both.width, SqlType::Text));
         both.width += 1;
         let Returning { exprs: returning, columns, reads_versions } =
-            self.bind_returning(&table, list, both)?;
+            self.bind_returning(&table, merge.returning.as_ref(), both)?;
         let writes = events_of(&clauses);
         let mut rules = self.bind_write_rules(&table, &writes)?;
         rules.returns_versions = reads_versions;
@@ -174,17 +161,17 @@ impl Binder<'_> {
     fn bind_merge_clause(
         &mut self,
         table: &Target,
-        clause: &ast::MergeClause,
+        clause: &syntax::MergeClause,
         has_source: Option<&Expr>,
     ) -> SqlResult<MergeClause> {
-        let mut condition = match &clause.predicate {
+        let mut condition = match &clause.condition {
             None => None,
             Some(condition) => {
                 let (condition, place) = self.located(condition)?;
                 Some(self.boolean(condition, "WHEN", place)?)
             }
         };
-        let case = case_of(clause);
+        let case = clause.case;
         let applies = match case {
             Case::Matched => has_source.cloned(),
             Case::NoSource => has_source.map(|slot| Expr::IsNull(Box::new(slot.clone()))),
@@ -208,91 +195,30 @@ impl Binder<'_> {
     fn bind_merge_action(
         &mut self,
         table: &Target,
-        action: &ast::MergeAction,
+        action: &syntax::MergeAction,
     ) -> SqlResult<MergeAction> {
         match action {
-            ast::MergeAction::DoNothing { .. } => {
+            syntax::MergeAction::Nothing => {
                 self.require_written(table, Privileges::SELECT, &[]);
                 Ok(MergeAction::Nothing)
             }
-            ast::MergeAction::Delete { .. } => {
+            syntax::MergeAction::Delete => {
                 self.require_written(table, Privileges::DELETE, &[]);
                 Ok(MergeAction::Delete)
             }
-            ast::MergeAction::Update(update) => match &update.kind {
-                MergeUpdateKind::Set(assignments)
-                    if update.update_predicate.is_none() && update.delete_predicate.is_none() =>
-                {
-                    self.clause(Clause::Set);
-                    Ok(MergeAction::Update(self.bind_assignments(table, assignments)?))
-                }
-                _ => Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "clause is not valid PostgreSQL syntax",
-                )),
-            },
-            ast::MergeAction::Insert(insert) => match &insert.kind {
-                MergeInsertKind::Values(values) if insert.insert_predicate.is_none() => {
-                    self.clause(Clause::Values);
-                    self.merged_row(table, &insert.columns, values).map(MergeAction::Insert)
-                }
-                _ => Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "clause is not valid PostgreSQL syntax",
-                )),
-            },
+            syntax::MergeAction::Update(assignments) => {
+                self.clause(Clause::Set);
+                Ok(MergeAction::Update(self.bind_assignments(table, assignments)?))
+            }
+            syntax::MergeAction::Insert { columns, overriding, values } => {
+                self.clause(Clause::Values);
+                let columns = InsertColumns::new(table, columns, *overriding, values.len())?;
+                self.require_written(table, Privileges::INSERT, &columns.written(values.len()));
+                let mut full = self.default_values(table)?;
+                self.insert_row(table, &columns, values, &mut full)?;
+                Ok(MergeAction::Insert(full))
+            }
         }
-    }
-
-    /// The row that a clause inserts.
-    fn merged_row(
-        &mut self,
-        table: &Target,
-        columns: &[ast::ObjectName],
-        values: &ast::Values,
-    ) -> SqlResult<Vec<Expr>> {
-        let [row] = values.rows.as_slice() else {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "MERGE INSERT requires exactly one row",
-            ));
-        };
-        let columns: Vec<ast::ObjectName> = columns
-            .iter()
-            .map(|column| {
-                let parts = name::parts(column)?;
-                match parts.as_slice() {
-                    [_] => Ok(column.clone()),
-                    _ => Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "MERGE target columns cannot be qualified",
-                    )),
-                }
-            })
-            .collect::<SqlResult<_>>()?;
-        let targets = target_columns(&self.origin.source_map, table, &columns, row.content.len())?;
-        let written: Vec<usize> =
-            targets.iter().take(row.content.len()).map(|target| target.column).collect();
-        self.require_written(table, Privileges::INSERT, &written);
-        let mut full = self.default_values(table)?;
-        self.insert_row(table, &targets, &row.content, columns.is_empty(), &mut full)?;
-        Ok(full)
-    }
-}
-
-/// The joined rows that a WHEN clause applies to.
-#[derive(Clone, Copy, PartialEq)]
-enum Case {
-    Matched,
-    NoSource,
-    NoTarget,
-}
-
-fn case_of(clause: &ast::MergeClause) -> Case {
-    match clause.clause_kind {
-        MergeClauseKind::Matched => Case::Matched,
-        MergeClauseKind::NotMatchedBySource => Case::NoSource,
-        MergeClauseKind::NotMatched | MergeClauseKind::NotMatchedByTarget => Case::NoTarget,
     }
 }
 

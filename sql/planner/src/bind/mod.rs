@@ -108,7 +108,6 @@ use sql_plan::{Expr, Node, OutputColumn, Plan, RequiredPrivilege, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::{DatabaseLocale, Datum, SqlType, UserType};
-use sqlparser::ast;
 
 use level::{Clause, Level, Levels};
 use scope::{Item, PresenceMarkers, Scope, WholeRows};
@@ -458,14 +457,7 @@ impl<'a> Binder<'a> {
         self.mode.is_call = query.kind == QueryKind::Call;
         let (root, columns) = self
             .with_hidden_columns(|binder| {
-                let (root, columns) = match &*query.ast {
-                    ast::Statement::Query(query) => binder.query_or_write(query, None),
-                    ast::Statement::Insert(insert) => binder.bind_insert(insert),
-                    ast::Statement::Update(update) => binder.bind_update(update),
-                    ast::Statement::Delete(delete) => binder.bind_delete(delete),
-                    ast::Statement::Merge(merge) => binder.bind_merge(merge),
-                    _ => Err(SqlError::internal("statement is not a query")),
-                }?;
+                let (root, columns) = binder.query_or_write(&query.ast, None)?;
                 // A client decodes a whole row by the type of its table.
                 columns.iter().for_each(|column| binder.hidden_columns.show_type(column.ty));
                 Ok((root, columns))
@@ -517,11 +509,6 @@ impl<'a> Binder<'a> {
         plan.object_names = self.resolver.object_names;
         (plan.writes, plan.looks_up) = (self.access.writes, self.resolver.looks_up);
         Ok(plan)
-    }
-
-    /// Where an expression begins.
-    pub(crate) fn pos(&self, expr: &ast::Expr) -> Option<u32> {
-        self.origin.source_map.of_expr(expr)
     }
 
     /// Recurses one level, enforcing `MAX_DEPTH`.

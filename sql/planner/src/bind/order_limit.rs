@@ -1,29 +1,29 @@
 //! ORDER BY and LIMIT helpers, shared by SELECT and set operations.
 
+use sql_parse::syntax::{self, Value};
 use sql_plan::{Expr, Node, SortKey, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sqlparser::ast;
 
 /// The clauses after a query's body.
 pub(crate) struct Tail<'a> {
-    pub(crate) order: &'a [ast::OrderByExpr],
+    pub(crate) order: &'a [syntax::OrderKey],
     pub(crate) limit: Option<Expr>,
     pub(crate) offset: Option<Expr>,
     /// WITH TIES.
     pub(crate) ties: bool,
-    pub(crate) locks: &'a [ast::LockClause],
+    pub(crate) locks: &'a [syntax::Lock],
 }
 
 /// Resolves an ordinal in ORDER BY or GROUP BY.
 pub(crate) fn ordinal(
-    expr: &ast::Expr,
+    expr: &syntax::Expr,
     count: usize,
     clause: &str,
     position: Option<u32>,
 ) -> SqlResult<Option<usize>> {
-    let ast::Expr::Value(value) = expr else { return Ok(None) };
+    let syntax::Expr::Literal(value) = expr else { return Ok(None) };
     match &value.value {
-        ast::Value::Number(digits, _) => match digits.parse::<usize>() {
+        Value::Number(digits) => match digits.parse::<usize>() {
             Ok(number) if (1..=count).contains(&number) => Ok(Some(number - 1)),
             Ok(number) => Err(SqlError::new(
                 SqlState::INVALID_COLUMN_REFERENCE,
@@ -32,7 +32,7 @@ pub(crate) fn ordinal(
             .at_if(position)),
             Err(_) => Err(non_integer(clause).at_if(position)),
         },
-        ast::Value::SingleQuotedString(_) => Err(non_integer(clause).at_if(position)),
+        Value::String(_) => Err(non_integer(clause).at_if(position)),
         _ => Ok(None),
     }
 }

@@ -1,11 +1,11 @@
 //! WITHIN GROUP: ordered-set and hypothetical-set aggregates.
 
 use sql_catalog::function::Body;
+use sql_parse::syntax;
 use sql_plan::{AggregateCall, Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::pattern::pattern_of;
 use sql_values::types::{Datum, SqlType};
-use sqlparser::ast;
 
 use super::aggregate::{nested_aggregate, query_of};
 use super::comparable::constant;
@@ -25,8 +25,8 @@ impl Binder<'_> {
     pub(super) fn bind_ordered_set(
         &mut self,
         name: &str,
-        call: &ast::Function,
-        list: &ast::FunctionArgumentList,
+        call: &syntax::Call,
+
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         if call.over.is_some() {
@@ -34,7 +34,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
         }
         let is_within = self.levels.enter_aggregate()?;
-        let noted = self.ordered_rows(name, call, list, position)?;
+        let noted = self.ordered_rows(name, call, position)?;
         set_in_aggregate(&mut self.levels, is_within);
         // A nested aggregate is allowed if it belongs to an outer query.
         match is_within && noted.slots().iter().any(|slot| *slot >= AGGREGATES) {
@@ -47,13 +47,13 @@ impl Binder<'_> {
     fn ordered_rows(
         &mut self,
         name: &str,
-        call: &ast::Function,
-        list: &ast::FunctionArgumentList,
+        call: &syntax::Call,
+
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         // Direct arguments are per-group values, like expressions outside aggregates.
         set_in_aggregate(&mut self.levels, false);
-        let mut direct = self.arguments(name, &list.args, position)?;
+        let mut direct = self.arguments(name, &call.args, position)?;
         let nested = |expr: &Expr| expr.slots().iter().any(|slot| *slot >= AGGREGATES);
         if direct.iter().any(|(expr, _)| nested(expr)) {
             return Err(nested_aggregate(position));
@@ -103,7 +103,7 @@ impl Binder<'_> {
         name: &str,
         direct: Vec<LocatedExpr>,
         columns: Vec<LocatedExpr>,
-        options: &[&ast::OrderByOptions],
+        options: &[&syntax::OrderOptions],
         position: Option<u32>,
     ) -> SqlResult<Vec<Pair>> {
         if direct.len() != columns.len() {

@@ -1,11 +1,10 @@
 //! Result columns: their names, and the order of rows.
 
 use sql_catalog::descriptor::{ColumnId, TableId};
-use sql_parse::name;
+use sql_parse::syntax::{self, Body, Direction, SelectItem, Step, Test};
 use sql_plan::{Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Derivation, SqlType};
-use sqlparser::ast;
 
 use super::Binder;
 use super::scope::Field;
@@ -21,7 +20,7 @@ pub(crate) struct Output {
 }
 
 /// The name that PostgreSQL gives to a column without one.
-pub(crate) fn column_name(expr: &ast::Expr) -> String {
+pub(crate) fn column_name(expr: &syntax::Expr) -> String {
     named(expr).map_or_else(|| "?column?".to_owned(), |name| name.text)
 }
 
@@ -32,85 +31,57 @@ struct DerivedName {
     guess: bool,
 }
 
-fn named(expr: &ast::Expr) -> Option<DerivedName> {
-    use ast::Expr as E;
+fn named(expr: &syntax::Expr) -> Option<DerivedName> {
+    use syntax::Expr as E;
     let text: String = match expr {
-        E::Identifier(ident) => name::fold(ident),
-        E::CompoundIdentifier(idents) => name::fold(idents.last()?),
-        E::Nested(inner) | E::Collate { expr: inner, .. } => return named(inner),
-        E::Function(function) => name::parts(&function.name).ok()?.pop()?,
-        E::Cast { expr, data_type, .. } => {
-            return match named(expr) {
+        E::Identifier(ident) | E::ValueFunction(ident) => ident.name.clone(),
+        E::Qualified(idents) => idents.last()?.name.clone(),
+        E::Nested(inner) | E::Collate { operand: inner, .. } => return named(inner),
+        E::Call(call) => call.name.name.clone(),
+        E::Cast { operand, ty, .. } => {
+            return match named(operand) {
                 Some(name) if !name.guess => Some(name),
-                _ => Some(DerivedName { text: type_name(data_type)?, guess: true }),
+                _ => Some(DerivedName { text: ty.typname()?, guess: true }),
             };
         }
-        E::TypedString(typed) => {
-            return Some(DerivedName { text: type_name(&typed.data_type)?, guess: true });
+        E::TypedLiteral { ty, .. } => {
+            return Some(DerivedName { text: ty.typname()?, guess: true });
         }
-        E::Interval(_) => return Some(DerivedName { text: "interval".into(), guess: true }),
-        E::Case { else_result, .. } => {
-            return match else_result.as_deref().and_then(named) {
+        E::Interval { .. } => return Some(DerivedName { text: "interval".into(), guess: true }),
+        E::Case(case) => {
+            return match case.otherwise.as_ref().and_then(named) {
                 Some(name) if !name.guess => Some(name),
                 _ => Some(DerivedName { text: "case".into(), guess: true }),
             };
         }
-        E::BinaryOp { op: ast::BinaryOperator::Overlaps, .. } => "overlaps".into(),
+        E::Infix { operator, .. } if operator.name == "OVERLAPS" => "overlaps".into(),
         E::Exists { .. } => "exists".into(),
-        E::Array(_) => "array".into(),
-        E::Tuple(_) => "row".into(),
-        E::Extract { .. } => "extract".into(),
-        E::Position { .. } => "position".into(),
-        E::Substring { shorthand: true, .. } => "substr".into(),
-        E::Substring { .. } => "substring".into(),
-        E::IsNormalized { negated: false, .. } => "is_normalized".into(),
-        E::Overlay { .. } => "overlay".into(),
-        E::Ceil { .. } => "ceil".into(),
-        E::Floor { .. } => "floor".into(),
-        E::AtTimeZone { .. } => "timezone".into(),
-        E::Prefixed { .. } if sql_parse::sql_json::postfix(expr)?.1 == ["AT LOCAL"] => {
-            "timezone".into()
-        }
-        E::Trim { trim_where, .. } => match trim_where {
-            Some(ast::TrimWhereField::Leading) => "ltrim".into(),
-            Some(ast::TrimWhereField::Trailing) => "rtrim".into(),
-            _ => "btrim".into(),
-        },
-        E::CompoundFieldAccess { root, access_chain } => {
-            let field = access_chain.iter().rev().find_map(|access| match access {
-                ast::AccessExpr::Dot(E::Identifier(field)) => Some(name::fold(field)),
-                _ => None,
+        E::Array(_) | E::ArrayQuery { .. } => "array".into(),
+        E::Row(_) => "row".into(),
+        E::Is { test: Test::Normalized(_), negated: false, .. } => "is_normalized".into(),
+        E::Form(form) => form.kind.function().into(),
+        E::Access { root, steps } => {
+            let field = steps.iter().rev().find_map(|step| match step {
+                Step::Field(field) => Some(field.name.clone()),
+                Step::Subscript(_) => None,
             });
             match field {
                 Some(field) => field,
                 None => return named(root),
             }
         }
-        E::Subquery(query) => match &*query.body {
-            ast::SetExpr::Select(select) => match select.projection.as_slice() {
-                [ast::SelectItem::UnnamedExpr(expr)] => return named(expr),
-                [ast::SelectItem::ExprWithAlias { alias, .. }] => name::fold(alias),
+        E::Subquery(query) => match &query.body {
+            Body::Select(select) => match select.items.as_slice() {
+                [SelectItem::Expr { expr, alias: None }] => return named(expr),
+                [SelectItem::Expr { alias: Some(alias), .. }] => alias.clone(),
                 _ => return None,
             },
-            ast::SetExpr::Values(_) => "column1".into(),
+            Body::Values(_) => "column1".into(),
             _ => return None,
         },
         _ => return None,
     };
     Some(DerivedName { text, guess: false })
-}
-
-/// Returns the `pg_type` name of a type, or of an array's element type.
-fn type_name(ty: &ast::DataType) -> Option<String> {
-    let Ok(ty) = sql_parse::types::resolve(ty) else {
-        // A user-defined type.
-        return sql_parse::types::last_name(ty);
-    };
-    let scalar = match ty {
-        SqlType::Array(element) => element.scalar(),
-        other => other,
-    };
-    Some(scalar.typname())
 }
 
 /// Fails if the type lacks the operator class `what`: "equality" or "ordering".
@@ -128,24 +99,29 @@ pub(crate) fn check_ordered(ty: SqlType, what: &str) -> SqlResult<()> {
 
 impl Binder<'_> {
     /// Builds a sort key. By default, NULL sorts above all values.
-    pub(crate) fn sort_key(&self, expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
+    pub(crate) fn sort_key(
+        &self,
+        expr: Expr,
+        options: &syntax::OrderOptions,
+    ) -> SqlResult<SortKey> {
         self.resolver.in_database_order(written_key(expr, options)?, None)
     }
 }
 
 /// Like [`Binder::sort_key`], without the database's collation.
-pub(crate) fn written_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
+pub(crate) fn written_key(mut expr: Expr, options: &syntax::OrderOptions) -> SqlResult<SortKey> {
     check_ordered(expr.ty(), "ordering")?;
     let mut ordered_as = None;
-    let descending = match &options.sort {
-        Some(ast::OrderBySort::Desc) => true,
-        Some(ast::OrderBySort::Using(operator)) => {
+    let descending = match &options.direction {
+        Direction::Ascending => false,
+        Direction::Descending => true,
+        Direction::Using(operator) => {
             let is_text = matches!(expr.ty().base(), SqlType::Text | SqlType::Varchar(_));
-            match name::parts(operator)?.last().map(String::as_str) {
-                Some("<") => false,
-                Some(">") => true,
+            match operator.as_str() {
+                "<" => false,
+                ">" => true,
                 // These operators compare bytes and ignore the collation.
-                Some(operator @ ("~<~" | "~>~")) if is_text => {
+                "~<~" | "~>~" if is_text => {
                     if expr.ty().text_order().is_some() {
                         let ty = expr.ty().base();
                         expr = super::collate::labelled(expr, ty);
@@ -153,8 +129,7 @@ pub(crate) fn written_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlR
                     ordered_as = Some(expr.ty());
                     operator == "~>~"
                 }
-                other => {
-                    let operator = other.unwrap_or_default();
+                _ => {
                     return Err(SqlError::new(
                         SqlState::WRONG_OBJECT_TYPE,
                         format!("operator {operator} is not a valid ordering operator"),
@@ -165,7 +140,6 @@ pub(crate) fn written_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlR
                 }
             }
         }
-        _ => false,
     };
     let nulls_first = options.nulls_first.unwrap_or(descending);
     Ok(SortKey { expr, descending, nulls_first, ordered_as })

@@ -10,9 +10,9 @@ use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::function::{Body, Function, FunctionRef, ParamType};
 use sql_catalog::resolve;
+use sql_parse::syntax::{self, Argument};
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, geometry};
-use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::candidates::{CallArguments, Choice, candidates, declared, origin};
 use super::udf::{Callee, user_functions};
@@ -124,21 +124,16 @@ impl Binder<'_> {
     pub(super) fn expects_aggregate(
         &mut self,
         callee: &Callee,
-        args: &[FunctionArg],
+        args: &[Argument],
     ) -> SqlResult<bool> {
         let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
         let built_in = self.resolver.functions.functions(name);
         if !built_in.is_empty() && !callee.is_elsewhere() {
-            let is_plain = |arg: &FunctionArg| {
-                use ast::Expr::{CompoundIdentifier, Identifier, Value};
+            let is_plain = |arg: &Argument| {
+                use syntax::Expr::{Identifier, Literal, Qualified};
                 matches!(
                     arg,
-                    FunctionArg::Unnamed(
-                        FunctionArgExpr::Wildcard
-                            | FunctionArgExpr::Expr(
-                                Identifier(_) | CompoundIdentifier(_) | Value(_)
-                            )
-                    )
+                    Argument::Star | Argument::Value(Identifier(_) | Qualified(_) | Literal(_))
                 )
             };
             return Ok(built_in.iter().any(|function| is_aggregate(function))

@@ -11,11 +11,11 @@ use sql_catalog::descriptor::policy::{
 };
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{RelationKind, TableDescriptor, TableId};
+use sql_parse::syntax::{self, JoinTree};
 use sql_parse::{Name, Query};
 use sql_plan::{Expr, Node, merge_privileges, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use sqlparser::ast;
 
 use super::Binder;
 use super::level::{Clause, Level};
@@ -192,10 +192,9 @@ pub fn condition_as_view(
 }
 
 /// Returns the FROM and WHERE clauses of a stored condition.
-pub(super) fn parts_of(query: &Query) -> SqlResult<(&[ast::TableWithJoins], &ast::Expr)> {
-    if let ast::Statement::Query(query) = &*query.ast
-        && let ast::SetExpr::Select(select) = &*query.body
-        && let Some(condition) = &select.selection
+pub(super) fn parts_of(query: &Query) -> SqlResult<(&[JoinTree], &syntax::Expr)> {
+    if let syntax::Body::Select(select) = &query.ast.body
+        && let Some(condition) = &select.filter
     {
         return Ok((&select.from, condition));
     }
@@ -207,21 +206,15 @@ fn malformed() -> SqlError {
 }
 
 impl Binder<'_> {
-    /// Returns the use of the FROM item with this name and alias.
-    pub(super) fn row_use(
-        &self,
-        name: &ast::ObjectName,
-        alias: Option<&ast::TableAlias>,
-    ) -> RowUse {
+    /// Returns the use of a FROM item.
+    pub(super) fn row_use(&self, item: &syntax::Table) -> RowUse {
         // The subqueries of a view's expressions only read.
         let inherited =
             if self.levels.is_empty() { self.access.policies.view_use } else { RowUse::Read };
         if inherited != RowUse::Read || self.locking.is_empty() {
             return inherited;
         }
-        let ident = alias.map(|alias| &alias.name).or_else(|| name.0.last()?.as_ident());
-        let lock = ident.and_then(|ident| self.locking.of(&sql_parse::name::fold(ident)));
-        lock.map_or(RowUse::Read, |_| RowUse::Lock)
+        self.locking.of(item.visible_name()).map_or(RowUse::Read, |_| RowUse::Lock)
     }
 
     /// Applies policies to the rows of a FROM item.

@@ -7,9 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use sql_catalog::CatalogView;
-use sql_parse::walk;
-use sql_parse::{Query, name};
-use sql_values::stack::grow_stack;
+use sql_parse::{Query, walk};
 
 /// Statements that fail with fewer tables than this are simply bound again.
 pub(super) const MIN_TABLES: usize = 4;
@@ -17,12 +15,9 @@ pub(super) const MIN_TABLES: usize = 4;
 /// Asks the catalog for every relation that the query names, directly or through loaded views.
 pub(super) fn request_relations(query: &Query, catalog: &dyn CatalogView) {
     let mut pending = Vec::new();
-    let _: ControlFlow<()> = grow_stack(|| {
-        walk::relations(&*query.ast, |relation| {
-            let name = name::object(relation, &query.source_map);
-            pending.push(name.and_then(|name| catalog.table(name.schema.as_deref(), &name.name)));
-            ControlFlow::Continue(())
-        })
+    let _: ControlFlow<()> = walk::relations(&*query.ast, |name| {
+        pending.push(catalog.table(name.schema.as_deref(), &name.name));
+        ControlFlow::Continue(())
     });
     let mut seen = BTreeSet::new();
     while let Some(found) = pending.pop() {

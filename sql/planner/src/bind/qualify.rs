@@ -1,11 +1,10 @@
 //! Expands `*` and qualifies column names in a query's text.
 
-use sql_catalog::descriptor::Header;
+use sql_parse::syntax;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::stack::grow_stack;
-use sqlparser::ast::{self, Spanned};
 
 use super::level::Levels;
 use super::output::Output;
@@ -20,31 +19,11 @@ pub(super) fn qualify_column(origin: &mut Origin, position: Option<u32>, table: 
 }
 
 impl Binder<'_> {
-    /// Records the user-defined type that a type name resolved to.
-    pub(super) fn qualify_type(&mut self, ty: &ast::DataType, found: &Header) {
-        let mut ty = ty;
-        while let ast::DataType::Array(
-            ast::ArrayElemTypeDef::SquareBracket(element, _)
-            | ast::ArrayElemTypeDef::Qualified(element, _),
-        ) = ty
-        {
-            ty = element;
-        }
-        self.require_named(found);
-        let ast::DataType::Custom(name, _) = ty else { return };
-        self.origin.record_object(self.origin.source_map.of_name(name), found);
-    }
-
     /// Notes the columns that a `*` stands for.
-    pub(super) fn qualify_star(
-        &mut self,
-        position: Option<u32>,
-        options: &ast::WildcardAdditionalOptions,
-        outputs: &[Output],
-        parentheses: usize,
-    ) {
-        let end = self.origin.source_map.end_of(options.wildcard_token.0.span);
-        let (Some(position), Some(end), None) = (position, end, &self.origin.view) else { return };
+    pub(super) fn qualify_star(&mut self, star: &syntax::Star, outputs: &[Output]) {
+        let (Some(position), Some(end), None) = (star.position, star.end, &self.origin.view) else {
+            return;
+        };
         let column = |output| {
             qualified_name(&self.levels, output, |entry| entry.name == output.name)
                 .or_else(|| ambiguous_merged(&self.levels.last()?.scope, output))
@@ -52,21 +31,20 @@ impl Binder<'_> {
         };
         let columns: Vec<_> = outputs.iter().map(column).collect();
         // `(t.*)` becomes `(t.a), (t.b)`.
-        let separator = format!("{}, {}", ")".repeat(parentheses), "(".repeat(parentheses));
+        let separator =
+            format!("{}, {}", ")".repeat(star.parentheses), "(".repeat(star.parentheses));
         let list = columns.join(&separator);
-        // The implicit `*` of `TABLE t` has the keyword's span.
-        let star = options.wildcard_token.0.span;
-        let is_table = star.end.column > star.start.column + 1;
-        let text = if is_table { format!("SELECT {list} FROM") } else { list };
+        let text = if star.is_implied { format!("SELECT {list} FROM") } else { list };
         self.origin.spelled.insert(position, (end, text));
     }
 
     /// Records the column that an output name or ordinal in a sort or group key refers to.
-    pub(super) fn qualify_output(&mut self, expr: &ast::Expr, output: Option<&Output>) {
-        let (start, end) = (
-            self.origin.source_map.of_span(expr.span()),
-            self.origin.source_map.end_of(expr.span()),
-        );
+    pub(super) fn qualify_output(&mut self, expr: &syntax::Expr, output: Option<&Output>) {
+        let (start, end) = match expr {
+            syntax::Expr::Identifier(name) => (name.position, name.end),
+            syntax::Expr::Literal(ordinal) => (ordinal.position, ordinal.end),
+            _ => return,
+        };
         let (Some(start), Some(end), None) = (start, end, &self.origin.view) else { return };
         if let Some(column) =
             output.and_then(|output| qualified_name(&self.levels, output, |_| true))
@@ -109,8 +87,7 @@ fn merged(scope: &Scope, expr: &Expr) -> Option<String> {
 /// See [`crate::spelled_out`].
 pub(crate) fn spelled_out(text: &str, environment: &Environment<'_>) -> SqlResult<String> {
     let query = sql_parse::parse_written_query(text)?;
-    let ast::Statement::Query(ast) = &*query.ast else { return Ok(text.to_owned()) };
     let mut binder = Binder::new(environment, query.source_map.clone());
-    binder.with_hidden_columns(|binder| binder.query_or_write(ast, None))?;
+    binder.with_hidden_columns(|binder| binder.query_or_write(&query.ast, None))?;
     Ok(sql_parse::edited(text, &binder.origin.spelled))
 }

@@ -1,11 +1,10 @@
 //! Queries: WITH, a body, ORDER BY, LIMIT, locks.
 
 use sql_catalog::function::CastContext;
-use sql_parse::{name, syntax};
+use sql_parse::syntax::{self, Body, LockWait};
 use sql_plan::{Expr, Node, OutputColumn, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use sqlparser::ast::{self, OrderByKind, SetExpr};
 
 use super::Binder;
 use super::level::{Clause, Level};
@@ -17,17 +16,17 @@ impl Binder<'_> {
     /// Binds a query. `wanted` holds the destination column types, which untyped literals adopt.
     pub(crate) fn query(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        super::with::check_subquery(query, &self.origin.source_map)?;
+        super::with::check_subquery(query)?;
         self.query_or_write(query, wanted)
     }
 
     /// Like `query`, for a whole statement or a WITH query, which may also write.
     pub(super) fn query_or_write(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.budget.queries += 1;
@@ -40,40 +39,25 @@ impl Binder<'_> {
 
     fn body(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        if query.for_clause.is_some()
-            || query.settings.is_some()
-            || !query.pipe_operators.is_empty()
-        {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "clause is not valid PostgreSQL syntax",
-            ));
-        }
-        let order: &[ast::OrderByExpr] = match &query.order_by {
-            None => &[],
-            Some(order) => match &order.kind {
-                OrderByKind::Expressions(list) => list,
-                OrderByKind::All(_) => return Err(SqlError::unsupported("ORDER BY ALL")),
-            },
-        };
-        let (limit, offset) = self.limits(query)?;
-        let ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
+        let (order, ties) = (query.order.as_slice(), query.with_ties);
+        let limit = self.limit(query.limit.as_ref(), "LIMIT")?;
+        let offset = self.limit(query.offset.as_ref(), "OFFSET")?;
         if ties && order.is_empty() {
             let text = "WITH TIES cannot be specified without ORDER BY clause";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         }
-        let skips = |lock: &ast::LockClause| lock.nonblock == Some(ast::NonBlock::SkipLocked);
+        let skips = |lock: &syntax::Lock| lock.wait == LockWait::SkipLocked;
         if ties && query.locks.iter().any(skips) {
             let text = "SKIP LOCKED and WITH TIES options cannot be used together";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         }
         let tail = Tail { order, limit, offset, ties, locks: &query.locks };
-        match &*query.body {
-            SetExpr::Select(select) => self.bind_select(select, tail, wanted),
-            SetExpr::Query(inner)
+        match &query.body {
+            Body::Select(select) => self.bind_select(select, tail, wanted),
+            Body::Nested(inner)
                 if tail.order.is_empty()
                     && tail.limit.is_none()
                     && tail.offset.is_none()
@@ -81,17 +65,13 @@ impl Binder<'_> {
             {
                 self.query_or_write(inner, wanted)
             }
-            SetExpr::Insert(ast::Statement::Insert(insert)) => self.bind_insert(insert),
-            SetExpr::Update(ast::Statement::Update(update)) => self.bind_update(update),
-            SetExpr::Delete(ast::Statement::Delete(delete)) => self.bind_delete(delete),
-            SetExpr::Merge(ast::Statement::Merge(merge)) => self.bind_merge(merge),
+            Body::Insert(insert) => self.bind_insert(insert),
+            Body::Update(update) => self.bind_update(update),
+            Body::Delete(delete) => self.bind_delete(delete),
+            Body::Merge(merge) => self.bind_merge(merge),
             body => {
                 if !tail.locks.is_empty() {
-                    return Err(not_lockable(
-                        &self.origin.source_map,
-                        tail.locks,
-                        "UNION/INTERSECT/EXCEPT",
-                    ));
+                    return Err(not_lockable(tail.locks, "UNION/INTERSECT/EXCEPT"));
                 }
                 let (node, columns) = self.bind_set_expr(body, wanted)?;
                 let keys = self.order_by_outputs(&columns, tail.order)?;
@@ -101,27 +81,10 @@ impl Binder<'_> {
         }
     }
 
-    /// LIMIT, OFFSET and FETCH: bigint without slots.
-    fn limits(&mut self, query: &ast::Query) -> SqlResult<(Option<Expr>, Option<Expr>)> {
-        let syntax::RowLimits { count: mut limit, offset } = syntax::row_limits(query)?;
-        let one = ast::Expr::Value(ast::Value::Number("1".into(), false).with_empty_span());
-        if let Some(fetch) = &query.fetch {
-            if fetch.percent {
-                let text = "syntax error at or near \"percent\"";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-            }
-            limit = limit.or(Some(&one));
-        }
-        // LIMIT ALL and LIMIT NULL are no limit.
-        limit = limit.filter(
-            |expr| !matches!(expr, ast::Expr::Identifier(i) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("all")),
-        );
-        Ok((self.limit(limit, "LIMIT")?, self.limit(offset, "OFFSET")?))
-    }
-
-    fn limit(&mut self, expr: Option<&ast::Expr>, what: &str) -> SqlResult<Option<Expr>> {
+    /// Binds the count of LIMIT, FETCH or OFFSET: a bigint without slots.
+    fn limit(&mut self, expr: Option<&syntax::Expr>, what: &str) -> SqlResult<Option<Expr>> {
         let Some(expr) = expr else { return Ok(None) };
-        let position = self.pos(expr);
+        let position = expr.position();
         let level = Level::new(Scope::default(), Clause::Limit);
         let (bound, _) = self.within(level, |binder| {
             let bound = binder.expr(expr)?;
@@ -154,14 +117,14 @@ impl Binder<'_> {
     fn order_by_outputs(
         &mut self,
         columns: &[OutputColumn],
-        order: &[ast::OrderByExpr],
+        order: &[syntax::OrderKey],
     ) -> SqlResult<Vec<SortKey>> {
         let mut keys: Vec<SortKey> = Vec::new();
         for key in order {
-            let position = self.pos(&key.expr);
+            let position = key.expr.position();
             let slot = match &key.expr {
-                ast::Expr::Identifier(ident) => {
-                    let name = name::fold(ident);
+                syntax::Expr::Identifier(ident) => {
+                    let name = ident.name.as_str();
                     let mut found =
                         columns.iter().enumerate().filter(|(_, column)| column.name == name);
                     match (found.next(), found.next()) {

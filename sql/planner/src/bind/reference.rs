@@ -1,13 +1,13 @@
 //! Resolves column references, from the innermost query outward.
 
 use sql_catalog::system;
+use sql_parse::syntax;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Names, SqlType};
-use sqlparser::ast;
 
 use super::Binder;
-use super::expr::bare;
+
 use super::level::Levels;
 use super::qualify::qualify_column;
 use super::scope::{PresenceMarkers, Scope, WholeRows};
@@ -167,8 +167,8 @@ impl Binder<'_> {
 
     /// Binds the `row` of `(row).field` or `(row).*`. For a table, these mean `row.field` and
     /// `row.*`, so they use its column aliases.
-    pub(crate) fn field_operand(&mut self, row: &ast::Expr) -> SqlResult<Expr> {
-        if !matches!(bare(row), ast::Expr::Identifier(_) | ast::Expr::QualifiedWildcard(..)) {
+    pub(crate) fn field_operand(&mut self, row: &syntax::Expr) -> SqlResult<Expr> {
+        if !matches!(row.bare(), syntax::Expr::Identifier(_) | syntax::Expr::WholeRow(_)) {
             return self.expr(row);
         }
         let before = std::mem::replace(&mut self.hidden_columns.rows_have_aliases, true);

@@ -8,7 +8,6 @@ use sql_catalog::system::PostgresVersion;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType, TypeId, UserType};
-use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
 use super::candidates::{CallArguments, Candidate, Choice, candidates, declared, origin, repeated};
@@ -872,16 +871,4 @@ fn element_type(params: &[ParamType], args: &[SqlType]) -> Result<Option<SqlType
 /// operators of extensions.
 pub(crate) fn catalog_operator(name: &str) -> &str {
     name.strip_prefix("pg_catalog.").unwrap_or(name)
-}
-
-/// An operator's name in `pg_operator`.
-pub(crate) fn operator_name(op: &BinaryOperator) -> String {
-    match op {
-        BinaryOperator::NotEq => "<>".to_owned(),
-        BinaryOperator::PGCustomBinaryOperator(parts) => match catalog_operator(&parts.join(".")) {
-            "!=" => "<>".to_owned(),
-            name => name.to_owned(),
-        },
-        other => other.to_string(),
-    }
 }

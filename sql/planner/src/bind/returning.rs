@@ -2,12 +2,11 @@
 
 use sql_catalog::descriptor::ColumnDescriptor;
 use sql_catalog::descriptor::rights::Privileges;
-use sql_parse::source_map::SourceMap;
-use sql_parse::{name, syntax};
+use sql_parse::syntax::{self, Argument, AssignedColumn, Assignment};
+
 use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, AssignmentTarget, SelectItem};
 
 use super::level::{Clause, Level, Levels};
 use super::output::Output;
@@ -32,11 +31,12 @@ impl Binder<'_> {
     pub(super) fn bind_returning(
         &mut self,
         target: &Target,
-        list: Option<&[SelectItem]>,
+        clause: Option<&syntax::Returning>,
         mut scope: Scope,
     ) -> SqlResult<Returning> {
-        let Some(list) = list else { return Ok(Returning::default()) };
-        let syntax::ReturningClause { aliases, items } = syntax::returning(list)?;
+        let Some(syntax::Returning { aliases, items }) = clause else {
+            return Ok(Returning::default());
+        };
         let bind =
             |binder: &mut Binder<'_>, scope: Scope, reads_versions| -> SqlResult<Returning> {
                 let level = Level::new(scope, Clause::Returning);
@@ -56,7 +56,7 @@ impl Binder<'_> {
             }
             *self = before;
         }
-        let aliases = aliases.map(|alias| alias.map(name::fold));
+
         for (alias, default) in aliases.iter().zip(["old", "new"]) {
             let is_taken = |name: &str| scope.item(None, name).is_some();
             let name = match alias {
@@ -81,54 +81,16 @@ impl Binder<'_> {
     pub(super) fn bind_assignments(
         &mut self,
         table: &Target,
-        assignments: &[ast::Assignment],
+        assignments: &[Assignment],
     ) -> SqlResult<Vec<(usize, Expr)>> {
         let mut result: Vec<(usize, Expr)> = Vec::new();
         for assignment in assignments {
-            match &assignment.target {
-                AssignmentTarget::ColumnName(name) => {
-                    self.assign_written(table, name, &assignment.value, &mut result)?;
+            match assignment {
+                Assignment::Column(column, value) => {
+                    self.assign_written(table, column, value, &mut result)?
                 }
-                AssignmentTarget::Tuple(columns)
-                    if let ast::Expr::Subquery(query) = &assignment.value =>
-                {
-                    let position = self.pos(&assignment.value);
-                    let values = self.row_subquery(query, columns.len(), position)?;
-                    for (column, value) in columns.iter().zip(values) {
-                        self.assign_target(table, column, (value, position), &mut result)?;
-                    }
-                }
-                // The width of `*` is known only after binding.
-                AssignmentTarget::Tuple(columns)
-                    if let ast::Expr::Function(call) = &assignment.value
-                        && is_row(call)
-                        && has_star(call)
-                        && let Expr::Row(values, _) = self.expr(&assignment.value)?
-                        && values.len() == columns.len() =>
-                {
-                    let position = self.pos(&assignment.value);
-                    for (column, value) in columns.iter().zip(values) {
-                        self.assign_target(table, column, (value, position), &mut result)?;
-                    }
-                }
-                AssignmentTarget::Tuple(columns) => {
-                    let values = match &assignment.value {
-                        ast::Expr::Tuple(values) => values.clone(),
-                        ast::Expr::Nested(value) if columns.len() == 1 => vec![(**value).clone()],
-                        ast::Expr::Function(call) if is_row(call) => row_args(call),
-                        value if columns.len() == 1 => vec![value.clone()],
-                        _ => Vec::new(),
-                    };
-                    if values.len() != columns.len() {
-                        return Err(SqlError::new(
-                            SqlState::SYNTAX_ERROR,
-                            "number of columns does not match number of values",
-                        )
-                        .at_if(self.pos(&assignment.value)));
-                    }
-                    for (column, value) in columns.iter().zip(&values) {
-                        self.assign_written(table, column, value, &mut result)?;
-                    }
+                Assignment::Columns(columns, row) => {
+                    self.assign_row(table, columns, row, &mut result)?
                 }
             }
         }
@@ -150,17 +112,61 @@ impl Binder<'_> {
         Ok(result)
     }
 
+    /// Binds `(columns) = row`.
+    fn assign_row(
+        &mut self,
+        table: &Target,
+        columns: &[AssignedColumn],
+        row: &syntax::Expr,
+        assigned: &mut Vec<(usize, Expr)>,
+    ) -> SqlResult<()> {
+        use syntax::Expr as E;
+        let position = row.position();
+        let bound = match row {
+            E::Subquery(query) => Some(self.row_subquery(query, columns.len(), position)?),
+            // The width of `*` is known only after binding.
+            E::Call(call)
+                if is_row(call)
+                    && call.args.iter().any(|arg| plain_value(arg).is_none())
+                    && let Expr::Row(values, _) = self.expr(row)?
+                    && values.len() == columns.len() =>
+            {
+                Some(values)
+            }
+            _ => None,
+        };
+        if let Some(values) = bound {
+            for (column, value) in columns.iter().zip(values) {
+                self.assign_target(table, column, (value, position), assigned)?;
+            }
+            return Ok(());
+        }
+        let values = match row {
+            E::Row(values) => values.iter().collect(),
+            E::Nested(value) => vec![&**value],
+            E::Call(call) if is_row(call) => call.args.iter().filter_map(plain_value).collect(),
+            value => vec![value],
+        };
+        if values.len() != columns.len() {
+            let text = "number of columns does not match number of values";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+        }
+        for (column, value) in columns.iter().zip(values) {
+            self.assign_written(table, column, value, assigned)?;
+        }
+        Ok(())
+    }
+
     /// Like [`Self::assign_target`], for a value that may be DEFAULT.
     fn assign_written(
         &mut self,
         table: &Target,
-        name: &ast::ObjectName,
-        value: &ast::Expr,
+        name: &AssignedColumn,
+        value: &syntax::Expr,
         assigned: &mut Vec<(usize, Expr)>,
     ) -> SqlResult<()> {
-        let (column, chain) = assigned_part(&self.origin.source_map, table, name)?;
-        let (index, column) = assigned_column(&self.origin.source_map, table, &column)?;
-        if chain.is_empty() && is_default(value) {
+        let (index, column) = assigned_column(table, name)?;
+        if name.steps.is_empty() && is_default(value) {
             assigned.push((index, self.default_of(&table.with_default(index, column))?));
             return Ok(());
         }
@@ -174,14 +180,13 @@ impl Binder<'_> {
     fn assign_target(
         &mut self,
         table: &Target,
-        name: &ast::ObjectName,
+        name: &AssignedColumn,
         (value, place): (Expr, Option<u32>),
         assigned: &mut Vec<(usize, Expr)>,
     ) -> SqlResult<()> {
-        let (column, chain) = assigned_part(&self.origin.source_map, table, name)?;
-        let (index, column) = assigned_column(&self.origin.source_map, table, &column)?;
+        let (index, column) = assigned_column(table, name)?;
         self.check_may_update(&column)?;
-        if chain.is_empty() {
+        if name.steps.is_empty() {
             assigned.push((index, self.assign(value, &column.name, column.ty, place)?));
             return Ok(());
         }
@@ -191,7 +196,7 @@ impl Binder<'_> {
             None => old_value(&mut self.levels, table, index)?,
         };
         let target = (column.name.as_str(), column.ty);
-        assigned.push((index, self.assign_to_path(target, before, &chain, (value, place))?));
+        assigned.push((index, self.assign_to_path(target, before, &name.steps, (value, place))?));
         Ok(())
     }
 }
@@ -219,31 +224,6 @@ fn row_version(target: &Target, name: &str) -> Scope {
     scope
 }
 
-/// Splits an assignment target into its column and its subscripts or fields.
-pub(super) fn assigned_part(
-    source_map: &SourceMap,
-    table: &Target,
-    name: &ast::ObjectName,
-) -> SqlResult<(ast::ObjectName, Vec<ast::AccessExpr>)> {
-    let chain = source_map.part(name);
-    if !chain.is_empty() {
-        return Ok((name.clone(), chain));
-    }
-    // Treat a dotted name as `column.field` if it starts with a column.
-    let first = name::parts(name)?.first().cloned().unwrap_or_default();
-    let is_column = table.find(&first).is_some();
-    match name.0.as_slice() {
-        [column, fields @ ..] if is_column => {
-            let field = |part: &ast::ObjectNamePart| {
-                Some(ast::AccessExpr::Dot(ast::Expr::Identifier(part.as_ident()?.clone())))
-            };
-            let chain = fields.iter().filter_map(field).collect();
-            Ok((ast::ObjectName(vec![column.clone()]), chain))
-        }
-        _ => Ok((name.clone(), Vec::new())),
-    }
-}
-
 /// Returns a target column's old value.
 fn old_value(levels: &mut Levels, table: &Target, index: usize) -> SqlResult<Expr> {
     let (relation, columns) = table.named_columns(&[index]);
@@ -257,24 +237,16 @@ fn old_value(levels: &mut Levels, table: &Target, index: usize) -> SqlResult<Exp
 
 /// The column that SET names.
 fn assigned_column(
-    source_map: &SourceMap,
     table: &Target,
-    column: &ast::ObjectName,
+    assigned: &AssignedColumn,
 ) -> SqlResult<(usize, ColumnDescriptor)> {
-    let position = source_map.of_name(column);
-    let parts = name::parts(column)?;
-    let [name] = parts.as_slice() else {
-        return Err(SqlError::new(
-            SqlState::UNDEFINED_COLUMN,
-            format!(
-                "column \"{}\" of relation \"{}\" does not exist",
-                parts.first().map_or("", String::as_str),
-                table.name
-            ),
-        )
-        .hint("SET target columns cannot be qualified with the relation name.")
-        .at_if(position));
-    };
+    let (name, position) = (&assigned.column.name, assigned.column.position);
+    if assigned.last_of_dotted().is_some() && table.find(name).is_none() {
+        let text = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+        return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, text)
+            .hint("SET target columns cannot be qualified with the relation name.")
+            .at_if(position));
+    }
     let index = table.column(name, position, Write::Update)?;
     match table.columns.get(index) {
         Some(column) => Ok((index, column.clone())),
@@ -283,30 +255,15 @@ fn assigned_column(
 }
 
 /// DEFAULT in place of a value.
-pub(crate) fn is_default(expr: &ast::Expr) -> bool {
-    matches!(expr, ast::Expr::Identifier(ident)
-        if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
+pub(crate) fn is_default(expr: &syntax::Expr) -> bool {
+    matches!(expr, syntax::Expr::Identifier(ident)
+        if ident.is_keyword("default"))
 }
 
-fn is_row(call: &ast::Function) -> bool {
-    name::parts(&call.name).is_ok_and(|parts| parts == ["row"])
+fn is_row(call: &syntax::Call) -> bool {
+    call.name.unqualified() == Some("row")
 }
 
-fn has_star(call: &ast::Function) -> bool {
-    let ast::FunctionArguments::List(list) = &call.args else { return false };
-    let is_star = |arg: &ast::FunctionArg| {
-        !matches!(arg, ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(_)))
-    };
-    list.args.iter().any(is_star)
-}
-
-fn row_args(call: &ast::Function) -> Vec<ast::Expr> {
-    let ast::FunctionArguments::List(list) = &call.args else { return Vec::new() };
-    list.args
-        .iter()
-        .filter_map(|arg| match arg {
-            ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr.clone()),
-            _ => None,
-        })
-        .collect()
+fn plain_value(argument: &Argument) -> Option<&syntax::Expr> {
+    if let Argument::Value(value) = argument { Some(value) } else { None }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use sql_parse::syntax::{self, Distinct};
 use sql_plan::{Expr, Node, OutputColumn, SortKey, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, Distinct, GroupByExpr};
 
 use super::bound_select::BoundSelect;
 use super::group::add_aggregation;
@@ -20,17 +20,16 @@ impl Binder<'_> {
     /// Binds a SELECT with its ORDER BY and LIMIT.
     pub(super) fn bind_select(
         &mut self,
-        select: &ast::Select,
+        select: &syntax::Select,
         tail: Tail<'_>,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        refuse(select)?;
         let outer_lock = self.locking.clone();
-        self.set_locks(tail.locks)?;
+        self.set_locks(tail.locks);
         let from = self.from(&select.from);
         self.locking = outer_lock;
         let (mut node, scope) = from?;
-        check_locks(&self.origin, tail.locks, &select.from, &scope)?;
+        check_locks(tail.locks, &select.from, &scope)?;
         let level = Level { may_group: true, ..Level::new(scope, Clause::Select) };
         let (mut parts, mut level) =
             self.within(level, |binder| binder.bind_select_clauses(select, tail.order, wanted))?;
@@ -48,7 +47,7 @@ impl Binder<'_> {
                 (None, false) => "GROUP BY clause",
                 (None, true) => "aggregate functions",
             };
-            return Err(not_lockable(&self.origin.source_map, tail.locks, what));
+            return Err(not_lockable(tail.locks, what));
         }
         let expands_last = expands_after_distinct_on(&parts);
         if grouped {
@@ -60,7 +59,7 @@ impl Binder<'_> {
             parts.over_rows(&mut level).into_iter().for_each(|expr| values.expand(expr));
         }
         if !tail.locks.is_empty() && !level.windows.is_empty() {
-            return Err(not_lockable(&self.origin.source_map, tail.locks, "window functions"));
+            return Err(not_lockable(tail.locks, "window functions"));
         }
         let is_plain = !grouped
             && select.distinct.is_none()
@@ -88,15 +87,15 @@ impl Binder<'_> {
     /// Binds a SELECT's clauses in PostgreSQL's order, which determines parameter type inference.
     fn bind_select_clauses(
         &mut self,
-        select: &ast::Select,
-        order: &[ast::OrderByExpr],
+        select: &syntax::Select,
+        order: &[syntax::OrderKey],
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<BoundSelect> {
         self.clause(Clause::Select);
-        self.define_windows(&select.named_window)?;
-        let outputs = self.bind_select_list(&select.projection, wanted)?;
+        self.define_windows(&select.windows)?;
+        let outputs = self.bind_select_list(&select.items, wanted)?;
         self.clause(Clause::Where);
-        let filter = match &select.selection {
+        let filter = match &select.filter {
             None => None,
             Some(condition) => {
                 let (condition, place) = self.located(condition)?;
@@ -130,12 +129,7 @@ impl Binder<'_> {
             parts.order.push((index, key.options.clone()));
         }
         self.clause(Clause::GroupBy);
-        match &select.group_by {
-            GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => {
-                self.bind_group_by(exprs, &mut parts)?;
-            }
-            _ => return Err(SqlError::unsupported("GROUP BY ALL")),
-        }
+        self.bind_group_by(&select.group_by, &mut parts)?;
         self.clause(Clause::DistinctOn);
         match &select.distinct {
             Some(Distinct::On(exprs)) => {
@@ -143,14 +137,14 @@ impl Binder<'_> {
                     let index = self.sort_target(expr, &mut parts, "DISTINCT ON")?;
                     parts.distinct_on.push(index);
                 }
-                check_distinct_on(&parts, exprs.first().and_then(|e| self.pos(e)))?;
+                check_distinct_on(&parts, exprs.first().and_then(|e| e.position()))?;
             }
-            Some(Distinct::Distinct) if !parts.extras.is_empty() => {
+            Some(Distinct::Rows) if !parts.extras.is_empty() => {
                 let extra = order
                     .iter()
                     .zip(&parts.order)
                     .find(|(_, (index, _))| *index >= parts.outputs.len());
-                let position = extra.and_then(|(key, _)| self.pos(&key.expr));
+                let position = extra.and_then(|(key, _)| key.expr.position());
                 return Err(SqlError::new(
                     SqlState::INVALID_COLUMN_REFERENCE,
                     "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
@@ -182,8 +176,8 @@ fn finish_select(
     let mut node = Node::Project(node::Project { input: Box::new(node), exprs });
     let mut on = None;
     match distinct {
-        None | Some(Distinct::All) => {}
-        Some(Distinct::Distinct) => {
+        None => {}
+        Some(Distinct::Rows) => {
             columns.iter().try_for_each(|c| output::check_ordered(c.ty, "equality"))?;
             node = Node::Distinct(node::Distinct { input: Box::new(node), on: Vec::new() });
         }
@@ -206,11 +200,11 @@ fn finish_select(
 /// Builds the keys of ORDER BY. `slot` gives the slot of the projection `exprs` for each position.
 fn sort_keys(
     binder: &Binder<'_>,
-    order: &[(usize, ast::OrderByOptions)],
+    order: &[(usize, syntax::OrderOptions)],
     exprs: &[Expr],
     slot: impl Fn(usize) -> Expr,
 ) -> SqlResult<Vec<SortKey>> {
-    let key = |(index, options): &(usize, ast::OrderByOptions)| {
+    let key = |(index, options): &(usize, syntax::OrderOptions)| {
         let key = output::written_key(slot(*index), options)?;
         let source = if let Expr::Slot(at, _) = key.expr { exprs.get(at) } else { None };
         binder.resolver.in_database_order(key, source)
@@ -274,20 +268,4 @@ fn check_distinct_on(parts: &BoundSelect, position: Option<u32>) -> SqlResult<()
         .at_if(position));
     }
     Ok(())
-}
-
-/// Rejects unsupported clauses, including those of other dialects.
-fn refuse(select: &ast::Select) -> SqlResult<()> {
-    let refused = [
-        (select.into.is_some(), "SELECT INTO"),
-        (select.top.is_some(), "TOP"),
-        (!select.lateral_views.is_empty(), "LATERAL VIEW"),
-        (select.prewhere.is_some(), "PREWHERE"),
-        (select.qualify.is_some(), "QUALIFY"),
-        (!select.connect_by.is_empty(), "CONNECT BY"),
-    ];
-    match refused.iter().find(|(is, _)| *is) {
-        Some((_, what)) => Err(SqlError::unsupported(what)),
-        None => Ok(()),
-    }
 }

@@ -1,10 +1,10 @@
 //! UNION, INTERSECT, EXCEPT, VALUES.
 
 use sql_catalog::function::CastContext;
+use sql_parse::syntax::{self, Body, SetOperation, SetOperator};
 use sql_plan::{Expr, Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 
 use super::Binder;
 use super::level::{Clause, Level};
@@ -16,48 +16,45 @@ impl Binder<'_> {
     /// Binds a set operation, one of its operands, or VALUES.
     pub(super) fn bind_set_expr(
         &mut self,
-        body: &SetExpr,
+        body: &Body,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.deeper(|binder| match body {
-            SetExpr::Select(select) => {
+            Body::Select(select) => {
                 let tail = Tail { order: &[], limit: None, offset: None, ties: false, locks: &[] };
                 binder.bind_select(select, tail, wanted)
             }
-            SetExpr::Query(query) => binder.query(query, wanted),
-            SetExpr::Values(values) => binder.bind_values(values, wanted),
-            SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                binder.bind_set_operation(left, *op, *set_quantifier, right, wanted)
+            Body::Nested(query) => binder.query(query, wanted),
+            Body::Values(values) => binder.bind_values(values, wanted),
+            Body::SetOperation(operation) => binder.bind_set_operation(operation, wanted),
+            Body::Insert(_) | Body::Update(_) | Body::Delete(_) | Body::Merge(_) => {
+                Err(SqlError::unsupported("a data-modifying statement in a set operation"))
             }
-            other => Err(SqlError::unsupported(format!("the query {other}"))),
         })
     }
 
     /// Binds a left-deep chain of UNION, INTERSECT and EXCEPT iteratively.
     fn bind_set_operation(
         &mut self,
-        left: &SetExpr,
-        op: SetOperator,
-        quantifier: SetQuantifier,
-        right: &SetExpr,
+        last: &SetOperation,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let mut spine = vec![(op, quantifier, right)];
-        let mut first = left;
-        while let SetExpr::SetOperation { left, op, set_quantifier, right } = first {
-            spine.push((*op, *set_quantifier, right));
-            first = left;
+        let mut spine = vec![last];
+        let mut first = &last.left;
+        while let Body::SetOperation(operation) = first {
+            spine.push(operation);
+            first = &operation.left;
         }
         // Literals stay of unknown type until both sides are known.
         let wanted = wanted.or(Some(&[]));
         // The joins of different arms do not add to the depth of the plan.
         let joins = self.budget.joins;
         let mut result = self.bind_set_expr(first, wanted)?;
-        for (op, quantifier, right) in spine.into_iter().rev() {
+        for SetOperation { operator, all, right, .. } in spine.into_iter().rev() {
             let most = std::mem::replace(&mut self.budget.joins, joins);
             let right = self.bind_set_expr(right, wanted)?;
             self.budget.joins = self.budget.joins.max(most);
-            result = self.combine_operands(op, quantifier, result, right)?;
+            result = self.combine_operands(*operator, *all, result, right)?;
         }
         Ok(result)
     }
@@ -65,28 +62,11 @@ impl Binder<'_> {
     fn combine_operands(
         &mut self,
         op: SetOperator,
-        quantifier: SetQuantifier,
+        all: bool,
         (left, left_columns): (Node, Vec<OutputColumn>),
         (right, right_columns): (Node, Vec<OutputColumn>),
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let (what, all) = match (op, quantifier) {
-            (SetOperator::Union, SetQuantifier::All) => ("UNION", true),
-            (SetOperator::Intersect, SetQuantifier::All) => ("INTERSECT", true),
-            (SetOperator::Except, SetQuantifier::All) => ("EXCEPT", true),
-            (SetOperator::Union, SetQuantifier::None | SetQuantifier::Distinct) => ("UNION", false),
-            (SetOperator::Intersect, SetQuantifier::None | SetQuantifier::Distinct) => {
-                ("INTERSECT", false)
-            }
-            (SetOperator::Except, SetQuantifier::None | SetQuantifier::Distinct) => {
-                ("EXCEPT", false)
-            }
-            _ => {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "syntax error at or near \"BY\"",
-                ));
-            }
-        };
+        let what = op.keyword();
         if left_columns.len() != right_columns.len() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
@@ -181,15 +161,15 @@ impl Binder<'_> {
     /// VALUES outside of INSERT.
     fn bind_values(
         &mut self,
-        values: &ast::Values,
+        values: &[Vec<syntax::Expr>],
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         let level = Level::new(Scope::default(), Clause::Values);
         let (rows, _) = self.within(level, |binder| {
             let mut rows = Vec::new();
-            for row in &values.rows {
+            for row in values {
                 let mut exprs = Vec::new();
-                for expr in row.content.iter() {
+                for expr in row {
                     exprs.push(binder.located(expr)?);
                 }
                 rows.push(exprs);

@@ -1,257 +1,121 @@
 //! Expressions with special syntax, such as IS tests, LIKE and EXTRACT.
 
 use sql_catalog::function::ParamType;
-use sql_parse::{name, syntax};
+use sql_parse::syntax::{self, Form, FormKind, Operator, Pattern, Test};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use sqlparser::ast::{self, BinaryOperator, CeilFloorKind, Value};
 
-use super::resolve::operator_name;
-use super::user_operator::written_name;
+use super::resolve::catalog_operator;
 use super::{Binder, LocatedExpr};
 
 impl Binder<'_> {
-    /// Binds an expression with special syntax.
-    pub(super) fn bind_special_form(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
-        use ast::Expr as E;
-        match expr {
-            E::IsNull(e) => {
-                let e = self.expr(e)?;
-                self.bind_null_test(e, false)
-            }
-            E::IsNotNull(e) => {
-                let e = self.expr(e)?;
-                self.bind_null_test(e, true)
-            }
-            E::IsTrue(e) => self.bind_truth_test(e, "IS TRUE", true, false),
-            E::IsNotTrue(e) => self.bind_truth_test(e, "IS NOT TRUE", true, true),
-            E::IsFalse(e) => self.bind_truth_test(e, "IS FALSE", false, false),
-            E::IsNotFalse(e) => self.bind_truth_test(e, "IS NOT FALSE", false, true),
-            E::IsUnknown(e) | E::IsNotUnknown(e) => {
-                let (inner, place) = self.located(e)?;
-                let inner = self.boolean(inner, "IS UNKNOWN", place)?;
-                self.bind_null_test(inner, matches!(expr, E::IsNotUnknown(_)))
-            }
-            E::IsDistinctFrom(l, r) | E::IsNotDistinctFrom(l, r) => {
-                let position = self.origin.source_map.operator_before(r);
-                let (left, right) = (self.located(l)?, self.located(r)?);
-                self.bind_distinct_from(
-                    left,
-                    right,
-                    matches!(expr, E::IsNotDistinctFrom(..)),
-                    position,
-                )
-            }
-            E::In { expr, target: ast::InTarget::List(list), negated, .. } => {
-                let position =
-                    list.first().and_then(|first| self.origin.source_map.operator_before(first));
-                let input = self.located(expr)?;
-                let list = list.iter().map(|e| self.located(e)).collect::<SqlResult<Vec<_>>>()?;
-                self.bind_in_list(input, list, *negated, position)
-            }
-            E::Between { expr, negated, low, high } => {
-                let position = self.origin.source_map.operator_before(low);
-                let low = syntax::lower_bound(low);
-                let value = self.located(expr)?;
-                let from = self.located(low.expr)?;
-                // The first comparison gives a parameter its type before the upper bound uses it.
-                if matches!(from.0, Expr::Param(_, SqlType::Unknown)) {
-                    let (value, from) = (self.budget.copy_located(&value)?, from.clone());
-                    self.compare_or_call(if *negated { "<" } else { ">=" }, value, from, position)?;
-                }
-                let to = self.located(high)?;
-                if !low.is_symmetric {
-                    return self.bind_between(value, from, to, *negated, position);
-                }
-                let again = self.budget.copy_located(&value)?;
-                let (low, high) =
-                    (self.budget.copy_located(&from)?, self.budget.copy_located(&to)?);
-                let one = self.bind_between(again, low, high, *negated, position)?;
-                let other = self.bind_between(value, to, from, *negated, position)?;
-                let both = vec![one, other];
-                Ok(if *negated { Expr::And(both) } else { Expr::Or(both) })
-            }
-            E::Like { negated, any: false, expr, pattern, escape_char } => {
-                self.bind_like(if *negated { "!~~" } else { "~~" }, expr, pattern, escape_char)
-            }
-            E::ILike { negated, any: false, expr, pattern, escape_char } => {
-                self.bind_like(if *negated { "!~~*" } else { "~~*" }, expr, pattern, escape_char)
-            }
-            E::SimilarTo { negated, expr, pattern, escape_char } => {
-                let position = self.origin.source_map.operator_before(pattern);
-                let value = self.located(expr)?;
-                let mut args = vec![self.located(pattern)?];
-                if let Some(escape) = escape_char {
-                    args.push(self.located(escape)?);
-                }
-                let pattern = self.invoke("similar_to_escape", args, position)?;
-                let name = if *negated { "!~" } else { "~" };
-                self.operator(name, vec![value, (pattern, position)], position)
-            }
-            E::AnyOp { left, compare_op, right, .. } => {
-                self.bind_quantified(left, compare_op, right, false)
-            }
-            E::AllOp { left, compare_op, right } => {
-                self.bind_quantified(left, compare_op, right, true)
-            }
-            E::AtTimeZone { timestamp, time_zone } => {
-                let position = self.pos(timestamp);
-                let (timestamp, zone) = (self.located(timestamp)?, self.located(time_zone)?);
-                self.invoke("timezone", vec![zone, timestamp], position)
-            }
-            E::Extract { field, expr: source, .. } => {
-                let position = self.pos(expr);
-                let field = field.to_string().trim_matches(['\'', '"']).to_ascii_lowercase();
-                let source = self.located(source)?;
-                let field = (Expr::Const(Datum::text(field), SqlType::Text), None);
-                self.invoke("extract", vec![field, source], position)
-            }
-            E::Position { expr: needle, r#in: hay } => {
-                let position = self.pos(needle);
-                let (needle, hay) = (self.located(needle)?, self.located(hay)?);
-                self.invoke("position", vec![hay, needle], position)
-            }
-            E::Substring { expr: text, substring_from, substring_for, .. } => {
-                let position = self.pos(text);
-                let mut args = vec![self.located(text)?];
-                match (substring_from, substring_for) {
-                    (None, Some(_)) => {
-                        args.push((Expr::Const(Datum::Int4(1), SqlType::Int4), None))
-                    }
-                    (Some(from), _) => args.push(self.located(from)?),
-                    (None, None) => {}
-                }
-                if let Some(length) = substring_for {
-                    args.push(self.located(length)?);
-                }
-                self.invoke("substring", args, position)
-            }
-            E::Trim { trim_where, trim_what, expr: text, trim_characters } => {
-                let position = self.pos(text);
-                let name = match trim_where {
-                    Some(ast::TrimWhereField::Leading) => "ltrim",
-                    Some(ast::TrimWhereField::Trailing) => "rtrim",
-                    _ => "btrim",
-                };
-                let mut args = vec![self.located(text)?];
-                let characters = trim_characters.iter().flatten();
-                for what in trim_what.as_deref().into_iter().chain(characters) {
-                    args.push(self.located(what)?);
-                }
-                self.invoke(name, args, position)
-            }
-            E::Overlay { expr: text, overlay_what, overlay_from, overlay_for } => {
-                let position = self.pos(text);
-                let mut args = vec![
-                    self.located(text)?,
-                    self.located(overlay_what)?,
-                    self.located(overlay_from)?,
-                ];
-                if let Some(length) = overlay_for {
-                    args.push(self.located(length)?);
-                }
-                self.invoke("overlay", args, position)
-            }
-            E::Ceil { expr: number, field } | E::Floor { expr: number, field } => {
-                if !matches!(field, CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime)) {
-                    return Err(SqlError::unsupported(expr).at_if(self.pos(number)));
-                }
-                let name = if matches!(expr, E::Ceil { .. }) { "ceil" } else { "floor" };
-                let position = self.pos(number);
-                let number = self.located(number)?;
-                self.invoke(name, vec![number], position)
-            }
-            E::Collate { expr, collation } => self.bind_collate(expr, collation),
-            E::IsNormalized { expr, form, negated } => {
-                let form = form.map_or("nfc".to_owned(), |form| form.to_string());
-                let form = (Expr::Const(Datum::text(form), SqlType::Text), None);
-                let (value, position) = self.located(expr)?;
-                let test = self.invoke("is_normalized", vec![(value, position), form], position)?;
-                Ok(if *negated { Expr::Not(Box::new(test)) } else { test })
-            }
-            E::Interval(interval) => self.bind_interval(interval),
-            E::CompoundFieldAccess { root, access_chain } => self.bind_access(root, access_chain),
-            _ if let Some((operand, words)) = sql_parse::sql_json::postfix(expr) => {
-                self.bind_json_postfix(operand, &words)
-            }
-            // A prefix operator without its own AST variant.
-            E::Prefixed { prefix, value } => {
-                let position = self.origin.source_map.operator_before(value);
-                let operand = self.located(value)?;
-                self.written_prefix(&prefix.value, (value, operand), position)
-            }
-            // A row as a value.
-            E::QualifiedWildcard(table, _) => {
-                let table = name::object(table, &self.origin.source_map)?;
-                self.starred(&table.name, table.position)
-            }
-            E::Wildcard(_) => {
-                Err(SqlError::new(SqlState::SYNTAX_ERROR, "* is only allowed in a select list"))
-            }
-            E::GroupingSets(_) | E::Cube(_) | E::Rollup(_) => {
-                Err(SqlError::unsupported("GROUPING SETS").at_if(self.pos(expr)))
-            }
-            other => {
-                Err(SqlError::unsupported(format!("the expression {other}")).at_if(self.pos(other)))
-            }
-        }
-    }
-
-    /// Binds IS TRUE, IS FALSE and their negations. NULL counts as the opposite of the tested
-    /// value.
-    fn bind_truth_test(
+    /// Binds IS or IS NOT, with the keywords after it.
+    pub(super) fn bind_test(
         &mut self,
-        e: &ast::Expr,
-        what: &str,
-        is: bool,
+        operand: &syntax::Expr,
+        test: Test,
         negated: bool,
     ) -> SqlResult<Expr> {
-        let (expr, place) = self.located(e)?;
-        let expr = self.boolean(expr, what, place)?;
-        let default = Expr::Const(Datum::Bool(!is), SqlType::Bool);
-        let known = Expr::Coalesce(vec![expr, default], SqlType::Bool);
-        Ok(if is == negated { Expr::Not(Box::new(known)) } else { known })
+        let (value, place) = self.located(operand)?;
+        let (test, negated) = match test {
+            Test::Null => return self.bind_null_test(value, negated),
+            Test::Unknown => {
+                let value = self.boolean(value, "IS UNKNOWN", place)?;
+                return self.bind_null_test(value, negated);
+            }
+            Test::Truth(truth) => {
+                let what = match (truth, negated) {
+                    (true, false) => "IS TRUE",
+                    (true, true) => "IS NOT TRUE",
+                    (false, false) => "IS FALSE",
+                    (false, true) => "IS NOT FALSE",
+                };
+                // NULL counts as the opposite of the tested value.
+                let default = Expr::Const(Datum::Bool(!truth), SqlType::Bool);
+                let sides = vec![self.boolean(value, what, place)?, default];
+                (Expr::Coalesce(sides, SqlType::Bool), truth == negated)
+            }
+            Test::Normalized(form) => {
+                let form = (Expr::Const(Datum::text(form.unwrap_or("nfc")), SqlType::Text), None);
+                (self.invoke("is_normalized", vec![(value, place), form], place)?, negated)
+            }
+            Test::Json { kind, unique_keys } => {
+                (self.bind_json_test((value, place), kind, unique_keys == Some(true))?, negated)
+            }
+        };
+        Ok(if negated { Expr::Not(Box::new(test)) } else { test })
     }
 
-    fn bind_like(
+    /// Binds BETWEEN, given its value and its bounds.
+    pub(super) fn written_between(
         &mut self,
-        operator: &str,
-        value: &ast::Expr,
-        pattern: &ast::Expr,
-        escape: &Option<Box<ast::Expr>>,
+        [value, low, high]: [&syntax::Expr; 3],
+        negated: bool,
+        is_symmetric: bool,
+        position: Option<u32>,
     ) -> SqlResult<Expr> {
-        let position = self.origin.source_map.operator_before(pattern);
         let value = self.located(value)?;
-        let mut pattern = self.located(pattern)?;
-        if let Some(escape) = escape {
-            let escape = self.located(escape)?;
-            pattern = (self.invoke("like_escape", vec![pattern, escape], position)?, position);
+        let from = self.located(low)?;
+        // The first comparison gives a parameter its type before the upper bound uses it.
+        if matches!(from.0, Expr::Param(_, SqlType::Unknown)) {
+            let (value, from) = (self.budget.copy_located(&value)?, from.clone());
+            self.compare_or_call(if negated { "<" } else { ">=" }, value, from, position)?;
         }
-        self.operator(operator, vec![value, pattern], position)
+        let to = self.located(high)?;
+        if !is_symmetric {
+            return self.bind_between(value, from, to, negated, position);
+        }
+        let again = self.budget.copy_located(&value)?;
+        let (low, high) = (self.budget.copy_located(&from)?, self.budget.copy_located(&to)?);
+        let one = self.bind_between(again, low, high, negated, position)?;
+        let other = self.bind_between(value, to, from, negated, position)?;
+        let both = vec![one, other];
+        Ok(if negated { Expr::And(both) } else { Expr::Or(both) })
+    }
+
+    /// Binds a function with keywords among its arguments.
+    pub(super) fn bind_form(&mut self, form: &Form, position: Option<u32>) -> SqlResult<Expr> {
+        let mut args = Vec::with_capacity(form.args.len() + 1);
+        if let FormKind::Extract(field) = &form.kind {
+            args.push((Expr::Const(Datum::text(field.as_str()), SqlType::Text), None));
+        }
+        for arg in &form.args {
+            args.push(self.located(arg)?);
+        }
+        self.invoke(form.kind.function(), args, position)
+    }
+
+    /// Binds LIKE, ILIKE or SIMILAR TO.
+    pub(super) fn bind_pattern(&mut self, written: &Pattern) -> SqlResult<Expr> {
+        let position = written.position;
+        let value = self.located(&written.value)?;
+        let mut pattern = self.located(&written.pattern)?;
+        if let Some(function) = written.translation() {
+            let mut args = vec![pattern];
+            args.extend(written.escape.as_ref().map(|escape| self.located(escape)).transpose()?);
+            pattern = (self.invoke(function, args, position)?, position);
+        }
+        self.operator(written.operator(), vec![value, pattern], position)
     }
 
     /// `x op ANY (…)`, `x op ALL (…)`: over a subquery or an array.
-    fn bind_quantified(
+    pub(super) fn bind_quantified(
         &mut self,
-        left: &ast::Expr,
-        op: &BinaryOperator,
-        right: &ast::Expr,
+        left: &syntax::Expr,
+        operator: &Operator,
+        right: &syntax::Expr,
         all: bool,
     ) -> SqlResult<Expr> {
-        let name = operator_name(op);
-        let position = self.origin.source_map.operator_before(right);
-        let mut right = right;
-        while let ast::Expr::Nested(inner) = right {
-            right = inner;
-        }
+        let (name, position) = (catalog_operator(&operator.name), operator.position);
+        let right = right.bare();
         let input = self.located(left)?;
-        if let ast::Expr::Subquery(query) = right {
-            return self.quantified_subquery(&name, input, query, all, position);
+        if let syntax::Expr::Subquery(query) = right {
+            return self.quantified_subquery(name, input, query, all, position);
         }
         let (array, wanted) = (self.located(right)?, input.0.ty().base().array());
         let types = [input.0.ty(), array.0.ty().element().unwrap_or(SqlType::Unknown)];
-        if self.find_user_operator(&written_name(op), &types, None, position)?.is_some() {
+        if self.find_user_operator(&operator.name, &types, None, position)?.is_some() {
             return Err(SqlError::unsupported("a user-defined operator with ANY or ALL")
                 .hint("Use EXISTS with unnest.")
                 .at_if(position));
@@ -260,12 +124,12 @@ impl Binder<'_> {
         let (array, place) = self.as_collated_array(right, array, wanted, false)?;
         let array = match (array.ty(), &array) {
             (SqlType::Unknown, _) => {
-                let ty = self.untyped_array_type(&name, input.0.ty(), &array);
+                let ty = self.untyped_array_type(name, input.0.ty(), &array);
                 self.common(array, ty, "ANY", place)?
             }
             _ => array,
         };
-        self.quantified_array(&name, input, (array, place), all, position)
+        self.quantified_array(name, input, (array, place), all, position)
     }
 
     /// Returns the type of an untyped `array` in `left op ANY (array)`. Its elements have the type
@@ -342,32 +206,5 @@ impl Binder<'_> {
             return Err(SqlError::internal("an operator without its operands"));
         };
         Ok(Expr::Quantified { input: Box::new(input), array: Box::new(array), function, all })
-    }
-
-    /// `INTERVAL '…' [field]`.
-    fn bind_interval(&mut self, interval: &ast::Interval) -> SqlResult<Expr> {
-        let position = self.pos(&interval.value);
-        let ast::Expr::Value(value) = &*interval.value else {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "an interval's value must be a string",
-            )
-            .at_if(position));
-        };
-        let text = match &value.value {
-            Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => text,
-            other => {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!("syntax error at or near \"{other}\""),
-                )
-                .at_if(position));
-            }
-        };
-        let ty = syntax::interval_type(interval).ok_or_else(|| {
-            SqlError::new(SqlState::SYNTAX_ERROR, "an interval cannot have these fields")
-                .at_if(position)
-        })?;
-        self.literal(text, ty, true).map_err(|error| error.at_if(position))
     }
 }

@@ -8,15 +8,15 @@ use sql_catalog::function::sql_json::{
 };
 use sql_catalog::function::{CastContext, FunctionRef};
 use sql_parse::sql_json::{self, Argument, Call};
+use sql_parse::syntax::{self, JsonKind, Name, TypeName, Value};
 use sql_plan::{AggregateCall, Expr, Node, SubqueryKind, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TypeId};
-use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::fold::fold_constant;
 use super::resolve::needs_type_to_print;
 use super::udf::Callee;
-use super::{Binder, Parameters, Resolver};
+use super::{Binder, LocatedExpr, Parameters, Resolver};
 
 impl Binder<'_> {
     /// Returns a call's clauses if it is SQL/JSON syntax, and records that for a stored definition.
@@ -24,7 +24,7 @@ impl Binder<'_> {
     pub(super) fn json_syntax_of<'a>(
         &mut self,
         callee: &Callee,
-        args: &'a [FunctionArg],
+        args: &'a [syntax::Argument],
         position: Option<u32>,
     ) -> Option<Call<'a>> {
         let name = callee.name.as_str();
@@ -158,7 +158,7 @@ impl Binder<'_> {
     /// Binds JSON_ARRAY of a query as a subquery that aggregates its rows.
     fn json_array_of_query(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
         returning: Option<SqlType>,
     ) -> SqlResult<Expr> {
         let Expr::Subquery { plan: input, ty: element, .. } = self.scalar_subquery(query)? else {
@@ -180,33 +180,30 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         call: &Call<'_>,
-        written: &ast::Function,
+        written: &syntax::Call,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let ty = call.output.ty.map(|ty| self.type_of(ty)).transpose()?;
         let is_object = name == "json_objectagg";
         let skips_nulls = call.skips_nulls.unwrap_or(!is_object);
-        let cast = |expr: &ast::Expr, data_type| {
-            let (kind, expr) = (ast::CastKind::Cast, Box::new(expr.clone()));
-            ast::Expr::Cast { kind, expr, data_type, format: None }
-        };
-        let built_in = |name: &str| {
-            let parts = Vec::from(["pg_catalog", name].map(ast::Ident::new));
-            ast::DataType::Custom(parts.into(), Vec::new())
+        let cast = |expr: &syntax::Expr, ty| syntax::Expr::Cast {
+            operand: Box::new(expr.clone()),
+            ty: Box::new(TypeName::built_in(ty)),
+            position: expr.position(),
         };
         let value = |arg: &Argument<'_>| match arg.expr {
-            expr if arg.is_formatted => cast(expr, built_in("json")),
+            expr if arg.is_formatted => cast(expr, "json"),
             // An untyped value must not select the overload for `jsonb`.
-            expr @ ast::Expr::Value(value) if is_untyped(&self.parameters, &value.value) => {
-                cast(expr, built_in("text"))
+            expr @ syntax::Expr::Literal(it) if is_untyped(&self.parameters, &it.value) => {
+                cast(expr, "text")
             }
             expr => expr.clone(),
         };
-        let mut args: Vec<ast::Expr> = call.args.iter().map(value).collect();
+        let mut args: Vec<syntax::Expr> = call.args.iter().map(value).collect();
         let called = match ty {
             None => {
                 let flags = flag(skips_nulls, SKIPS_NULLS) | flag(call.is_unique, IS_UNIQUE);
-                args.push(ast::Expr::value(ast::Value::Number(flags.to_string(), false)));
+                args.push(Value::Number(flags.to_string()).into());
                 String::from(if is_object { OBJECT_AGGREGATE } else { ARRAY_AGGREGATE })
             }
             Some(ty) => [
@@ -217,42 +214,28 @@ impl Binder<'_> {
             ]
             .concat(),
         };
-        let FunctionArguments::List(list) = &written.args else {
-            return Err(SqlError::internal("missing SQL/JSON arguments"));
-        };
-        let mut clauses = list.clauses.clone();
-        if !call.order.is_empty() {
-            clauses.push(ast::FunctionArgumentClause::OrderBy(call.order.clone()));
-        }
-        let args = args.into_iter().map(|arg| FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)));
-        let plain = ast::Function {
-            name: vec![ast::Ident::new("pg_catalog"), ast::Ident::new(called)].into(),
-            uses_odbc_syntax: false,
-            parameters: FunctionArguments::None,
-            args: FunctionArguments::List(ast::FunctionArgumentList {
-                duplicate_treatment: list.duplicate_treatment,
-                args: args.collect(),
-                clauses,
-            }),
-            filter: written.filter.clone(),
-            null_treatment: written.null_treatment,
-            over: written.over.clone(),
+        let schema = Some("pg_catalog".to_owned());
+        let plain = syntax::Call {
+            name: Name { database: None, schema, name: called, position: None },
+            is_bare: false,
+            args: args.into_iter().map(syntax::Argument::Value).collect(),
+            is_distinct: written.is_distinct,
+            order: written.order.iter().chain(&call.order).cloned().collect(),
             within_group: written.within_group.clone(),
+            filter: written.filter.clone(),
+            over: written.over.clone(),
         };
         let value = self.call(&plain).map_err(|error| error.at_if(position))?;
         self.json_returned(value, ty, position)
     }
 
-    /// Binds IS JSON or AT LOCAL, given the keywords after the operand.
-    pub(super) fn bind_json_postfix(
+    /// Binds IS JSON.
+    pub(super) fn bind_json_test(
         &mut self,
-        operand: &ast::Expr,
-        words: &[&str],
+        (value, place): LocatedExpr,
+        kind: Option<JsonKind>,
+        is_unique: bool,
     ) -> SqlResult<Expr> {
-        let (value, place) = self.located(operand)?;
-        if words.contains(&"AT LOCAL") {
-            return self.invoke("timezone", vec![(value, place)], place);
-        }
         let text = match value.ty().underlying().base() {
             SqlType::Bytea => self.invoke("convert_from", vec![(value, place), utf8()], place)?,
             ty if ty.is_text()
@@ -265,14 +248,15 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place));
             }
         };
-        let flags = flag(words.contains(&"OBJECT"), NO_ARRAY | NO_SCALAR)
-            | flag(words.contains(&"ARRAY"), NO_OBJECT | NO_SCALAR)
-            | flag(words.contains(&"SCALAR"), NO_OBJECT | NO_ARRAY)
-            | flag(words.contains(&"WITH UNIQUE KEYS"), IS_UNIQUE);
+        let flags = flag(is_unique, IS_UNIQUE)
+            | match kind {
+                None | Some(JsonKind::Value) => 0,
+                Some(JsonKind::Object) => NO_ARRAY | NO_SCALAR,
+                Some(JsonKind::Array) => NO_OBJECT | NO_SCALAR,
+                Some(JsonKind::Scalar) => NO_OBJECT | NO_ARRAY,
+            };
         let (function, args) = (function(&self.resolver, IS_JSON)?, vec![text, integer(flags)]);
-        let test =
-            fold_constant(&self.resolver, Expr::Call { function, args, ty: SqlType::Bool }, place)?;
-        Ok(if words.contains(&"IS NOT JSON") { Expr::Not(Box::new(test)) } else { test })
+        fold_constant(&self.resolver, Expr::Call { function, args, ty: SqlType::Bool }, place)
     }
 }
 
@@ -314,14 +298,13 @@ fn require_json(value: Expr, clause: &str, place: Option<u32>) -> SqlResult<Expr
 }
 
 /// True for a string, for NULL, and for a parameter whose type is not known yet.
-fn is_untyped(parameters: &Parameters<'_>, value: &ast::Value) -> bool {
+fn is_untyped(parameters: &Parameters<'_>, value: &Value) -> bool {
     match value {
-        ast::Value::Number(..) | ast::Value::Boolean(_) => false,
-        ast::Value::Placeholder(name) => {
-            let number = name.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
-            let ty = number.and_then(|number| parameters.types.get(number.checked_sub(1)?));
+        Value::Number(_) | Value::Boolean(_) => false,
+        Value::Parameter(index) => {
+            let ty = parameters.types.get(*index);
             parameters.arguments.is_none() && ty.is_none_or(|ty| *ty == SqlType::Unknown)
         }
-        _ => true,
+        Value::String(_) | Value::Bits(_) | Value::Null => true,
     }
 }

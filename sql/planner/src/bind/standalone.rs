@@ -168,7 +168,7 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         check_no_subquery(argument, Clause::Execute)?;
         self.levels.push(Level::new(Scope::default(), Clause::Execute));
-        let position = self.pos(&argument.ast);
+        let position = argument.ast.position();
         let expr = self.expr(&argument.ast)?;
         let from = expr.ty();
         self.try_coerce(expr, ty, CastContext::Assignment, position)?.ok_or_else(|| {

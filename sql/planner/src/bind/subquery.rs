@@ -6,11 +6,10 @@
 //! A volatile left side is computed as often as in PostgreSQL: once for an uncorrelated IN, which
 //! PostgreSQL hashes, and otherwise for each row of the subquery until one decides.
 
-use sql_parse::source_map::SourceMap;
+use sql_parse::syntax;
 use sql_plan::{Expr, Node, OutputColumn, SubqueryKind, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
-use sqlparser::ast;
 
 use super::lock::with_boundary;
 use super::{Binder, LocatedExpr};
@@ -18,7 +17,7 @@ use super::{Binder, LocatedExpr};
 impl Binder<'_> {
     pub(super) fn bind_inner_query(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         let locking = std::mem::take(&mut self.locking);
         let result = self.subquery(|binder| binder.query(query, None));
@@ -27,10 +26,10 @@ impl Binder<'_> {
     }
 
     /// `(SELECT …)`.
-    pub(super) fn scalar_subquery(&mut self, query: &ast::Query) -> SqlResult<Expr> {
+    pub(super) fn scalar_subquery(&mut self, query: &syntax::Query) -> SqlResult<Expr> {
         let (plan, columns) = self.bind_inner_query(query)?;
         let [column] = columns.as_slice() else {
-            return Err(one_column(&self.origin.source_map, query));
+            return Err(one_column(query));
         };
         Ok(Expr::Subquery { kind: SubqueryKind::Scalar, plan: Box::new(plan), ty: column.ty })
     }
@@ -38,7 +37,7 @@ impl Binder<'_> {
     /// Binds a single-row subquery for a multi-column assignment.
     pub(super) fn row_subquery(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
         width: usize,
         position: Option<u32>,
     ) -> SqlResult<Vec<Expr>> {
@@ -53,7 +52,7 @@ impl Binder<'_> {
     /// Binds a subquery that a row constructor with `width` fields is compared with.
     pub(super) fn compared_subquery(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
         width: usize,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
@@ -111,10 +110,10 @@ impl Binder<'_> {
     }
 
     /// ARRAY(SELECT …).
-    pub(super) fn array_subquery(&mut self, query: &ast::Query) -> SqlResult<Expr> {
+    pub(super) fn array_subquery(&mut self, query: &syntax::Query) -> SqlResult<Expr> {
         let (plan, columns) = self.bind_inner_query(query)?;
         let [column] = columns.as_slice() else {
-            return Err(one_column(&self.origin.source_map, query));
+            return Err(one_column(query));
         };
         // An array column adds a dimension.
         let is_array = self.adds_dimension(column.ty)?;
@@ -129,7 +128,7 @@ impl Binder<'_> {
     }
 
     /// EXISTS.
-    pub(super) fn bind_exists(&mut self, query: &ast::Query, negated: bool) -> SqlResult<Expr> {
+    pub(super) fn bind_exists(&mut self, query: &syntax::Query, negated: bool) -> SqlResult<Expr> {
         let (mut plan, _) = self.bind_inner_query(query)?;
         drop_select_list(&mut plan, !query.locks.is_empty());
         let exists = exists(plan);
@@ -139,11 +138,11 @@ impl Binder<'_> {
     /// `x IN (SELECT …)`.
     pub(super) fn in_subquery(
         &mut self,
-        input: &ast::Expr,
-        query: &ast::Query,
+        input: &syntax::Expr,
+        query: &syntax::Query,
         negated: bool,
     ) -> SqlResult<Expr> {
-        let place = self.pos(input);
+        let place = input.position();
         let input = self.located(input)?;
         let found = self.quantified_subquery("=", input, query, false, place)?;
         Ok(if negated { Expr::Not(Box::new(found)) } else { found })
@@ -154,7 +153,7 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         input: LocatedExpr,
-        query: &ast::Query,
+        query: &syntax::Query,
         all: bool,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
@@ -311,7 +310,7 @@ fn projected(plan: Node, expr: Expr) -> Node {
     Node::Project(node::Project { input: Box::new(plan), exprs: vec![expr] })
 }
 
-fn one_column(source_map: &SourceMap, query: &ast::Query) -> SqlError {
+fn one_column(query: &syntax::Query) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column")
-        .at_if(source_map.of_query(query))
+        .at_if(query.position)
 }

@@ -8,7 +8,8 @@ use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Identity, RelationKind, TableDescriptor, TableId,
 };
 use sql_parse as parse;
-use sql_parse::{Name, Overriding};
+use sql_parse::Name;
+use sql_parse::syntax::Overriding;
 use sql_plan::{Expr, Node, RowLock, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -115,14 +116,16 @@ impl Binder<'_> {
     }
 
     /// Fails with 428C9 on an explicit value for a generated or GENERATED ALWAYS identity column.
-    pub(crate) fn check_may_insert(&self, column: &ColumnDescriptor) -> SqlResult<()> {
+    pub(crate) fn check_may_insert(
+        &self,
+        column: &ColumnDescriptor,
+        overriding: Option<Overriding>,
+    ) -> SqlResult<()> {
         if column.generated.is_some() {
             let text = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
             return Err(generated(column, text));
         }
-        if column.identity != Some(Identity::Always)
-            || self.origin.source_map.overriding() == Some(Overriding::System)
-        {
+        if column.identity != Some(Identity::Always) || overriding == Some(Overriding::System) {
             return Ok(());
         }
         let text = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);

@@ -11,12 +11,11 @@ use std::sync::Arc;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor, TableId};
-use sql_parse::name;
 use sql_parse::source_map::SourceMap;
+use sql_parse::syntax::{self, Body, FromItem, Name};
 use sql_plan::{Expr, Node, PolicyCheck, PolicyStage, RowLock, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, GroupByExpr, SetExpr, TableFactor};
 
 use super::family::Family;
 use super::policy::RowUse;
@@ -187,6 +186,11 @@ impl Target {
     /// Returns the FROM item for the aliased target.
     pub(crate) fn aliased(&self, alias: String) -> Item {
         Item::aliased(self.view.as_ref().map_or(&self.table, |seen| &seen.view), alias)
+    }
+
+    /// Returns the FROM item for the target as a statement names it.
+    pub(crate) fn written_item(&self, written: &syntax::Target) -> Item {
+        written.alias.as_ref().map_or_else(|| self.item(), |alias| self.aliased(alias.clone()))
     }
 
     /// The names of its columns, over a row of the table.
@@ -383,26 +387,23 @@ fn over_table(node: Node, table: &TableDescriptor) -> Result<(Vec<Expr>, Vec<Exp
 }
 
 /// Returns a view's SELECT, unless a clause makes the view non-updatable.
-fn plain_select(query: &ast::Query) -> Result<&ast::Select, Reason> {
-    let select = match &*query.body {
-        SetExpr::Select(select) => &**select,
-        SetExpr::Query(parenthesized) => plain_select(parenthesized)?,
+fn plain_select(query: &syntax::Query) -> Result<&syntax::Select, Reason> {
+    let select = match &query.body {
+        Body::Select(select) => &**select,
+        Body::Nested(parenthesized) => plain_select(parenthesized)?,
         _ => {
             return Err(
                 "Views containing UNION, INTERSECT, or EXCEPT are not automatically updatable.",
             );
         }
     };
-    let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(by, _) if by.is_empty());
+    let is_grouped = !select.group_by.items.is_empty();
     let refused = [
         (select.distinct.is_some(), "Views containing DISTINCT are not automatically updatable."),
         (is_grouped, "Views containing GROUP BY are not automatically updatable."),
         (select.having.is_some(), "Views containing HAVING are not automatically updatable."),
         (query.with.is_some(), "Views containing WITH are not automatically updatable."),
-        (
-            query.limit_clause.is_some() || query.fetch.is_some(),
-            "Views containing LIMIT or OFFSET are not automatically updatable.",
-        ),
+        (query.is_limited(), "Views containing LIMIT or OFFSET are not automatically updatable."),
     ];
     match refused.iter().find(|(is, _)| *is) {
         Some((_, reason)) => Err(reason),
@@ -411,13 +412,13 @@ fn plain_select(query: &ast::Query) -> Result<&ast::Select, Reason> {
 }
 
 /// The only relation of a SELECT.
-fn only_relation(select: &ast::Select) -> Result<&ast::ObjectName, Reason> {
+fn only_relation(select: &syntax::Select) -> Result<&syntax::Table, Reason> {
     let [from] = select.from.as_slice() else { return Err(SINGLE) };
-    match &from.relation {
-        TableFactor::Table { sample: Some(_), .. } => {
+    match &from.first {
+        FromItem::Table(table) if table.sample.is_some() => {
             Err("Views containing TABLESAMPLE are not automatically updatable.")
         }
-        TableFactor::Table { name, args: None, .. } if from.joins.is_empty() => Ok(name),
+        FromItem::Table(table) if from.joins.is_empty() => Ok(table),
         _ => Err(SINGLE),
     }
 }
@@ -442,12 +443,11 @@ impl Binder<'_> {
     /// Resolves a DML target.
     pub(super) fn bind_target(
         &mut self,
-        written: &ast::ObjectName,
+        written: &syntax::Target,
         write: Write,
     ) -> SqlResult<Target> {
-        let name = &name::object(written, &self.origin.source_map)?;
         self.access.writes = true;
-        let table = self.table(name)?;
+        let table = self.table(&written.name)?;
         if table.is_virtual() {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
@@ -461,7 +461,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         }
         if kind != ObjectKind::View {
-            return self.table_target(table, write, self.origin.source_map.is_only(written));
+            return self.table_target(table, write, written.is_only);
         }
         let event = match write {
             Write::Insert => Event::Insert,
@@ -510,13 +510,12 @@ impl Binder<'_> {
             return Err(SqlError::internal("a view without a query"));
         };
         let query = sql_parse::parse_query(&definition.query)?;
-        let ast::Statement::Query(ast) = &*query.ast else { return Ok(Err(SINGLE)) };
-        let select = match plain_select(ast) {
+        let select = match plain_select(&query.ast) {
             Ok(select) => select,
             Err(reason) => return Ok(Err(reason)),
         };
         let (relation, is_only) = match only_relation(select) {
-            Ok(name) => (name::object(name, &SourceMap::none())?, query.source_map.is_only(name)),
+            Ok(table) => (Name { position: None, ..table.name.clone() }, table.is_only),
             // Prefer a more specific reason, such as aggregation.
             Err(reason) => {
                 let node = self.expand_view(view)?;

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use sql_catalog::descriptor::trigger::{Enabled, Event, Events, Timing, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_parse as parse;
-use sql_parse::name;
+use sql_parse::syntax;
 use sql_parse::walk;
 use sql_plan::{BoundTrigger, Expr, TransitionLayout};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
-use sqlparser::ast;
 
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
@@ -223,10 +222,11 @@ pub fn columns_of_condition(table: &TableDescriptor, condition: &str) -> SqlResu
     let condition = parse::parse_expression(condition)?;
     let mut found = Vec::new();
     let _: ControlFlow<()> = walk::expressions(&*condition.ast, |part| {
-        if let ast::Expr::CompoundIdentifier(idents) = part
-            && let Some(name) = idents.last().map(name::fold)
+        if let syntax::Expr::Qualified(idents) = part
+            && let Some(last) = idents.last()
         {
-            found.extend(table.columns.iter().find(|c| c.name == name).map(|column| column.id));
+            found
+                .extend(table.columns.iter().find(|c| c.name == last.name).map(|column| column.id));
         }
         ControlFlow::Continue(())
     });

@@ -3,10 +3,10 @@
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::{CatalogView, resolve, system};
-use sql_parse::types::{self, NamedType};
+use sql_parse::syntax::TypeName;
+use sql_parse::types::NamedType;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
-use sqlparser::ast;
 
 use super::Binder;
 use super::extension::find_provided_type;
@@ -59,8 +59,8 @@ impl Binder<'_> {
     }
 
     /// Resolves a type name. A user-defined type becomes a plan dependency.
-    pub(crate) fn type_of(&mut self, ty: &ast::DataType) -> SqlResult<SqlType> {
-        let (known, named) = types::resolve_or_name(ty, &self.origin.source_map)?;
+    pub(crate) fn type_of(&mut self, ty: &TypeName) -> SqlResult<SqlType> {
+        let (known, named) = ty.resolve()?;
         let named = named.filter(|named| named.basic.is_none() || self.lets_users_hide());
         let Some(mut named) = named else { return Ok(known) };
         let mut found = None;
@@ -77,7 +77,8 @@ impl Binder<'_> {
             self.resolver.depend_on_table(table);
         }
         self.resolver.depend(&found);
-        self.qualify_type(ty, &found);
+        self.require_named(&found);
+        self.origin.record_object(named.name.position, &found);
         let is_bound = named.name.schema.as_deref().and_then(ObjectRef::parse).is_some();
         type_defined_by(&found, &named, |ty| {
             if is_bound { self.enum_of_table(ty).ty() } else { ty.ty() }

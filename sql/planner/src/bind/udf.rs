@@ -15,11 +15,11 @@ use sql_catalog::function::{Body, CastContext, Function, FunctionRef, ParamType,
 use sql_catalog::system;
 use sql_parse as parse;
 use sql_parse::procedural::VariableConflict;
-use sql_parse::{Expression, Query, name};
+use sql_parse::syntax::{self, Ident, Name};
+use sql_parse::{Expression, Query};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Field, SqlType, UserType};
-use sqlparser::ast;
 
 use super::access::{field_at, row_fields};
 use super::level::{Clause, Level};
@@ -299,17 +299,16 @@ impl Binder<'_> {
     /// names.
     pub(super) fn fields_of_argument(
         &mut self,
-        table: &ast::ObjectName,
-    ) -> SqlResult<Option<Vec<ast::Expr>>> {
-        let (Some(arguments), [part]) = (self.parameters.arguments, table.0.as_slice()) else {
+        table: &Name,
+    ) -> SqlResult<Option<Vec<syntax::Expr>>> {
+        let (Some(arguments), Some(name)) = (self.parameters.arguments, table.unqualified()) else {
             return Ok(None);
         };
-        let Some(ident) = part.as_ident() else { return Ok(None) };
-        let Some(at) = arguments.place(&name::fold(ident)) else { return Ok(None) };
+        let Some(at) = arguments.place(name) else { return Ok(None) };
+        let variable = Ident { position: table.position, ..Ident::quoted(name) };
         let row = self.parameters.parameter(at, None)?;
-        let field = |(field, _)| {
-            ast::Expr::CompoundIdentifier(vec![ident.clone(), ast::Ident::with_quote('"', field)])
-        };
+        let field =
+            |(field, _)| syntax::Expr::Qualified(vec![variable.clone(), Ident::quoted(field)]);
         Ok(row_fields(&self.levels, &row).map(|fields| fields.into_iter().map(field).collect()))
     }
 

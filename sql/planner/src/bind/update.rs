@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::policy::PolicyCommand;
-use sql_parse::name;
+use sql_parse::syntax::{self, JoinTree};
 use sql_plan::{Node, OutputColumn, RowLock, node};
-use sql_values::error::{SqlError, SqlResult};
-use sqlparser::ast::{self, TableFactor, UpdateTableFromKind};
+use sql_values::error::SqlResult;
 
 use super::Binder;
 use super::join::Source;
@@ -19,27 +18,17 @@ impl Binder<'_> {
     /// Binds the target as a FROM item whose rows are read under lock.
     pub(super) fn target_source(
         &mut self,
-        factor: &TableFactor,
+        written: &syntax::Target,
         write: Write,
     ) -> SqlResult<(Source, Target)> {
-        let TableFactor::Table { name, alias, args: None, .. } = factor else {
-            return Err(SqlError::unsupported("writing to a non-table target"));
-        };
-        let target = self.bind_target(name, write)?;
-        let item = match alias {
-            Some(alias) => target.aliased(name::fold(&alias.name)),
-            None => target.item(),
-        };
+        let target = self.bind_target(written, write)?;
+        let item = target.written_item(written);
         let (node, scope) = (target.rows(Some(RowLock::UPDATE)), target.scope(item));
         Ok((Source { node, scope, lateral: false }, target))
     }
 
     /// Cross joins the target with the FROM or USING tables.
-    pub(super) fn join_target(
-        &mut self,
-        source: Source,
-        others: &[ast::TableWithJoins],
-    ) -> SqlResult<Source> {
+    pub(super) fn join_target(&mut self, source: Source, others: &[JoinTree]) -> SqlResult<Source> {
         let mut source = source;
         for other in others {
             let next = self.table_with_joins(other, Some(&source.scope))?;
@@ -51,25 +40,16 @@ impl Binder<'_> {
     /// Binds an UPDATE.
     pub(super) fn bind_update(
         &mut self,
-        update: &ast::Update,
+        update: &syntax::Update,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        if !update.table.joins.is_empty() || update.limit.is_some() || !update.order_by.is_empty() {
-            return Err(SqlError::unsupported("UPDATE with JOIN, ORDER BY or LIMIT"));
-        }
-        let (mut source, target) = self.target_source(&update.table.relation, Write::Update)?;
+        let (mut source, target) = self.target_source(&update.target, Write::Update)?;
         source.node = target.rows(Some(RowLock::NO_KEY_UPDATE));
-        let others = match &update.from {
-            None => &[][..],
-            Some(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from)) => {
-                from
-            }
-        };
-        let source = self.join_target(source, others)?;
+        let source = self.join_target(source, &update.from)?;
         let mut node = source.node;
         let level = Level::new(source.scope, Clause::Set);
         let ((assignments, filter), level) = self.within(level, |binder| {
             let assignments = binder.bind_assignments(&target, &update.assignments)?;
-            let filter = binder.bind_dml_where(&target, update.selection.as_ref())?;
+            let filter = binder.bind_dml_where(&target, update.filter.as_ref())?;
             Ok((assignments, filter))
         })?;
         let writes = WriteEvents::update(&assignments);
@@ -83,7 +63,7 @@ impl Binder<'_> {
             None => None,
         };
         let Returning { exprs: returning, columns, reads_versions } =
-            self.bind_returning(&target, update.returning.as_deref(), level.scope)?;
+            self.bind_returning(&target, update.returning.as_ref(), level.scope)?;
         rules.returns_versions = reads_versions;
         let values = assignments.iter().map(|(_, value)| value);
         let exprs = &mut values.chain(&filter).chain(returning.iter().flatten());

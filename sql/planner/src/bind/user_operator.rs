@@ -11,14 +11,14 @@ use sql_catalog::descriptor::unscoped::FeatureFlag;
 use sql_catalog::descriptor::{Descriptor, TableId, operator};
 use sql_catalog::function::{FunctionRef, ParamType};
 use sql_catalog::resolve;
+use sql_parse::syntax;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, BinaryOperator};
 
 use super::candidates::{Choice, declared};
-use super::resolve::{operator_name, params_of};
+use super::resolve::params_of;
 use super::udf::refresh_input_types;
 use super::{Binder, Environment, LocatedExpr, Resolver, extension};
 
@@ -38,14 +38,6 @@ pub(super) struct UserOperator {
 impl UserOperator {
     pub(super) fn params(&self) -> Vec<ParamType> {
         self.routine.inputs().map(|input| input.ty).collect()
-    }
-}
-
-/// Returns an operator's name with any schema that the text has, even `pg_catalog`.
-pub(super) fn written_name(op: &BinaryOperator) -> String {
-    match op {
-        BinaryOperator::PGCustomBinaryOperator(parts) => parts.join("."),
-        other => operator_name(other),
     }
 }
 
@@ -213,7 +205,7 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         types: &[SqlType],
-        prefixed: Option<&ast::Expr>,
+        prefixed: Option<&syntax::Expr>,
         position: Option<u32>,
     ) -> SqlResult<Option<UserOperator>> {
         let bound = self.resolver.bound_operator(name)?;
@@ -253,7 +245,7 @@ impl Binder<'_> {
     pub(super) fn written_prefix(
         &mut self,
         name: &str,
-        (written, operand): (&ast::Expr, LocatedExpr),
+        (written, operand): (&syntax::Expr, LocatedExpr),
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         match self.find_user_operator(name, &[operand.0.ty()], Some(written), position)? {

@@ -14,7 +14,6 @@ use sql_parse::source_map::SourceMap;
 use sql_plan::{Expr, Node, OutputColumn, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use sqlparser::ast;
 
 use super::coerce::relabelled;
 use super::lock::with_boundary;
@@ -41,10 +40,7 @@ impl Binder<'_> {
         let outside =
             (take(&mut self.levels), take(&mut self.subplans.withs), take(&mut self.locking));
         let view_outside = self.origin.view.replace(view.clone());
-        let bound = match &*query.ast {
-            ast::Statement::Query(query) => self.rebind(|binder| binder.query(query, None)),
-            _ => Err(SqlError::internal("view definition is not a query")),
-        };
+        let bound = self.rebind(|binder| binder.query(&query.ast, None));
         self.origin.view = view_outside;
         (self.levels, self.subplans.withs, self.locking) = outside;
         self.origin.source_map = source_map;

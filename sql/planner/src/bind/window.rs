@@ -1,14 +1,14 @@
 //! Binds window calls and definitions, and places them in a SELECT's plan.
 
 use sql_catalog::function::{Body, CastContext, ParamType};
-use sql_parse::{FrameExclude, name, syntax};
+use sql_parse::syntax::{self, FrameExclude, Over};
+
 use sql_plan::{
     AggregateCall, Expr, Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit, Node, SortKey,
     node,
 };
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, DuplicateTreatment, WindowFrameBound, WindowFrameUnits, WindowType};
 
 use super::bound_select::BoundSelect;
 use super::collate::in_collation;
@@ -24,19 +24,13 @@ impl Binder<'_> {
     /// Binds the WINDOW clause.
     pub(super) fn define_windows(
         &mut self,
-        definitions: &[ast::NamedWindowDefinition],
+        definitions: &[(syntax::Ident, syntax::Window)],
     ) -> SqlResult<()> {
-        for ast::NamedWindowDefinition(ident, definition) in definitions {
-            let (name, position) = (name::fold(ident), self.origin.source_map.of_ident(ident));
+        for (ident, spec) in definitions {
+            let (name, position) = (ident.name.clone(), ident.position);
             if named_window(&self.levels, &name).is_some() {
                 return Err(wrong(format!("window \"{name}\" is already defined"), position));
             }
-            let ast::NamedWindowExpr::WindowSpec(spec) = definition else {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "a window definition without parentheses",
-                ));
-            };
             let (window, has_frame) = self.bind_window(spec)?;
             if let Some(level) = self.levels.last_mut() {
                 level.named_windows.push(NamedWindow { name, window, has_frame });
@@ -45,12 +39,11 @@ impl Binder<'_> {
         Ok(())
     }
 
-    fn known_window(&self, ident: &ast::Ident) -> SqlResult<NamedWindow> {
-        let name = name::fold(ident);
-        named_window(&self.levels, &name).cloned().ok_or_else(|| {
+    fn known_window(&self, ident: &syntax::Ident) -> SqlResult<NamedWindow> {
+        let name = &ident.name;
+        named_window(&self.levels, name).cloned().ok_or_else(|| {
             let text = format!("window \"{name}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_OBJECT, text)
-                .at_if(self.origin.source_map.of_ident(ident))
+            SqlError::new(SqlState::UNDEFINED_OBJECT, text).at_if(ident.position)
         })
     }
 
@@ -58,14 +51,14 @@ impl Binder<'_> {
     pub(super) fn bind_window_call(
         &mut self,
         callee: &Callee,
-        call: &ast::Function,
-        list: &ast::FunctionArgumentList,
-        over: &WindowType,
+        call: &syntax::Call,
+
+        over: &Over,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         enter_window(&mut self.levels, position)?;
         let name = callee.name.as_str();
-        let given = self.arguments_of(callee, &list.args, position)?;
+        let given = self.arguments_of(callee, &call.args, position)?;
         let filter = self.filter(call)?;
         if let Some(level) = self.levels.last_mut() {
             level.in_window = false;
@@ -73,7 +66,7 @@ impl Binder<'_> {
         let (function, args, ty) = self.any_function(callee, given, position)?;
         let is_aggregate = matches!(function.body, Body::Aggregate(_) | Body::UserAggregate(_));
         if is_aggregate {
-            self.require_star(callee, list, position)?;
+            self.require_star(callee, call, position)?;
         }
         let fold = self.bind_user_aggregate(&function, &args)?;
         let (function, args) = in_collation(&self.resolver, function, args)?;
@@ -84,10 +77,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
         }
         let refused = match () {
-            () if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) => {
-                "DISTINCT is not implemented for window functions"
-            }
-            () if !list.clauses.is_empty() => {
+            () if call.is_distinct => "DISTINCT is not implemented for window functions",
+            () if !call.order.is_empty() => {
                 "aggregate ORDER BY is not implemented for window functions"
             }
             () if filter.is_some() && !is_aggregate => {
@@ -100,8 +91,8 @@ impl Binder<'_> {
             return Err(error.at_if(position));
         }
         let window = match over {
-            WindowType::NamedWindow(ident) => self.known_window(ident)?.window,
-            WindowType::WindowSpec(spec) => self.bind_window(spec)?.0,
+            Over::Named(ident) => self.known_window(ident)?.window,
+            Over::Window(spec) => self.bind_window(spec)?.0,
         };
         let (distinct, order) = (false, Vec::new());
         let call = (window, AggregateCall { function, args, distinct, filter, order, ty, fold });
@@ -118,7 +109,7 @@ impl Binder<'_> {
     }
 
     /// Binds a window definition and returns whether it has a frame clause.
-    fn bind_window(&mut self, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
+    fn bind_window(&mut self, spec: &syntax::Window) -> SqlResult<(Window, bool)> {
         let clause = self.levels.last().map_or(Clause::Select, |level| level.clause);
         self.clause(Clause::Window);
         let result = self.bind_window_spec(spec);
@@ -126,9 +117,7 @@ impl Binder<'_> {
         result
     }
 
-    fn bind_window_spec(&mut self, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
-        let exclude = syntax::frame_exclude(spec, &self.origin.source_map);
-        let base = syntax::base_window(spec, &self.origin.source_map);
+    fn bind_window_spec(&mut self, spec: &syntax::Window) -> SqlResult<(Window, bool)> {
         let mut partition = Vec::with_capacity(spec.partition_by.len());
         for expr in &spec.partition_by {
             let (expr, place) = self.located(expr)?;
@@ -142,9 +131,9 @@ impl Binder<'_> {
             let expr = self.settle(expr, place)?;
             order.push(self.sort_key(expr, &key.options)?);
         }
-        if let Some(ident) = base {
+        if let Some(ident) = &spec.base {
             let NamedWindow { name, window, has_frame } = self.known_window(ident)?;
-            let position = self.origin.source_map.of_ident(ident);
+            let position = ident.position;
             let overrides = |clause| {
                 Err(wrong(
                     format!("cannot override {clause} clause of window \"{name}\""),
@@ -160,7 +149,7 @@ impl Binder<'_> {
             if has_frame {
                 let text = format!("cannot copy window \"{name}\" because it has a frame clause");
                 let error = wrong(text, position);
-                return Err(match order.is_empty() && spec.window_frame.is_none() {
+                return Err(match order.is_empty() && spec.frame.is_none() {
                     true => error.hint("Omit the parentheses in this OVER clause."),
                     false => error,
                 });
@@ -170,36 +159,23 @@ impl Binder<'_> {
                 order = window.order;
             }
         }
-        let frame = match &spec.window_frame {
+        let frame = match &spec.frame {
             None => Frame::DEFAULT,
-            Some(frame) => {
-                let exclude = match exclude {
-                    FrameExclude::Nothing => FrameExclusion::None,
-                    FrameExclude::CurrentRow => FrameExclusion::CurrentRow,
-                    FrameExclude::Group => FrameExclusion::Group,
-                    FrameExclude::Ties => FrameExclusion::Ties,
-                };
-                self.bind_frame(frame, exclude, &order)?
-            }
+            Some(frame) => self.bind_frame(frame, &order)?,
         };
-        Ok((Window { partition, order, frame }, spec.window_frame.is_some()))
+        Ok((Window { partition, order, frame }, spec.frame.is_some()))
     }
 
-    fn bind_frame(
-        &mut self,
-        frame: &ast::WindowFrame,
-        exclude: FrameExclusion,
-        order: &[SortKey],
-    ) -> SqlResult<Frame> {
-        use WindowFrameBound::{CurrentRow, Following, Preceding};
-        let end = frame.end_bound.as_ref().unwrap_or(&CurrentRow);
-        let refused = match (&frame.start_bound, end) {
+    fn bind_frame(&mut self, frame: &syntax::Frame, order: &[SortKey]) -> SqlResult<Frame> {
+        use syntax::FrameBound::{CurrentRow, Following, Preceding};
+        let end = frame.end.as_ref().unwrap_or(&CurrentRow);
+        let refused = match (&frame.start, end) {
             (Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
             (_, Preceding(None)) => "frame end cannot be UNBOUNDED PRECEDING",
             (CurrentRow, Preceding(_)) => {
                 "frame starting from current row cannot have preceding rows"
             }
-            (Following(_), CurrentRow) if frame.end_bound.is_none() => {
+            (Following(_), CurrentRow) if frame.end.is_none() => {
                 "frame starting from following row cannot end with current row"
             }
             (Following(_), CurrentRow | Preceding(_)) => {
@@ -210,34 +186,40 @@ impl Binder<'_> {
         if !refused.is_empty() {
             return Err(wrong(refused, None));
         }
-        let unit = match frame.units {
-            WindowFrameUnits::Rows => FrameUnit::Rows,
-            WindowFrameUnits::Range => FrameUnit::Range,
-            WindowFrameUnits::Groups => FrameUnit::Groups,
+        let unit = match frame.unit {
+            syntax::FrameUnit::Rows => FrameUnit::Rows,
+            syntax::FrameUnit::Range => FrameUnit::Range,
+            syntax::FrameUnit::Groups => FrameUnit::Groups,
         };
         if unit == FrameUnit::Groups && order.is_empty() {
             return Err(wrong("GROUPS mode requires an ORDER BY clause", None));
         }
-        let start = self.bind_frame_bound(&frame.start_bound, unit, order)?;
+        let start = self.bind_frame_bound(&frame.start, unit, order)?;
         let end = self.bind_frame_bound(end, unit, order)?;
+        let exclude = match frame.exclude {
+            FrameExclude::Nothing => FrameExclusion::None,
+            FrameExclude::CurrentRow => FrameExclusion::CurrentRow,
+            FrameExclude::Group => FrameExclusion::Group,
+            FrameExclude::Ties => FrameExclusion::Ties,
+        };
         Ok(Frame { unit, start, end, exclude })
     }
 
     fn bind_frame_bound(
         &mut self,
-        bound: &WindowFrameBound,
+        bound: &syntax::FrameBound,
         unit: FrameUnit,
         order: &[SortKey],
     ) -> SqlResult<FrameBound> {
         let (offset, make): (_, fn(FrameOffset) -> FrameBound) = match bound {
-            WindowFrameBound::CurrentRow => return Ok(FrameBound::Current),
-            WindowFrameBound::Preceding(None) | WindowFrameBound::Following(None) => {
+            syntax::FrameBound::CurrentRow => return Ok(FrameBound::Current),
+            syntax::FrameBound::Preceding(None) | syntax::FrameBound::Following(None) => {
                 return Ok(FrameBound::Unbounded);
             }
-            WindowFrameBound::Preceding(Some(offset)) => (offset, FrameBound::Preceding),
-            WindowFrameBound::Following(Some(offset)) => (offset, FrameBound::Following),
+            syntax::FrameBound::Preceding(Some(offset)) => (offset, FrameBound::Preceding),
+            syntax::FrameBound::Following(Some(offset)) => (offset, FrameBound::Following),
         };
-        let offset = syntax::frame_offset(offset);
+
         let (what, clause) = match unit {
             FrameUnit::Rows => ("ROWS", "window ROWS"),
             FrameUnit::Range => ("RANGE", "window RANGE"),

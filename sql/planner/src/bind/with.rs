@@ -12,13 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use sql_parse::name;
-use sql_parse::source_map::SourceMap;
+use sql_parse::syntax::{self, Name};
 use sql_parse::walk;
 use sql_plan::{Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::{Tree, grow_stack};
-use sqlparser::ast::{self, CteAsMaterialized};
 
 use super::join::move_outer;
 use super::{Binder, Subplans};
@@ -38,7 +36,13 @@ pub(super) enum Kind {
     Silent,
     /// Rebound at each reference, with the first `levels` levels and `withs` CTEs in scope.
     /// With `may_scope`, it can become [`Kind::Scoped`].
-    Anew { cte: Arc<Tree<ast::Cte>>, recursive: bool, levels: usize, withs: usize, may_scope: bool },
+    Anew {
+        cte: Arc<Tree<syntax::Cte>>,
+        recursive: bool,
+        levels: usize,
+        withs: usize,
+        may_scope: bool,
+    },
     /// Volatile and correlated: the ID of its work table, its plan and its columns.
     Scoped(usize, Arc<Node>, Vec<OutputColumn>),
     /// The recursive CTE being bound: its ID, its columns, and the number hidden from `*`.
@@ -53,57 +57,48 @@ pub(crate) struct CteReference {
     pub(crate) hidden: usize,
 }
 
-fn writes(query: &ast::Query) -> bool {
-    use ast::SetExpr as S;
-    match &*query.body {
-        S::Insert(_) | S::Update(_) | S::Delete(_) | S::Merge(_) => true,
-        S::Query(query) => writes(query),
-        _ => false,
-    }
+fn writes(query: &syntax::Query) -> bool {
+    query.innermost_body().writes()
 }
 
-/// Refuses a subquery that writes, which sqlparser accepts, or whose WITH queries do.
-pub(super) fn check_subquery(query: &ast::Query, source_map: &SourceMap) -> SqlResult<()> {
+/// Refuses a subquery that writes, or whose WITH queries do.
+pub(super) fn check_subquery(query: &syntax::Query) -> SqlResult<()> {
     if writes(query) {
         let text = "a subquery must not be INSERT, UPDATE, DELETE or MERGE";
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(source_map.of_query(query)));
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(query.position));
     }
-    let mut ctes = query.with.iter().flat_map(|with| &with.cte_tables);
-    ctes.find(|cte| writes(&cte.query)).map_or(Ok(()), |cte| Err(nested_write(cte, source_map)))
+    let mut ctes = query.with.iter().flat_map(|with| &with.ctes);
+    ctes.find(|cte| writes(&cte.query)).map_or(Ok(()), |cte| Err(nested_write(cte)))
 }
 
-fn nested_write(cte: &ast::Cte, source_map: &SourceMap) -> SqlError {
+fn nested_write(cte: &syntax::Cte) -> SqlError {
     let text = "WITH clause containing a data-modifying statement must be at the top level";
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(source_map.of_ident(&cte.alias.name))
-}
-
-fn is_materialized(cte: &ast::Cte) -> Option<bool> {
-    cte.materialized.as_ref().map(|option| matches!(option, CteAsMaterialized::Materialized))
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(cte.name.position)
 }
 
 impl Binder<'_> {
     /// Brings CTEs into scope. Returns the previous count, for `pop_with`.
-    pub(super) fn push_with(&mut self, with: Option<&ast::With>) -> SqlResult<usize> {
+    pub(super) fn push_with(&mut self, with: Option<&syntax::With>) -> SqlResult<usize> {
         let before = self.subplans.withs.len();
         let Some(with) = with else { return Ok(before) };
         let mut names = BTreeSet::new();
-        for cte in &with.cte_tables {
-            let name = name::fold(&cte.alias.name);
-            if !names.insert(name.clone()) {
+        for cte in &with.ctes {
+            let name = &cte.name.name;
+            if !names.insert(name) {
                 let text = format!("WITH query name \"{name}\" specified more than once");
                 let error = SqlError::new(SqlState::DUPLICATE_ALIAS, text);
-                return Err(error.at_if(self.origin.source_map.of_ident(&cte.alias.name)));
+                return Err(error.at_if(cte.name.position));
             }
         }
-        for cte in order(with, &self.origin.source_map)? {
-            let name = name::fold(&cte.alias.name);
+        for cte in order(with)? {
+            let name = cte.name.name.clone();
             let recursive = with.recursive && refers(&cte.query, &name);
             let is_top = self.levels.is_empty() && self.budget.queries <= 1;
             let kind = if writes(&cte.query) && !is_top {
-                return Err(nested_write(cte, &self.origin.source_map));
+                return Err(nested_write(cte));
             } else if self.levels.is_empty() && self.subplans.steps == 0 {
                 let (node, columns) = self.bind_cte(cte, recursive)?;
-                let materialized = is_materialized(cte);
+                let materialized = cte.materialized;
                 let is_silent = columns.is_empty() && writes(&cte.query);
                 self.subplans.ctes.push(node);
                 match is_silent {
@@ -127,7 +122,7 @@ impl Binder<'_> {
     /// Binds a query's body with its CTEs in scope.
     pub(super) fn with_ctes(
         &mut self,
-        with: Option<&ast::With>,
+        with: Option<&syntax::With>,
         body: &mut dyn FnMut(&mut Self) -> Bound,
     ) -> Bound {
         let before = self.push_with(with)?;
@@ -157,21 +152,20 @@ impl Binder<'_> {
 
     fn bind_cte(
         &mut self,
-        cte: &ast::Cte,
+        cte: &syntax::Cte,
         recursive: bool,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let name = name::fold(&cte.alias.name);
-        let recursion = self.origin.source_map.recursion(cte);
+        let name = &cte.name.name;
         if recursive {
-            let (node, columns) = self.bind_recursive(cte, &name, &recursion)?;
+            let (node, columns) = self.bind_recursive(cte)?;
             return Ok((node, without_fields(columns)));
         }
-        if recursion != sql_parse::Recursion::default() {
+        if cte.recursion != syntax::Recursion::default() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive"));
         }
         let (node, mut columns) = self.query_or_write(&cte.query, None)?;
-        let place = self.origin.source_map.of_ident(&cte.alias.name);
-        rename(&mut columns, cte, &name).map_err(|error| error.at_if(place))?;
+        let place = cte.name.position;
+        rename(&mut columns, cte, name).map_err(|error| error.at_if(place))?;
         Ok((node, columns))
     }
 
@@ -226,8 +220,7 @@ impl Binder<'_> {
                 if is_volatile && !node.is_correlated() && !node.reads_outer_work_table() {
                     self.subplans.ctes.push(node);
                     let index = self.subplans.ctes.len() - 1;
-                    self.subplans.withs[at].kind =
-                        Kind::Once(index, columns, is_materialized(&cte));
+                    self.subplans.withs[at].kind = Kind::Once(index, columns, cte.materialized);
                     return self.resolve_cte(name);
                 }
                 if is_volatile && may_scope {
@@ -285,8 +278,8 @@ fn without_fields(columns: Vec<OutputColumn>) -> Vec<OutputColumn> {
 }
 
 /// Applies a CTE's column aliases.
-pub(super) fn rename(outputs: &mut [OutputColumn], cte: &ast::Cte, with: &str) -> SqlResult<()> {
-    let names = &cte.alias.columns;
+pub(super) fn rename(outputs: &mut [OutputColumn], cte: &syntax::Cte, with: &str) -> SqlResult<()> {
+    let names = &cte.columns;
     if names.len() > outputs.len() {
         return Err(SqlError::new(
             SqlState::INVALID_COLUMN_REFERENCE,
@@ -298,50 +291,33 @@ pub(super) fn rename(outputs: &mut [OutputColumn], cte: &ast::Cte, with: &str) -
         ));
     }
     for (output, column) in outputs.iter_mut().zip(names) {
-        output.name = name::fold(&column.name);
+        output.name.clone_from(column);
     }
     Ok(())
 }
 
-/// A name without a schema.
-pub(super) fn unqualified(name: &ast::ObjectName) -> Option<String> {
-    match name.0.as_slice() {
-        [ast::ObjectNamePart::Identifier(ident)] => Some(name::fold(ident)),
-        _ => None,
-    }
-}
-
 /// Returns whether a query contains this unqualified table name, ignoring scope.
-pub(super) fn refers(query: &ast::Query, name: &str) -> bool {
-    names_table(query, name)
-}
-
-fn names_table<V: walk::Tree>(tree: &V, name: &str) -> bool {
-    let is_it = |relation: &ast::ObjectName| match unqualified(relation) {
-        Some(found) if found == name => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
+pub(super) fn refers(query: &syntax::Query, name: &str) -> bool {
+    let is_it = |relation: &Name| match relation.unqualified() == Some(name) {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(()),
     };
-    grow_stack(|| walk::relations(tree, is_it).is_break())
+    walk::relations(query, is_it).is_break()
 }
 
 /// Sorts CTEs in dependency order, since RECURSIVE allows forward references.
-pub(super) fn order<'w>(
-    with: &'w ast::With,
-    source_map: &SourceMap,
-) -> SqlResult<Vec<&'w ast::Cte>> {
-    let all = &with.cte_tables;
+pub(super) fn order(with: &syntax::With) -> SqlResult<Vec<&syntax::Cte>> {
+    let all = &with.ctes;
     if !with.recursive {
         return Ok(all.iter().collect());
     }
-    let names: BTreeMap<String, usize> =
-        all.iter().enumerate().map(|(at, cte)| (name::fold(&cte.alias.name), at)).collect();
+    let names: BTreeMap<&str, usize> =
+        all.iter().enumerate().map(|(at, cte)| (cte.name.name.as_str(), at)).collect();
     let read_by = |at: usize| {
         let mut read = BTreeSet::new();
-        let _: ControlFlow<()> = grow_stack(|| {
-            walk::relations(&*all[at].query, |relation| {
-                read.extend(unqualified(relation).and_then(|name| names.get(&name)).copied());
-                ControlFlow::Continue(())
-            })
+        let _: ControlFlow<()> = walk::relations(&all[at].query, |relation| {
+            read.extend(relation.unqualified().and_then(|name| names.get(name)).copied());
+            ControlFlow::Continue(())
         });
         read.remove(&at);
         read
@@ -365,7 +341,7 @@ pub(super) fn order<'w>(
             }
             if std::mem::replace(&mut begun[next], true) {
                 let text = "mutual recursion between WITH items is not implemented";
-                let position = source_map.of_ident(&all[next].alias.name);
+                let position = all[next].name.position;
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
             }
             under_way.push((next, read_by(next)));

@@ -7,10 +7,10 @@
 
 use sql_catalog::system::{row_type, type_of_rows};
 use sql_parse::FunctionAlias;
+use sql_parse::syntax::{self, JoinCondition, JoinTree, Name};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, UserType};
-use sqlparser::ast;
 
 use super::ConstantMode;
 use crate::bind::scope::{Entry, Scope};
@@ -64,7 +64,7 @@ impl Binder<'_> {
     /// Runs `bind` on the items of a join. `has_alias` is true for `(a JOIN b) AS j`.
     pub(crate) fn in_join<T>(
         &mut self,
-        join: &ast::TableWithJoins,
+        join: &JoinTree,
         has_alias: bool,
         bind: impl FnOnce(&mut Self) -> T,
     ) -> T {
@@ -72,7 +72,8 @@ impl Binder<'_> {
         let Some(recorder) = self.origin.recorder() else { return bind(self) };
         let before = recorder.joins;
         recorder.joins = before.at(depth);
-        recorder.joins.is_natural |= join.joins.iter().any(is_natural);
+        recorder.joins.is_natural |=
+            join.joins.iter().any(|it| matches!(it.condition, JoinCondition::Natural));
         recorder.joins.has_alias |= has_alias;
         let result = bind(self);
         if let Some(recorder) = self.origin.recorder() {
@@ -85,8 +86,8 @@ impl Binder<'_> {
     pub(crate) fn record_table_alias(
         &mut self,
         scope: &mut Scope,
-        name: &ast::ObjectName,
-        alias: Option<&ast::TableAlias>,
+        name: &Name,
+        alias: Option<&syntax::Alias>,
     ) -> SqlResult<()> {
         self.origin.record_positions(scope, alias);
         let (depth, is_view) = (self.budget.queries, self.origin.view.is_some());
@@ -102,8 +103,8 @@ impl Binder<'_> {
             return Ok(());
         }
         let position = match alias {
-            Some(alias) => self.origin.source_map.of_ident(&alias.name),
-            None => self.origin.source_map.of_name(name),
+            Some(alias) => alias.name.position,
+            None => name.position,
         };
         let (Some(position), Some(item)) = (position, scope.items.first()) else { return Ok(()) };
         let Some(table) = &item.table else { return Ok(()) };
@@ -115,8 +116,8 @@ impl Binder<'_> {
     }
 
     /// Keeps a view's column aliases on their columns when a table is about to lose an earlier one.
-    fn record_dropped_column(&mut self, scope: &mut Scope, alias: Option<&ast::TableAlias>) {
-        let position = alias.and_then(|alias| self.origin.source_map.of_ident(&alias.name));
+    fn record_dropped_column(&mut self, scope: &mut Scope, alias: Option<&syntax::Alias>) {
+        let position = alias.and_then(|alias| alias.name.position);
         let (depth, written) = (self.budget.queries, alias.map_or(0, |alias| alias.columns.len()));
         let Some(recorder) = self.origin.recorder() else { return };
         let ConstantMode::Stored(Some(UserType::Composite(new))) = recorder.reading else { return };
@@ -147,10 +148,10 @@ impl Binder<'_> {
     pub(crate) fn rename_join(
         &mut self,
         scope: &mut Scope,
-        alias: &ast::TableAlias,
-        rename: fn(&mut Scope, Option<&ast::TableAlias>) -> SqlResult<()>,
+        alias: &syntax::Alias,
+        rename: fn(&mut Scope, Option<&syntax::Alias>) -> SqlResult<()>,
     ) -> SqlResult<()> {
-        let (position, depth) = (self.origin.source_map.of_ident(&alias.name), self.budget.queries);
+        let (position, depth) = (alias.name.position, self.budget.queries);
         let Some(recorder) = self.origin.recorder() else { return rename(scope, Some(alias)) };
         let all = scope.star.clone();
         scope.star.retain(|at| !is_added(&scope.entries[*at]));
@@ -179,20 +180,11 @@ impl Binder<'_> {
 impl Origin {
     /// Makes a function's body depend on the columns that an alias names by position, since dropping
     /// one would shift the names. A view's aliases are rewritten instead.
-    fn record_positions(&mut self, scope: &Scope, alias: Option<&ast::TableAlias>) {
+    fn record_positions(&mut self, scope: &Scope, alias: Option<&syntax::Alias>) {
         let count = alias.filter(|_| self.view.is_none()).map_or(0, |alias| alias.columns.len());
         for at in scope.star.iter().take(count) {
             let source = scope.entries[*at].source;
             self.record_column(source.filter(|_| !super::is_field(source)));
         }
     }
-}
-
-fn is_natural(join: &ast::Join) -> bool {
-    use ast::JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
-    matches!(
-        &join.join_operator,
-        Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on) | FullOuter(on)
-            if matches!(on, ast::JoinConstraint::Natural)
-    )
 }

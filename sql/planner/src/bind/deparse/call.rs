@@ -4,65 +4,34 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::function::{Body, Function, FunctionRef, ParamType};
-use sql_parse::{FrameExclude, name, syntax};
+use sql_parse::syntax::{
+    self, Argument, Form, FormKind, FrameBound, FrameExclude, FrameUnit, Literal, Name, Over, Step,
+    Subscript, Value,
+};
+
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{Datum, SqlType, geometry};
-use sqlparser::ast::{
-    self, AccessExpr, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, Subscript, WindowFrameBound, WindowType,
-};
+use sql_values::types::{Datum, SqlType, TypeId, geometry};
 
 use super::{Enclosing, Fragment, Printer, Shape, unknown};
-use crate::bind::access::leading_name;
+
 use crate::bind::call::is_form;
 use crate::bind::candidates::{CallArguments, origin};
 use crate::bind::home::home_of_function;
 use crate::bind::overloads::{Signature, is_hidden};
-use crate::bind::resolve::catalog_operator;
+
 use crate::bind::udf::Callee;
 
 impl Printer<'_, '_> {
     /// Prints a call or function-like expression.
-    pub(super) fn call(&mut self, call: &ast::Function) -> SqlResult<Fragment> {
-        let list = match &call.args {
-            FunctionArguments::None => {
-                // A keyword such as CURRENT_DATE.
-                let ty = self.binder.call(call)?.ty();
-                return Ok(Fragment::new(call.name.to_string().to_uppercase(), ty, Shape::Plain));
-            }
-            FunctionArguments::Subquery(query) => {
-                let ty = self.binder.call(call)?.ty();
-                let callee = self.binder.callee(&call.name)?;
-                let text = format!("({})", self.inner(query)?);
-                return match callee.name.as_str() {
-                    "array" => Ok(Fragment::new(format!("ARRAY{text}"), ty, Shape::Plain)),
-                    _ => self.resolved(
-                        &callee,
-                        vec![Fragment::new(text, ty, Shape::Plain)],
-                        false,
-                        "",
-                    ),
-                };
-            }
-            FunctionArguments::List(list) => list,
-        };
+    pub(super) fn call(&mut self, call: &syntax::Call) -> SqlResult<Fragment> {
         let mut behind = String::new();
-        let mut keys = Vec::new();
-        for clause in &list.clauses {
-            let FunctionArgumentClause::OrderBy(order) = clause else {
-                return Err(unknown(clause));
-            };
-            let mut key = |printer: &mut Self, expr: &ast::Expr| {
-                let piece = printer.expr(expr)?;
-                let piece = printer.settled(piece)?;
-                Ok(printer.key(&piece))
-            };
-            keys.push(self.order(order, &mut key)?);
+        let mut order = String::new();
+        if !call.order.is_empty() {
+            order = format!(" ORDER BY {}", self.order(&call.order, &mut Self::settled_key)?);
         }
-        let order = keys.first().map_or(String::new(), |keys| format!(" ORDER BY {keys}"));
         let mut sorted = Vec::new();
         if !call.within_group.is_empty() {
             let (mut texts, mut at) = (Vec::new(), 0);
@@ -70,7 +39,7 @@ impl Printer<'_, '_> {
                 let piece = self.expr(&key.expr)?;
                 sorted.push(self.settled(piece)?);
             }
-            let mut key = |printer: &mut Self, _: &ast::Expr| {
+            let mut key = |printer: &mut Self, _: &syntax::Expr| {
                 at += 1;
                 Ok(printer.key(&sorted[at - 1]))
             };
@@ -83,40 +52,41 @@ impl Printer<'_, '_> {
         }
         match &call.over {
             None => {}
-            Some(WindowType::NamedWindow(name)) => {
-                behind.push_str(&format!(" OVER {}", quoted_identifier(&name::fold(name))));
+            Some(Over::Named(name)) => {
+                behind.push_str(&format!(" OVER {}", quoted_identifier(&name.name)));
             }
-            Some(WindowType::WindowSpec(spec)) => {
+            Some(Over::Window(spec)) => {
                 let window = self.window(spec)?;
                 behind.push_str(&format!(" OVER {window}"));
             }
         }
-        let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
-        let first = if is_distinct { "DISTINCT " } else { "" };
-        let piece = self.listed(&call.name, &list.args, (first, &order), sorted, Some(call))?;
+        let first = if call.is_distinct { "DISTINCT " } else { "" };
+        let piece = self.listed(call, (first, &order), sorted, false)?;
         Ok(Fragment { text: piece.text + &behind, ..piece })
     }
 
     /// Prints a function in FROM with its arguments.
-    pub(super) fn call_of(
-        &mut self,
-        name: &ast::ObjectName,
-        args: &[FunctionArg],
-    ) -> SqlResult<Fragment> {
-        self.listed(name, args, ("", ""), Vec::new(), None)
+    pub(super) fn call_of(&mut self, call: &syntax::Call) -> SqlResult<Fragment> {
+        self.listed(call, ("", ""), Vec::new(), true)
+    }
+
+    /// Prints a key of an aggregate or a window.
+    fn settled_key(&mut self, expr: &syntax::Expr) -> SqlResult<String> {
+        let piece = self.expr(expr)?;
+        let piece = self.settled(piece)?;
+        Ok(self.key(&piece))
     }
 
     /// Prints a call with text before and after its arguments. `sorted` holds the WITHIN GROUP
-    /// keys. `whole` is `None` for a function in FROM.
+    /// keys.
     fn listed(
         &mut self,
-        name: &ast::ObjectName,
-        args: &[FunctionArg],
+        call: &syntax::Call,
         (first, last): (&str, &str),
         sorted: Vec<Fragment>,
-        whole: Option<&ast::Function>,
+        is_in_from: bool,
     ) -> SqlResult<Fragment> {
-        let callee = self.binder.callee(name)?;
+        let (callee, args) = (self.binder.callee(&call.name)?, &call.args);
         if self.binder.json_syntax_of(&callee, args, None).is_some() {
             return match first {
                 "" => self.json_call(&callee.name, args, last),
@@ -128,26 +98,26 @@ impl Printer<'_, '_> {
         let (mut is_positional, mut has_star) = (true, false);
         for arg in args {
             match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Identifier(form)))
+                Argument::Value(syntax::Expr::Identifier(form))
                     if callee.name == "normalize" && pieces.len() == 1 && is_form(form) =>
                 {
                     is_positional = false;
-                    let form = form.value.to_uppercase();
+                    let form = form.name.to_uppercase();
                     pieces.push(Fragment::new(form, SqlType::Text, Shape::Plain));
                 }
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => {
+                Argument::Value(expr) => {
                     pieces.push(self.expr(expr)?.into_item());
                 }
-                FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
+                Argument::Star => {
                     let (function, _, ty) =
                         self.binder.any_function(&callee, Vec::new().into(), None)?;
                     let name =
                         self.resolving_name(&callee, &function, Signature::positional(&[]))?;
                     return Ok(Fragment::new(format!("{name}(*)"), ty, Shape::Call));
                 }
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
+                Argument::WholeRow(table) => {
                     has_star = true;
-                    let table = name::object(table, &self.binder.origin.source_map)?;
+
                     let ty = self.binder.starred(&table.name, table.position)?.ty();
                     let current = self.row_name(&table.name).filter(|_| !self.is_bare);
                     let text = format!(
@@ -156,20 +126,22 @@ impl Printer<'_, '_> {
                     );
                     pieces.push(Fragment::new(text, ty, Shape::Plain));
                 }
-                argument if let Some(expr) = syntax::variadic_argument(argument) => {
+                Argument::Variadic(expr) => {
                     is_variadic = true;
                     pieces.push(self.expr(expr)?.into_item());
                 }
-                named => {
+                Argument::Named { name, is_variadic, value } => {
                     is_positional = false;
-                    let (label, expr) = named_argument(named).ok_or_else(|| unknown(named))?;
-                    let piece = self.expr(expr)?.into_item();
-                    pieces.push(Fragment { text: format!("{label} => {}", piece.text), ..piece });
+                    let word = if *is_variadic { "VARIADIC " } else { "" };
+                    let piece = self.expr(value)?.into_item();
+                    let text = format!("{word}{} => {}", quoted_identifier(name), piece.text);
+                    pieces.push(Fragment { text, ..piece });
                 }
+                Argument::Clauses(_) => return Err(unknown("this argument")),
             }
         }
         if !is_positional {
-            return self.unresolved(name, pieces, (first, last), whole, false);
+            return self.unresolved(call, pieces, (first, last), is_in_from, false);
         }
         if !callee.is_elsewhere() {
             let word = callee.name.to_uppercase();
@@ -210,31 +182,31 @@ impl Printer<'_, '_> {
         let around = (first, last);
         // A call of a type's name resolves to a cast, which cannot stand in FROM.
         if let Ok(call) = self.called(&callee, pieces.clone(), sorted, is_variadic, around)
-            && (whole.is_some() || matches!(call.shape, Shape::Call | Shape::Plain))
+            && (!is_in_from || matches!(call.shape, Shape::Call | Shape::Plain))
         {
             return Ok(call);
         }
         if is_variadic && let Some(last) = pieces.last_mut() {
             last.text.insert_str(0, "VARIADIC ");
         }
-        self.unresolved(name, pieces, around, whole, !is_variadic)
+        self.unresolved(call, pieces, around, is_in_from, !is_variadic)
     }
 
     /// Prints a call that the argument types alone do not resolve, such as one with named or omitted
     /// arguments. The stored name identifies the function, and the bound call supplies the types.
     fn unresolved(
         &mut self,
-        name: &ast::ObjectName,
+        call: &syntax::Call,
         mut pieces: Vec<Fragment>,
         (first, last): (&str, &str),
-        whole: Option<&ast::Function>,
+        is_in_from: bool,
         is_positional: bool,
     ) -> SqlResult<Fragment> {
-        let bound = whole.map(|call| self.binder.call(call)).transpose()?;
+        let bound = (!is_in_from).then(|| self.binder.call(call)).transpose()?;
         if let Some(Expr::Call { function, args, .. }) = &bound
             && is_positional
             && !function.variadic
-            && name::parts(name)?.last().is_some_and(|name| *name == function.name)
+            && call.name.name == function.name
         {
             for ((piece, arg), param) in pieces.iter_mut().zip(args).zip(&*function.args) {
                 if piece.is_open() && matches!(param, ParamType::Exact(_)) {
@@ -245,8 +217,12 @@ impl Printer<'_, '_> {
         let texts: Vec<&str> = pieces.iter().map(|piece| piece.text.as_str()).collect();
         let is_users =
             matches!(&bound, Some(Expr::Call { function, .. }) if origin(function).is_some());
-        let qualified = if is_users { None } else { self.contested_name(name)? };
-        let name = qualified.unwrap_or_else(|| name.to_string());
+        let qualified = if is_users { None } else { self.contested_name(&call.name)? };
+        let name = qualified.unwrap_or_else(|| match call.is_bare {
+            // The name may be a keyword, as in NORMALIZE.
+            true => call.name.name.clone(),
+            false => call.name.parts().map(quoted_identifier).collect::<Vec<_>>().join("."),
+        });
         let text = format!("{name}({first}{}{last})", texts.join(", "));
         Ok(Fragment::new(text, bound.map_or(SqlType::Record, |bound| bound.ty()), Shape::Call))
     }
@@ -254,7 +230,7 @@ impl Printer<'_, '_> {
     /// Returns the qualified name of a built-in or extension function, if the search path lacks its
     /// home or has a user's function of its name. With named or omitted arguments, any such function
     /// may take a call.
-    fn contested_name(&mut self, name: &ast::ObjectName) -> SqlResult<Option<String>> {
+    fn contested_name(&mut self, name: &Name) -> SqlResult<Option<String>> {
         let (catalog, functions) = (self.binder.resolver.catalog, self.binder.resolver.functions);
         let callee = self.binder.callee(name)?;
         let provided = match callee.schema.as_deref().map(Provider::parse) {
@@ -307,17 +283,7 @@ impl Printer<'_, '_> {
     /// A built-in function with arguments that are printed already.
     pub(super) fn invoked(&mut self, name: &str, args: Vec<Fragment>) -> SqlResult<Fragment> {
         let callee = Callee::built_in(name);
-        self.resolved(&callee, args, false, "")
-    }
-
-    fn resolved(
-        &mut self,
-        callee: &Callee,
-        args: Vec<Fragment>,
-        is_variadic: bool,
-        first: &str,
-    ) -> SqlResult<Fragment> {
-        self.called(callee, args, Vec::new(), is_variadic, (first, ""))
+        self.called(&callee, args, Vec::new(), false, ("", ""))
     }
 
     fn called(
@@ -437,33 +403,29 @@ impl Printer<'_, '_> {
     }
 
     /// A window's definition.
-    pub(super) fn window(&mut self, spec: &ast::WindowSpec) -> SqlResult<String> {
-        let exclude = syntax::frame_exclude(spec, &self.binder.origin.source_map);
-        let base = syntax::base_window(spec, &self.binder.origin.source_map);
+    pub(super) fn window(&mut self, spec: &syntax::Window) -> SqlResult<String> {
         let mut parts: Vec<String> = Vec::new();
-        parts.extend(base.map(|name| quoted_identifier(&name::fold(name))));
-        let mut key = |printer: &mut Self, expr: &ast::Expr| {
-            let piece = printer.expr(expr)?;
-            let piece = printer.settled(piece)?;
-            Ok(printer.key(&piece))
-        };
+        parts.extend(spec.base.as_ref().map(|base| quoted_identifier(&base.name)));
         if !spec.partition_by.is_empty() {
-            let keys = spec.partition_by.iter().map(|expr| key(self, expr));
+            let keys = spec.partition_by.iter().map(|expr| self.settled_key(expr));
             let keys = keys.collect::<SqlResult<Vec<_>>>()?;
             parts.push(format!("PARTITION BY {}", keys.join(", ")));
         }
         if !spec.order_by.is_empty() {
-            parts.push(format!("ORDER BY {}", self.order(&spec.order_by, &mut key)?));
+            parts.push(format!("ORDER BY {}", self.order(&spec.order_by, &mut Self::settled_key)?));
         }
-        if let Some(frame) = &spec.window_frame {
-            let start = self.frame_bound(&frame.start_bound)?;
-            parts.push(match &frame.end_bound {
-                None => format!("{} {start}", frame.units),
-                Some(end) => {
-                    format!("{} BETWEEN {start} AND {}", frame.units, self.frame_bound(end)?)
-                }
+        if let Some(frame) = &spec.frame {
+            let unit = match frame.unit {
+                FrameUnit::Rows => "ROWS",
+                FrameUnit::Range => "RANGE",
+                FrameUnit::Groups => "GROUPS",
+            };
+            let start = self.frame_bound(&frame.start)?;
+            parts.push(match &frame.end {
+                None => format!("{unit} {start}"),
+                Some(end) => format!("{unit} BETWEEN {start} AND {}", self.frame_bound(end)?),
             });
-            match exclude {
+            match frame.exclude {
                 FrameExclude::Nothing => {}
                 FrameExclude::CurrentRow => parts.push("EXCLUDE CURRENT ROW".to_owned()),
                 FrameExclude::Group => parts.push("EXCLUDE GROUP".to_owned()),
@@ -473,165 +435,124 @@ impl Printer<'_, '_> {
         Ok(format!("({})", parts.join(" ")))
     }
 
-    fn frame_bound(&mut self, bound: &WindowFrameBound) -> SqlResult<String> {
+    fn frame_bound(&mut self, bound: &FrameBound) -> SqlResult<String> {
         let (offset, word) = match bound {
-            WindowFrameBound::CurrentRow => return Ok("CURRENT ROW".to_owned()),
-            WindowFrameBound::Preceding(None) => return Ok("UNBOUNDED PRECEDING".to_owned()),
-            WindowFrameBound::Following(None) => return Ok("UNBOUNDED FOLLOWING".to_owned()),
-            WindowFrameBound::Preceding(Some(offset)) => (offset, "PRECEDING"),
-            WindowFrameBound::Following(Some(offset)) => (offset, "FOLLOWING"),
+            FrameBound::CurrentRow => return Ok("CURRENT ROW".to_owned()),
+            FrameBound::Preceding(None) => return Ok("UNBOUNDED PRECEDING".to_owned()),
+            FrameBound::Following(None) => return Ok("UNBOUNDED FOLLOWING".to_owned()),
+            FrameBound::Preceding(Some(offset)) => (offset, "PRECEDING"),
+            FrameBound::Following(Some(offset)) => (offset, "FOLLOWING"),
         };
-        // The parser takes every string here for an interval, but a number may count rows.
-        let string = syntax::frame_offset(offset);
-        let is_number = string.to_string().trim_matches('\'').trim().parse::<f64>().is_ok();
-        Ok(format!("{} {word}", self.expr(if is_number { string } else { offset })?.text))
+        // A string is an interval, unless it is a number that may count rows.
+        let piece = match offset {
+            syntax::Expr::Literal(Literal { value: Value::String(text), position, .. })
+                if text.trim().parse::<f64>().is_err() =>
+            {
+                let (ty, text) = (TypeId::Interval.def().ty, text.clone());
+                self.expr(&syntax::Expr::Interval { ty, text, position: *position })?
+            }
+            offset => self.expr(offset)?,
+        };
+        Ok(format!("{} {word}", piece.text))
     }
 
-    /// Prints an expression with special syntax.
-    pub(super) fn form(&mut self, expr: &ast::Expr) -> SqlResult<Fragment> {
-        use ast::Expr as E;
-        let plain = |text: String, ty: SqlType| Fragment::new(text, ty, Shape::Call);
-        match expr {
-            E::AtTimeZone { timestamp, time_zone } => {
-                let (ty, args) = self.parts_of("timezone", &[time_zone, timestamp])?;
-                let [zone, value] = args.as_slice() else { return Err(unknown(expr)) };
-                let value = self.within(value, Enclosing::Other);
-                let zone = self.within(zone, Enclosing::Other);
-                Ok(plain(format!("({value} AT TIME ZONE {zone})"), ty))
-            }
-            E::Extract { field, expr: source, .. } => {
-                let field = field.to_string().trim_matches(['\'', '"']).to_ascii_lowercase();
-                let source = self.expr(source)?;
-                let mut name = Fragment::new(String::new(), SqlType::Text, Shape::Constant);
-                name.stand = Expr::Const(Datum::text(field.as_str()), SqlType::Text);
-                let callee = Callee::built_in("extract");
-                let (_, ty, args) = self.fitting(&callee, vec![name, source], false)?;
-                let source = args.last().ok_or_else(|| unknown(expr))?;
-                Ok(plain(format!("EXTRACT({field} FROM {})", source.text), ty))
-            }
-            E::Position { expr: needle, r#in: hay } => {
-                let (ty, args) = self.parts_of("position", &[hay, needle])?;
-                let [hay, needle] = args.as_slice() else { return Err(unknown(expr)) };
-                Ok(plain(format!("POSITION(({}) IN ({}))", needle.text, hay.text), ty))
-            }
-            E::Substring { expr: text, substring_from, substring_for, special, shorthand } => {
-                let one = ast::Expr::value(ast::Value::Number("1".into(), false));
-                let mut args = vec![&**text, substring_from.as_deref().unwrap_or(&one)];
-                args.extend(substring_for.as_deref());
-                let (ty, args) = self.parts_of("substring", &args)?;
-                let words = if *special { ["(", ", ", ", "] } else { ["(", " FROM ", " FOR "] };
-                let name = match (*special, *shorthand) {
-                    (true, true) => "substr",
-                    (true, false) => "\"substring\"",
-                    _ => "SUBSTRING",
-                };
-                let args = args.iter().zip(words).map(|(arg, word)| format!("{word}{}", arg.text));
-                Ok(plain(format!("{name}{})", args.collect::<String>()), ty))
-            }
-            E::Trim { trim_where, trim_what, expr: text, trim_characters } => {
-                let (name, word) = match trim_where {
-                    Some(ast::TrimWhereField::Leading) => ("ltrim", "LEADING"),
-                    Some(ast::TrimWhereField::Trailing) => ("rtrim", "TRAILING"),
-                    _ => ("btrim", "BOTH"),
-                };
-                let mut args = vec![&**text];
-                args.extend(
-                    trim_what.as_deref().into_iter().chain(trim_characters.iter().flatten()),
-                );
-                let (ty, args) = self.parts_of(name, &args)?;
-                let what = args.get(1).map_or(String::new(), |what| format!(" {}", what.text));
-                let text = args.first().map_or("", |text| text.text.as_str());
-                Ok(plain(format!("TRIM({word}{what} FROM {text})"), ty))
-            }
-            E::Overlay { expr: text, overlay_what, overlay_from, overlay_for } => {
-                let mut args = vec![&**text, &**overlay_what, &**overlay_from];
-                args.extend(overlay_for.as_deref());
-                let (ty, args) = self.parts_of("overlay", &args)?;
-                let words = ["(", " PLACING ", " FROM ", " FOR "];
-                let args = args.iter().zip(words).map(|(arg, word)| format!("{word}{}", arg.text));
-                Ok(plain(format!("OVERLAY{})", args.collect::<String>()), ty))
-            }
-            E::Ceil { expr: number, .. } | E::Floor { expr: number, .. } => {
-                // Binding rejects the non-numeric forms.
-                self.binder.expr(expr)?;
-                let name = if matches!(expr, E::Ceil { .. }) { "ceil" } else { "floor" };
-                let number = self.expr(number)?;
-                self.invoked(name, vec![number])
-            }
-            E::Collate { expr: value, .. } => {
-                let value = self.expr(value)?;
-                let value = self.settled(value)?;
-                self.collated(expr, value)
-            }
-            E::IsNormalized { expr: value, form, negated } => {
-                let value = self.expr(value)?;
-                let value = self.settled(value)?;
-                let not = if *negated { "NOT " } else { "" };
-                let form = form.map_or(String::new(), |form| format!("{form} "));
-                let value = self.within(&value, Enclosing::Other);
-                Ok(plain(format!("({value} IS {not}{form}NORMALIZED)"), SqlType::Bool))
-            }
-            _ if let Some((operand, words)) = sql_parse::sql_json::postfix(expr) => {
-                self.postfix(expr, operand, &words)
-            }
-            E::Prefixed { prefix, value } => {
-                let value = self.expr(value)?;
-                self.operation(catalog_operator(&prefix.value), vec![value])
-            }
-            E::CompoundFieldAccess { root, access_chain } => self.part(expr, root, access_chain),
-            other => Err(unknown(other)),
+    /// Prints `whole`, a function with keywords among its arguments.
+    pub(super) fn form(&mut self, whole: &syntax::Expr, form: &Form) -> SqlResult<Fragment> {
+        let mut args = Vec::with_capacity(form.args.len() + 1);
+        if let FormKind::Extract(field) = &form.kind {
+            let stand = Expr::Const(Datum::text(field.as_str()), SqlType::Text);
+            args.push(Fragment {
+                stand,
+                ..Fragment::new(String::new(), SqlType::Text, Shape::Constant)
+            });
         }
+        for arg in &form.args {
+            args.push(self.expr(arg)?);
+        }
+        let function = form.kind.function();
+        // AT LOCAL shows no implicit cast of its operand.
+        if let (FormKind::AtLocal, [value]) = (&form.kind, args.as_slice()) {
+            let ty = match value.is_open() {
+                true => self.binder.expr(whole)?.ty(),
+                false => {
+                    self.binder.invoke(function, vec![(value.stand.clone(), None)], None)?.ty()
+                }
+            };
+            let text = format!("({} AT LOCAL)", self.within(value, Enclosing::Other));
+            return Ok(Fragment::new(text, ty, Shape::Call));
+        }
+        let (_, ty, args) = self.fitting(&Callee::built_in(function), args, false)?;
+        let with_words = |words: &[&str]| {
+            let parts = words.iter().zip(&args).flat_map(|(word, arg)| [*word, arg.text.as_str()]);
+            parts.chain([")"]).collect::<String>()
+        };
+        let trim = |side: &str, text: &Fragment| {
+            let characters = args.get(1).map_or(String::new(), |it| format!(" {}", it.text));
+            format!("TRIM({side}{characters} FROM {})", text.text)
+        };
+        let text = match (&form.kind, args.as_slice()) {
+            (FormKind::AtTimeZone, [zone, value]) => {
+                let [value, zone] = [value, zone].map(|it| self.within(it, Enclosing::Other));
+                format!("({value} AT TIME ZONE {zone})")
+            }
+            (FormKind::Extract(field), [_, source]) => {
+                format!("EXTRACT({field} FROM {})", source.text)
+            }
+            (FormKind::Position, [text, needle]) => {
+                format!("POSITION(({}) IN ({}))", needle.text, text.text)
+            }
+            (FormKind::Substring, _) => with_words(&["SUBSTRING(", " FROM ", " FOR "]),
+            (FormKind::SubstringSimilar, _) => with_words(&["\"substring\"(", ", ", ", "]),
+            (FormKind::TrimBoth, [text, ..]) => trim("BOTH", text),
+            (FormKind::TrimLeading, [text, ..]) => trim("LEADING", text),
+            (FormKind::TrimTrailing, [text, ..]) => trim("TRAILING", text),
+            (FormKind::Overlay, _) => with_words(&["OVERLAY(", " PLACING ", " FROM ", " FOR "]),
+            _ => return Err(unknown(function)),
+        };
+        Ok(Fragment::new(text, ty, Shape::Call))
     }
 
     /// Prints `whole`, a COLLATE expression whose operand is `value`.
-    pub(super) fn collated(&mut self, whole: &ast::Expr, value: Fragment) -> SqlResult<Fragment> {
+    pub(super) fn collated(
+        &mut self,
+        whole: &syntax::Expr,
+        value: Fragment,
+    ) -> SqlResult<Fragment> {
         let ty = self.binder.expr(whole)?.ty();
-        let named = ty.collation().ok_or_else(|| unknown(whole))?;
+        let named = ty.collation().ok_or_else(|| unknown("this COLLATE"))?;
         let name = self.binder.resolver.catalog.collation_called(&named.def)?;
         let text = format!("{} COLLATE {name}", self.within(&value, Enclosing::Other));
         Ok(Fragment::new(self.enclosed(text), ty, Shape::Test))
     }
 
-    fn parts_of(&mut self, name: &str, args: &[&ast::Expr]) -> SqlResult<(SqlType, Vec<Fragment>)> {
-        let args = args.iter().map(|arg| self.expr(arg)).collect::<SqlResult<Vec<_>>>()?;
-        let callee = Callee::built_in(name);
-        let (_, ty, args) = self.fitting(&callee, args, false)?;
-        Ok((ty, args))
-    }
-
     /// An element, a slice or a field.
-    fn part(
+    pub(super) fn part(
         &mut self,
-        whole: &ast::Expr,
-        root: &ast::Expr,
-        chain: &[AccessExpr],
+        whole: &syntax::Expr,
+        root: &syntax::Expr,
+        chain: &[Step],
     ) -> SqlResult<Fragment> {
         let ty = self.binder.expr(whole)?.ty();
-        let (idents, chain) = leading_name(root, chain);
-        let root = match idents.len() > 1 {
-            true => self.expr(&ast::Expr::CompoundIdentifier(idents))?,
-            false => self.expr(root)?,
-        };
+        let root = self.expr(root)?;
         let has_keys = matches!(root.ty.underlying(), SqlType::Jsonb | SqlType::Hstore);
         // Adjacent subscripts would be read as those of one multidimensional array.
-        let is_element =
-            root.text.ends_with(']') && matches!(chain, [AccessExpr::Subscript(_), ..]);
+        let is_element = root.text.ends_with(']') && matches!(chain, [Step::Subscript(_), ..]);
         let (mut text, mut shape) = (root.text, if is_element { Shape::Plain } else { root.shape });
         for step in chain {
             match step {
-                AccessExpr::Dot(ast::Expr::Identifier(field)) => {
-                    let field = quoted_identifier(&name::fold(field));
+                Step::Field(field) => {
+                    let field = quoted_identifier(&field.name);
                     text = match shape {
                         Shape::Field => format!("{text}.{field}"),
                         _ => format!("({text}).{field}"),
                     };
                 }
-                AccessExpr::Dot(_) => return Err(unknown(whole)),
-                AccessExpr::Subscript(place) => {
+
+                Step::Subscript(place) => {
                     if !matches!(shape, Shape::Column | Shape::Field) {
                         text = format!("({text})");
                     }
-                    let mut bound = |place: &ast::Expr| {
+                    let mut bound = |place: &syntax::Expr| {
                         let piece = self.expr(place)?;
                         match has_keys || !piece.is_open() {
                             true => Ok(self.settled(piece)?.text),
@@ -639,13 +560,12 @@ impl Printer<'_, '_> {
                         }
                     };
                     let place = match place {
-                        Subscript::Index { index } => bound(index)?,
-                        Subscript::Slice { lower_bound, upper_bound, stride: None } => {
-                            let lower = lower_bound.as_ref().map(&mut bound).transpose()?;
-                            let upper = upper_bound.as_ref().map(&mut bound).transpose()?;
+                        Subscript::Index(index) => bound(index)?,
+                        Subscript::Slice { lower, upper } => {
+                            let lower = lower.as_ref().map(&mut bound).transpose()?;
+                            let upper = upper.as_ref().map(&mut bound).transpose()?;
                             format!("{}:{}", lower.unwrap_or_default(), upper.unwrap_or_default())
                         }
-                        Subscript::Slice { .. } => return Err(unknown(whole)),
                     };
                     text.push_str(&format!("[{place}]"));
                 }
@@ -653,22 +573,6 @@ impl Printer<'_, '_> {
             shape = Shape::Field;
         }
         Ok(Fragment::new(text, ty, shape))
-    }
-}
-
-/// Returns the text before `=>` and the value of a named argument.
-fn named_argument(argument: &FunctionArg) -> Option<(String, &ast::Expr)> {
-    if let Some((name, array)) = syntax::named_variadic_argument(argument) {
-        return Some((format!("VARIADIC {}", quoted_identifier(&name)), array));
-    }
-    match argument {
-        FunctionArg::Named { name, arg: FunctionArgExpr::Expr(value), .. }
-        | FunctionArg::ExprNamed {
-            name: ast::Expr::Identifier(name),
-            arg: FunctionArgExpr::Expr(value),
-            ..
-        } => Some((quoted_identifier(&name::fold(name)), value)),
-        _ => None,
     }
 }
 

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::function::ParamType;
+use sql_parse::syntax::{self, Connective, JsonKind, Pattern, Test, TypeName};
 use sql_parse::walk;
-use sql_parse::{name, syntax};
+
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::SqlType;
-use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
-use super::{Enclosing, Fragment, ITEM, Printer, Shape, bare, unknown};
+use super::{Enclosing, Fragment, ITEM, Printer, Shape, unknown};
 use crate::bind::overloads::Signature;
-use crate::bind::resolve::operator_name;
+use crate::bind::resolve::catalog_operator;
 use crate::bind::scope::{Entry, Scope};
 use crate::bind::system_column::is_system_column;
 use crate::bind::udf::Callee;
@@ -33,6 +33,10 @@ fn column_text(scope: &Scope, entry: &Entry) -> Option<(usize, String)> {
     Some((place, now.unwrap_or_else(|| entry.name.clone())))
 }
 
+fn names_of(idents: &[syntax::Ident]) -> Vec<String> {
+    idents.iter().map(|ident| ident.name.clone()).collect()
+}
+
 /// Pairs the fields of two operands, if both are row constructors.
 fn field_pairs(sides: &[Fragment]) -> Option<Vec<Vec<Fragment>>> {
     let [left, right] = sides else { return None };
@@ -43,11 +47,10 @@ fn field_pairs(sides: &[Fragment]) -> Option<Vec<Vec<Fragment>>> {
 
 impl Printer<'_, '_> {
     /// Returns the column name if `expr` is a plain column reference.
-    pub(super) fn column_of(&self, expr: &ast::Expr) -> Option<String> {
-        let parts = match expr {
-            ast::Expr::Identifier(ident) => vec![name::fold(ident)],
-            ast::Expr::CompoundIdentifier(idents) => idents.iter().map(name::fold).collect(),
-            ast::Expr::Nested(inner) => return self.column_of(inner),
+    pub(super) fn column_of(&self, expr: &syntax::Expr) -> Option<String> {
+        let parts = match expr.bare() {
+            syntax::Expr::Identifier(ident) => vec![ident.name.clone()],
+            syntax::Expr::Qualified(idents) => names_of(idents),
             _ => return None,
         };
         let (level, entry) = self.find(&parts)?;
@@ -110,13 +113,14 @@ impl Printer<'_, '_> {
         levels.next()
     }
 
-    fn column(&mut self, parts: &[String], expr: &ast::Expr) -> SqlResult<Fragment> {
+    fn column(&mut self, parts: &[String], expr: &syntax::Expr) -> SqlResult<Fragment> {
         let Some((level, entry)) = self.find(parts) else {
             // A whole-row reference or a keyword.
             let ty = self.binder.expr(expr)?.ty();
+            let unprintable = || unknown(parts.join("."));
             let [name] = parts else {
-                let [.., table, name] = parts else { return Err(unknown(expr)) };
-                let (table, _) = self.row_name(table).ok_or_else(|| unknown(expr))?;
+                let [.., table, name] = parts else { return Err(unprintable()) };
+                let (table, _) = self.row_name(table).ok_or_else(unprintable)?;
                 return Ok(match is_system_column(name) || name == "tableoid" {
                     true if self.is_bare => Fragment::new(name.clone(), ty, Shape::Column),
                     true => Fragment::new(format!("{table}.{name}"), ty, Shape::Column),
@@ -128,7 +132,7 @@ impl Printer<'_, '_> {
                 });
             };
             return match self.row_name(name) {
-                Some(_) if self.is_bare => Err(unknown(expr)),
+                Some(_) if self.is_bare => Err(unprintable()),
                 Some((name, _)) => Ok(Fragment::new(format!("{name}.*"), ty, Shape::Column)),
                 None if is_system_column(name) => Ok(Fragment::new(name.clone(), ty, Shape::Plain)),
                 None => Ok(Fragment::new(name.to_uppercase(), ty, Shape::Plain)),
@@ -167,7 +171,7 @@ impl Printer<'_, '_> {
     }
 
     /// Returns the name of the function that `table.name` calls.
-    fn computed_name(&mut self, expr: &ast::Expr, name: &str) -> SqlResult<String> {
+    fn computed_name(&mut self, expr: &syntax::Expr, name: &str) -> SqlResult<String> {
         match self.binder.expr(expr)? {
             Expr::Call { function, args, .. } => {
                 let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
@@ -328,14 +332,14 @@ impl Printer<'_, '_> {
     /// Prints a flattened chain of AND or OR.
     fn joined_by(
         &mut self,
-        word: &'static str,
-        left: &ast::Expr,
-        op: &BinaryOperator,
-        right: &ast::Expr,
+        connective: Connective,
+        left: &syntax::Expr,
+        right: &syntax::Expr,
     ) -> SqlResult<Fragment> {
+        let word = connective.keyword();
         let (mut all, mut first) = (vec![right], left);
-        while let ast::Expr::BinaryOp { left, op: own, right } = bare(first)
-            && own == op
+        while let syntax::Expr::Logic { left, connective: own, right } = first.bare()
+            && *own == connective
         {
             all.push(right);
             first = left;
@@ -356,85 +360,67 @@ impl Printer<'_, '_> {
     }
 
     /// Prints an expression.
-    pub(super) fn expr(&mut self, expr: &ast::Expr) -> SqlResult<Fragment> {
-        use ast::Expr as E;
+    pub(super) fn expr(&mut self, expr: &syntax::Expr) -> SqlResult<Fragment> {
+        use syntax::Expr as E;
         sql_values::stack::grow_stack(|| match expr {
             E::Nested(inner) => self.expr(inner),
-            E::Identifier(ident) => self.column(&[name::fold(ident)], expr),
-            E::CompoundIdentifier(idents) => {
-                let parts: Vec<String> = idents.iter().map(name::fold).collect();
-                self.column(&parts, expr)
-            }
-            E::QualifiedWildcard(table, _) if !self.is_bare => {
-                let table = name::object(table, &self.binder.origin.source_map)?;
-                let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
+            E::Identifier(ident) => self.column(std::slice::from_ref(&ident.name), expr),
+            E::Qualified(idents) => self.column(&names_of(idents), expr),
+            E::WholeRow(table) => {
+                let row = self.row_name(&table.name).filter(|_| !self.is_bare);
+                let (name, _) = row.ok_or_else(|| unknown(format!("{}.*", table.name)))?;
                 Ok(Fragment::new(format!("{name}.*"), self.binder.expr(expr)?.ty(), Shape::Column))
             }
-            E::Value(_) | E::TypedString(_) | E::Interval(_) => self.literal(expr),
-            E::BinaryOp { left, op: op @ BinaryOperator::And, right } => {
-                self.joined_by("AND", left, op, right)
+            E::Literal(_) | E::TypedLiteral { .. } | E::Interval { .. } => self.literal(expr),
+            E::Logic { left, connective, right } => self.joined_by(*connective, left, right),
+            E::Not(operand) => {
+                let piece = self.expr(operand)?;
+                Ok(self.logic("NOT", &[piece]))
             }
-            E::BinaryOp { left, op: op @ BinaryOperator::Or, right } => {
-                self.joined_by("OR", left, op, right)
+            E::Infix { left, operator, right } => {
+                self.binary(left, catalog_operator(&operator.name), right)
             }
-            E::BinaryOp { left, op, right } => self.binary(left, &operator_name(op), right),
-            E::UnaryOp { op, expr: operand } => self.unary(expr, op, operand),
-            E::IsNull(e) | E::IsNotNull(e) => {
-                let piece = self.expr(e)?;
-                let piece = self.settled(piece)?;
-                let word = if matches!(expr, E::IsNull(_)) { "IS NULL" } else { "IS NOT NULL" };
-                Ok(self.test(format!("{} {word}", self.within(&piece, Enclosing::Other))))
+            E::Prefix { operator, operand } => {
+                if is_literal(expr) && matches!(self.binder.expr(expr)?, Expr::Const(..)) {
+                    return self.literal(expr);
+                }
+                let piece = self.expr(operand)?;
+                self.operation(catalog_operator(&operator.name), vec![piece])
             }
-            E::IsTrue(e) => self.truth(e, "TRUE"),
-            E::IsNotTrue(e) => self.truth(e, "NOT TRUE"),
-            E::IsFalse(e) => self.truth(e, "FALSE"),
-            E::IsNotFalse(e) => self.truth(e, "NOT FALSE"),
-            E::IsUnknown(e) => self.truth(e, "UNKNOWN"),
-            E::IsNotUnknown(e) => self.truth(e, "NOT UNKNOWN"),
-            E::IsDistinctFrom(left, right) | E::IsNotDistinctFrom(left, right) => {
+            E::Is { operand, negated, test } => self.written_test(operand, *test, *negated),
+            E::DistinctFrom { left, negated, right, position: _ } => {
                 let sides = vec![self.expr(left)?, self.expr(right)?];
                 let test = self.distinct_from(sides)?;
-                Ok(self.negated(test, matches!(expr, E::IsNotDistinctFrom(..))))
+                Ok(self.negated(test, *negated))
             }
-            E::In { expr, target: ast::InTarget::List(list), negated, .. } => {
-                self.in_list(expr, list, *negated)
+            E::InList { value, negated, list, position: _ } => self.in_list(value, list, *negated),
+            E::InQuery { value, negated, query } => {
+                let value = self.expr(value)?;
+                let test = self.against(&value, "IN", query)?;
+                Ok(self.negated(test, *negated))
             }
-            E::Between { expr: value, negated, low, high } => {
-                let syntax::LowerBound { expr: low, is_symmetric } = syntax::lower_bound(low);
-                if !is_symmetric {
-                    return self.between(value, [low, high], *negated);
-                }
+            E::Between { value, negated, is_symmetric, low, high, position: _ } => {
                 let one = self.between(value, [low, high], *negated)?;
+                if !is_symmetric {
+                    return Ok(one);
+                }
                 let other = self.between(value, [high, low], *negated)?;
                 Ok(self.logic(if *negated { "AND" } else { "OR" }, &[one, other]))
             }
-            E::Like { negated, any: false, expr, pattern, escape_char } => {
-                let name = if *negated { "!~~" } else { "~~" };
-                self.pattern(name, "like_escape", expr, pattern, escape_char.as_deref())
+            E::Pattern(pattern) => self.pattern(pattern),
+            E::Quantified { left, operator, all, right } => {
+                let word = if *all { "ALL" } else { "ANY" };
+                self.quantified(left, catalog_operator(&operator.name), right, word)
             }
-            E::ILike { negated, any: false, expr, pattern, escape_char } => {
-                let name = if *negated { "!~~*" } else { "~~*" };
-                self.pattern(name, "like_escape", expr, pattern, escape_char.as_deref())
+            E::Cast { operand, ty, position: _ } => self.written_cast(expr, operand, ty),
+            E::Collate { operand, collation: _ } => {
+                let value = self.expr(operand)?;
+                let value = self.settled(value)?;
+                self.collated(expr, value)
             }
-            E::SimilarTo { negated, expr, pattern, escape_char } => {
-                let name = if *negated { "!~" } else { "~" };
-                let mut args = vec![self.expr(pattern)?];
-                if let Some(escape) = escape_char {
-                    args.push(self.expr(escape)?);
-                }
-                let sides = vec![self.expr(expr)?, self.invoked("similar_to_escape", args)?];
-                self.operation(name, sides)
-            }
-            E::AnyOp { left, compare_op, right, .. } => {
-                self.quantified(left, compare_op, right, "ANY")
-            }
-            E::AllOp { left, compare_op, right } => self.quantified(left, compare_op, right, "ALL"),
-            E::Case { operand, conditions, else_result, .. } => {
-                self.case(operand.as_deref(), conditions, else_result.as_deref())
-            }
-            E::Cast { expr: input, data_type, .. } => self.written_cast(expr, input, data_type),
-            E::Exists { subquery, negated } => {
-                let text = format!("(EXISTS ({}))", self.inner(subquery)?);
+            E::Case(case) => self.case(case),
+            E::Exists { negated, query } => {
+                let text = format!("(EXISTS ({}))", self.inner(query)?);
                 let test = Fragment::new(text, SqlType::Bool, Shape::Test);
                 Ok(self.negated(test, *negated))
             }
@@ -442,30 +428,39 @@ impl Printer<'_, '_> {
                 let ty = self.binder.expr(expr)?.ty();
                 Ok(Fragment::new(format!("({})", self.inner(query)?), ty, Shape::Test))
             }
-            E::In { expr: value, target: ast::InTarget::Subquery(subquery), negated, .. } => {
-                let value = self.expr(value)?;
-                let test = self.against(&value, "IN", subquery)?;
-                Ok(self.negated(test, *negated))
+            E::ArrayQuery { query, position: _ } => {
+                let ty = self.binder.expr(expr)?.ty();
+                Ok(Fragment::new(format!("ARRAY({})", self.inner(query)?), ty, Shape::Plain))
             }
-            E::Tuple(exprs) => {
-                let parts = exprs.iter().map(|part| self.expr(part));
-                let parts = parts.collect::<SqlResult<Vec<_>>>()?;
-                self.row(parts)
-            }
-            E::Array(array) => {
-                let elements = array.elem.iter().map(|element| self.expr(element));
+            E::Array(elements) => {
+                let elements = elements.iter().map(|element| self.expr(element));
                 let elements = elements.collect::<SqlResult<Vec<_>>>()?;
                 let elements = self.alike(elements, "ARRAY")?;
                 self.array(elements)
             }
-            E::Function(call) => self.call(call),
-            other => self.form(other),
+            E::Row(fields) => {
+                let fields = fields.iter().map(|field| self.expr(field));
+                let fields = fields.collect::<SqlResult<Vec<_>>>()?;
+                self.row(fields)
+            }
+            E::Call(call) => self.call(call),
+            E::ValueFunction(word) => {
+                let ty = self.binder.expr(expr)?.ty();
+                Ok(Fragment::new(word.name.to_uppercase(), ty, Shape::Plain))
+            }
+            E::Form(form) => self.form(expr, form),
+            E::Access { root, steps } => self.part(expr, root, steps),
         })
     }
 
-    fn binary(&mut self, left: &ast::Expr, name: &str, right: &ast::Expr) -> SqlResult<Fragment> {
+    fn binary(
+        &mut self,
+        left: &syntax::Expr,
+        name: &str,
+        right: &syntax::Expr,
+    ) -> SqlResult<Fragment> {
         let mut first = self.expr(left)?;
-        if let (ast::Expr::Subquery(query), false) = (bare(right), first.fields.is_empty()) {
+        if let (syntax::Expr::Subquery(query), false) = (right.bare(), first.fields.is_empty()) {
             return self.against(&first, name, query);
         }
         let mut second = self.expr(right)?;
@@ -484,13 +479,13 @@ impl Printer<'_, '_> {
     /// Prints `'…' COLLATE c` again as an array if the other operand makes it one.
     fn as_collated_array(
         &mut self,
-        written: &ast::Expr,
+        written: &syntax::Expr,
         piece: Fragment,
         wanted: SqlType,
     ) -> SqlResult<Fragment> {
-        match bare(written) {
-            whole @ ast::Expr::Collate { expr, .. }
-                if matches!(**expr, ast::Expr::Value(_)) && wanted.element().is_some() =>
+        match written.bare() {
+            whole @ syntax::Expr::Collate { operand: expr, .. }
+                if matches!(**expr, syntax::Expr::Literal(_)) && wanted.element().is_some() =>
             {
                 let value = self.expr(expr)?;
                 let value = self.converted(value, wanted.base())?;
@@ -504,7 +499,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    fn literal(&mut self, expr: &ast::Expr) -> SqlResult<Fragment> {
+    fn literal(&mut self, expr: &syntax::Expr) -> SqlResult<Fragment> {
         let bound = self.binder.expr(expr)?;
         match &bound {
             Expr::Const(value, ty) => self.constant(value, *ty),
@@ -512,58 +507,59 @@ impl Printer<'_, '_> {
                 let open = Fragment::new(String::new(), SqlType::Unknown, Shape::Constant);
                 self.fitted(open, &bound)
             }
-            _ => Err(unknown(expr)),
+            _ => Err(unknown("this constant")),
         }
     }
 
-    fn unary(
+    /// Prints IS or IS NOT, with the keywords after it.
+    fn written_test(
         &mut self,
-        whole: &ast::Expr,
-        op: &UnaryOperator,
-        operand: &ast::Expr,
+        operand: &syntax::Expr,
+        test: Test,
+        negated: bool,
     ) -> SqlResult<Fragment> {
-        let name = match op {
-            UnaryOperator::Not => {
-                let piece = self.expr(operand)?;
-                return Ok(self.logic("NOT", &[piece]));
-            }
-            UnaryOperator::Minus => {
-                if matches!(self.binder.expr(whole)?, Expr::Const(..)) && is_literal(operand) {
-                    return self.literal(whole);
-                }
-                "-"
-            }
-            UnaryOperator::Plus => "+",
-            UnaryOperator::BitwiseNot => "~",
-            UnaryOperator::PGAbs => "@",
-            UnaryOperator::PGSquareRoot => "|/",
-            UnaryOperator::PGCubeRoot => "||/",
-            _ => return Err(unknown(whole)),
-        };
-        let piece = self.expr(operand)?;
-        self.operation(name, vec![piece])
-    }
-
-    fn truth(&mut self, expr: &ast::Expr, word: &str) -> SqlResult<Fragment> {
-        let piece = self.expr(expr)?;
-        Ok(self.test(format!("{} IS {word}", self.within(&piece, Enclosing::Other))))
-    }
-
-    fn pattern(
-        &mut self,
-        name: &str,
-        escape: &str,
-        value: &ast::Expr,
-        pattern: &ast::Expr,
-        escaped_by: Option<&ast::Expr>,
-    ) -> SqlResult<Fragment> {
-        let value = self.expr(value)?;
-        let mut pattern = self.expr(pattern)?;
-        if let Some(by) = escaped_by {
-            let by = self.expr(by)?;
-            pattern = self.invoked(escape, vec![pattern, by])?;
+        let mut piece = self.expr(operand)?;
+        if matches!(test, Test::Null | Test::Normalized(_)) {
+            piece = self.settled(piece)?;
         }
-        self.operation(name, vec![value, pattern])
+        let not = if negated { " NOT" } else { "" };
+        let start = format!("{} IS{not}", self.within(&piece, Enclosing::Other));
+        Ok(self.test(match test {
+            Test::Null => format!("{start} NULL"),
+            Test::Truth(true) => format!("{start} TRUE"),
+            Test::Truth(false) => format!("{start} FALSE"),
+            Test::Unknown => format!("{start} UNKNOWN"),
+            Test::Normalized(form) => {
+                let form = form.map_or(String::new(), |form| format!("{form} "));
+                let text = format!("({start} {form}NORMALIZED)");
+                return Ok(Fragment::new(text, SqlType::Bool, Shape::Call));
+            }
+            Test::Json { kind, unique_keys } => {
+                let kind = kind.map_or("", |kind| match kind {
+                    JsonKind::Value => " VALUE",
+                    JsonKind::Object => " OBJECT",
+                    JsonKind::Array => " ARRAY",
+                    JsonKind::Scalar => " SCALAR",
+                });
+                let keys = match unique_keys {
+                    None => "",
+                    Some(true) => " WITH UNIQUE KEYS",
+                    Some(false) => " WITHOUT UNIQUE KEYS",
+                };
+                format!("{start} JSON{kind}{keys}")
+            }
+        }))
+    }
+
+    fn pattern(&mut self, written: &Pattern) -> SqlResult<Fragment> {
+        let value = self.expr(&written.value)?;
+        let mut pattern = self.expr(&written.pattern)?;
+        if let Some(function) = written.translation() {
+            let mut args = vec![pattern];
+            args.extend(written.escape.as_ref().map(|escape| self.expr(escape)).transpose()?);
+            pattern = self.invoked(function, args)?;
+        }
+        self.operation(written.operator(), vec![value, pattern])
     }
 
     /// Prints a row constructor. Untyped constants stay untyped, because the row's use types them.
@@ -593,8 +589,8 @@ impl Printer<'_, '_> {
     /// BETWEEN, as two comparisons.
     fn between(
         &mut self,
-        value: &ast::Expr,
-        [low, high]: [&ast::Expr; 2],
+        value: &syntax::Expr,
+        [low, high]: [&syntax::Expr; 2],
         negated: bool,
     ) -> SqlResult<Fragment> {
         let (first, second) = if negated { ("<", ">") } else { (">=", "<=") };
@@ -608,8 +604,8 @@ impl Printer<'_, '_> {
     /// Prints IN. Items that read columns become separate comparisons.
     fn in_list(
         &mut self,
-        value: &ast::Expr,
-        list: &[ast::Expr],
+        value: &syntax::Expr,
+        list: &[syntax::Expr],
         negated: bool,
     ) -> SqlResult<Fragment> {
         let (name, word, joined) = match negated {
@@ -688,16 +684,15 @@ impl Printer<'_, '_> {
 
     fn quantified(
         &mut self,
-        value: &ast::Expr,
-        op: &BinaryOperator,
-        right: &ast::Expr,
+        value: &syntax::Expr,
+        name: &str,
+        right: &syntax::Expr,
         word: &str,
     ) -> SqlResult<Fragment> {
-        let name = operator_name(op);
-        let right = bare(right);
+        let right = right.bare();
         let value = self.expr(value)?;
-        if let ast::Expr::Subquery(query) = right {
-            let word = match (name.as_str(), word) {
+        if let syntax::Expr::Subquery(query) = right {
+            let word = match (name, word) {
                 ("=", "ANY") => "IN".to_owned(),
                 (name, word) => format!("{name} {word}"),
             };
@@ -707,15 +702,20 @@ impl Printer<'_, '_> {
         let wanted = if value.is_open() { SqlType::Text } else { value.ty.base() };
         let mut array = self.as_collated_array(right, array, wanted.array().unwrap_or(wanted))?;
         if array.is_open() {
-            let ty = self.binder.untyped_array_type(&name, value.ty, &array.stand);
+            let ty = self.binder.untyped_array_type(name, value.ty, &array.stand);
             let stand = self.binder.common(array.stand.clone(), ty, "ANY", None)?;
             array = self.fitted(array, &stand)?;
         }
-        self.among(value, &name, array, word)
+        self.among(value, name, array, word)
     }
 
     /// `(value IN ( SELECT …))`.
-    fn against(&mut self, value: &Fragment, word: &str, query: &ast::Query) -> SqlResult<Fragment> {
+    fn against(
+        &mut self,
+        value: &Fragment,
+        word: &str,
+        query: &syntax::Query,
+    ) -> SqlResult<Fragment> {
         let mut value = value.clone();
         if value.fields.iter().any(Fragment::is_open) {
             // A constant in the row takes its type from the subquery's column.
@@ -741,19 +741,14 @@ impl Printer<'_, '_> {
         Ok(Fragment::new(text, SqlType::Bool, Shape::Test))
     }
 
-    fn case(
-        &mut self,
-        operand: Option<&ast::Expr>,
-        conditions: &[ast::CaseWhen],
-        otherwise: Option<&ast::Expr>,
-    ) -> SqlResult<Fragment> {
+    fn case(&mut self, case: &syntax::Case) -> SqlResult<Fragment> {
         let mut text = self.line("CASE", 0, ITEM, 0);
-        let operand = operand.map(|operand| self.expr(operand)).transpose()?;
+        let operand = case.operand.as_ref().map(|operand| self.expr(operand)).transpose()?;
         if let Some(operand) = &operand {
             text.push_str(&format!(" {}", operand.text));
         }
         let (mut whens, mut results) = (Vec::new(), Vec::new());
-        for ast::CaseWhen { condition, result } in conditions {
+        for (condition, result) in &case.branches {
             let condition = self.expr(condition)?;
             whens.push(match &operand {
                 None => condition.text,
@@ -769,8 +764,8 @@ impl Printer<'_, '_> {
             });
             results.push(self.expr(result)?);
         }
-        let has_else = otherwise.is_some();
-        if let Some(otherwise) = otherwise {
+        let has_else = case.otherwise.is_some();
+        if let Some(otherwise) = &case.otherwise {
             let otherwise = self.expr(otherwise)?;
             results.insert(0, otherwise);
         }
@@ -793,18 +788,18 @@ impl Printer<'_, '_> {
     /// Prints an ARRAY constructor under a cast to `ty`.
     fn typed_array(
         &mut self,
-        array: &ast::Array,
+        array: &[syntax::Expr],
         element: SqlType,
         ty: SqlType,
     ) -> SqlResult<Fragment> {
-        if array.elem.is_empty() {
+        if array.is_empty() {
             let text = format!("ARRAY[]::{}", self.type_name(ty)?);
             return Ok(Fragment::new(text, ty, Shape::Plain));
         }
-        let mut items = Vec::with_capacity(array.elem.len());
-        for item in &array.elem {
+        let mut items = Vec::with_capacity(array.len());
+        for item in array {
             items.push(match item {
-                ast::Expr::Array(inner) => {
+                syntax::Expr::Array(inner) => {
                     sql_values::stack::grow_stack(|| self.typed_array(inner, element, ty))?
                 }
                 _ => self.expr(item)?,
@@ -820,17 +815,17 @@ impl Printer<'_, '_> {
 
     fn written_cast(
         &mut self,
-        whole: &ast::Expr,
-        input: &ast::Expr,
-        ty: &ast::DataType,
+        whole: &syntax::Expr,
+        input: &syntax::Expr,
+        ty: &TypeName,
     ) -> SqlResult<Fragment> {
         let ty = match self.binder.type_of(ty) {
             Ok(ty) => ty,
             // A cast to `anyarray` keeps its operand's type.
             Err(_) => self.binder.expr(whole)?.ty(),
         };
-        let inner = bare(input);
-        if let (ast::Expr::Array(array), Some(element)) = (inner, ty.element()) {
+        let inner = input.bare();
+        if let (syntax::Expr::Array(array), Some(element)) = (inner, ty.element()) {
             let array = self.typed_array(array, element, ty.underlying())?;
             return if matches!(ty, SqlType::Domain(_)) { self.cast(array, ty) } else { Ok(array) };
         }
@@ -838,9 +833,7 @@ impl Printer<'_, '_> {
         if let Some(row) = self.typed_row(&piece, ty)? {
             return Ok(row);
         }
-        if matches!(inner, ast::Expr::QualifiedWildcard(..))
-            || piece.is_open() && ty == SqlType::Record
-        {
+        if matches!(inner, syntax::Expr::WholeRow(_)) || piece.is_open() && ty == SqlType::Record {
             // Without the cast, a select list would expand the row into its columns, and NULL
             // would become text.
             let text = format!("{}::{}", piece.text, self.type_name(ty)?);
@@ -858,11 +851,13 @@ impl Printer<'_, '_> {
 }
 
 /// Returns whether this is a literal, apart from parentheses and minus signs.
-fn is_literal(mut expr: &ast::Expr) -> bool {
-    while let ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr: operand } = bare(expr) {
+fn is_literal(mut expr: &syntax::Expr) -> bool {
+    while let syntax::Expr::Prefix { operator, operand } = expr.bare()
+        && operator.name == "-"
+    {
         expr = operand;
     }
-    matches!(bare(expr), ast::Expr::Value(_))
+    matches!(expr.bare(), syntax::Expr::Literal(_))
 }
 
 /// The schema in `schema.table.column`.
@@ -874,9 +869,9 @@ fn table_schema(parts: &[String]) -> Option<&str> {
 }
 
 /// Returns whether the expression reads a column.
-fn reads(expr: &ast::Expr) -> bool {
+fn reads(expr: &syntax::Expr) -> bool {
     let found = walk::expressions(expr, |part| match part {
-        ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
+        syntax::Expr::Identifier(_) | syntax::Expr::Qualified(_) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     });
     found.is_break()

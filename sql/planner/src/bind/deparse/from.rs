@@ -7,12 +7,12 @@ use std::sync::Arc;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::resolve::CORE;
 use sql_catalog::system::PUBLIC;
-use sql_parse::{name, syntax};
+use sql_parse::syntax::{
+    self, Alias, AliasColumn, FromItem, FunctionItem, FunctionSource, JoinCondition, JoinKind,
+    JoinTree, Name, Sample,
+};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use sqlparser::ast::{
-    self, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableSampleKind, TableWithJoins,
-};
 
 use super::{CLAUSE, ITEM, JOIN, LINE, Printer, identifiers, unknown};
 use crate::bind::home::{STATEMENTS, home_of_statements};
@@ -22,7 +22,7 @@ use crate::bind::lock::subquery_name;
 use crate::bind::scope::Scope;
 
 impl Printer<'_, '_> {
-    pub(super) fn from(&mut self, from: &[TableWithJoins], text: &mut String) -> SqlResult<()> {
+    pub(super) fn from(&mut self, from: &[JoinTree], text: &mut String) -> SqlResult<()> {
         for (at, tables) in from.iter().enumerate() {
             if at == 0 {
                 text.push_str(&self.line(" FROM ", -CLAUSE, CLAUSE, 2));
@@ -62,45 +62,38 @@ impl Printer<'_, '_> {
         printed
     }
 
-    fn joined(&mut self, tables: &TableWithJoins) -> SqlResult<String> {
+    fn joined(&mut self, tables: &JoinTree) -> SqlResult<String> {
         let first = self.next;
-        let mut text = self.factor(&tables.relation)?;
+        let mut text = self.factor(&tables.first)?;
         for (at, join) in tables.joins.iter().enumerate() {
-            let none = &JoinConstraint::None;
-            let (word, constraint) = match &join.join_operator {
-                JoinOperator::Join(c) | JoinOperator::Inner(c) => (" JOIN ", c),
-                JoinOperator::CrossJoin(_) => (" CROSS JOIN ", none),
-                JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (" LEFT JOIN ", c),
-                JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (" RIGHT JOIN ", c),
-                JoinOperator::FullOuter(c) => (" FULL JOIN ", c),
-                _ => return Err(unknown("this kind of join")),
+            let word = match (join.kind, &join.condition) {
+                (_, JoinCondition::Cross) => " CROSS JOIN ",
+                (JoinKind::Inner, _) => " JOIN ",
+                (JoinKind::Left, _) => " LEFT JOIN ",
+                (JoinKind::Right, _) => " RIGHT JOIN ",
+                (JoinKind::Full, _) => " FULL JOIN ",
             };
             text.push_str(&self.line(word, -CLAUSE, CLAUSE, JOIN));
-            let right = self.factor(&join.relation)?;
-            let is_join = matches!(join.relation, TableFactor::NestedJoin { .. });
+            let right = self.factor(&join.item)?;
+            let is_join = matches!(join.item, FromItem::Joined { .. });
             text.push_str(&match self.pretty && is_join {
                 true => format!("({right})"),
                 false => right,
             });
-            match constraint {
-                JoinConstraint::None => {}
-                JoinConstraint::On(on) => {
+            match &join.condition {
+                JoinCondition::Cross => {}
+                JoinCondition::On(on) => {
                     let on = self.seeing(first..self.next, |printer| printer.expr(on))?;
                     text.push_str(" ON ");
                     text.push_str(&self.enclosed(on.text));
                 }
-                JoinConstraint::Using(names) | JoinConstraint::UsingAlias(names, _) => {
-                    let column = |column: &ast::ObjectName| {
-                        let name = name::object(column, &self.binder.origin.source_map)?.name;
-                        Ok(quoted_identifier(&name))
-                    };
-                    let names = names.iter().map(column).collect::<SqlResult<Vec<_>>>()?;
-                    text.push_str(&format!(" USING ({})", names.join(", ")));
-                    if matches!(constraint, JoinConstraint::UsingAlias(..)) {
+                JoinCondition::Using { columns, alias } => {
+                    text.push_str(&format!(" USING ({})", identifiers(columns)));
+                    if alias.is_some() {
                         text.push_str(&format!(" AS {}", quoted_identifier(&self.next_name())));
                     }
                 }
-                JoinConstraint::Natural => match self.in_common(tables, at)?.as_slice() {
+                JoinCondition::Natural => match self.in_common(tables, at)?.as_slice() {
                     [] => text.push_str(" ON TRUE"),
                     names => text.push_str(&format!(" USING ({})", identifiers(names))),
                 },
@@ -111,23 +104,22 @@ impl Printer<'_, '_> {
     }
 
     /// Returns the common columns of a NATURAL JOIN.
-    fn in_common(&mut self, tables: &TableWithJoins, at: usize) -> SqlResult<Vec<String>> {
-        let part = |relation: &TableFactor, joins: &[ast::Join]| TableWithJoins {
-            relation: relation.clone(),
+    fn in_common(&mut self, tables: &JoinTree, at: usize) -> SqlResult<Vec<String>> {
+        let part = |first: &FromItem, joins: &[syntax::Join]| JoinTree {
+            first: first.clone(),
             joins: joins.to_vec(),
         };
-        let (_, left) = self.binder.from(&[part(&tables.relation, &tables.joins[..at])])?;
-        let (_, right) = self.binder.from(&[part(&tables.joins[at].relation, &[])])?;
+        let (_, left) = self.binder.from(&[part(&tables.first, &tables.joins[..at])])?;
+        let (_, right) = self.binder.from(&[part(&tables.joins[at].item, &[])])?;
         Ok(common_names(&left, &right))
     }
 
-    fn factor(&mut self, factor: &TableFactor) -> SqlResult<String> {
+    fn factor(&mut self, factor: &FromItem) -> SqlResult<String> {
         match factor {
-            TableFactor::Table { name, alias, args: None, sample, .. } => {
-                let table = self.table(name, alias.as_ref())?;
-                Ok(table + &self.sample(sample.as_ref())?)
+            FromItem::Table(table) => {
+                Ok(self.table(table)? + &self.sample(table.sample.as_deref())?)
             }
-            TableFactor::Derived { lateral, subquery, alias, sample: None } => {
+            FromItem::Subquery { is_lateral: lateral, query: subquery, alias } => {
                 let (place, name) = (self.next, self.next_name());
                 // Without LATERAL, sibling FROM items are not visible.
                 let here = self.binder.levels.len().saturating_sub(1);
@@ -148,39 +140,22 @@ impl Printer<'_, '_> {
                     None => format!("{word}({query}) {}", quoted_identifier(&name)),
                 })
             }
-            TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {
-                self.rows_of(name, &args.args, *with_ordinality, alias.as_ref())
+            FromItem::Function(item) => {
+                let rows = self.rows_of(item)?;
+                Ok(if item.is_lateral { format!("LATERAL {rows}") } else { rows })
             }
-            TableFactor::Function { lateral, name, args, with_ordinality, alias } => {
-                let rows = self.rows_of(name, args, *with_ordinality, alias.as_ref())?;
-                Ok(if *lateral { format!("LATERAL {rows}") } else { rows })
-            }
-            TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
-                let name = ast::ObjectName(vec![ast::ObjectNamePart::Identifier(ast::Ident::new(
-                    "unnest",
-                ))]);
-                let arg = |array: &ast::Expr| {
-                    ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(array.clone()))
-                };
-                let args: Vec<_> = array_exprs.iter().map(arg).collect();
-                self.rows_of(&name, &args, *with_ordinality, alias.as_ref())
-            }
-            TableFactor::NestedJoin { table_with_joins, alias: None } => {
-                self.joined(table_with_joins)
-            }
-            TableFactor::NestedJoin { table_with_joins, alias: Some(alias) } => {
+            FromItem::Joined { tree, alias: None } => self.joined(tree),
+            FromItem::Joined { tree, alias: Some(alias) } => {
                 let (place, name) = (self.next, self.next_name());
-                let joined =
-                    self.seeing(0..place, |printer| printer.aliased_join(table_with_joins))?;
+                let joined = self.seeing(0..place, |printer| printer.aliased_join(tree))?;
                 let joined = if self.pretty { format!("({joined})") } else { joined };
                 Ok(joined + &shown_alias(&name, alias))
             }
-            other => Err(unknown(other)),
         }
     }
 
     /// Prints a join whose alias hides its tables from the rest of the query.
-    fn aliased_join(&mut self, tables: &TableWithJoins) -> SqlResult<String> {
+    fn aliased_join(&mut self, tables: &JoinTree) -> SqlResult<String> {
         let mut scope = self.tables(std::slice::from_ref(tables))?;
         let names: Vec<_> = scope.entries.iter().map(|it| it.name.clone()).collect();
         keep_column_names(&mut scope, &names);
@@ -192,12 +167,12 @@ impl Printer<'_, '_> {
     }
 
     /// Prints a table, a WITH query or a function without parentheses, such as CURRENT_USER.
-    fn table(&mut self, name: &ast::ObjectName, alias: Option<&TableAlias>) -> SqlResult<String> {
-        let only = if self.binder.origin.source_map.is_only(name) { "ONLY " } else { "" };
-        let written = name::object(name, &self.binder.origin.source_map)?;
+    fn table(&mut self, from: &syntax::Table) -> SqlResult<String> {
+        let (written, alias) = (&from.name, from.alias.as_ref());
+        let only = if from.is_only { "ONLY " } else { "" };
         let (place, shown) = (self.next, self.next_name());
         let item = self.binder.levels.last().and_then(|level| level.scope.items.get(place));
-        let item = item.cloned().ok_or_else(|| unknown(name))?;
+        let item = item.cloned().ok_or_else(|| unknown(&written.name))?;
         let Some(printed) = &item.table else {
             if item.is_scalar {
                 let (function, columns) = (written.name.to_uppercase(), self.columns_of(place));
@@ -208,7 +183,7 @@ impl Printer<'_, '_> {
             );
         };
         self.lockable.push((item.name.clone(), shown.clone()));
-        let table = self.binder.table(&written)?;
+        let table = self.binder.table(written)?;
         let text = format!("{only}{}", self.relation(&table)?);
         let names = |table: &TableDescriptor| -> Vec<String> {
             let visible = table.columns.iter().filter(|column| !column.hidden);
@@ -223,102 +198,74 @@ impl Printer<'_, '_> {
         Ok(text + &table_alias(&table.name, &shown, alias))
     }
 
-    fn sample(&mut self, sample: Option<&TableSampleKind>) -> SqlResult<String> {
-        let Some(
-            TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample),
-        ) = sample
-        else {
-            return Ok(String::new());
-        };
-        let (Some(method), Some(quantity)) = (sample.name, &sample.quantity) else {
-            return Err(unknown("this TABLESAMPLE"));
-        };
+    fn sample(&mut self, sample: Option<&Sample>) -> SqlResult<String> {
+        let Some(Sample { method, percent, seed }) = sample else { return Ok(String::new()) };
         let level = Level::new(Scope::default(), Clause::From);
-        let percent = self.at(level, |printer| printer.expr(&quantity.value))?.text;
-        let seed = sample.seed.as_ref().map(|seed| format!(" REPEATABLE ({})", seed.value));
-        let method = method.to_string().to_ascii_lowercase();
+        let percent = self.at(level, |printer| printer.expr(percent))?.text;
+        let seed = seed.as_ref().map(|seed| format!(" REPEATABLE ({})", seed.value));
         Ok(format!(" TABLESAMPLE {method} ({percent}){}", seed.unwrap_or_default()))
     }
 
     /// Prints a function in FROM with its alias and all column names.
-    fn rows_of(
-        &mut self,
-        name: &ast::ObjectName,
-        args: &[ast::FunctionArg],
-        ordinality: bool,
-        alias: Option<&TableAlias>,
-    ) -> SqlResult<String> {
+    fn rows_of(&mut self, item: &FunctionItem) -> SqlResult<String> {
         let (place, shown) = (self.next, self.next_name());
-        let call = self.seeing(0..place, |printer| match syntax::is_rows_from(name) {
-            true => printer.rows_from(args),
-            false => {
-                let call = printer.call_of(name, args)?.text;
-                let arrays = unnested(name, &call).filter(|_| args.len() > 1);
-                Ok(arrays.map(|arrays| format!("UNNEST({arrays})")).unwrap_or(call))
+        let text = self.seeing(0..place, |printer| match &item.source {
+            FunctionSource::RowsFrom { functions, .. } => printer.rows_from(functions),
+            FunctionSource::Call(call) => {
+                let text = printer.call_of(call)?.text;
+                let arrays = unnested(&call.name, &text).filter(|_| call.args.len() > 1);
+                Ok(arrays.map(|arrays| format!("UNNEST({arrays})")).unwrap_or(text))
             }
         })?;
-        let typed = self.typed_columns(alias.map_or(&[][..], |alias| &alias.columns))?;
+        let typed = self.typed_columns(item.alias.as_ref().map_or(&[], |alias| &alias.columns))?;
         let columns = typed.unwrap_or_else(|| self.columns_of(place));
-        let word = if ordinality { " WITH ORDINALITY" } else { "" };
-        let (call, columns) = self.for_postgres(name, call, &columns)?;
-        Ok(format!("{call}{word} {}({columns})", quoted_identifier(&shown)))
+        let word = if item.ordinality { " WITH ORDINALITY" } else { "" };
+        let (text, columns) = match &item.source {
+            FunctionSource::Call(call) => self.for_postgres(&call.name, text, &columns),
+            FunctionSource::RowsFrom { .. } => (text, columns.as_str()),
+        };
+        Ok(format!("{text}{word} {}({columns})", quoted_identifier(&shown)))
     }
 
     /// Qualifies a call of `pg_stat_statements`, and omits the aliases of the columns that PostgreSQL
     /// lacks. Returns any other call as it is.
-    fn for_postgres<'c>(
-        &self,
-        name: &ast::ObjectName,
-        call: String,
-        columns: &'c str,
-    ) -> SqlResult<(String, &'c str)> {
+    fn for_postgres<'c>(&self, name: &Name, call: String, columns: &'c str) -> (String, &'c str) {
         // Bound SQL qualifies a user's function with its ID.
-        let is_built_in = match name::parts(name)?.as_slice() {
-            [last] => last == STATEMENTS,
-            [schema, last] => last == STATEMENTS && (schema == CORE || schema == PUBLIC),
-            _ => false,
-        };
+        let is_built_in = name.name == STATEMENTS
+            && name.database.is_none()
+            && name.schema.as_deref().is_none_or(|schema| schema == CORE || schema == PUBLIC);
         let Some(start) = call.find('(').filter(|_| is_built_in) else {
-            return Ok((call, columns));
+            return (call, columns);
         };
         let common = columns.strip_suffix(", retries, sample_plan").unwrap_or(columns);
-        Ok(match home_of_statements(&self.binder.resolver) {
+        match home_of_statements(&self.binder.resolver) {
             Some(home) => {
                 (format!("{}.{STATEMENTS}{}", quoted_identifier(&home), &call[start..]), common)
             }
             None => (call, common),
-        })
+        }
     }
 
-    fn rows_from(&mut self, args: &[ast::FunctionArg]) -> SqlResult<String> {
-        let source_map = self.binder.origin.source_map.clone();
-        let (mut calls, mut arrays) = (Vec::with_capacity(args.len()), Vec::new());
-        for arg in args {
-            let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = arg else {
-                return Err(unknown(arg));
-            };
-            let ast::Expr::Function(ast::Function {
-                name,
-                args: ast::FunctionArguments::List(list),
-                ..
-            }) = expr
-            else {
+    fn rows_from(&mut self, functions: &[(syntax::Expr, Vec<AliasColumn>)]) -> SqlResult<String> {
+        let (mut calls, mut arrays) = (Vec::with_capacity(functions.len()), Vec::new());
+        for (expr, columns) in functions {
+            let syntax::Expr::Call(written) = expr else {
                 let value = self.expr(expr)?;
                 calls.push(match expr {
                     // FROM does not accept a cast written with `::`.
-                    ast::Expr::Cast { .. } => {
+                    syntax::Expr::Cast { .. } => {
                         format!("CAST({} AS {})", value.text, self.type_name(value.ty)?)
                     }
                     _ => value.text,
                 });
                 continue;
             };
-            let call = self.call_of(name, &list.args)?.text;
-            calls.push(match self.typed_columns(source_map.row_columns(name))? {
+            let (name, call) = (&written.name, self.call_of(written)?.text);
+            calls.push(match self.typed_columns(columns)? {
                 Some(columns) => format!("{call} AS ({columns})"),
                 // One call needs ROWS FROM only to hold its column list.
-                None if args.len() == 1
-                    && (list.args.len() == 1 || unnested(name, &call).is_none()) =>
+                None if functions.len() == 1
+                    && (written.args.len() == 1 || unnested(name, &call).is_none()) =>
                 {
                     return Ok(call);
                 }
@@ -335,12 +282,12 @@ impl Printer<'_, '_> {
     }
 
     /// Prints a column definition list. Returns `None` for a list without types.
-    fn typed_columns(&mut self, columns: &[ast::TableAliasColumnDef]) -> SqlResult<Option<String>> {
+    fn typed_columns(&mut self, columns: &[AliasColumn]) -> SqlResult<Option<String>> {
         let mut printed = Vec::with_capacity(columns.len());
         for column in columns {
-            let Some(ty) = &column.data_type else { return Ok(None) };
+            let Some(ty) = &column.ty else { return Ok(None) };
             let ty = self.binder.type_of(ty)?;
-            let name = quoted_identifier(&name::fold(&column.name));
+            let name = quoted_identifier(&column.name);
             printed.push(format!("{name} {}", self.type_name(ty)?));
         }
         Ok((!printed.is_empty()).then(|| printed.join(", ")))
@@ -416,12 +363,12 @@ pub(super) fn keep_column_names(scope: &mut Scope, fixed: &[String]) {
 
 /// Returns the printed arguments of a call of the built-in `unnest`. Bound SQL qualifies the name of
 /// a user's function.
-fn unnested<'c>(name: &ast::ObjectName, call: &'c str) -> Option<&'c str> {
-    call.strip_prefix("unnest(")?.strip_suffix(')').filter(|_| name.0.len() == 1)
+fn unnested<'c>(name: &Name, call: &'c str) -> Option<&'c str> {
+    call.strip_prefix("unnest(")?.strip_suffix(')').filter(|_| name.schema.is_none())
 }
 
 /// Prints the alias of a table that is called `own`, if it has or needs one.
-fn table_alias(own: &str, shown: &str, alias: Option<&TableAlias>) -> String {
+fn table_alias(own: &str, shown: &str, alias: Option<&Alias>) -> String {
     match alias {
         None if shown == own => String::new(),
         None => format!(" {}", quoted_identifier(shown)),
@@ -430,9 +377,9 @@ fn table_alias(own: &str, shown: &str, alias: Option<&TableAlias>) -> String {
 }
 
 /// ` alias(columns)`.
-fn shown_alias(name: &str, alias: &TableAlias) -> String {
+fn shown_alias(name: &str, alias: &Alias) -> String {
     let name = quoted_identifier(name);
-    let columns = alias.columns.iter().map(|c| quoted_identifier(&name::fold(&c.name)));
+    let columns = alias.columns.iter().map(|c| quoted_identifier(&c.name));
     match alias.columns.is_empty() {
         true => format!(" {name}"),
         false => format!(" {name}({})", columns.collect::<Vec<_>>().join(", ")),

@@ -29,7 +29,6 @@ use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
-use sqlparser::ast;
 
 use super::level::{Clause, Level};
 use super::policy::{condition_as_view, parts_of};
@@ -158,14 +157,6 @@ struct Printer<'b, 'a> {
 
 fn unknown(what: impl std::fmt::Display) -> SqlError {
     SqlError::unsupported(format!("to print {what}"))
-}
-
-/// Strips enclosing parentheses.
-fn bare(mut expr: &ast::Expr) -> &ast::Expr {
-    while let ast::Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    expr
 }
 
 /// Prints a list of column names.
@@ -386,16 +377,14 @@ pub(crate) fn deparse_view(
         return Err(SqlError::internal("a view without a query"));
     };
     let query = sql_parse::parse_query(&definition.query)?;
-    let ast::Statement::Query(ast) = &*query.ast else {
-        return Err(SqlError::internal("view definition is not a query"));
-    };
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
     binder.origin.source_map = query.source_map.clone();
     binder.origin.view = Some(Arc::new(view.clone()));
     let names: Vec<String> =
         view.columns.iter().filter(|column| !column.hidden).map(|c| c.name.clone()).collect();
-    let text = binder
-        .with_hidden_columns(|binder| Printer::new(binder, pretty).query(ast, Some(&names)))?;
+    let text = binder.with_hidden_columns(|binder| {
+        Printer::new(binder, pretty).query(&query.ast, Some(&names))
+    })?;
     Ok(laid_out(&text) + ";")
 }
 

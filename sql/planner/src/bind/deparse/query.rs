@@ -1,11 +1,12 @@
 //! Deparses WITH, SELECT, set operations and their trailing clauses.
 
-use sql_parse::syntax::RowLockMode;
-use sql_parse::{Recursion, name, syntax};
+use sql_parse::syntax::{
+    self, Body, Direction, Distinct, JoinTree, LockWait, Recursion, SetOperation, SetOperator,
+    Value,
+};
 use sql_plan::WaitPolicy;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use sqlparser::ast::{self, Distinct, GroupByExpr, OrderByKind, SetExpr, SetOperator};
 
 use super::from::keep_column_names;
 use super::list::{Twins, has_logic_key, output_expression};
@@ -18,42 +19,33 @@ use crate::bind::with::pop_with;
 /// The clauses after a query's body.
 #[derive(Default)]
 struct Tail<'q> {
-    order: &'q [ast::OrderByExpr],
-    limit: Option<&'q ast::Expr>,
-    offset: Option<&'q ast::Expr>,
+    order: &'q [syntax::OrderKey],
+    limit: Option<&'q syntax::Expr>,
+    offset: Option<&'q syntax::Expr>,
     ties: bool,
-    /// FETCH has no count, which means one row.
-    fetches_one: bool,
-    locks: &'q [ast::LockClause],
+
+    locks: &'q [syntax::Lock],
 }
 
-fn tail(query: &ast::Query) -> SqlResult<Tail<'_>> {
-    let order = match &query.order_by {
-        None => &[][..],
-        Some(ast::OrderBy { kind: OrderByKind::Expressions(list), .. }) => list,
-        Some(_) => return Err(unknown("ORDER BY ALL")),
-    };
-    let syntax::RowLimits { count: limit, offset } =
-        syntax::row_limits(query).map_err(|_| unknown("this LIMIT"))?;
-    let ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
-    let fetches_one = query.fetch.is_some() && limit.is_none();
-    Ok(Tail { order, limit, offset, ties, fetches_one, locks: &query.locks })
+fn tail(query: &syntax::Query) -> Tail<'_> {
+    let (limit, offset) = (query.limit.as_ref(), query.offset.as_ref());
+    Tail { order: &query.order, limit, offset, ties: query.with_ties, locks: &query.locks }
 }
 
 /// True if a query has no clauses besides its body.
-fn is_plain(query: &ast::Query) -> bool {
-    query.with.is_none() && query.order_by.is_none() && !has_limits(query)
+fn is_plain(query: &syntax::Query) -> bool {
+    query.with.is_none() && query.order.is_empty() && !has_limits(query)
 }
 
-fn has_limits(query: &ast::Query) -> bool {
-    query.limit_clause.is_some() || query.fetch.is_some() || !query.locks.is_empty()
+fn has_limits(query: &syntax::Query) -> bool {
+    query.is_limited() || !query.locks.is_empty()
 }
 
 /// True if the clauses of a query and of its parenthesized body need no parentheses between them.
-fn can_merge(outer: &ast::Query, inner: &ast::Query) -> bool {
+fn can_merge(outer: &syntax::Query, inner: &syntax::Query) -> bool {
     is_plain(outer)
-        || outer.order_by.is_none()
-            && !matches!(*inner.body, SetExpr::Query(_))
+        || outer.order.is_empty()
+            && !matches!(inner.body, Body::Nested(_))
             && (outer.with.is_none() || inner.with.is_none())
             && !(has_limits(outer) && has_limits(inner))
 }
@@ -62,7 +54,7 @@ impl Printer<'_, '_> {
     /// Prints a query, using `names` for its columns if given.
     pub(super) fn query(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
         names: Option<&[String]>,
     ) -> SqlResult<String> {
         let outer = std::mem::take(&mut self.result_types);
@@ -72,7 +64,11 @@ impl Printer<'_, '_> {
     }
 
     /// Prints a query whose untyped outputs take the types of the enclosing set operation.
-    fn operand_query(&mut self, query: &ast::Query, names: Option<&[String]>) -> SqlResult<String> {
+    fn operand_query(
+        &mut self,
+        query: &syntax::Query,
+        names: Option<&[String]>,
+    ) -> SqlResult<String> {
         let indent = self.indent;
         let before = self.binder.push_with(query.with.as_ref())?;
         let printed = self.whole(query, names);
@@ -82,19 +78,19 @@ impl Printer<'_, '_> {
     }
 
     /// Prints a subquery expression, whose column names are not visible.
-    pub(super) fn inner(&mut self, query: &ast::Query) -> SqlResult<String> {
+    pub(super) fn inner(&mut self, query: &syntax::Query) -> SqlResult<String> {
         let visible = std::mem::replace(&mut self.visible, false);
         let printed = self.query(query, None);
         self.visible = visible;
         printed
     }
 
-    fn whole(&mut self, query: &ast::Query, names: Option<&[String]>) -> SqlResult<String> {
+    fn whole(&mut self, query: &syntax::Query, names: Option<&[String]>) -> SqlResult<String> {
         let mut text = String::new();
-        let tail = tail(query)?;
+        let tail = tail(query);
         // The main query's tables are named before those in WITH.
-        let scope = match &*query.body {
-            SetExpr::Select(select) => self.tables(&select.from)?,
+        let scope = match &query.body {
+            Body::Select(select) => self.tables(&select.from)?,
             _ => {
                 self.seen.push((self.binder.levels.len(), Vec::new()));
                 Scope::default()
@@ -109,7 +105,7 @@ impl Printer<'_, '_> {
     }
 
     /// Binds FROM and reserves a unique name for each item.
-    pub(super) fn tables(&mut self, from: &[ast::TableWithJoins]) -> SqlResult<Scope> {
+    pub(super) fn tables(&mut self, from: &[JoinTree]) -> SqlResult<Scope> {
         let (_, mut scope) = self.binder.from(from)?;
         let merged = scope.entries.iter().filter(|entry| entry.qualified);
         let merged: Vec<String> = merged.map(|entry| entry.name.clone()).collect();
@@ -138,17 +134,17 @@ impl Printer<'_, '_> {
 
     fn body(
         &mut self,
-        query: &ast::Query,
+        query: &syntax::Query,
         scope: Scope,
         tail: &Tail<'_>,
         names: Option<&[String]>,
         text: &mut String,
     ) -> SqlResult<()> {
-        match &*query.body {
-            SetExpr::Select(select) => self.select(select, scope, tail, names, text),
-            SetExpr::Query(inner) if can_merge(query, inner) => {
+        match &query.body {
+            Body::Select(select) => self.select(select, scope, tail, names, text),
+            Body::Nested(inner) if can_merge(query, inner) => {
                 text.push_str(&self.query(inner, names)?);
-                self.tail(tail, text, &mut |_, key| Err(unknown(key)))
+                self.tail(tail, text, &mut |_, _| Err(unknown("this sort key")))
             }
             body => {
                 let (_, columns) = self.binder.bind_set_expr(body, None)?;
@@ -158,44 +154,42 @@ impl Printer<'_, '_> {
                 self.tail(tail, text, &mut |_, key| {
                     // Print sort keys as ordinals.
                     let at = match key {
-                        ast::Expr::Identifier(ident) => {
-                            let name = name::fold(ident);
-                            columns.iter().position(|column| column.name == name).map(|at| at + 1)
-                        }
-                        ast::Expr::Value(value) => value.value.to_string().parse().ok(),
+                        syntax::Expr::Identifier(ident) => columns
+                            .iter()
+                            .position(|column| column.name == ident.name)
+                            .map(|at| at + 1),
+                        syntax::Expr::Literal(value) => value.value.to_string().parse().ok(),
                         _ => None,
                     };
-                    let at = at.ok_or_else(|| unknown(key))?;
+                    let at = at.ok_or_else(|| unknown("this sort key"))?;
                     Ok(at.to_string())
                 })
             }
         }
     }
 
-    fn with(&mut self, with: &ast::With, text: &mut String) -> SqlResult<()> {
+    fn with(&mut self, with: &syntax::With, text: &mut String) -> SqlResult<()> {
         self.indent += CLAUSE;
         text.push(' ');
         text.push_str(if with.recursive { "WITH RECURSIVE " } else { "WITH " });
-        for (at, cte) in with.cte_tables.iter().enumerate() {
+        for (at, cte) in with.ctes.iter().enumerate() {
             if at > 0 {
                 text.push_str(", ");
             }
-            text.push_str(&quoted_identifier(&name::fold(&cte.alias.name)));
-            if !cte.alias.columns.is_empty() {
-                let columns = cte.alias.columns.iter();
-                let columns = columns.map(|column| quoted_identifier(&name::fold(&column.name)));
-                text.push_str(&format!("({})", columns.collect::<Vec<_>>().join(", ")));
+            text.push_str(&quoted_identifier(&cte.name.name));
+            if !cte.columns.is_empty() {
+                text.push_str(&format!("({})", identifiers(&cte.columns)));
             }
             text.push_str(match cte.materialized {
                 None => " AS (",
-                Some(ast::CteAsMaterialized::Materialized) => " AS MATERIALIZED (",
-                Some(ast::CteAsMaterialized::NotMaterialized) => " AS NOT MATERIALIZED (",
+                Some(true) => " AS MATERIALIZED (",
+                Some(false) => " AS NOT MATERIALIZED (",
             });
             text.push_str(&self.line("", 0, 0, 0));
             let visible = std::mem::replace(&mut self.visible, true);
             // Without RECURSIVE, this name and the later ones mean whatever they mean outside.
             let withs = &mut self.binder.subplans.withs;
-            let hidden = if with.recursive { 0 } else { with.cte_tables.len() - at };
+            let hidden = if with.recursive { 0 } else { with.ctes.len() - at };
             let mut hidden = withs.split_off(withs.len().saturating_sub(hidden));
             let query = self.query(&cte.query, None);
             self.binder.subplans.withs.append(&mut hidden);
@@ -203,7 +197,7 @@ impl Printer<'_, '_> {
             text.push_str(&query?);
             text.push_str(&self.line("", 0, 0, 0));
             text.push(')');
-            text.push_str(&recursion(self.binder.origin.source_map.recursion(cte)));
+            text.push_str(&recursion(&cte.recursion));
         }
         self.indent -= CLAUSE;
         text.push_str(&self.line("", 0, 0, 0));
@@ -215,7 +209,7 @@ impl Printer<'_, '_> {
         &mut self,
         tail: &Tail<'_>,
         text: &mut String,
-        key: &mut dyn FnMut(&mut Self, &ast::Expr) -> SqlResult<String>,
+        key: &mut dyn FnMut(&mut Self, &syntax::Expr) -> SqlResult<String>,
     ) -> SqlResult<()> {
         if !tail.order.is_empty() {
             text.push_str(&self.line(" ORDER BY ", -CLAUSE, CLAUSE, 1));
@@ -226,10 +220,10 @@ impl Printer<'_, '_> {
             text.push_str(&self.line(" OFFSET ", -CLAUSE, CLAUSE, 0));
             text.push_str(&self.bound(offset)?);
         }
-        if tail.limit.is_some() || tail.fetches_one {
+        if let Some(limit) = tail.limit {
             let word = if tail.ties { " FETCH FIRST " } else { " LIMIT " };
             text.push_str(&self.line(word, -CLAUSE, CLAUSE, 0));
-            let count = tail.limit.map_or(Ok("1".to_owned()), |limit| self.bound(limit))?;
+            let count = self.bound(limit)?;
             let is_simple = count.bytes().all(|byte| byte.is_ascii_digit());
             text.push_str(&match count.as_str() {
                 "NULL" if !tail.ties => "ALL".to_owned(),
@@ -241,30 +235,22 @@ impl Printer<'_, '_> {
         tail.locks.iter().try_for_each(|lock| self.lock(lock, text))
     }
 
-    fn lock(&mut self, lock: &ast::LockClause, text: &mut String) -> SqlResult<()> {
-        let source_map = self.binder.origin.source_map.clone();
-        let word = match syntax::lock_mode(lock, &source_map) {
-            RowLockMode::Update => " FOR UPDATE",
-            RowLockMode::NoKeyUpdate => " FOR NO KEY UPDATE",
-            RowLockMode::Share => " FOR SHARE",
-            RowLockMode::KeyShare => " FOR KEY SHARE",
-        };
-        text.push_str(&self.line(word, -CLAUSE, CLAUSE, 0));
-        if let Some(table) = syntax::locked_table(lock, &source_map) {
-            let table = name::object(table, &source_map)?;
-            let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(lock))?;
+    fn lock(&mut self, lock: &syntax::Lock, text: &mut String) -> SqlResult<()> {
+        text.push_str(&self.line(&format!(" {}", lock.mode.keywords()), -CLAUSE, CLAUSE, 0));
+        if let Some(table) = &lock.of {
+            let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(&table.name))?;
             text.push_str(&format!(" OF {name}"));
         }
-        text.extend(lock.nonblock.map(|policy| format!(" {policy}")));
+        text.push_str(match lock.wait {
+            LockWait::Wait => "",
+            LockWait::NoWait => " NOWAIT",
+            LockWait::SkipLocked => " SKIP LOCKED",
+        });
         Ok(())
     }
 
     /// Prints a LIMIT or OFFSET value.
-    fn bound(&mut self, value: &ast::Expr) -> SqlResult<String> {
-        if matches!(value, ast::Expr::Identifier(word) if word.quote_style.is_none() && name::fold(word) == "all")
-        {
-            return Ok("NULL".to_owned());
-        }
+    fn bound(&mut self, value: &syntax::Expr) -> SqlResult<String> {
         let level = Level::new(Scope::default(), Clause::Limit);
         Ok(self.at(level, |printer| printer.expr(value))?.text)
     }
@@ -284,27 +270,21 @@ impl Printer<'_, '_> {
     /// Prints ORDER BY keys.
     pub(super) fn order(
         &mut self,
-        order: &[ast::OrderByExpr],
-        key: &mut dyn FnMut(&mut Self, &ast::Expr) -> SqlResult<String>,
+        order: &[syntax::OrderKey],
+        key: &mut dyn FnMut(&mut Self, &syntax::Expr) -> SqlResult<String>,
     ) -> SqlResult<String> {
         let mut keys = Vec::with_capacity(order.len());
         for item in order {
             let mut text = key(self, &item.expr)?;
-            if let Some(ast::OrderBySort::Using(operator)) = &item.options.sort {
-                let operator = name::parts(operator)?.pop().unwrap_or_default();
-                let is_descending = operator.contains('>');
-                if !matches!(operator.as_str(), "<" | ">") {
-                    let first = item.options.nulls_first.unwrap_or(is_descending);
+            let is_descending = match &item.options.direction {
+                Direction::Ascending => false,
+                Direction::Descending => true,
+                Direction::Using(operator) if operator == "<" || operator == ">" => operator == ">",
+                Direction::Using(operator) => {
+                    let first = item.options.nulls_first.unwrap_or(operator.contains('>'));
                     let nulls = if first { "FIRST" } else { "LAST" };
                     keys.push(format!("{text} USING {operator} NULLS {nulls}"));
                     continue;
-                }
-            }
-            let is_descending = match &item.options.sort {
-                None | Some(ast::OrderBySort::Asc) => false,
-                Some(ast::OrderBySort::Desc) => true,
-                Some(ast::OrderBySort::Using(operator)) => {
-                    name::parts(operator)?.last().is_some_and(|operator| operator == ">")
                 }
             };
             text.push_str(match (is_descending, item.options.nulls_first) {
@@ -336,7 +316,7 @@ impl Printer<'_, '_> {
 
     fn select(
         &mut self,
-        select: &ast::Select,
+        select: &syntax::Select,
         scope: Scope,
         tail: &Tail<'_>,
         names: Option<&[String]>,
@@ -348,7 +328,7 @@ impl Printer<'_, '_> {
         let lockable = std::mem::take(&mut self.lockable);
         let level = Level::new(scope, Clause::Select);
         let printed = self.at(level, |printer| {
-            printer.binder.define_windows(&select.named_window)?;
+            printer.binder.define_windows(&select.windows)?;
             printer.parts(select, tail, names, text)
         });
         self.has_logic_key = outer;
@@ -360,20 +340,19 @@ impl Printer<'_, '_> {
 
     fn parts(
         &mut self,
-        select: &ast::Select,
+        select: &syntax::Select,
         tail: &Tail<'_>,
         names: Option<&[String]>,
         text: &mut String,
     ) -> SqlResult<()> {
         self.indent += CLAUSE;
         text.push_str(" SELECT");
-        let items = &*self.without_stars(&select.projection)?;
-        self.has_logic_key = matches!(&select.group_by,
-            GroupByExpr::Expressions(by, _) if by.iter().any(|key| has_logic_key(items, key)));
+        let items = &*self.without_stars(&select.items)?;
+        self.has_logic_key = select.group_by.items.iter().any(|key| has_logic_key(items, key));
         let mut targets = String::new();
         let printed = self.targets(items, names, &mut targets)?;
         self.twins = Twins::of(items, &printed, &select.group_by);
-        let key = &mut |printer: &mut Self, expr: &ast::Expr| {
+        let key = &mut |printer: &mut Self, expr: &syntax::Expr| {
             if let Some(ordinal) = printer.twins.sort_key(items, expr) {
                 return Ok(ordinal);
             }
@@ -381,8 +360,8 @@ impl Printer<'_, '_> {
             Ok(printer.key(&piece))
         };
         match &select.distinct {
-            None | Some(Distinct::All) => {}
-            Some(Distinct::Distinct) => text.push_str(" DISTINCT"),
+            None => {}
+            Some(Distinct::Rows) => text.push_str(" DISTINCT"),
             Some(Distinct::On(exprs)) => {
                 let keys = exprs.iter().map(|expr| key(self, expr));
                 let keys = keys.collect::<SqlResult<Vec<_>>>()?;
@@ -391,42 +370,33 @@ impl Printer<'_, '_> {
         }
         text.push_str(&targets);
         self.from(&select.from, text)?;
-        if let Some(condition) = &select.selection {
+        if let Some(condition) = &select.filter {
             text.push_str(&self.line(" WHERE ", -CLAUSE, CLAUSE, 1));
             let condition = self.expr(condition)?;
             text.push_str(&condition.text);
         }
-        match &select.group_by {
-            GroupByExpr::Expressions(by, modifiers) if modifiers.is_empty() => {
-                if !by.is_empty() {
-                    text.push_str(&self.line(" GROUP BY ", -CLAUSE, CLAUSE, 1));
-                    let syntax::GroupBy { is_distinct, items: by } = syntax::group_by(by);
-                    text.push_str(if is_distinct { "DISTINCT " } else { "" });
-                    let keys = self.group(items, by)?;
-                    text.push_str(&if keys.is_empty() { "()".to_owned() } else { keys.join(", ") });
-                }
-            }
-            _ => return Err(unknown("this GROUP BY")),
+        if !select.group_by.items.is_empty() {
+            text.push_str(&self.line(" GROUP BY ", -CLAUSE, CLAUSE, 1));
+            text.push_str(if select.group_by.is_distinct { "DISTINCT " } else { "" });
+            let keys = self.group(items, &select.group_by.items)?;
+            text.push_str(&if keys.is_empty() { "()".to_owned() } else { keys.join(", ") });
         }
         if let Some(condition) = &select.having {
             text.push_str(&self.line(" HAVING ", -CLAUSE, CLAUSE, 0));
             let condition = self.expr(condition)?;
             text.push_str(&condition.text);
         }
-        if !select.named_window.is_empty() {
+        if !select.windows.is_empty() {
             text.push_str(&self.line(" WINDOW ", -CLAUSE, CLAUSE, 1));
             let mut windows = Vec::new();
-            for ast::NamedWindowDefinition(name, window) in &select.named_window {
-                let ast::NamedWindowExpr::WindowSpec(spec) = window else {
-                    return Err(unknown("a window definition without parentheses"));
-                };
-                let name = quoted_identifier(&name::fold(name));
+            for (name, spec) in &select.windows {
+                let name = quoted_identifier(&name.name);
                 windows.push(format!("{name} AS {}", self.window(spec)?));
             }
             text.push_str(&windows.join(", "));
         }
         self.tail(&Tail { locks: &[], ..*tail }, text, key)?;
-        for lock in self.table_locks(tail.locks)? {
+        for lock in self.table_locks(tail.locks) {
             text.push_str(&self.line(&lock, -CLAUSE, CLAUSE, 0));
         }
         Ok(())
@@ -434,8 +404,8 @@ impl Printer<'_, '_> {
 
     /// Returns one locking clause for each locked table or subquery of the current SELECT, as
     /// PostgreSQL prints them.
-    fn table_locks(&self, clauses: &[ast::LockClause]) -> SqlResult<Vec<String>> {
-        let locking = Locking::new(&self.binder.origin.source_map, clauses)?;
+    fn table_locks(&self, clauses: &[syntax::Lock]) -> Vec<String> {
+        let locking = Locking::new(clauses);
         let mut locked = Vec::new();
         for (written, name) in &self.lockable {
             let Some(lock) = locking.of(written) else { continue };
@@ -448,21 +418,19 @@ impl Printer<'_, '_> {
             locked.push((locking.first_for(written), clause));
         }
         locked.sort_by_key(|(first, _)| *first);
-        Ok(locked.into_iter().map(|(_, clause)| clause).collect())
+        locked.into_iter().map(|(_, clause)| clause).collect()
     }
 
     /// Prints a set operation or one of its operands.
     fn combined(
         &mut self,
-        body: &SetExpr,
+        body: &Body,
         names: Option<&[String]>,
         text: &mut String,
     ) -> SqlResult<()> {
-        let (left, op, quantifier, right) = match body {
-            SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                (left, op, set_quantifier, right)
-            }
-            SetExpr::Select(select) => {
+        let SetOperation { left, operator, all, right } = match body {
+            Body::SetOperation(operation) => &**operation,
+            Body::Select(select) => {
                 let indent = self.indent;
                 let scope = self.tables(&select.from)?;
                 let printed = self.select(select, scope, &Tail::default(), names, text);
@@ -470,7 +438,7 @@ impl Printer<'_, '_> {
                 self.indent = indent;
                 return printed;
             }
-            SetExpr::Query(query) => {
+            Body::Nested(query) => {
                 if is_plain(query) {
                     return self.combined(&query.body, names, text);
                 }
@@ -478,7 +446,7 @@ impl Printer<'_, '_> {
                 text.push_str(&format!("({query})"));
                 return Ok(());
             }
-            SetExpr::Values(values) => {
+            Body::Values(values) => {
                 let values = self.values(values)?;
                 let mut renamed = names.into_iter().flatten().zip(1..);
                 if self.visible
@@ -490,25 +458,24 @@ impl Printer<'_, '_> {
                 }
                 return Ok(());
             }
-            other => return Err(unknown(other)),
+            Body::Insert(_) | Body::Update(_) | Body::Delete(_) | Body::Merge(_) => {
+                return Err(unknown("a data-modifying statement"));
+            }
         };
-        let is_all = *quantifier == ast::SetQuantifier::All;
-        let of = |side: &SetExpr| -> Option<(SetOperator, bool)> {
+        let of = |side: &Body| -> Option<(SetOperator, bool)> {
             let mut side = side;
-            while let SetExpr::Query(query) = side {
+            while let Body::Nested(query) = side {
                 if !is_plain(query) {
                     return None;
                 }
                 side = &query.body;
             }
             match side {
-                SetExpr::SetOperation { op, set_quantifier, .. } => {
-                    Some((*op, *set_quantifier == ast::SetQuantifier::All))
-                }
+                Body::SetOperation(it) => Some((it.operator, it.all)),
                 _ => None,
             }
         };
-        let is_apart = of(left).is_some_and(|left| left != (*op, is_all));
+        let is_apart = of(left).is_some_and(|left| left != (*operator, *all));
         if is_apart {
             text.push('(');
             text.push_str(&self.line("", CLAUSE, 0, 0));
@@ -518,15 +485,8 @@ impl Printer<'_, '_> {
             true => text.push_str(&self.line(") ", -CLAUSE, 0, 0)),
             false => text.push_str(&self.line("", 0, 0, 0)),
         }
-        text.push_str(match op {
-            SetOperator::Union => "UNION ",
-            SetOperator::Intersect => "INTERSECT ",
-            SetOperator::Except => "EXCEPT ",
-            SetOperator::Minus => return Err(unknown("MINUS")),
-        });
-        if is_all {
-            text.push_str("ALL ");
-        }
+        text.push_str(operator.keyword());
+        text.push_str(if *all { " ALL " } else { " " });
         let is_apart = of(right).is_some();
         let further = if is_apart { CLAUSE } else { 0 };
         if is_apart {
@@ -558,13 +518,13 @@ impl Printer<'_, '_> {
     }
 
     /// VALUES.
-    pub(super) fn values(&mut self, values: &ast::Values) -> SqlResult<String> {
-        let width = values.rows.first().map_or(0, |row| row.content.len());
-        let mut rows: Vec<Vec<Fragment>> = Vec::with_capacity(values.rows.len());
+    pub(super) fn values(&mut self, values: &[Vec<syntax::Expr>]) -> SqlResult<String> {
+        let width = values.first().map_or(0, Vec::len);
+        let mut rows: Vec<Vec<Fragment>> = Vec::with_capacity(values.len());
         let level = Level::new(Scope::default(), Clause::Values);
         self.at(level, |printer| {
-            for row in &values.rows {
-                let row = row.content.iter().map(|expr| printer.expr(expr));
+            for row in values {
+                let row = row.iter().map(|expr| printer.expr(expr));
                 rows.push(row.collect::<SqlResult<_>>()?);
             }
             Ok(())
@@ -590,7 +550,7 @@ impl Printer<'_, '_> {
 }
 
 /// Prints the SEARCH and CYCLE clauses of a WITH query.
-fn recursion(Recursion { search, cycle }: Recursion) -> String {
+fn recursion(Recursion { search, cycle }: &Recursion) -> String {
     let mut text = String::new();
     if let Some(search) = search {
         let order = if search.depth_first { "DEPTH" } else { "BREADTH" };
@@ -600,8 +560,8 @@ fn recursion(Recursion { search, cycle }: Recursion) -> String {
     if let Some(cycle) = cycle {
         let [mark, path] = [&cycle.mark, &cycle.path].map(|name| quoted_identifier(name));
         // PostgreSQL adds casts to strings here, which its own parser rejects.
-        let defaults = (ast::Value::Boolean(true), ast::Value::Boolean(false));
-        let values = cycle.values.filter(|values| *values != defaults);
+        let defaults = (Value::Boolean(true), Value::Boolean(false));
+        let values = cycle.values.as_ref().filter(|values| **values != defaults);
         let values = values.map(|(to, default)| format!(" TO {to} DEFAULT {default}"));
         let (columns, values) = (identifiers(&cycle.columns), values.unwrap_or_default());
         text.push_str(&format!(" CYCLE {columns} SET {mark}{values} USING {path}"));

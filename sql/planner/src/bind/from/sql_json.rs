@@ -1,11 +1,10 @@
 //! JSON_TABLE and the other SQL/JSON functions in FROM. Like all functions, they are LATERAL.
 
-use sql_parse::name;
 use sql_parse::sql_json::Call;
+use sql_parse::syntax;
 use sql_plan::{Expr, Node, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
-use sqlparser::ast;
 
 use super::rename;
 use crate::bind::Binder;
@@ -25,7 +24,7 @@ impl Binder<'_> {
     pub(super) fn bind_sql_json_item(
         &mut self,
         written: &Written<'_>,
-        alias: Option<&ast::TableAlias>,
+        alias: Option<&syntax::Alias>,
         left: Option<&Scope>,
     ) -> SqlResult<Source> {
         let Written { name, ref call, ordinality, position } = *written;
@@ -37,7 +36,7 @@ impl Binder<'_> {
         let (node, columns, lateral) = if is_scalar {
             let value =
                 self.laterally(level, |binder| binder.bind_json_scalar(name, call, position))?;
-            let column = alias.map_or_else(|| name.to_owned(), |alias| name::fold(&alias.name));
+            let column = alias.map_or_else(|| name.to_owned(), |alias| alias.name.name.clone());
             let (mut columns, mut row) = (vec![(column, value.ty())], vec![value]);
             let lateral = lift(&mut row);
             if ordinality {

@@ -3,10 +3,10 @@
 use sql_catalog::CatalogPreload;
 use sql_catalog::resolve::CORE;
 use sql_catalog::system::{PUBLIC, PostgresVersion};
+use sql_parse::syntax::Argument;
 use sql_plan::{Expr, Node, node};
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
-use sqlparser::ast::FunctionArg;
 
 use crate::bind::Binder;
 use crate::bind::home::{STATEMENTS as NAME, home_of_statements};
@@ -33,7 +33,7 @@ impl Binder<'_> {
     pub(super) fn bind_system_view_call(
         &mut self,
         callee: &Callee,
-        args: &[FunctionArg],
+        args: &[Argument],
         position: Option<u32>,
     ) -> SqlResult<Option<Source>> {
         let (name, omitted) = match (VIEWS.iter().find(|known| known.0 == callee.name), args) {

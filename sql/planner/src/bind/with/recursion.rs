@@ -5,16 +5,18 @@
 
 use std::ops::ControlFlow;
 
-use sql_parse::source_map::SourceMap;
+use sql_parse::syntax::{
+    self, Body, Cycle, FromItem, Ident, JoinTree, Recursion, Search, SelectItem, SetOperation,
+    SetOperator, Value,
+};
 use sql_parse::walk;
-use sql_parse::{Cycle, Recursion, Search};
+
 use sql_plan::{Expr, JoinKind, Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType, TypeId};
-use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier, TableFactor};
 
-use super::{Kind, With, pop_with, rename, unqualified};
+use super::{Kind, With, pop_with, rename};
 use crate::bind::Binder;
 use crate::bind::level::{Clause, Level};
 use crate::bind::scope::Scope;
@@ -24,15 +26,13 @@ fn invalid(text: String) -> SqlError {
 }
 
 /// Returns the source positions of references to `name`, in order.
-fn references<V: walk::Tree>(tree: &V, name: &str, source_map: &SourceMap) -> Vec<Option<u32>> {
+fn references(body: &Body, name: &str) -> Vec<Option<u32>> {
     let mut found = Vec::new();
-    let _: ControlFlow<()> = grow_stack(|| {
-        walk::relations(tree, |relation| {
-            if unqualified(relation).is_some_and(|known| known == name) {
-                found.push(source_map.of_name(relation));
-            }
-            ControlFlow::Continue(())
-        })
+    let _: ControlFlow<()> = walk::relations(body, |relation| {
+        if relation.unqualified() == Some(name) {
+            found.push(relation.position);
+        }
+        ControlFlow::Continue(())
     });
     found
 }
@@ -56,30 +56,25 @@ impl Binder<'_> {
     /// Binds a recursive query.
     pub(super) fn bind_recursive(
         &mut self,
-        cte: &ast::Cte,
-        name: &str,
-        recursion: &Recursion,
+        cte: &syntax::Cte,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let query = &*cte.query;
-        let own = self.origin.source_map.of_ident(&cte.alias.name);
-        if matches!(
-            &*query.body,
-            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
-        ) {
+        let (query, recursion) = (&cte.query, &cte.recursion);
+        let (name, own) = (cte.name.name.as_str(), cte.name.position);
+        if query.body.writes() {
             let text =
                 format!("recursive query \"{name}\" must not contain data-modifying statements");
             return Err(invalid(text).at_if(own));
         }
-        let SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } =
-            &*query.body
+        let operation = if let Body::SetOperation(it) = &query.body { Some(&**it) } else { None };
+        let Some(SetOperation { left, operator: SetOperator::Union, all, right }) = operation
         else {
             return Err(invalid(format!(
                 "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
             ))
             .at_if(own));
         };
-        check_tail(query, &self.origin.source_map)?;
-        if let Some(position) = references(&**left, name, &self.origin.source_map).first() {
+        check_tail(query)?;
+        if let Some(position) = references(left, name).first() {
             return Err(invalid(format!(
                 "recursive reference to query \"{name}\" must not appear within its non-recursive term"
             ))
@@ -104,24 +99,18 @@ impl Binder<'_> {
         self.subplans.steps -= 1;
         pop_with(&mut self.subplans, before);
         let (step, found) = step?;
-        check_references(
-            &step,
-            number,
-            name,
-            &references(&**right, name, &self.origin.source_map),
-        )?;
+        check_references(&step, number, name, &references(right, name))?;
         let found = &found[..found.len() - carried.len()];
         let step = self.coerce_recursive_term(name, step, &columns, found, &carried).map_err(
             |mut error| {
                 // Point at the mismatched column in the non-recursive term.
-                if let (Some(column), SetExpr::Select(first)) = (error.position.take(), &**left) {
-                    error =
-                        error.at_if(item_position(&self.origin.source_map, first, column as usize));
+                if let (Some(column), Body::Select(first)) = (error.position.take(), left) {
+                    error = error.at_if(item_position(first, column as usize));
                 }
                 error
             },
         )?;
-        let distinct = *set_quantifier != SetQuantifier::All;
+        let distinct = !all;
         let (base, step) = self.add_tracking_columns(base, step, &columns, carried, recursion)?;
         let (base, step) = (Box::new(base), Box::new(step));
         let union = Node::RecursiveUnion(node::RecursiveUnion { base, step, number, distinct });
@@ -182,15 +171,15 @@ impl Binder<'_> {
     /// Binds the recursive term with the parent row's tracking columns appended.
     fn bind_tracked_term(
         &mut self,
-        right: &SetExpr,
+        right: &Body,
         name: &str,
         carried: &[TrackingColumn],
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         let alias = match right {
-            SetExpr::Select(select) => alias_in(&select.from, name),
+            Body::Select(select) => alias_in(&select.from, name),
             _ => None,
         };
-        let (SetExpr::Select(select), Some(alias)) = (right, alias) else {
+        let (Body::Select(select), Some(alias)) = (right, alias) else {
             let text = format!(
                 "with a SEARCH or CYCLE clause, the recursive reference to WITH query \"{name}\" must be at the top level of its right-hand SELECT"
             );
@@ -198,11 +187,11 @@ impl Binder<'_> {
         };
         let mut select = select.clone();
         for column in carried {
-            let column = ast::Ident::with_quote('"', column.name);
-            let column = ast::Expr::CompoundIdentifier(vec![alias.clone(), column]);
-            select.projection.push(ast::SelectItem::UnnamedExpr(column));
+            let expr =
+                syntax::Expr::Qualified(vec![Ident::quoted(alias), Ident::quoted(column.name)]);
+            select.items.push(SelectItem::Expr { expr, alias: None });
         }
-        self.bind_set_expr(&SetExpr::Select(select), Some(&[]))
+        self.bind_set_expr(&Body::Select(select), Some(&[]))
     }
 
     /// Builds the tracking columns for SEARCH and CYCLE.
@@ -225,7 +214,7 @@ impl Binder<'_> {
                 check_new(columns, &search.sequence, "search sequence column name")?;
                 Ok(key)
             });
-            let key = key.map_err(|error| error.at_if(self.origin.source_map.at(search.place)))?;
+            let key = key.map_err(|error| error.at_if(search.position))?;
             if search.depth_first {
                 let next = appended(Expr::Slot(width, records), key.clone(), self)?;
                 carried.push(TrackingColumn {
@@ -242,16 +231,16 @@ impl Binder<'_> {
             }
         }
         let Some(cycle) = cycle else { return Ok(carried) };
-        let place = self.origin.source_map.at(cycle.place);
+        let place = cycle.position;
         let key = cycle_key(columns, cycle).map_err(|error| error.at_if(place))?;
-        let sequence = search.as_ref().map(|search| (&search.sequence, search.place));
+        let sequence = search.as_ref().map(|search| (&search.sequence, search.position));
         for (other, what) in [(&cycle.mark, "mark"), (&cycle.path, "path")] {
             if let Some((_, place)) = sequence.filter(|(name, _)| *name == other) {
                 let text = format!(
                     "search sequence column name and cycle {what} column name are the same"
                 );
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
-                return Err(error.at_if(self.origin.source_map.at(place)));
+                return Err(error.at_if(place));
             }
         }
         let (value, default) = self.cycle_marks(cycle)?;
@@ -275,14 +264,11 @@ impl Binder<'_> {
 
     /// The two values of a cycle's mark.
     fn cycle_marks(&mut self, cycle: &Cycle) -> SqlResult<(Expr, Expr)> {
-        let literal = |value: &ast::Value| ast::Expr::Value(value.clone().with_empty_span());
-        let (value, default) = match &cycle.values {
-            Some((value, default)) => (literal(value), literal(default)),
-            None => (literal(&ast::Value::Boolean(true)), literal(&ast::Value::Boolean(false))),
-        };
+        let (value, default) =
+            cycle.values.clone().unwrap_or((Value::Boolean(true), Value::Boolean(false)));
         let level = Level::new(Scope::default(), Clause::Values);
         let (both, _) = self.within(level, |binder| {
-            let both = vec![binder.expr(&value)?, binder.expr(&default)?];
+            let both = vec![binder.expr(&value.into())?, binder.expr(&default.into())?];
             Ok(binder.unify(both, &[None, None], "CYCLE")?.0)
         })?;
         let mut both = both.into_iter();
@@ -323,13 +309,9 @@ impl Binder<'_> {
 }
 
 /// Where an item of a select list begins, by its number from 0.
-fn item_position(source_map: &SourceMap, select: &ast::Select, number: usize) -> Option<u32> {
-    match select.projection.get(number)? {
-        ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-            source_map.of_expr(expr)
-        }
-        _ => None,
-    }
+fn item_position(select: &syntax::Select, number: usize) -> Option<u32> {
+    let SelectItem::Expr { expr, .. } = select.items.get(number)? else { return None };
+    expr.position()
 }
 
 /// Projects the query's columns, followed by its SEARCH and CYCLE columns.
@@ -401,50 +383,30 @@ fn check_new(columns: &[OutputColumn], name: &str, what: &str) -> SqlResult<()> 
 }
 
 /// Rejects ORDER BY, OFFSET, LIMIT and locking clauses, which would apply to each iteration.
-fn check_tail(query: &ast::Query, source_map: &SourceMap) -> SqlResult<()> {
-    let (limit, offset) = match &query.limit_clause {
-        Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => {
-            (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
-        }
-        Some(ast::LimitClause::OffsetCommaLimit { offset, limit }) => (Some(limit), Some(offset)),
-        None => (None, None),
-    };
-    let order = query.order_by.as_ref().map(|order| match &order.kind {
-        ast::OrderByKind::Expressions(keys) => keys.first().map(|key| &key.expr),
-        ast::OrderByKind::All(_) => None,
-    });
+fn check_tail(query: &syntax::Query) -> SqlResult<()> {
     let refused = [
-        (order, "ORDER BY"),
-        (offset.map(Some), "OFFSET"),
-        (limit.map(Some).or(query.fetch.as_ref().map(|_| None)), "LIMIT"),
+        (query.order.first().map(|key| key.expr.position()), "ORDER BY"),
+        (query.offset.as_ref().map(syntax::Expr::position), "OFFSET"),
+        (query.limit.as_ref().map(syntax::Expr::position), "LIMIT"),
         (query.locks.first().map(|_| None), "FOR UPDATE/SHARE"),
     ];
     for (clause, what) in refused {
-        if let Some(expr) = clause {
+        if let Some(position) = clause {
             let text = format!("{what} in a recursive query is not implemented");
-            let position = expr.and_then(|expr| source_map.of_expr(expr));
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
         }
     }
     Ok(())
 }
 
-/// Returns a table's alias or name at the top level of FROM, and whether a parenthesized join has it.
-fn alias_in(from: &[ast::TableWithJoins], name: &str) -> Option<ast::Ident> {
-    let factors = from.iter().flat_map(|tables| {
-        [&tables.relation].into_iter().chain(tables.joins.iter().map(|join| &join.relation))
-    });
-    factors.into_iter().find_map(|factor| match factor {
-        TableFactor::Table { name: table, alias, args: None, .. }
-            if unqualified(table).is_some_and(|table| table == name) =>
-        {
-            let alias = alias.as_ref().map(|alias| alias.name.clone());
-            Some(alias.unwrap_or_else(|| ast::Ident::with_quote('"', name)))
+/// Returns a table's alias or name, if it is at the top level of FROM or in a parenthesized join.
+fn alias_in<'f>(from: &'f [JoinTree], name: &str) -> Option<&'f str> {
+    from.iter().flat_map(JoinTree::items).find_map(|item| match item {
+        FromItem::Table(table) if table.name.unqualified() == Some(name) => {
+            Some(table.visible_name())
         }
         // A printed view has parentheses around each join.
-        TableFactor::NestedJoin { table_with_joins, alias: None } => {
-            alias_in(std::slice::from_ref(&**table_with_joins), name)
-        }
+        FromItem::Joined { tree, alias: None } => alias_in(std::slice::from_ref(&**tree), name),
         _ => None,
     })
 }
