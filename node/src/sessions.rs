@@ -12,13 +12,13 @@ use sql::plan::OutputColumn;
 use sql::session::spans::{self, Work, traced};
 use sql::session::{
     Description, FaultSequences, Identity, Keepalive, Notification, Remote, ResultSink, Session,
-    SqlEngine, StandbyStatus, Step, StreamMessage, TxnStatus, Value, login,
+    SqlEngine, StandbyStatus, Step, StreamMessage, TxnStatus, login,
 };
 use tokio::sync::{Notify, watch};
 
 use crate::node::Node;
-use crate::pg::codec::frontend::{Bind, Format, Kind};
-use crate::pg::session::{PgSession, SessionFactory, SessionHandles, Startup};
+use crate::pg::codec::frontend::{Bind, Kind};
+use crate::pg::session::{PgSession, SessionFactory, SessionHandles, Startup, values};
 use crate::pg::{Destinations, Host};
 
 /// The initial database, and the default for clients.
@@ -148,22 +148,6 @@ impl NodeSession {
         let keepalive = watch::Sender::new(session.keepalive());
         NodeSession(session, keepalive, destinations)
     }
-}
-
-/// The values of a Bind, each with its format.
-fn values(bind: &Bind) -> Vec<Value> {
-    let format = |index: usize| match bind.formats.as_slice() {
-        [] => Format::Text,
-        [all] => *all,
-        // The decoder has checked that each value has a format.
-        each => each.get(index).copied().unwrap_or(Format::Text),
-    };
-    let value = |(index, value): (usize, &Option<Bytes>)| match (value, format(index)) {
-        (None, _) => Value::Null,
-        (Some(bytes), Format::Text) => Value::Text(bytes.clone()),
-        (Some(bytes), Format::Binary) => Value::Binary(bytes.clone()),
-    };
-    bind.values.iter().enumerate().map(value).collect()
 }
 
 impl PgSession for NodeSession {

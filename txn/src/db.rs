@@ -31,7 +31,7 @@ pub use crate::coordinator::{
     TxnError, TxnHandle, WriteView,
 };
 pub use crate::coordinator::{BufferBudget, KeyScope, OuterReads, SuspendedWait, change_tag};
-pub use crate::coordinator::{CommitTicket, Replay, Settled, TicketSource, Tickets, Trace};
+pub use crate::coordinator::{Checkpoint, Replay, Settled, Warrant, WarrantSource, Warrants};
 pub use crate::coordinator::{LockBatch, TakenKey, TentativeLocks};
 pub use crate::coordinator::{Scope, SharedAdmission, StatementOptions, Txn, Validate};
 pub use crate::coordinator::{WithPolicy, Writers};
@@ -168,9 +168,9 @@ impl Db {
         )
     }
 
-    /// Returns the tickets with which other nodes commit for this node's clients.
-    pub fn tickets(&self) -> Tickets<'_> {
-        Tickets(&self.sender)
+    /// Returns the warrants with which other nodes commit for this node's clients.
+    pub fn warrants(&self) -> Warrants<'_> {
+        Warrants(&self.sender)
     }
 
     /// Returns an ended transaction, which can take the place of one that is lent. It costs no ID,
@@ -310,7 +310,7 @@ impl Db {
     /// Cleans up a finalized transaction whose gateway is gone.
     pub(crate) async fn clean_up(&self, anchor: Bytes, id: Bytes, record: TxnRecord) {
         // If the node stops first, another node will find the record.
-        let _ = Unresolved::of_record(anchor, id, record).spawn(&self.sender).await;
+        let _ = Unresolved::spawn_for_record(anchor, id, record, &self.sender).await;
     }
 
     fn has_passed(&self, deadline: Option<Duration>) -> bool {

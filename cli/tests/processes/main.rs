@@ -28,6 +28,7 @@ mod dumps;
 mod embedded;
 mod fast_path;
 mod first_steps;
+mod forwarding;
 mod generate;
 mod growth;
 mod handshakes;

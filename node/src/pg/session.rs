@@ -13,12 +13,12 @@ use sql::memory::Memory;
 use sql::plan::OutputColumn;
 use sql::session::{
     Description, Keepalive, Notification, Remote, ResultSink, StandbyStatus, Step, StreamMessage,
-    TxnStatus,
+    TxnStatus, Value,
 };
 use sql::types::tid::aliases::RowAliases;
 use tokio::sync::{Notify, watch};
 
-use super::codec::frontend::{Bind, Kind};
+use super::codec::frontend::{Bind, Format, Kind};
 use super::forwarding::Destinations;
 
 /// A client's startup parameters.
@@ -213,4 +213,20 @@ pub trait PgSession: Send + 'static {
     fn cancelled(&mut self) -> SqlError;
     /// Rolls back and releases resources after a disconnect.
     fn disconnect(&mut self) {}
+}
+
+/// The values of a Bind, each with its format.
+pub(crate) fn values(bind: &Bind) -> Vec<Value> {
+    let format = |index: usize| match bind.formats.as_slice() {
+        [] => Format::Text,
+        [all] => *all,
+        // The decoder has checked that each value has a format.
+        each => each.get(index).copied().unwrap_or(Format::Text),
+    };
+    let value = |(index, value): (usize, &Option<Bytes>)| match (value, format(index)) {
+        (None, _) => Value::Null,
+        (Some(bytes), Format::Text) => Value::Text(bytes.clone()),
+        (Some(bytes), Format::Binary) => Value::Binary(bytes.clone()),
+    };
+    bind.values.iter().enumerate().map(value).collect()
 }

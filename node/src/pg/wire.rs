@@ -6,6 +6,7 @@
 use std::hash::{DefaultHasher, Hasher};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Buf, Bytes, BytesMut};
 use sql::memory::{Memory, Reservation};
@@ -77,6 +78,23 @@ pub(super) struct Writer<T> {
     lost: bool,
     /// Takes the output of a replay, which the client has received before.
     pub(super) digest: Option<DefaultHasher>,
+    /// Takes the first output of a repeated exchange. It stays if that differs from the lost host's.
+    repeated: Option<Box<Repeated>>,
+}
+
+/// Output that the client has received before (FORWARDING-2).
+struct Repeated {
+    /// The bytes that are still to come, and the hash of all.
+    left: u64,
+    expected: u64,
+    digest: DefaultHasher,
+    is_unverified: Arc<AtomicBool>,
+}
+
+/// The state of a [`Reader`] while it reads a replay.
+pub(super) struct SetAside {
+    input: BytesMut,
+    ended: bool,
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
@@ -100,6 +118,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
                 mark_left: false,
                 lost: false,
                 digest: None,
+                repeated: None,
             },
         }
     }
@@ -225,6 +244,18 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         self.input = input;
     }
 
+    /// Makes the stream consist of `input`, until [`Reader::end_replay`].
+    pub(super) fn begin_replay(&mut self, input: Vec<u8>) -> SetAside {
+        // The end of this stream is no disconnect.
+        self.hang_up = Some(Arc::default());
+        let input = std::mem::replace(&mut self.input, Bytes::from(input).into());
+        SetAside { input, ended: std::mem::replace(&mut self.ended, true) }
+    }
+
+    pub(super) fn end_replay(&mut self, SetAside { input, ended }: SetAside) {
+        (self.input, self.ended, self.hang_up) = (input, ended, None);
+    }
+
     /// Puts a message back in front of the input.
     pub(super) fn unread_frame(&mut self, Frame { tag, body, .. }: &Frame) {
         let length = (4 + body.len() as u32).to_be_bytes();
@@ -317,6 +348,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
             self.left |= self.out.len() > self.statement;
             return self.drop_output();
         }
+        if self.repeated.is_some() {
+            self.skip_repeated();
+        }
         // Sending lowers the capacity, but keeps the allocation.
         let is_large = self.out.capacity() > BUFFER_BYTES_KEPT;
         if !self.lost
@@ -333,6 +367,48 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
         }
     }
 
+    /// Skips the next `bytes` of output. Returns a flag that is cleared if they have the `expected` hash.
+    pub(super) fn skip(&mut self, bytes: u64, expected: u64) -> Arc<AtomicBool> {
+        let flag = Arc::new(AtomicBool::new(true));
+        let (digest, is_unverified) = (DefaultHasher::new(), flag.clone());
+        self.repeated = Some(Box::new(Repeated { left: bytes, expected, digest, is_unverified }));
+        flag
+    }
+
+    /// Returns the bytes that [`Writer::skip`] has yet to skip. They are zero if the hash was another.
+    pub(super) fn unverified(&self) -> Option<u64> {
+        self.repeated.as_ref().map(|repeated| repeated.left)
+    }
+
+    /// Lets later output reach the client, although the skipped output was another.
+    pub(super) fn end_skip(&mut self) {
+        self.repeated = None;
+        self.drop_output();
+    }
+
+    fn skip_repeated(&mut self) {
+        let Some(repeated) = &mut self.repeated else { return };
+        let count = self.out.len().min(usize::try_from(repeated.left).unwrap_or(usize::MAX));
+        repeated.digest.write(&self.out.split_to(count));
+        repeated.left -= count as u64;
+        if repeated.left == 0 && repeated.digest.finish() == repeated.expected {
+            repeated.is_unverified.store(false, Ordering::Relaxed);
+            self.repeated = None;
+        }
+        self.note_sent(count);
+        if self.unverified() == Some(0) {
+            self.left = true;
+            self.drop_output();
+        }
+    }
+
+    fn note_sent(&mut self, count: usize) {
+        self.left |= count > self.statement;
+        self.statement = self.statement.saturating_sub(count);
+        self.mark_left |= count > self.mark;
+        self.mark = self.mark.saturating_sub(count);
+    }
+
     pub(super) fn drop_output(&mut self) {
         self.out.clear();
         (self.statement, self.mark, self.mark_left) = (0, 0, true);
@@ -344,10 +420,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
             if count == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
-            self.left |= count > self.statement;
-            self.statement = self.statement.saturating_sub(count);
-            self.mark_left |= count > self.mark;
-            self.mark = self.mark.saturating_sub(count);
+            self.note_sent(count);
         }
         self.io.flush().await
     }

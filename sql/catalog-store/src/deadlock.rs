@@ -22,7 +22,7 @@ use futures::future::{Either, select};
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
 use txn::Timestamp;
-use txn::db::{LockWaitObserver, SessionLocks, TxnError, TxnMeta};
+use txn::db::{LockWaitObserver, TxnError, TxnMeta};
 
 use crate::claim::{self, Claim, Kind, Record};
 use crate::keys;
@@ -413,15 +413,21 @@ impl SessionWaits {
         }
     }
 
-    /// Runs a request for one of `locks`. While it waits, reports who waits for the transaction.
-    pub async fn during<T>(&self, locks: &SessionLocks, request: impl Future<Output = T>) -> T {
+    /// Runs a request for an advisory lock of `owner`. While it waits, reports the transaction's waiters.
+    pub async fn during<T>(
+        &self,
+        owner: impl Fn() -> Option<TxnMeta>,
+        request: impl Future<Output = T>,
+    ) -> T {
         let (mut request, clock) = (pin!(request), &self.0.leases.env().clock);
         loop {
             if let Some(result) = clock.timeout(REPORT_INTERVAL, &mut request).await {
                 return result;
             }
-            if !self.0.holdings().is_empty() {
-                self.0.is_waiting(&locks.owner());
+            if !self.0.holdings().is_empty()
+                && let Some(owner) = owner()
+            {
+                self.0.is_waiting(&owner);
             }
         }
     }

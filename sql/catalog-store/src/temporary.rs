@@ -22,7 +22,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Holding, Share};
 use txn::Timestamp;
-use txn::db::{TxnError, TxnHandle, TxnOptions};
+use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
 
 use crate::claim::{self, Claim, Heartbeat, Kind, Record};
 use crate::codec::{self, invalid};
@@ -46,7 +46,10 @@ pub struct TemporarySchema {
     database: DatabaseId,
     name: Arc<str>,
     oid: u32,
-    claim: Arc<Claim>,
+    /// Absent on a host, because the gateway has it (`docs/internals/calls.md`).
+    claim: Option<Arc<Claim>>,
+    /// When the claim expires.
+    deadline: CommitDeadline,
     /// A timestamp at which the schema exists.
     born: Timestamp,
     /// Covers its relations, with the amount at which they are counted again (TEMPORARY-3).
@@ -61,24 +64,40 @@ impl TemporarySchema {
         database: DatabaseId,
         oid: u32,
     ) -> SqlResult<TemporarySchema> {
-        let name: Arc<str> = format!("{TEMPORARY_PREFIX}{oid}").into();
         let owner = leases.env().rng.next_u64();
         let claim =
             leases.claims.claim(Kind::TEMPORARY_SCHEMA, keys::temporary(database, oid), owner);
-        let key = keys::schema(database, &name);
-        // If the write is cancelled or in doubt, dropping this removes what it may have created.
-        let mut schema = TemporarySchema {
-            leases: leases.clone(),
-            database,
-            name,
-            oid,
-            claim,
-            born: Timestamp::ZERO,
-            held: Mutex::default(),
-        };
+        let deadline = claim.deadline.clone();
+        let mut schema = Self::of_gateway(leases, database, oid, Timestamp::ZERO, deadline);
+        // If the write is cancelled or in doubt, dropping the schema removes what it may have created.
+        schema.claim = Some(claim.clone());
+        let key = keys::schema(database, &schema.name);
         let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
-        schema.born = schema.claim.create(key, codec::encode_object(object)).await.or_sql()?;
+        schema.born = claim.create(key, codec::encode_object(object)).await.or_sql()?;
         Ok(schema)
+    }
+
+    /// Returns a host's handle of the schema that its gateway has created. Dropping it removes nothing.
+    pub fn of_gateway(
+        leases: &Arc<Leases>,
+        database: DatabaseId,
+        oid: u32,
+        born: Timestamp,
+        deadline: CommitDeadline,
+    ) -> TemporarySchema {
+        let (name, held) = (format!("{TEMPORARY_PREFIX}{oid}").into(), Mutex::default());
+        let leases = leases.clone();
+        TemporarySchema { leases, database, name, oid, claim: None, deadline, born, held }
+    }
+
+    /// Returns a timestamp at which the schema exists.
+    pub fn born(&self) -> Timestamp {
+        self.born
+    }
+
+    /// Returns the time until which the schema is sure to exist.
+    pub fn deadline(&self) -> &CommitDeadline {
+        &self.deadline
     }
 
     /// Returns the schema's name.
@@ -93,7 +112,7 @@ impl TemporarySchema {
 
     /// Returns false if the heartbeat expired, in which case the schema will be removed.
     pub fn is_alive(&self) -> bool {
-        self.claim.is_alive()
+        self.claim.as_ref().is_none_or(|claim| claim.is_alive())
     }
 
     /// Makes `txn` depend on the schema's existence before it creates an object there
@@ -106,7 +125,7 @@ impl TemporarySchema {
             let text = "the session's temporary tables were dropped because its heartbeat expired";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
-        txn.commit_before(self.claim.deadline.clone());
+        txn.commit_before(self.deadline.clone());
         Ok(())
     }
 
@@ -130,7 +149,8 @@ impl TemporarySchema {
 
 impl Drop for TemporarySchema {
     fn drop(&mut self) {
-        let cleanup = remove(self.leases.clone(), self.database, self.oid, Some(self.claim.owner));
+        let Some(claim) = &self.claim else { return };
+        let cleanup = remove(self.leases.clone(), self.database, self.oid, Some(claim.owner));
         self.leases.claims.clean_up(Kind::TEMPORARY_SCHEMA, Box::pin(cleanup));
     }
 }

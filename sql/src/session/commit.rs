@@ -205,6 +205,10 @@ impl Session {
             failed => failed,
         };
         let prepared = match prepared {
+            Ok(()) if self.hosting.is_some() => self.send_held_cursors().await,
+            prepared => prepared,
+        };
+        let prepared = match prepared {
             Ok(()) => self.apply_loads(true).await,
             failed => failed,
         };
@@ -224,7 +228,9 @@ impl Session {
             Ok(()) if self.resources.transaction_id.is_assigned() => self.add_outcome().await,
             prepared => prepared,
         };
-        if let Err(error) = prepared.and_then(|()| self.add_commit_note()) {
+        if let Err(error) =
+            prepared.and_then(|()| self.check_verified()).and_then(|()| self.add_commit_note())
+        {
             let error = self.with_conflict(error);
             self.roll_back(sink)?;
             return Err(error);

@@ -24,7 +24,7 @@ pub(super) struct Defaults {
     /// The last revision of the cluster settings that the session has adopted.
     revision: u64,
     /// Changed parameters that have not been reported to the client.
-    unreported: Vec<(String, String)>,
+    pub(super) unreported: Vec<(String, String)>,
 }
 
 impl Defaults {

@@ -55,7 +55,7 @@ pub(super) async fn run(
     }
     let arguments = call.as_ref().map(|(_, arguments)| arguments);
     let column = sql_statement::explain::column(options);
-    let node = session.node_for(&plan, params);
+    let node = session.node_for(&plan, params).await;
     if options.analyze {
         session.note_route(&plan, params);
     }

@@ -4,18 +4,20 @@ use std::sync::Arc;
 
 use sql_exec::sink::ResultSink;
 use sql_plan::Plan;
-use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity, Tape};
+use sql_statement::context::callback::Callbacks;
+use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity};
 use sql_statement::context::transaction::State;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::SqlResult;
-use txn::db::{CommitTicket, TicketSource, Trace};
+use sql_values::types::Datum;
+use txn::db::{Checkpoint, Warrant, WarrantSource};
 use txn::trips::Trips;
 
 use super::moving::Peer;
 use super::{Session, shares};
 
 /// A hosted session's way to its gateway.
-pub trait Gateway: TicketSource {
+pub trait Gateway: WarrantSource + Callbacks {
     /// Announces that a transaction is about to commit. Without an `ending`, more statements follow.
     /// `is_first` is false if another has committed since the last [`Report`].
     fn expect_commit(&self, ending: Option<Ending<'_>>, is_first: bool);
@@ -40,18 +42,23 @@ pub struct Report {
     /// When that transaction began, in microseconds since 2000.
     pub started: i64,
     /// What a successor needs of it.
-    pub trace: Option<Trace>,
+    pub checkpoint: Option<Checkpoint>,
     /// A transaction has committed since the last report.
     pub has_committed: bool,
+    /// A transaction that came here by its first keys has needed another node's.
+    pub has_strayed: bool,
 }
 
 /// The state of a hosted session.
 pub(super) struct Hosting {
     gateway: Arc<dyn Gateway>,
     peer: Peer,
-    tape: Arc<Tape>,
-    /// The gateway's ticket for a new transaction, until one takes its name.
-    unused: Option<CommitTicket>,
+    /// The gateway has chosen this node by the keys of the transaction's first query.
+    is_chosen_by_key: bool,
+    /// See [`Report`].
+    has_strayed: bool,
+    /// The gateway's warrant for a new transaction, until one takes its name.
+    unused: Option<Warrant>,
     /// The running message is the last of its exchange, apart from a Sync.
     is_last_message: bool,
     /// The tag of the exchange's last statement, once that is about to commit.
@@ -84,10 +91,12 @@ impl Session {
         );
         entry.set_role(session.client.login.role());
         session.client.activity = Some(entry);
+        session.resources.record_draws(&mut session.engine);
         session.hosting = Some(Box::new(Hosting {
             gateway,
             peer: Peer::default(),
-            tape: Tape::record(&mut session.engine),
+            is_chosen_by_key: false,
+            has_strayed: false,
             unused: None,
             is_last_message: false,
             last_tag: None,
@@ -97,8 +106,9 @@ impl Session {
     }
 
     /// Takes the session over from its gateway. Returns true if the settings have changed.
-    pub fn arrive(&mut self, changes: Changes) -> SqlResult<bool> {
+    pub fn arrive(&mut self, changes: Changes, is_chosen_by_key: bool) -> SqlResult<bool> {
         let Some(mut hosting) = self.hosting.take() else { return Ok(false) };
+        (hosting.is_chosen_by_key, hosting.has_strayed) = (is_chosen_by_key, false);
         let has_user_schema = changes.has_user_schema;
         let imported = self.import(changes, &mut hosting.peer);
         self.resources.user_schemas.adopt(&self.engine, self.settings.user(), has_user_schema);
@@ -108,8 +118,8 @@ impl Session {
     }
 
     /// Begins an exchange, which has cost the client `trip`. A new transaction may take the name of
-    /// the `unused` ticket.
-    pub fn begin_exchange(&mut self, trip: Trips, unused: Option<CommitTicket>) {
+    /// the `unused` warrant.
+    pub fn begin_exchange(&mut self, trip: Trips, unused: Option<Warrant>) {
         self.recorder.note_arrival(trip);
         if let Some(hosting) = &mut self.hosting {
             hosting.unused = unused;
@@ -124,36 +134,52 @@ impl Session {
         }
     }
 
+    /// True if no statement follows the running one before a host's report.
+    pub(super) fn is_ending_exchange(&self) -> bool {
+        self.hosting.as_ref().is_some_and(|it| it.is_last_message) && self.query.is_done()
+    }
+
     /// Returns what the gateway has to learn at the end of an exchange.
     pub fn report(&mut self) -> Option<Report> {
         let mut hosting = self.hosting.take()?;
-        let (changes, draws) = (self.export(&mut hosting.peer), hosting.tape.take(&self.resources));
+        let (changes, mut draws) = (self.export(&mut hosting.peer), self.resources.take_draws());
+        self.defaults.unreported.clear();
         let has_committed =
             std::mem::replace(&mut hosting.commits, self.retry.commits) != self.retry.commits;
-        let (mut started, mut trace) = (0, None);
+        let (mut started, mut checkpoint) = (0, None);
         if let State::Open(open) | State::Failed(Some(open)) = &mut self.state {
             // From now on, the gateway may continue the transaction.
             open.txn.commit_through(hosting.gateway.clone(), &mut None);
-            (started, trace) = (open.started, Some(open.txn.trace()));
+            (started, checkpoint) = (open.started, Some(open.txn.checkpoint()));
+        } else {
+            draws = Draws::default();
         }
+        let has_strayed = hosting.has_strayed;
         self.hosting = Some(hosting);
-        Some(Report { changes, draws, started, trace, has_committed })
+        Some(Report { changes, draws, started, checkpoint, has_committed, has_strayed })
     }
 
     /// Gives the session back to its gateway. Returns its last statement.
     pub fn park(&mut self) -> String {
+        // The gateway has the held cursors, and keeps a session that has any.
+        self.portals.clear();
         let Some(entry) = &self.client.activity else { return String::new() };
         entry.set_away(true);
         entry.connected_and_query().1
     }
 
-    /// Gives a transaction the name of the gateway's ticket, before its first lock needs one.
-    pub(super) fn name_transaction_for(&mut self, plan: &Plan) {
-        if let (Some(hosting), State::Open(open)) = (&mut self.hosting, &mut self.state)
-            && hosting.unused.is_some()
-            && Destination::is_writer(plan)
-        {
+    /// Notes a plan that is about to run. A transaction takes the name of the gateway's warrant before
+    /// its first lock needs one.
+    pub(super) fn note_hosted_plan(&mut self, plan: &Plan, params: &[Datum]) {
+        let (Some(hosting), State::Open(open)) = (&mut self.hosting, &mut self.state) else {
+            return;
+        };
+        if hosting.unused.is_some() && Destination::is_writer(plan) {
             open.txn.commit_through(hosting.gateway.clone(), &mut hosting.unused);
+        }
+        if hosting.is_chosen_by_key && !hosting.has_strayed {
+            let (db, own) = (&self.engine.db, self.engine.env.node_id);
+            hosting.has_strayed = Destination::needs_other_node(db, own, plan, params);
         }
     }
 
@@ -167,19 +193,18 @@ impl Session {
         }
     }
 
-    /// Makes the commit that begins now wait for a ticket of the gateway.
+    /// Makes the commit that begins now wait for a warrant of the gateway.
     pub(super) fn involve_gateway(&mut self, sink: &dyn ResultSink) {
         let Some(mut hosting) = self.hosting.take() else { return };
         let tag = hosting.last_tag.take();
         if matches!(&self.state, State::Open(open) if open.txn.has_writes()) {
-            // The gateway could not take over a job or an anchored session.
+            // The gateway could not take over a job.
             let has_jobs = matches!(&self.state, State::Open(open) if !open.jobs.is_empty());
-            let is_complete = !has_jobs && !self.is_anchored() && !self.will_listen();
-            let ending = tag.as_deref().filter(|_| is_complete).zip(sink.unsent());
+            let ending = tag.as_deref().filter(|_| !has_jobs).zip(sink.unsent());
             let ending = ending.map(|(tag, unsent)| Ending {
                 unsent,
                 tag,
-                changes: self.changes_for(&hosting.peer),
+                changes: self.changes_for(&hosting.peer, true),
             });
             hosting.gateway.expect_commit(ending, hosting.commits == self.retry.commits);
             if let State::Open(open) = &mut self.state {
@@ -187,10 +212,5 @@ impl Session {
             }
         }
         self.hosting = Some(hosting);
-    }
-
-    /// True if the commit has prepared a LISTEN.
-    fn will_listen(&self) -> bool {
-        self.resources.listening.wake().is_some()
     }
 }

@@ -23,6 +23,7 @@ pub mod as_of;
 mod audit;
 mod autocommit;
 mod buffer;
+mod callbacks;
 mod client;
 mod commit;
 mod context;
@@ -42,6 +43,7 @@ mod faults;
 mod horizon;
 mod hosting;
 mod job;
+mod locating;
 mod moving;
 mod nested_ddl;
 mod notify;
@@ -49,6 +51,7 @@ mod optimistic;
 mod payer;
 mod portal;
 mod procedure;
+mod replay;
 mod replication;
 mod reply;
 mod retry;
@@ -63,6 +66,7 @@ mod transaction_timeout;
 mod user_schema;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
@@ -102,8 +106,10 @@ pub use fast_path::fast_path_query;
 pub use faults::FaultSequences;
 pub use hosting::{Ending, Gateway, Report};
 pub use job::resume_jobs;
-pub use moving::{Peer, Placement};
+pub use locating::Placement;
+pub use moving::Peer;
 pub use portal::Description;
+pub use replay::Replaying;
 pub use replication::{SlotStatus, StandbyStatus, StreamMessage, slot_statuses};
 pub use retry::MAX_SCOPE_ATTEMPTS;
 pub use root_password::set_initial_root_password;
@@ -112,7 +118,8 @@ pub use sql_monitoring::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
 pub use sql_settings::settings::Keepalive;
-pub use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity, SentValue};
+pub use sql_statement::context::callback;
+pub use sql_statement::context::forwarding::{Changes, Destination, Draws, Holdings, Identity};
 pub use sql_statement::context::roles::authority::{Login, login};
 pub use sql_statement::context::sequences::return_reserves;
 pub use sql_statement::engine::SqlEngine;
@@ -175,6 +182,10 @@ struct RunningStatement {
     advisory_releases: Vec<txn::db::Released>,
     /// The part of `statement_timeout` that parsing its text has used.
     parse_time: Duration,
+    /// The part of it that the batch has used on a lost host.
+    lost_time: Duration,
+    /// Set while the client has output from a lost host that the repeated batch has yet to give again.
+    is_unverified: Option<Arc<AtomicBool>>,
     /// Set once a CALL or DO has ended a transaction.
     procedure: Option<Box<procedure::Resumption>>,
 }
@@ -210,7 +221,7 @@ pub struct Session {
     /// Owns the types that the transaction and the cursors use.
     types: Holder,
     retry: RetryState,
-    survey: moving::Survey,
+    survey: locating::Survey,
     /// Set if the client is connected to another node.
     hosting: Option<Box<hosting::Hosting>>,
     horizon: horizon::HorizonChoice,
@@ -277,7 +288,7 @@ impl Session {
             copy: None,
             types: Holder::default(),
             retry: RetryState::default(),
-            survey: moving::Survey::default(),
+            survey: locating::Survey::default(),
             hosting: None,
             horizon: horizon::HorizonChoice::default(),
             failed_without_savepoint: false,
@@ -322,7 +333,7 @@ impl Session {
 
     /// Records the start of a statement.
     fn record_start(&mut self, parsed: &Parsed) {
-        self.running.started = self.engine.now();
+        self.running.started = self.resources.start_time(self.engine.now());
         self.running.awaits_unlock = false;
         self.resources.advisory.release_notices();
         let present = self.settings.present();
@@ -341,6 +352,7 @@ impl Session {
     /// Records that the session is waiting for its client.
     pub fn set_idle(&mut self) {
         self.scheduler.end();
+        self.running.lost_time = Duration::ZERO;
         self.release_types();
         self.resources.advisory.release_notices();
         let Some(entry) = &self.client.activity else { return };
@@ -400,14 +412,13 @@ impl Session {
 
     /// Returns the error that must terminate the connection, if any.
     pub fn fatal_error(&self) -> Option<SqlError> {
+        self.lost_state().or_else(|| self.transaction_timeout_error())
+    }
+
+    /// Like [`Session::fatal_error`], for the state that a gateway holds while a host runs the session.
+    pub fn lost_state(&self) -> Option<SqlError> {
         let evicted = || self.engine.presence.as_ref()?.lost();
-        let lost = self
-            .resources
-            .advisory
-            .lost()
-            .or_else(evicted)
-            .or_else(|| self.resources.listening.lost());
-        lost.or_else(|| self.transaction_timeout_error())
+        self.resources.advisory.lost().or_else(evicted).or_else(|| self.resources.listening.lost())
     }
 
     /// Returns the context for formatting and parsing values.
@@ -444,7 +455,7 @@ impl Session {
     /// Starts `statement_timeout`. The caller bounds waits; CPU-bound code polls the deadline.
     fn start_timer(&mut self) -> Option<Duration> {
         self.start_transaction_timer();
-        let used = std::mem::take(&mut self.running.parse_time);
+        let used = std::mem::take(&mut self.running.parse_time) + self.running.lost_time;
         let left = self.settings.present().statement_timeout.map(|it| it.saturating_sub(used));
         let limit = self.within_transaction_timeout(left);
         self.interrupt.set_timeout(limit);
@@ -518,6 +529,14 @@ impl Session {
         if self.resources.advisory.has_changed_session() {
             self.forbid_scope_retry();
         }
+        // The client may have seen a lock that a later statement of the repeated batch counts again.
+        if self.is_unverified() {
+            return;
+        }
+        if self.is_ending_exchange() {
+            // The gateway releases the locks when it gets the report, which saves a callback.
+            return drop(self.resources.advisory.settle());
+        }
         self.running.awaits_unlock = true;
         {
             let settled = std::pin::pin!(self.resources.advisory.settled(&self.engine.env.clock));
@@ -536,8 +555,7 @@ impl Session {
             return Ok(());
         }
         let oid = self.statement_context()?.open.catalog.allocate(1).await?;
-        let schema =
-            TemporarySchema::create(&self.engine.leases, self.engine.database, oid).await?;
+        let schema = self.resources.create_temporary(&self.engine, oid).await?;
         self.settings.set_temporary(Some(schema.name().clone()));
         self.temporary = Some(schema);
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_statement::context::callback::{Callback, Channels};
 use sql_statement::context::transaction::State;
 use sql_statement::notify::NotifyActions;
 use sql_values::error::SqlResult;
@@ -18,14 +19,25 @@ impl Session {
 
     /// Applies pending LISTEN and NOTIFY actions, as the last step before a commit.
     pub(super) async fn prepare_notifications(&mut self) -> SqlResult<()> {
-        match &mut self.state {
-            State::Open(open) if !open.notes.is_empty() => {
-                let (hub, listening) = (&self.engine.hub, &mut self.resources.listening);
-                let sender = (self.client.connection_id, self.client.login.role());
-                Box::pin(listening.prepare(hub, &mut open.txn, sender, &open.notes)).await
-            }
-            _ => Ok(()),
+        let State::Open(open) = &mut self.state else { return Ok(()) };
+        if open.notes.is_empty() {
+            return Ok(());
         }
+        let (hub, gateway) = (&self.engine.hub, self.resources.gateway().cloned());
+        let listening = &mut self.resources.listening;
+        let planned = listening.channels_after(&open.notes)?;
+        match gateway {
+            None => listening.subscribe(hub, self.client.login.role(), planned).await?,
+            Some(_) if planned == *listening.channels() => {}
+            // CALLBACK-1.
+            Some(gateway) => {
+                let present = listening.channels().iter().cloned().collect();
+                let channels = Channels { present, planned: planned.iter().cloned().collect() };
+                Box::pin(gateway.call(Callback::Listen(channels))).await?;
+                listening.plan(planned);
+            }
+        }
+        listening.write(hub, &mut open.txn, self.client.connection_id, &open.notes).await
     }
 
     /// Returns a listening session's wakeup signal. After a wakeup, also check

@@ -3,9 +3,11 @@
 //! [`describe`] makes one. Bind gives it parameters, and the result is an [`open`] portal, from which
 //! [`fetch`] takes rows. A cursor is a portal that was declared.
 
+mod arrivals;
 pub(crate) mod current_of;
 mod describe;
 mod fetch;
+mod held;
 pub(crate) mod listing;
 mod open;
 pub(crate) mod parameters;

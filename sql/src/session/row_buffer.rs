@@ -33,6 +33,11 @@ pub(super) struct RowBuffer {
 }
 
 impl RowBuffer {
+    /// Returns an empty buffer whose first row follows that many.
+    pub(super) fn after(before: u64) -> RowBuffer {
+        RowBuffer { before, ..RowBuffer::default() }
+    }
+
     /// Returns a row by its one-based number.
     pub(super) fn get(&self, number: u64) -> Option<&Row> {
         let index = number.checked_sub(self.before + 1)?;

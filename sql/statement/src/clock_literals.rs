@@ -39,6 +39,21 @@ pub fn fix(parsed: &mut Parsed, time: i64) {
     }
 }
 
+/// A statement's first run, on its way to another node.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct MovedRun {
+    #[prost(fixed64, tag = "1")]
+    key: u64,
+    #[prost(int64, tag = "2")]
+    time: i64,
+    #[prost(uint32, repeated, tag = "3")]
+    tables: Vec<u32>,
+    #[prost(uint64, repeated, tag = "4")]
+    versions: Vec<u64>,
+    #[prost(string, repeated, tag = "5")]
+    search_path: Vec<String>,
+}
+
 struct FirstRun {
     time: i64,
     /// The versions of the statement's tables.
@@ -55,8 +70,26 @@ impl FirstRuns {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.runs().is_empty()
+    pub(crate) fn count(&self) -> usize {
+        self.runs().len()
+    }
+
+    /// Returns all first runs, for another node.
+    pub fn export(&self) -> Vec<MovedRun> {
+        let export = |(key, FirstRun { time, tables, search_path }): (&u64, &FirstRun)| {
+            let (tables, versions) = tables.iter().map(|(id, version)| (id.0, *version)).unzip();
+            MovedRun { key: *key, time: *time, tables, versions, search_path: search_path.to_vec() }
+        };
+        self.runs().iter().map(export).collect()
+    }
+
+    /// Replaces the first runs by those of another node.
+    pub fn import(&self, runs: Vec<MovedRun>) {
+        let import = |MovedRun { key, time, tables, versions, search_path }| {
+            let tables = tables.into_iter().map(TableId).zip(versions).collect();
+            (key, FirstRun { time, tables, search_path: search_path.into() })
+        };
+        *self.runs() = runs.into_iter().map(import).collect();
     }
 
     /// Returns the key by which the other methods know a statement.

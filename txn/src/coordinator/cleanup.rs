@@ -19,7 +19,7 @@
 
 use bytes::Bytes;
 use futures::future;
-use futures::future::{FutureExt, Shared};
+use futures::future::{BoxFuture, FutureExt, Shared};
 use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
@@ -33,8 +33,8 @@ use super::heartbeat::status;
 use super::sender::{Answer, FanOutDeadline, Piece, Sender, request};
 use super::spans::{SpanSet, named_or_covered};
 use crate::api::{
-    BatchRequest, CollectTxn, EndTxn, QueryTxn, Recover, RequestKind, Resolve, Span, TxnMeta,
-    TxnRecord, TxnStatus,
+    BatchRequest, CollectTxn, EndTxn, QueryTxn, RECEIPT_AGE, Recover, RequestKind, Resolve, Span,
+    TxnMeta, TxnRecord, TxnStatus,
 };
 
 /// Maximum keys resolved together with the record, since a client may be waiting.
@@ -77,8 +77,13 @@ pub(crate) struct Unresolved {
 }
 
 impl Unresolved {
-    /// Builds the cleanup work from a finalized record.
-    pub(crate) fn of_record(anchor: Bytes, id: Bytes, record: TxnRecord) -> Unresolved {
+    /// Spawns the cleanup of a finalized record whose coordinator has left it.
+    pub(crate) fn spawn_for_record(
+        anchor: Bytes,
+        id: Bytes,
+        record: TxnRecord,
+        sender: &Sender,
+    ) -> Shared<oneshot::Receiver<()>> {
         let mut spans = SpanSet::default();
         record.spans.into_iter().for_each(|span| spans.insert(span.start, span.end));
         let (min_ts, ignored) = (record.min_ts, record.ignored);
@@ -88,76 +93,100 @@ impl Unresolved {
             true => Outcome::Committed(Timestamp::from_raw(record.commit_ts)),
             false => Outcome::Aborted,
         };
+        // The record does not show whether it has a warrant (WARRANT-5).
+        let is_old = min_ts <= sender.env.clock.now().saturating_sub(RECEIPT_AGE).raw();
         Unresolved { meta, keys: record.keys, spans, outcome, intents: true }
+            .spawn_until(sender, (!is_old).then(|| future::ready(false).boxed()))
     }
 
     /// Spawns the cleanup. The receiver signals completion.
     pub(crate) fn spawn(self, sender: &Sender) -> Shared<oneshot::Receiver<()>> {
+        self.spawn_until(sender, None)
+    }
+
+    /// Like [`Unresolved::spawn`], but collects a committed record only if `may_collect` gives true.
+    /// The receiver does not wait for that answer.
+    pub(super) fn spawn_until(
+        mut self,
+        sender: &Sender,
+        may_collect: Option<BoxFuture<'static, bool>>,
+    ) -> Shared<oneshot::Receiver<()>> {
         let owned = sender.clone();
         let (done, cleaned) = oneshot::channel();
         let clean = async move {
-            self.clean(&owned).await;
+            let is_kept = self.clean(&owned, may_collect.is_some()).await;
             // The receiver has usually been dropped.
             let _ = done.send(());
+            if let Some(may_collect) = may_collect.filter(|_| is_kept)
+                && may_collect.await
+            {
+                self.collect(&owned).await;
+            }
         };
         sender.env.tasks.spawn("txn-cleanup", Background::Cleanup.task(Box::pin(clean)));
         cleaned.shared()
     }
 
-    async fn clean(mut self, sender: &Sender) {
-        let limit = sender.config.cleanup_timeout;
-        let deadline = sender.deadline_in(limit);
+    /// Returns true if only the record of a commit remains, because the caller `keeps_commit`.
+    async fn clean(&mut self, sender: &Sender, keeps_commit: bool) -> bool {
+        let deadline = sender.deadline_in(sender.config.cleanup_timeout);
         let (commit_ts, is_recorded) = match self.outcome {
             Outcome::Committed(ts) | Outcome::Pushed(ts) => (Some(ts), true),
             Outcome::Staged { ts, may_defer } => {
                 let skips_record = sender.env.mutation(Mutant::ResolveBeforeRecord);
                 if !skips_record && !self.confirm(sender, (ts, may_defer), deadline).await {
                     // Other transactions recover it after it expires.
-                    return;
+                    return false;
                 }
                 (Some(ts), true)
             }
-            Outcome::Contested if !self.rules_out_commit(sender, deadline).await => return,
+            Outcome::Contested if !self.rules_out_commit(sender, deadline).await => return false,
             Outcome::Aborted | Outcome::Contested if !self.intents => {
                 // Waiters on any lock missed here learn of the abort at the anchor.
                 future::join(self.abort(sender, deadline), self.resolve(sender, None)).await;
-                return;
+                return false;
             }
             Outcome::Aborted | Outcome::Contested => match self.abort(sender, deadline).await {
                 Some(Outcome::Committed(_)) => {
                     // Impossible by CLEANUP-1 (no commit was sent). If it happens, trust the
                     // record.
                     tracing::error!("an abandoned transaction turned out to be committed");
-                    return;
+                    return false;
                 }
                 // No commit was sent, so the intents can be removed even if the anchor did not
                 // answer (CLEANUP-1).
                 recorded => (None, recorded.is_some()),
             },
-            Outcome::InDoubt if sender.env.mutation(Mutant::InterruptedCommitLeft) => return,
+            Outcome::InDoubt if sender.env.mutation(Mutant::InterruptedCommitLeft) => return false,
             Outcome::InDoubt => match self.abort(sender, deadline).await {
                 // A one-phase commit leaves nothing to clean up.
-                Some(Outcome::Committed(_)) if !self.intents => return,
+                Some(Outcome::Committed(_)) if !self.intents => return false,
                 Some(Outcome::Committed(ts)) => (Some(ts), true),
                 Some(_) => (None, self.intents),
                 // It may still commit. Other transactions will determine the outcome.
-                None => return,
+                None => return false,
             },
         };
         let is_early = sender.env.mutation(Mutant::RecordGoneBeforeIntents);
         // Pushers take a missing record for an abort. Collecting it before the last intent is
         // resolved would lose a committed write (CLEANUP-2).
-        if (is_early || self.resolve(sender, commit_ts).await) && is_recorded {
-            let deadline = sender.deadline_in(limit);
-            let collect =
-                CollectTxn { txn_id: self.meta.id.clone(), anchor: self.meta.anchor.clone() };
-            let batch = untransacted(RequestKind::CollectTxn(collect), self.may_defer());
-            // If it fails, a small record is left behind.
-            let _ = sender.send_to_key(&self.meta.anchor, Arc::new(batch), true, deadline).await;
+        let is_collectable = (is_early || self.resolve(sender, commit_ts).await) && is_recorded;
+        let is_kept = is_collectable && keeps_commit && commit_ts.is_some() && !is_early;
+        if is_collectable && !is_kept {
+            self.collect(sender).await;
         }
         if is_early {
             self.resolve(sender, commit_ts).await;
         }
+        is_kept
+    }
+
+    async fn collect(&self, sender: &Sender) {
+        let deadline = sender.deadline_in(sender.config.cleanup_timeout);
+        let collect = CollectTxn { txn_id: self.meta.id.clone(), anchor: self.meta.anchor.clone() };
+        let batch = untransacted(RequestKind::CollectTxn(collect), self.may_defer());
+        // If it fails, a small record is left behind.
+        let _ = sender.send_to_key(&self.meta.anchor, Arc::new(batch), true, deadline).await;
     }
 
     /// Returns whether resolutions and the record's collection may be deferred. Spans are resolved

@@ -105,9 +105,9 @@ pub(super) struct CommitState {
     pub(super) waits: bool,
     /// When the staging request was sent. From then on, recovery may commit the transaction.
     pub(super) staged: Option<Duration>,
-    /// Set if the session's client is connected to another node (`ticket`).
-    pub(super) tickets: Option<Arc<dyn super::TicketSource>>,
-    /// The receipt of that node's ticket.
+    /// Set if the session's client is connected to another node (`warrant`).
+    pub(super) warrants: Option<Arc<dyn super::WarrantSource>>,
+    /// The receipt of that node's warrant.
     pub(super) receipt: Option<Box<Receipt>>,
     /// See [`TxnHandle::restock_at_commit`].
     pub(super) restock: Vec<Restock>,
@@ -318,12 +318,12 @@ impl TxnHandle {
         loop {
             // Choose again for every attempt, because the range may have split since the last one.
             let protocol = self.choose_protocol(&locked, needs_intents, deadline).await?;
-            if self.commit.tickets.is_some() && !matches!(protocol, Protocol::ReadOnly) {
+            if self.commit.warrants.is_some() && !matches!(protocol, Protocol::ReadOnly) {
                 let range = match &protocol {
                     Protocol::OnePhase(target) if !target.is_joint => Some(&*target.range),
                     _ => None,
                 };
-                Box::pin(self.obtain_ticket(range)).await?;
+                Box::pin(self.obtain_warrant(range)).await?;
             }
             let attempt = match protocol {
                 Protocol::ReadOnly => {
@@ -581,7 +581,7 @@ impl TxnHandle {
         };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
         // The commit is durable, so the client need not wait for intent resolution.
-        drop(unresolved.spawn(&self.sender));
+        drop(self.clean_up(unresolved));
         Ok(ts)
     }
 

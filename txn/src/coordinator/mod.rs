@@ -20,7 +20,7 @@
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
 //!    READ COMMITTED statement a timestamp of its own.
 //! 4. `delete_span` deletes whole spans, as a transaction's only write. `amend` writes outside the
-//!    transaction. For another node's client, a commit needs a `ticket`, and `succession` continues the
+//!    transaction. For another node's client, a commit needs a `warrant`, and `succession` continues the
 //!    transaction on that node.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
 //!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
@@ -102,8 +102,8 @@ mod stock;
 mod stored_locks;
 mod succession;
 mod tentative;
-mod ticket;
 mod wait;
+mod warrant;
 mod write_time;
 mod written;
 
@@ -138,11 +138,11 @@ pub(crate) use session::list_locks;
 pub use snapshot::StatementSnapshot;
 pub use sorted::TakenKey;
 pub(crate) use state::new_id;
-pub use succession::{Replay, Trace};
+pub use succession::{Checkpoint, Replay};
 pub use tentative::TentativeLocks;
-pub use ticket::{CommitTicket, Settled, TicketSource, Tickets};
 pub(crate) use wait::report_wait;
 pub use wait::{LockWaitObserver, SuspendedWait};
+pub use warrant::{Settled, Warrant, WarrantSource, Warrants};
 pub use written::change_tag;
 
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadFor, ReadSeries, Row, Span, TxnMeta};
@@ -784,7 +784,7 @@ impl TxnHandle {
     /// record decides (CLEANUP-3).
     fn abandon(&mut self) {
         // A successor may have the locks by now (SUCCESSION-3).
-        if self.commit.tickets.as_ref().is_some_and(|gateway| gateway.has_taken_over()) {
+        if self.commit.warrants.as_ref().is_some_and(|gateway| gateway.has_taken_over()) {
             self.locks.asynchronous.stop();
             self.heartbeater = None;
             return;
@@ -801,13 +801,13 @@ impl TxnHandle {
         let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
         let is_in_doubt = self.commit.staged.is_some() || matches!(self.phase, Phase::InDoubt);
         let outcome = match is_in_doubt {
-            // The gateway has this commit's ticket, and settles it before any successor begins.
+            // The gateway has this commit's warrant, and settles it before any successor begins.
             true => Outcome::InDoubt,
-            false if self.commit.tickets.is_some() => Outcome::Contested,
+            false if self.commit.warrants.is_some() => Outcome::Contested,
             false => Outcome::Aborted,
         };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: self.flushed };
-        self.locks.releasing = Some(unresolved.spawn(&self.sender));
+        self.locks.releasing = Some(self.clean_up(unresolved));
     }
 
     async fn unless_aborted<T>(&self, future: impl Future<Output = T>) -> Result<T, TxnError> {

@@ -52,9 +52,13 @@ impl Sender {
         if let Some(output) = found.output.filter(|output| output.starts_with(id)) {
             return Ok(Some((Timestamp::from_raw(found.commit_ts), output.slice(id.len()..))));
         }
+        if self.keeps_proof_since(min_ts) { Ok(None) } else { Err(TxnError::Ambiguous) }
+    }
+
+    /// True unless some node's clock may be [`RECEIPT_AGE`] past this raw timestamp.
+    pub(super) fn keeps_proof_since(&self, since: u64) -> bool {
         let latest = self.env.clock.uncertainty_limit(self.env.clock.now());
-        let would_remain = latest.saturating_sub(RECEIPT_AGE).raw() < min_ts;
-        if would_remain { Ok(None) } else { Err(TxnError::Ambiguous) }
+        latest.saturating_sub(RECEIPT_AGE).raw() < since
     }
 
     pub(super) async fn query_record(

@@ -1,6 +1,6 @@
-//! Lets a gateway continue a transaction whose host it has lost (`ticket`).
+//! Lets a gateway continue a transaction whose host it has lost (`warrant`).
 //!
-//! The host reports a [`Trace`] after each exchange. The gateway's *successor* takes the name and the
+//! The host reports a [`Checkpoint`] after each exchange. The gateway's *successor* takes the name and the
 //! pending locks from the last one. The session then runs the statements again, which rebuilds the reads
 //! and the writes.
 //!
@@ -10,28 +10,28 @@
 //! - SUCCESSION-2. A replayed statement reads at the newest timestamp of its exchange. All locks of the
 //!   earlier statements were held by then.
 //! - SUCCESSION-3. The host may still be running under the same ID. Its locks and writes have lower
-//!   numbers than the successor's, and its writes are ignored. It cannot commit (TICKET-1). Its rollback
+//!   numbers than the successor's, and its writes are ignored. It cannot commit (WARRANT-1). Its rollback
 //!   removes nothing until no coordinator can commit under that ID any more (CLEANUP-5).
 
 use kv::clock::Timestamp;
 
 use super::error::TxnError;
 use super::heartbeat::Heartbeater;
-use super::ticket::CommitTicket;
+use super::warrant::Warrant;
 use super::{Isolation, Txn, TxnHandle};
 use crate::api::{LockStrength, PendingLock, SequenceRange};
 
-/// A transaction with more pending locks has no successor, because each trace lists them all.
+/// A transaction with more pending locks has no successor, because each checkpoint lists them all.
 const MAX_GRANTS: usize = 256;
 /// A successor's locks and writes have higher numbers than this.
 const LAST_NUMBER: u32 = 1 << 30;
 
 /// What a successor needs of a transaction, apart from its statements.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Trace {
+pub struct Checkpoint {
     /// Absent if the transaction holds nothing under its ID.
     #[prost(message, optional, tag = "1")]
-    pub name: Option<CommitTicket>,
+    pub name: Option<Warrant>,
     /// The newest timestamp at which it has read.
     #[prost(fixed64, tag = "2")]
     pub read_ts: u64,
@@ -55,43 +55,43 @@ pub struct Trace {
 /// A step of a replay.
 #[derive(Clone, Copy)]
 pub enum Replay<'a> {
-    /// Makes a new transaction the successor of the one with this last trace.
-    Begin(&'a Trace),
-    /// Precedes the statements of an exchange whose trace had this `read_ts`.
+    /// Makes a new transaction the successor of the one with this last checkpoint.
+    Begin(&'a Checkpoint),
+    /// Precedes the statements of an exchange whose checkpoint had this `read_ts`.
     Exchange(u64),
     /// Returns to the present.
-    End(&'a Trace),
+    End(&'a Checkpoint),
 }
 
 impl TxnHandle {
-    async fn succeed(&mut self, trace: &Trace) -> Result<(), TxnError> {
+    async fn succeed(&mut self, checkpoint: &Checkpoint) -> Result<(), TxnError> {
         debug_assert!(!self.has_read() && self.has_only_read(), "a successor is new");
         // A later exchange sets the timestamp at READ COMMITTED, which must not decrease (STATE-1).
-        let ts = Timestamp::from_raw(trace.read_ts);
+        let ts = Timestamp::from_raw(checkpoint.read_ts);
         self.gc_guard = Some(self.sender.running.enter(ts, self.scope));
         self.state.replayed_at = Some(Timestamp::ZERO);
-        if trace.is_read_committed {
+        if checkpoint.is_read_committed {
             self.isolation = Isolation::ReadCommitted;
         }
-        if let Some(name) = &trace.name {
-            self.inherit(name, trace).await?;
+        if let Some(name) = &checkpoint.name {
+            self.inherit(name, checkpoint).await?;
         }
         let meta = &mut self.state.meta;
-        meta.read_ts = if trace.is_read_committed { 0 } else { trace.read_ts };
+        meta.read_ts = if checkpoint.is_read_committed { 0 } else { checkpoint.read_ts };
         meta.global_limit = meta.read_ts;
         Ok(())
     }
 
     /// Takes the name and the locks of a transaction (SUCCESSION-1).
-    async fn inherit(&mut self, name: &CommitTicket, trace: &Trace) -> Result<(), TxnError> {
+    async fn inherit(&mut self, name: &Warrant, checkpoint: &Checkpoint) -> Result<(), TxnError> {
         name.give_to(&mut self.state.meta);
         self.locks.numbers.continue_at(LAST_NUMBER + 1);
         self.locks.are_protected = true;
-        self.locks.asynchronous.has_others = trace.needs_own_id;
-        for grant in &trace.grants {
+        self.locks.asynchronous.has_others = checkpoint.needs_own_id;
+        for grant in &checkpoint.grants {
             self.locks.add(grant.key.clone(), LockStrength::KeyShare);
         }
-        self.locks.asynchronous.import(trace.grants.clone());
+        self.locks.asynchronous.import(checkpoint.grants.clone());
         // The locks that a savepoint rollback releases must not include these.
         self.locks.numbers.fresh();
         let heartbeater = Heartbeater::start(&self.sender, self.state.meta.clone());
@@ -113,7 +113,7 @@ impl TxnHandle {
 
 impl Txn {
     /// Describes the transaction for a successor.
-    pub fn trace(&self) -> Trace {
+    pub fn checkpoint(&self) -> Checkpoint {
         let (txn, meta) = (&self.0, &self.0.state.meta);
         let mut grants = txn.locks.asynchronous.export();
         let has_record =
@@ -121,8 +121,8 @@ impl Txn {
         let is_too_large = grants.len() > MAX_GRANTS
             || txn.buffer.sequence().max(txn.locks.numbers.current()) > LAST_NUMBER / 2;
         grants.truncate(if is_too_large { 0 } else { MAX_GRANTS });
-        Trace {
-            name: (!meta.anchor.is_empty()).then(|| CommitTicket::of(meta)),
+        Checkpoint {
+            name: (!meta.anchor.is_empty()).then(|| Warrant::of(meta)),
             read_ts: txn.newest_read_ts().raw(),
             global_limit: meta.global_limit,
             is_read_committed: txn.isolation == Isolation::ReadCommitted,
@@ -138,7 +138,7 @@ impl Txn {
     pub async fn replay(&mut self, step: Replay<'_>) -> Result<(), TxnError> {
         let txn = &mut self.0;
         match step {
-            Replay::Begin(trace) => return txn.succeed(trace).await,
+            Replay::Begin(checkpoint) => return txn.succeed(checkpoint).await,
             // The session has restarted the transaction, which therefore has neither locks nor snapshots.
             _ if txn.state.replayed_at.is_none() => {
                 return Err(TxnError::retry("the transaction could not be replayed"));
@@ -153,10 +153,10 @@ impl Txn {
                     txn.state.limit_uncertainty(ts);
                 }
             }
-            Replay::End(trace) => {
+            Replay::End(checkpoint) => {
                 txn.state.replayed_at = None;
                 if txn.state.may_advance() {
-                    txn.state.limit_uncertainty(Timestamp::from_raw(trace.global_limit));
+                    txn.state.limit_uncertainty(Timestamp::from_raw(checkpoint.global_limit));
                 }
             }
         }

@@ -3,6 +3,8 @@
 mod control;
 mod effects;
 mod failures;
+mod holdings;
+mod routing;
 mod sessions;
 mod statements;
 

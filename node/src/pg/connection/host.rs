@@ -91,6 +91,7 @@ impl<S: PgSession> Host<S> {
         let mut session = (self.open)(&opening.identity, link.clone()).ok()?;
         let mut handles = session.attach(link.clone());
         handles.interrupt.take().into_iter().for_each(|it| registration.signals.cancel.attach(it));
+        link.aliases.get_or_init(|| handles.row_aliases.clone()).take_unreported();
         let mut wire = Wire::new(Pipe(link.clone()));
         // The link takes any wait for input as the end of an exchange.
         wire.reader.hang_up = Some(link.hang_up.clone());
@@ -130,10 +131,10 @@ where
             return Ok(());
         };
         let ((prelude, has_input), mut has_settings) = (link.before_message(), false);
-        if let Some(Prelude { changes, trip, unused }) = prelude {
+        if let Some(Prelude { changes, is_chosen_by_key, trip, unused }) = prelude {
             // The gateway runs a session that does not fit here.
             if let Some(changes) = changes {
-                has_settings = session.arrive(changes).map_err(|_| End::Gone)?;
+                has_settings = session.arrive(changes, is_chosen_by_key).map_err(|_| End::Gone)?;
             }
             session.begin_exchange(trip, unused);
         }

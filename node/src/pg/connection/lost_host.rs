@@ -1,20 +1,21 @@
 //! Continues a session whose host has failed, or has not answered.
 //!
-//! The gateway first settles the lost exchange's ticket. If that has committed, its ending answers the
+//! The gateway first settles the lost exchange's warrant. If that has committed, its ending answers the
 //! client. Otherwise the gateway replays the open block, and then runs the exchange itself.
 
 use std::hash::{DefaultHasher, Hasher};
+use std::time::Duration;
 
 use prost::Message;
 use sql::error::{SqlError, SqlState};
 use sql::session::ResultSink;
 use tokio::io::{AsyncRead, AsyncWrite};
-use txn::db::{Replay, Settled, Trace};
+use txn::db::{Checkpoint, Replay, Settled};
 
-use super::forward::sql_of;
+use super::route::sql_of;
 use super::{Connection, End, Role};
 use crate::pg::codec::tags;
-use crate::pg::forwarding::away::{Away, Exchange, Log, Logged};
+use crate::pg::forwarding::away::{Away, Delivered, Exchange, Log, Logged};
 use crate::pg::forwarding::batch::Verb;
 use crate::pg::forwarding::messages::{Action, Ending};
 use crate::pg::forwarding::seal;
@@ -33,13 +34,6 @@ fn lost_transaction() -> SqlError {
         .hint("The transaction might succeed if retried.")
 }
 
-fn lost_session() -> SqlError {
-    let text = "terminating connection due to the failure of the node that ran its transaction";
-    SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(
-        "That node had the session's advisory locks, temporary tables, channels or cursors.",
-    )
-}
-
 impl<T, S> Connection<T, S>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send,
@@ -49,23 +43,14 @@ where
     pub(super) async fn lose_host(
         &mut self,
         mut away: Away,
-        exchange: Exchange,
+        mut exchange: Exchange,
     ) -> Result<(), End> {
         away.mirror.farewell = Action::TakeOver;
         away.mirror.tell(Action::TakeOver);
         let db = sql_of(&mut self.session).engine().db.clone();
-        // TICKET-1, TICKET-4.
-        let mut settled = Settled::Prevented;
-        for ticket in exchange.ticket.iter().chain(&exchange.earlier) {
-            match db.tickets().settle(ticket).await {
-                Settled::Prevented => {}
-                Settled::Unknown => settled = Settled::Unknown,
-                committed => {
-                    settled = committed;
-                    break;
-                }
-            }
-        }
+        // WARRANT-1, WARRANT-4.
+        exchange.earlier.extend(exchange.warrant.take());
+        let settled = db.warrants().settle(&exchange.earlier).await;
         let is_cut = exchange.is_cut;
         let result = self.continue_here(&mut away, exchange, settled).await;
         // An error message must not begin within another message.
@@ -75,9 +60,9 @@ where
     /// Frees the locks of a block that has no successor. They would otherwise have to expire.
     fn abort_lost_block(&mut self, away: &mut Away) {
         let engine = sql_of(&mut self.session).engine();
-        if let Some(name) = away.trace.name.take() {
+        if let Some(name) = away.checkpoint.name.take() {
             let db = engine.db.clone();
-            let abort = async move { drop(db.tickets().settle(&name).await) };
+            let abort = async move { drop(db.warrants().settle(&[name]).await) };
             engine.env.tasks.spawn("abort-lost-block", Box::pin(abort));
         }
     }
@@ -88,11 +73,8 @@ where
         mut exchange: Exchange,
         settled: Settled,
     ) -> Result<(), End> {
-        if exchange.follows_commit || away.is_anchored && settled != Settled::Prevented {
+        if exchange.follows_commit {
             return Err(End::Fatal(unknown_outcome()));
-        }
-        if away.is_anchored {
-            return Err(End::Fatal(lost_session()));
         }
         let error = match settled {
             Settled::Committed(stored) => {
@@ -158,6 +140,7 @@ where
         away.changes.push(changes);
         self.import_reported(away)?;
         self.end_lost_transaction(true)?;
+        sql_of(&mut self.session).release_uncounted().await;
         self.come_back("");
         self.ready_for_query().await;
         Ok(())
@@ -167,20 +150,23 @@ where
     /// block or the exchange cannot be repeated (FORWARDING-2, FORWARDING-3, FORWARDING-5).
     async fn resume(&mut self, away: &mut Away, exchange: &Exchange) -> Result<bool, End> {
         let is_rollback = exchange.first == Verb::Rollback && away.is_in_block && away.is_ready;
-        if exchange.delivered > 0 || exchange.has_effect || away.log.is_none() && !is_rollback {
+        if exchange.has_effect || away.log.is_none() && !is_rollback {
             return Ok(false);
         }
-        self.wire.reader.unread(&exchange.input);
         self.come_back("");
+        let (mut unreported, mut time) = (Vec::new(), Duration::ZERO);
         match away.log.take().filter(|_| !is_rollback) {
-            Some(log) => {
+            Some(mut log) => {
                 // A host that has never had the session cannot have used its cached values.
                 if away.has_run || exchange.may_have_run {
                     sql_of(&mut self.session).forget_lost_host();
                 }
-                if !log.exchanges.is_empty() && !self.replay(log, &away.trace).await? {
-                    self.wire.reader.take(exchange.input.len());
+                unreported = std::mem::take(&mut log.unreported);
+                if !log.exchanges.is_empty() && !self.replay(log, &away.checkpoint).await? {
                     return Ok(false);
+                }
+                if exchange.last.statements > 0 {
+                    time = self.clock.monotonic().saturating_sub(exchange.begun);
                 }
             }
             None => {
@@ -189,14 +175,36 @@ where
                 sql_of(&mut self.session).fail_lost_block();
             }
         }
+        self.wire.reader.unread(&exchange.input);
+        self.wire.reader.unread(&unreported);
+        let Delivered { bytes, digest } = &away.delivered;
+        let is_unverified = (*bytes > 0).then(|| self.wire.writer.skip(*bytes, digest.finish()));
+        sql_of(&mut self.session).repeat_batch(time, is_unverified);
         if let Role::Gateway(forwarding) = &mut self.role {
-            forwarding.stays = self.ready;
+            (forwarding.stays, forwarding.is_cut) = (true, exchange.is_cut);
         }
         Ok(true)
     }
 
+    /// Call before waiting for input. Ends the connection if a repeated exchange has given other output
+    /// than the client has received, or less (FORWARDING-2).
+    pub(super) async fn verify_repeated(&mut self) -> Result<(), End> {
+        let has_input = tags(self.wire.reader.buffered()).next().is_some();
+        if !has_input {
+            self.flush().await;
+        }
+        if self.wire.writer.unverified().is_none_or(|left| left > 0 && has_input) {
+            return Ok(());
+        }
+        self.wire.writer.end_skip();
+        Err(match &self.role {
+            Role::Gateway(forwarding) if forwarding.is_cut => End::Gone,
+            _ => End::Fatal(lost_transaction()),
+        })
+    }
+
     /// Runs a block's messages again. Returns whether they have given the same output.
-    async fn replay(&mut self, log: Log, last: &Trace) -> Result<bool, End> {
+    async fn replay(&mut self, log: Log, last: &Checkpoint) -> Result<bool, End> {
         let mut is_same = sql_of(&mut self.session).begin_replay(log.started, last).await;
         for Logged { input, digest, draws, read_ts } in log.exchanges {
             let session = sql_of(&mut self.session);
@@ -205,11 +213,12 @@ where
                 break;
             }
             let own = session.repeat_draws(draws);
-            self.wire.reader.unread(&input);
+            let set_aside = self.wire.reader.begin_replay(input);
             self.wire.writer.digest = Some(DefaultHasher::new());
-            let ran = self.run(Some(tags(&input).count())).await;
+            let ran = self.run().await;
+            self.wire.reader.end_replay(set_aside);
             is_same = self.wire.writer.digest.take().is_some_and(|it| it.finish() == digest);
-            sql_of(&mut self.session).end_draws(own);
+            is_same &= sql_of(&mut self.session).end_draws(own);
             ran.inspect_err(|_| self.wire.writer.drop_output())?;
         }
         let session = sql_of(&mut self.session);
@@ -244,6 +253,7 @@ where
         } else {
             self.end_lost_transaction(false)?;
         }
+        sql_of(&mut self.session).release_uncounted().await;
         self.come_back("");
         self.wire.reader.unread(&exchange.input);
         self.ready = false;

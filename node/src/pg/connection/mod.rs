@@ -7,6 +7,7 @@
 //!              └ Terminate, end of stream, stop ─▶ the session is closed
 //! ```
 
+mod calls;
 mod copy;
 mod extended;
 mod fast_path;
@@ -18,6 +19,7 @@ mod lost_host;
 mod notify;
 mod pipeline;
 mod replication;
+mod route;
 mod simple;
 mod startup;
 
@@ -37,12 +39,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use self::formats::PortalFormats;
-use self::forward::{Forwarding, Route};
 pub use self::host::Host;
 pub use self::login::Arrival;
 use self::login::Attempt;
 pub(crate) use self::login::LoginAudit;
 use self::pipeline::Pipeline;
+use self::route::{Forwarding, Route};
 use super::cancel::{CancelHandle, CancelTable, Registration, Signal};
 use super::codec::backend::{self, Severity};
 use super::codec::frontend::Message;
@@ -394,13 +396,16 @@ where
 {
     async fn run_to_end(&mut self) -> End {
         loop {
-            let forwarded = match self.run(None).await {
+            let forwarded = match self.run().await {
                 Ok(Some(route)) => Box::pin(self.forward(route)).await,
                 Ok(None) => return End::Gone,
                 Err(end) => return end,
             };
             if let Err(end) = forwarded {
                 return end;
+            }
+            if let Some(session) = self.session.sql().filter(|it| it.has_arrived_cursors()) {
+                session.open_arrived_cursors().await;
             }
         }
     }
@@ -412,16 +417,12 @@ where
         }
     }
 
-    /// Handles messages until the client is done, or the next batch has a route to another node. A
-    /// replay ends after its number of messages instead.
+    /// Handles messages until the client is done, or the next batch has a route to another node.
     ///
     /// A message enters asynchronous code only if it may have to wait, and rare waits are boxed, because
     /// futures are copied whole.
-    async fn run(&mut self, mut replayed: Option<usize>) -> Result<Option<Route>, End> {
+    async fn run(&mut self) -> Result<Option<Route>, End> {
         loop {
-            if replayed == Some(0) {
-                return Ok(None);
-            }
             if self.wire.writer.out.len() > MAX_OUTPUT_BYTES {
                 self.flush().await;
             }
@@ -434,13 +435,11 @@ where
                 frame = self.read_or_notify().await?;
             }
             let Some(frame) = frame else { return Ok(None) };
-            replayed = replayed.map(|left| left - 1);
             self.before_hosted_message(frame.tag)?;
             if let Some(error) = self.session.fatal_error() {
                 return Err(End::Fatal(error));
             }
             if self.ready
-                && replayed.is_none()
                 && let Some(route) = self.route(&frame)
             {
                 self.wire.reader.unread_frame(&frame);
@@ -526,6 +525,9 @@ where
 
     /// The next frame; `None` when the client has gone.
     async fn read(&mut self) -> Result<Option<super::codec::Frame>, End> {
+        if self.wire.writer.unverified().is_some() {
+            Box::pin(self.verify_repeated()).await?;
+        }
         if !self.wire.writer.is_lost() {
             return self.read_or_stop().await;
         }

@@ -17,8 +17,7 @@ where
     /// Sends pending notifications and ReadyForQuery.
     pub(super) async fn ready_for_query(&mut self) {
         if self.session.notification_signal().is_some() {
-            self.session.wait_for_own_notifications().await;
-            Box::pin(self.write_notifications()).await;
+            Box::pin(self.write_all_notifications()).await;
         }
         self.session.set_idle();
         // The rollback after an error may have restored an earlier encoding.
@@ -35,6 +34,12 @@ where
         self.learn_destination();
         self.report_to_gateway();
         self.flush().await;
+    }
+
+    /// Writes pending notifications, including those of the session's last commit (NOTIFY-4).
+    pub(super) async fn write_all_notifications(&mut self) {
+        self.session.wait_for_own_notifications().await;
+        self.write_notifications().await;
     }
 
     /// Writes pending notifications.

@@ -3,12 +3,7 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
-use bytes::Buf;
-use sql::session::{SentValue, Session};
-
-/// A key is looked for among this many values, and is no longer than this.
-const MAX_VALUES: usize = 64;
-const MAX_VALUE_BYTES: usize = 256;
+use sql::session::Session;
 
 /// What a statement does to its transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,7 +20,7 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    fn of(statement: &[u8]) -> Verb {
+    pub(crate) fn of(statement: &[u8]) -> Verb {
         let mut words =
             statement.split(|byte| !byte.is_ascii_alphabetic()).filter(|it| !it.is_empty());
         let first = words.next().unwrap_or_default();
@@ -46,73 +41,19 @@ impl Verb {
     }
 }
 
-/// Passes on the pieces of a text, and whether each is a number or a string.
-fn split_literals(text: &[u8], mut take: impl FnMut(&[u8], bool)) {
-    let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'$';
-    for (at, mut piece) in text.split(|byte| *byte == b'\'').enumerate() {
-        let is_string = at % 2 == 1;
-        let begins_number = |pair: &[u8; 2]| pair[1].is_ascii_digit() && !is_in_name(pair[0]);
-        while !is_string && let Some(before) = piece.array_windows().position(begins_number) {
-            let digits =
-                piece[before + 1..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-            let (start, end) = (before + usize::from(piece[before] != b'-'), before + 1 + digits);
-            take(&piece[..start], false);
-            take(&piece[start..end], true);
-            piece = &piece[end..];
-        }
-        take(piece, is_string);
-    }
-}
-
 /// Hashes a text without its numbers and strings.
 fn hash_shape(text: &[u8], hasher: &mut DefaultHasher) {
-    split_literals(text, |piece, is_literal| {
-        if !is_literal {
-            hasher.write(piece);
+    let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'$';
+    let begins_number = |pair: &[u8; 2]| pair[1].is_ascii_digit() && !is_in_name(pair[0]);
+    for mut piece in text.split(|byte| *byte == b'\'').step_by(2) {
+        while let Some(before) = piece.array_windows().position(begins_number) {
+            let digits =
+                piece[before + 1..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+            hasher.write(&piece[..before + usize::from(piece[before] != b'-')]);
+            piece = &piece[before + 1 + digits..];
         }
-    });
-}
-
-/// Passes on the parameters of a Bind message, and whether each is binary. Stops at a malformed one.
-fn split_parameters(body: &[u8], mut take: impl FnMut(&[u8], bool)) -> Option<()> {
-    let mut rest = body.splitn(3, |byte| *byte == 0).nth(2)?;
-    let count = usize::from(rest.try_get_u16().ok()?);
-    let formats = rest.split_off(..2 * count)?;
-    for at in 0..usize::from(rest.try_get_u16().ok()?).min(MAX_VALUES) {
-        // NULL has a negative length.
-        let length = usize::try_from(rest.try_get_i32().ok()?).unwrap_or(0);
-        // A single format applies to all.
-        take(rest.split_off(..length)?, formats.get(2 * at + 1).or(formats.get(1)) == Some(&1));
+        hasher.write(piece);
     }
-    Some(())
-}
-
-/// Returns the parameters of a batch's first statement, and then the literals of a text that comes with it.
-pub(crate) fn values<'a>(messages: impl Iterator<Item = (u8, &'a [u8])>) -> Vec<SentValue> {
-    let (mut all, mut text) = (Vec::new(), None);
-    let mut add = |value: &[u8], is_binary: bool| {
-        if all.len() < MAX_VALUES {
-            let value = if value.len() <= MAX_VALUE_BYTES { value.to_vec() } else { Vec::new() };
-            all.push((value, is_binary));
-        }
-    };
-    for (tag, body) in messages {
-        match tag {
-            b'P' => text = body.split(|byte| *byte == 0).nth(1),
-            b'Q' => text = Some(body),
-            b'B' => _ = split_parameters(body, &mut add),
-            _ => {}
-        }
-        if matches!(tag, b'Q' | b'B') {
-            break;
-        }
-    }
-    split_literals(text.unwrap_or_default(), |piece, is_literal| {
-        if is_literal {
-            add(piece, false);
-        }
-    });
-    all
 }
 
 /// The received messages of one batch.
@@ -122,8 +63,8 @@ pub(crate) struct Batch {
     pub bytes: usize,
     /// The last is one that gets ReadyForQuery.
     pub is_whole: bool,
-    /// They only prepare, describe or close something.
-    pub is_passive: bool,
+    /// A statement follows a COMMIT.
+    pub outlasts_commit: bool,
     /// The number of Bind and Query messages.
     pub statements: usize,
     /// The verb of the first statement, and that of the last.
@@ -140,13 +81,12 @@ impl Batch {
         session: &Session,
         mut seed: Option<u64>,
     ) -> Batch {
-        let mut batch = Batch { is_passive: true, ..Batch::default() };
+        let mut batch = Batch::default();
         // Drivers parse a statement just before they bind it.
         let mut parsed = None;
         for (tag, body) in messages.take_while(|(tag, _)| *tag != b'X') {
             let mut strings = body.split(|byte| *byte == 0);
             batch.bytes += 5 + body.len();
-            batch.is_passive &= matches!(tag, b'P' | b'D' | b'C' | b'H');
             match (tag, strings.next()) {
                 (b'P', name) => parsed = name.zip(strings.next()),
                 (b'B', _) => match (strings.next().unwrap_or_default(), parsed) {
@@ -178,13 +118,15 @@ impl Batch {
             self.first = verb;
         }
         self.statements += 1;
-        let statements = text.rsplit(|byte| *byte == b';');
-        self.last = match is_script {
-            true => {
-                statements.map(<[u8]>::trim_ascii).find(|it| !it.is_empty()).map_or(verb, Verb::of)
-            }
-            false => verb,
+        let mut follow = |verb| {
+            self.outlasts_commit |= std::mem::replace(&mut self.last, verb) == Verb::Commit;
         };
+        if is_script {
+            let statements = text.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
+            statements.filter(|it| !it.is_empty()).map(Verb::of).for_each(follow);
+        } else {
+            follow(verb);
+        }
         if let Some(earlier) = seed.take() {
             let mut hasher = DefaultHasher::new();
             hasher.write_u64(earlier);
@@ -213,16 +155,6 @@ mod tests {
         assert_eq!(first, shape("SELECT v FROM t1 WHERE k = -123 AND s = 'it''s' AND p = $1"));
         assert_ne!(first, shape("SELECT v FROM t2 WHERE k = 7 AND s = 'a' AND p = $1"));
         assert_ne!(first, shape("SELECT v FROM t1 WHERE k = 7 AND s = 'a' AND p = $2"));
-    }
-
-    #[test]
-    fn parameters_precede_literals() {
-        let parse = b"\0UPDATE t1 SET s = 'a', v = v + -2 WHERE k = $1 AND n = $2\0\0\0";
-        let bind = b"\0\0\0\x01\0\x01\0\x02\0\0\0\x02\0\x07\xff\xff\xff\xff\0\0";
-        let found = values([(b'P', &parse[..]), (b'B', &bind[..])].into_iter());
-        let expected = [(&b"\0\x07"[..], true), (b"", true), (b"a", false), (b"-2", false)];
-        assert_eq!(found, expected.map(|(value, is_binary)| (value.to_vec(), is_binary)));
-        assert!(values([(b'B', &bind[..13])].into_iter()).is_empty());
     }
 
     #[test]

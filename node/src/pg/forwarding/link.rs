@@ -3,7 +3,7 @@
 
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -11,10 +11,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use kv::clock::Clock;
 use prost::Message;
+use sql::session::callback::{Answer, Callback, Callbacks, Guarantees, NumberedCallback};
 use sql::session::{Addresses, Changes, Gateway, Remote, TlsInfo};
+use sql::types::tid::aliases::RowAliases;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{Notify, oneshot};
-use txn::db::{CommitTicket, TicketSource};
+use tokio::sync::{Notify, oneshot, watch};
+use txn::db::{Warrant, WarrantSource};
 use txn::trips::Trips;
 
 use super::messages::{
@@ -31,15 +33,16 @@ const MAX_ENDING_BYTES: usize = 4 * CHUNK_BYTES;
 /// What a session must learn before the first message of an exchange.
 pub(crate) struct Prelude {
     pub changes: Option<Changes>,
+    pub is_chosen_by_key: bool,
     pub trip: Trips,
-    pub unused: Option<CommitTicket>,
+    pub unused: Option<Warrant>,
 }
 
 /// The commit of the present exchange.
 #[derive(Default)]
 struct Commit {
-    /// The last ticket of the gateway.
-    ticket: Option<CommitTicket>,
+    /// The last warrant of the gateway.
+    warrant: Option<Warrant>,
     /// A commit has been sent under it.
     is_used: bool,
     /// The gateway has granted it for the present ending.
@@ -47,20 +50,23 @@ struct Commit {
     /// See [`Question`].
     ending: Bytes,
     follows_commit: bool,
-    wanted: Option<CommitTicket>,
-    answer: Option<oneshot::Sender<CommitTicket>>,
+    wanted: Option<Warrant>,
+    answer: Option<oneshot::Sender<Warrant>>,
 }
 
-/// What the gateway knows of the present exchange's lasting effects (FORWARDING-5).
-#[derive(Default)]
-enum Effect {
-    #[default]
-    None,
-    /// The next reply announces one.
-    Planned(oneshot::Sender<()>),
-    /// The gateway's next request shows that it has that reply.
-    Announced(oneshot::Sender<()>),
-    Known,
+/// A callback whose answer has not arrived.
+struct Calling {
+    number: u64,
+    /// Absent once a reply has taken it.
+    unsent: Option<Callback>,
+    answer: oneshot::Sender<Answer>,
+}
+
+impl Calling {
+    /// False if its statement has been cancelled.
+    fn waits(&self) -> bool {
+        !self.answer.is_closed()
+    }
 }
 
 #[derive(Default)]
@@ -75,7 +81,11 @@ struct State {
     /// Counts the uses of the key.
     seals: u64,
     prelude: Option<Prelude>,
-    effect: Effect,
+    calling: Option<Calling>,
+    /// The number of callbacks so far.
+    callbacks: u64,
+    /// The effect that the exchange has announced last. It need not announce another of that kind.
+    effect: Option<Callback>,
     commit: Commit,
     report: Option<Report>,
     /// The time of the gateway's last request.
@@ -107,20 +117,16 @@ impl State {
         self.is_waiting
             || self.end.is_some()
             || self.commit.wanted.is_some()
-            || matches!(self.effect, Effect::Planned(_))
+            || self.calling.as_ref().is_some_and(|it| it.unsent.is_some() && it.waits())
             || self.output.len() >= CHUNK_BYTES
     }
 
     fn reply(&mut self) -> Reply {
         let mut reply = Reply::default();
-        self.effect = match std::mem::take(&mut self.effect) {
-            Effect::Planned(waiter) => {
-                reply.has_effect = true;
-                Effect::Announced(waiter)
-            }
-            other => other,
-        };
-        if reply.has_effect {
+        if let Some(Calling { number, unsent, .. }) = self.calling.as_mut().filter(|it| it.waits())
+        {
+            let callback = NumberedCallback { number: *number, callback: unsent.take() };
+            reply.callback = Some(Box::new(callback));
             reply.set_progress(Progress::Running);
             return reply;
         }
@@ -129,7 +135,7 @@ impl State {
         if let Some(wanted) = commit.wanted.take() {
             let (ending, follows_commit) = (commit.ending.clone(), commit.follows_commit);
             reply.question = Some(Question { wanted, ending, follows_commit });
-            reply.returns_ticket = !commit.is_used;
+            reply.returns_warrant = !commit.is_used;
             reply.set_progress(Progress::Asking);
             return reply;
         }
@@ -152,7 +158,7 @@ impl State {
             // The first commit of the exchange was also its last statement, so the report is about it.
             let is_only = !commit.ending.is_empty() && !commit.follows_commit;
             let has_committed = reply.report.as_ref().is_some_and(|it| it.has_committed);
-            reply.returns_ticket = !commit.is_used || is_only && has_committed;
+            reply.returns_warrant = !commit.is_used || is_only && has_committed;
         } else {
             self.wake_connection();
         }
@@ -174,6 +180,11 @@ pub(crate) struct Link {
     system_user: Option<String>,
     /// See `seal`.
     key: Bytes,
+    guarantees: Guarantees,
+    /// The session's aliases of `ctid` values.
+    pub aliases: OnceLock<RowAliases>,
+    /// Changes when the gateway shows that it will settle none of its earlier warrants (WARRANT-5).
+    concluded: watch::Sender<()>,
 }
 
 impl Link {
@@ -190,6 +201,9 @@ impl Link {
             system_user: opening.system_user.clone(),
             // A slice would keep the whole request.
             key: Bytes::copy_from_slice(&opening.key),
+            guarantees: Guarantees::default(),
+            aliases: OnceLock::new(),
+            concluded: watch::Sender::new(()),
         })
     }
 
@@ -198,19 +212,22 @@ impl Link {
     }
 
     /// Applies a request. Returns its reply, unless the caller must await [`Link::reply`].
-    pub(crate) fn receive(&self, request: Request) -> Option<Reply> {
+    pub(crate) fn receive(&self, mut request: Request) -> Option<Reply> {
         let (action, mut state) = (request.action(), self.state());
         state.heard = self.clock.monotonic();
+        request.renewal.take().into_iter().for_each(|it| self.guarantees.renew(*it));
         match action {
             Action::Exchange => {
-                let Request { exchange, changes, input, ticket, is_ticket_unused, .. } = request;
+                self.conclude();
+                let Request { exchange, changes, input, warrant, is_warrant_unused, .. } = request;
                 (state.exchange, state.taken) = (exchange, 0);
                 if !input.is_empty() {
-                    let unused = ticket.clone().filter(|_| is_ticket_unused);
+                    let unused = warrant.clone().filter(|_| is_warrant_unused);
                     let trip = Trips::one(true, request.is_distant);
-                    state.prelude = Some(Prelude { changes, trip, unused });
-                    state.commit = Commit { ticket, ..Commit::default() };
-                    state.effect = Effect::None;
+                    let is_chosen_by_key = request.is_chosen_by_key;
+                    state.prelude = Some(Prelude { changes, is_chosen_by_key, trip, unused });
+                    state.commit = Commit { warrant, ..Commit::default() };
+                    state.effect = None;
                     (state.is_waiting, state.is_parked, state.report) = (false, false, None);
                     state.input.extend_from_slice(&input);
                     state.wake_connection();
@@ -218,19 +235,19 @@ impl Link {
                 return None;
             }
             Action::Continue => {
-                state.effect = match std::mem::take(&mut state.effect) {
-                    Effect::Announced(waiter) => {
-                        // The statement may have been cancelled.
-                        let _ = waiter.send(());
-                        Effect::Known
-                    }
-                    other => other,
-                };
-                if let Some((ticket, answer)) = request.ticket.zip(state.commit.answer.take()) {
+                if let Some((warrant, answer)) = request.warrant.zip(state.commit.answer.take()) {
                     // The statement may have been cancelled.
-                    let _ = answer.send(ticket);
+                    let _ = answer.send(warrant);
                 }
                 return None;
+            }
+            Action::Answer => {
+                if let Some(answer) = request.answer
+                    && let Some(calling) = state.calling.take_if(|it| it.number == answer.number)
+                {
+                    // The statement may have been cancelled.
+                    let _ = calling.answer.send(*answer);
+                }
             }
             Action::Cancel if request.exchange == state.exchange => self.signals.cancel.raise(),
             Action::Terminate => {
@@ -244,7 +261,10 @@ impl Link {
                     self.hang_up.raise();
                 }
             }
-            Action::Close => self.close(&mut state),
+            Action::Close => {
+                self.conclude();
+                self.close(&mut state);
+            }
             Action::Touch | Action::Cancel | Action::HangUp => {}
             // A cancelled statement would release locks.
             Action::TakeOver => {
@@ -269,7 +289,15 @@ impl Link {
             }
         };
         self.clock.timeout(HEARTBEAT, news).await;
-        self.state().reply()
+        let mut reply = self.state().reply();
+        // An alias exists before the output that shows it.
+        reply.aliases = self.aliases.get().map(RowAliases::take_unreported).unwrap_or_default();
+        reply
+    }
+
+    fn conclude(&self) {
+        // Most exchanges have no cleanup that waits for this, and then it costs nothing.
+        let _ = self.concluded.send(());
     }
 
     fn interrupt(&self) {
@@ -278,7 +306,7 @@ impl Link {
     }
 
     fn close(&self, state: &mut State) {
-        (state.is_closed, state.commit.answer, state.effect) = (true, None, Effect::None);
+        (state.is_closed, state.commit.answer, state.calling) = (true, None, None);
         state.wake_connection();
         self.interrupt();
         self.closed.notify_one();
@@ -391,61 +419,84 @@ impl Gateway for Link {
     }
 }
 
-impl TicketSource for Link {
+impl Callbacks for Link {
+    fn send(&self, callback: Callback) -> BoxFuture<'_, Option<Answer>> {
+        Box::pin(async move {
+            let effect = matches!(callback, Callback::Effect(_)).then(|| callback.clone());
+            let answered = {
+                let mut state = self.state();
+                if state.is_closed || effect.is_some() && state.effect == effect {
+                    return (!state.is_closed).then(Answer::default);
+                }
+                let (answer, answered) = oneshot::channel();
+                state.callbacks += 1;
+                let number = state.callbacks;
+                state.calling = Some(Calling { number, unsent: Some(callback), answer });
+                answered
+            };
+            self.news.notify_waiters();
+            let answer = answered.await.ok()?;
+            if effect.is_some() {
+                self.state().effect = effect;
+            }
+            Some(answer)
+        })
+    }
+
+    fn guarantees(&self) -> &Guarantees {
+        &self.guarantees
+    }
+}
+
+impl WarrantSource for Link {
     fn has_taken_over(&self) -> bool {
         let state = self.state();
         state.is_taken_over || state.is_abandoned
     }
 
-    fn announce_effect(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            let known = {
-                let mut state = self.state();
-                if state.is_closed || matches!(state.effect, Effect::Known) {
-                    return !state.is_closed;
-                }
-                let (waiter, known) = oneshot::channel();
-                state.effect = Effect::Planned(waiter);
-                known
-            };
-            self.news.notify_waiters();
-            known.await.is_ok()
-        })
+    fn conclusion(&self) -> BoxFuture<'static, bool> {
+        let mut concluded = self.concluded.subscribe();
+        Box::pin(async move { concluded.changed().await.is_ok() })
     }
 
-    fn obtain(&self, wanted: CommitTicket) -> BoxFuture<'_, Option<CommitTicket>> {
+    fn obtain(&self, wanted: Warrant) -> BoxFuture<'_, Option<Warrant>> {
         Box::pin(async move {
             let granted = {
                 let mut state = self.state();
                 state.seals += 1;
                 let (is_closed, seals) = (state.is_closed, state.seals);
                 let commit = &mut state.commit;
-                if commit.is_granted && commit.ticket.as_ref().is_some_and(|it| it.allows(&wanted))
+                if commit.is_granted && commit.warrant.as_ref().is_some_and(|it| it.allows(&wanted))
                 {
-                    return commit.ticket.clone();
+                    return commit.warrant.clone();
                 }
                 // The gateway takes a receipt for the whole story of the exchange.
                 if !commit.ending.is_empty()
                     && !commit.follows_commit
-                    && let Some(ticket) = &commit.ticket
+                    && let Some(warrant) = &commit.warrant
                     && let Some(sealed) = seal(&self.key, seals, &commit.ending)
-                    && let Some(ticket) = ticket.for_commit(&wanted, &sealed)
+                    && let Some(warrant) = warrant.for_commit(&wanted, &sealed)
                 {
                     commit.is_used = true;
-                    return Some(ticket);
+                    return Some(warrant);
                 }
                 if is_closed {
                     return None;
                 }
                 let (answer, granted) = oneshot::channel();
-                (commit.ticket, commit.wanted, commit.answer) = (None, Some(wanted), Some(answer));
+                (commit.warrant, commit.wanted, commit.answer) = (None, Some(wanted), Some(answer));
                 granted
             };
             self.news.notify_waiters();
-            let ticket = granted.await.ok()?;
+            let warrant = granted.await.ok()?;
             let commit = &mut self.state().commit;
-            (commit.ticket, commit.is_used, commit.is_granted) = (Some(ticket.clone()), true, true);
-            Some(ticket)
+            (commit.warrant, commit.is_used, commit.is_granted) =
+                (Some(warrant.clone()), true, true);
+            if commit.follows_commit {
+                // The gateway now knows that it cannot repeat the exchange.
+                self.conclude();
+            }
+            Some(warrant)
         })
     }
 }

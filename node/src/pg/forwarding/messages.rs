@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use sql::session::callback::{Answer, NumberedCallback, Renewal};
 use sql::session::{Addresses, Changes, ClientCertificate, Draws, Identity, TlsInfo, TxnStatus};
-use txn::db::{CommitTicket, Trace};
+use txn::db::{Checkpoint, Warrant};
 
 /// The name under which a host serves requests. Only authenticated peers reach it.
 pub(crate) const SERVICE: &str = "session";
@@ -24,7 +25,7 @@ pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 pub(crate) enum Action {
     /// Begins an exchange.
     Exchange = 0,
-    /// Waits for more of its output, and may bring the ticket that the host has asked for.
+    /// Waits for more of its output, and may bring the warrant that the host has asked for.
     Continue = 1,
     /// Shows that the gateway is alive. The reply carries nothing that could be lost.
     Touch = 2,
@@ -38,6 +39,8 @@ pub(crate) enum Action {
     TakeOver = 6,
     /// Says that the client has disconnected. The host still runs its input, and finishes a commit.
     HangUp = 7,
+    /// Brings the answer to a callback.
+    Answer = 8,
 }
 
 /// A gateway's message.
@@ -61,13 +64,21 @@ pub(crate) struct Request {
     #[prost(bytes = "bytes", tag = "6")]
     pub input: Bytes,
     #[prost(message, optional, tag = "7")]
-    pub ticket: Option<CommitTicket>,
-    /// No transaction has the ticket's name yet.
+    pub warrant: Option<Warrant>,
+    /// No transaction has the warrant's name yet.
     #[prost(bool, tag = "8")]
-    pub is_ticket_unused: bool,
+    pub is_warrant_unused: bool,
     /// The nodes are in different regions.
     #[prost(bool, tag = "9")]
     pub is_distant: bool,
+    /// The gateway has chosen the host by the keys of a block's first query.
+    #[prost(bool, tag = "10")]
+    pub is_chosen_by_key: bool,
+    #[prost(message, optional, boxed, tag = "11")]
+    pub answer: Option<Box<Answer>>,
+    /// See CALLBACK-2.
+    #[prost(message, optional, boxed, tag = "12")]
+    pub renewal: Option<Box<Renewal>>,
 }
 
 /// A session's client.
@@ -139,7 +150,7 @@ pub(crate) enum Progress {
     Absent = 0,
     /// The exchange goes on.
     Running = 1,
-    /// A commit waits for a ticket.
+    /// A commit waits for a warrant.
     Asking = 2,
     /// The exchange is over.
     Waiting = 3,
@@ -165,19 +176,22 @@ pub(crate) struct Reply {
     pub report: Option<Report>,
     #[prost(message, optional, tag = "5")]
     pub question: Option<Question>,
-    /// No commit can still use the gateway's last ticket (TICKET-3).
+    /// No commit can still use the gateway's last warrant (WARRANT-3).
     #[prost(bool, tag = "6")]
-    pub returns_ticket: bool,
-    /// A statement is about to cause an effect that no rollback undoes (FORWARDING-5).
-    #[prost(bool, tag = "7")]
-    pub has_effect: bool,
+    pub returns_warrant: bool,
+    /// Set while a statement waits for the gateway.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub callback: Option<Box<NumberedCallback>>,
+    /// The new aliases of `ctid` values, which this or later output shows.
+    #[prost(bytes = "bytes", repeated, tag = "8")]
+    pub aliases: Vec<Bytes>,
 }
 
-/// A host's request for a ticket.
+/// A host's request for a warrant.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Question {
     #[prost(message, required, tag = "1")]
-    pub wanted: CommitTicket,
+    pub wanted: Warrant,
     /// The encoded [`Ending`], or nothing if the exchange goes on after the commit.
     #[prost(bytes = "bytes", tag = "2")]
     pub ending: Bytes,
@@ -209,37 +223,39 @@ pub(crate) struct Report {
     #[prost(int64, tag = "3")]
     pub started: i64,
     #[prost(message, optional, tag = "4")]
-    pub trace: Option<Trace>,
+    pub checkpoint: Option<Checkpoint>,
     #[prost(bool, tag = "5")]
     pub has_committed: bool,
     #[prost(bool, tag = "6")]
     pub is_in_block: bool,
     #[prost(bool, tag = "7")]
-    pub is_anchored: bool,
-    #[prost(bool, tag = "8")]
-    pub is_listening: bool,
+    pub has_strayed: bool,
     /// Set if the session goes back to its gateway, to its last statement.
-    #[prost(string, optional, tag = "9")]
+    #[prost(string, optional, tag = "8")]
     pub last_query: Option<String>,
 }
 
 impl Report {
-    /// Describes a hosted session, and parks it if it is free to go back.
+    /// Describes a hosted session, and parks it if it has no open block.
     pub(crate) fn of(session: &mut sql::session::Session) -> Option<Report> {
-        let sql::session::Report { changes, draws, started, trace, has_committed } =
-            session.report()?;
-        let (is_in_block, is_anchored) =
-            (session.status() != TxnStatus::Idle, session.is_anchored());
+        let sql::session::Report {
+            changes,
+            draws,
+            started,
+            checkpoint,
+            has_committed,
+            has_strayed,
+        } = session.report()?;
+        let is_in_block = session.status() != TxnStatus::Idle;
         Some(Report {
             changes,
             draws,
             started,
-            trace,
+            checkpoint,
             has_committed,
             is_in_block,
-            is_anchored,
-            is_listening: session.notification_signal().is_some(),
-            last_query: (!is_in_block && !is_anchored).then(|| session.park()),
+            has_strayed,
+            last_query: (!is_in_block).then(|| session.park()),
         })
     }
 }

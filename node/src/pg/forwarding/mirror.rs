@@ -9,6 +9,7 @@ use kv::ids::NodeId;
 use kv::rpc::{ReportRequest, RequestBody, ResponseBody, RpcRequest};
 use prost::Message;
 use sql::session::Peer;
+use sql::session::callback::Guarantor;
 
 use super::messages::{Action, Progress, Reply, Request, SERVICE};
 use super::seal;
@@ -27,6 +28,8 @@ pub(crate) struct Mirror {
     pub exchanges: u64,
     /// The state that the hosted session has.
     pub peer: Peer,
+    /// Each request renews the guarantees of this state (CALLBACK-2).
+    pub guarantor: Guarantor,
     /// When it last ran a transaction.
     pub used: Duration,
     /// What the host hears when this is dropped.
@@ -38,19 +41,21 @@ impl Mirror {
         let (session, used) = (env.rng.next_u64(), env.clock.monotonic());
         let (peer, farewell) = (Peer::default(), Action::Close);
         let key = seal::new_key(&*env.rng);
-        Mirror { env: env.clone(), host, session, key, exchanges: 0, peer, used, farewell }
+        let (env, guarantor) = (env.clone(), Guarantor::default());
+        Mirror { env, host, session, key, exchanges: 0, peer, guarantor, used, farewell }
     }
 
     /// Sends a request once. A host without the session fails it as [`RpcError::NotSent`].
     pub(crate) fn call(
         &self,
         action: Action,
-        request: Request,
+        mut request: Request,
     ) -> BoxFuture<'static, Result<Reply, RpcError>> {
-        let (session, exchange) = (self.session, self.exchanges);
-        let argument = Request { session, exchange, action: action.into(), ..request };
+        (request.session, request.exchange) = (self.session, self.exchanges);
+        request.action = action.into();
+        request.renewal = request.renewal.or_else(|| self.guarantor.renewal());
         let request =
-            ReportRequest { name: SERVICE.into(), argument: argument.encode_to_vec().into() };
+            ReportRequest { name: SERVICE.into(), argument: request.encode_to_vec().into() };
         let request = RpcRequest { body: Some(RequestBody::Report(request)) };
         let (call, clock) = (self.env.transport.call(self.host, request), self.env.clock.clone());
         Box::pin(async move {

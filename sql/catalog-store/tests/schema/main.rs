@@ -9,4 +9,5 @@ mod codec;
 mod leases;
 mod presence;
 mod schema_locks;
+mod sequences;
 mod temporary;

@@ -116,6 +116,9 @@ impl Settings {
             }
         }
         (new.cluster, new.node) = (Arc::new(cluster), Arc::new(node));
+        // The temporary schema is no setting, and stays with the session's gateway.
+        new.present.temporary.clone_from(&self.present.temporary);
+        new.present.shadows = self.present.shadows;
         new.derive();
         new.set_schema_of_user(has_schema);
         *self = new;

@@ -67,7 +67,7 @@ impl Run for Discard {
                 session.resources.sequences.discard();
                 session.resources.functions.discard();
                 session.resources.advisory.unlock_all();
-                if session.notification_signal().is_some() {
+                if !session.resources.listening.channels().is_empty() {
                     let (notes, memory) = session.notes()?;
                     notes.unlisten(memory, None)?;
                 }

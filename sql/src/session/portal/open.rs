@@ -16,6 +16,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
 use sql_values::types::Datum;
 
+use super::arrivals::Arrivals;
 use super::{ENTRY_BYTES, Prepared};
 use crate::session::Session;
 use crate::session::reply::unknown_cursor;
@@ -63,6 +64,8 @@ pub(in crate::session) struct Portal {
     /// WITH HOLD, and whether its transaction has been committed since.
     pub(in crate::session) hold: bool,
     pub(in crate::session) held: bool,
+    /// Set on a host whose gateway has the cursor's rows (`held`).
+    pub(super) serial: Option<u64>,
     /// The portal has failed or is in use.
     pub(super) broken: bool,
     /// Savepoint depth at creation.
@@ -92,6 +95,7 @@ impl Portal {
             tag: None,
             hold: false,
             held: false,
+            serial: None,
             broken: false,
             depth: 0,
         }
@@ -160,6 +164,10 @@ pub(in crate::session) struct Portals {
     by_name: BTreeMap<String, Box<Portal>>,
     /// The space of a portal that has ended with its transaction.
     spare: Option<Box<MaybeUninit<Portal>>>,
+    /// The held cursors that a host has sent.
+    pub(in crate::session) arrivals: Arrivals,
+    /// The last serial number of a cursor that this host has sent.
+    pub(super) last_serial: u64,
 }
 
 impl Deref for Portals {

@@ -6,6 +6,7 @@ use sql_replication::{Decoder, Event, Lsn, Options, Plugin, Position, Request, U
 use sql_rows::OrSql;
 use sql_rows::notes::MessageNote;
 use sql_statement::context::SessionContext;
+use sql_statement::context::callback::Effect;
 use sql_statement::context::slots::{SlotCaller, SlotFunctions, wants_messages};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
@@ -67,7 +68,7 @@ async fn emit(
     }
     // A retry of the statement would send the message twice (SESSION-REPLICATION-2).
     slots.note_change();
-    cx.resources.announce_effect().await?;
+    cx.resources.announce_effect(Effect::PreventsReplay).await?;
     let mut txn = engine.db.begin(TxnOptions::default());
     MessageNote::put(&mut txn, engine.database, message, false)?;
     // The message must follow the commits that the session has seen, and precede its next one.
@@ -89,7 +90,12 @@ async fn run(
     }
     if !matches!(function, SlotFunction::Changes { consumes: false, .. }) {
         slots.note_change();
-        cx.resources.announce_effect().await?;
+        // A temporary slot ends with the session, so its node must be the client's (CALLBACK-1).
+        let effect = match (function, &args[1..]) {
+            (SlotFunction::Create, [_, Datum::Bool(true), _]) => Effect::NeedsGateway,
+            _ => Effect::PreventsReplay,
+        };
+        cx.resources.announce_effect(effect).await?;
     }
     let with_name = |lsn: Lsn| one_row(vec![Datum::text(name), Datum::lsn(lsn.0)]);
     match (*function, &args[1..]) {

@@ -16,6 +16,8 @@
 //!   ([`txn::db::SessionLocks::lasts`]). If it loses them it is terminated, because its client
 //!   still believes it holds them.
 
+mod hosted;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,8 +33,11 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
-use txn::db::{Db, LockStrength, Released, RowLock, SessionLocks, TxnError, TxnHandle, WaitPolicy};
+use txn::db::{
+    Db, LockStrength, Released, RowLock, SessionLocks, TxnError, TxnHandle, TxnMeta, WaitPolicy,
+};
 
+use self::hosted::Place;
 use crate::notices::NoticeQueue;
 
 /// Maximum wait at statement end for releases to take effect.
@@ -79,6 +84,7 @@ struct State {
     notices: NoticeQueue,
     /// The statement was a deadlock victim. A retry would keep its locks and deadlock again.
     is_victim: bool,
+    place: Place,
 }
 
 impl State {
@@ -95,6 +101,12 @@ impl State {
     fn release_all(&mut self) -> Vec<Released> {
         self.undo.clear();
         let free: Vec<_> = self.held.extract_if(.., |_, (_, c)| *c == Counts::default()).collect();
+        self.place.end_statement(free.iter().map(|(name, _)| *name));
+        self.release(free)
+    }
+
+    /// Releases the cluster locks of entries that `held` no longer has.
+    fn release(&mut self, free: Vec<(Name, (u32, Counts))>) -> Vec<Released> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         if self.held.is_empty() {
             let ended = cluster.end();
@@ -105,6 +117,21 @@ impl State {
             cluster.unlock(number, &keys::advisory(self.database, key))
         };
         free.into_iter().map(unlock).collect()
+    }
+
+    /// Returns the owner of the session's locks, if it has any.
+    fn owner(&self) -> Option<TxnMeta> {
+        match self.place.gateway() {
+            Some(gateway) => gateway.guarantees().owner().filter(|_| !self.held.is_empty()),
+            None => self.cluster.as_ref().map(|cluster| cluster.owner()),
+        }
+    }
+}
+
+async fn await_releases(released: Vec<Released>, clock: &txn::Clock) {
+    if !released.is_empty() {
+        // A timeout needs no handling.
+        let _ = Box::pin(clock.timeout(RELEASE, futures::future::join_all(released))).await;
     }
 }
 
@@ -120,6 +147,7 @@ impl SessionAdvisory {
             is_changed: false,
             notices: NoticeQueue::new(memory),
             is_victim: false,
+            place: Place::Here,
         });
         SessionAdvisory { state, is_used: AtomicBool::new(false) }
     }
@@ -144,6 +172,7 @@ impl SessionAdvisory {
         let Some(mut state) = self.used_state() else { return };
         state.notices.clear();
         state.is_changed = false;
+        state.place.undo_statement();
         while let Some((name, counts)) = state.undo.pop_first() {
             if let Some((_, present)) = state.held.get_mut(&name) {
                 *present = counts;
@@ -158,17 +187,12 @@ impl SessionAdvisory {
 
     /// Like [`SessionAdvisory::settle`], but waits for the releases.
     pub async fn settled(&self, clock: &txn::Clock) {
-        let released = {
-            let Some(mut state) = self.used_state().filter(|state| state.cluster.is_some()) else {
-                return;
-            };
-            state.release_all()
-        };
-        if released.is_empty() {
-            return;
+        let released = self.settle();
+        if let Some(unlock) = self.unlock_on_gateway() {
+            // No timeout applies, because it would cancel the release.
+            return unlock.await;
         }
-        // A timeout needs no handling.
-        let _ = Box::pin(clock.timeout(RELEASE, futures::future::join_all(released))).await;
+        await_releases(released, clock).await;
     }
 
     /// Queues a function's notice. Fails with 53200 if the session's memory is used up.
@@ -247,16 +271,24 @@ impl SessionAdvisory {
     /// (ADVISORY-4). Returns whether the session has ever asked for a lock.
     pub fn bind(&self, txn: &mut TxnHandle, commits: bool) -> bool {
         let Some(state) = self.used_state() else { return false };
-        txn.belongs_to(state.cluster.as_ref().map(|cluster| cluster.owner()));
-        if let Some(lasts) = state.cluster.as_ref().filter(|_| commits).and_then(|c| c.lasts()) {
+        let owner = state.owner();
+        let has_owner = owner.is_some();
+        txn.belongs_to(owner);
+        let lasts = match state.place.gateway() {
+            _ if !commits => None,
+            // CALLBACK-2.
+            Some(gateway) => (!state.held.is_empty()).then(|| gateway.guarantees().locks.clone()),
+            None => state.cluster.as_ref().and_then(|cluster| cluster.lasts()),
+        };
+        if let Some(lasts) = lasts {
             txn.commit_before(lasts);
         }
-        state.cluster.is_some()
+        has_owner
     }
 
     /// Returns the owner of the session's locks in the lock table, if it has any.
-    pub fn owner(&self) -> Option<txn::db::TxnMeta> {
-        self.state().cluster.as_ref().map(|cluster| cluster.owner())
+    pub fn owner(&self) -> Option<TxnMeta> {
+        self.used_state()?.owner()
     }
 
     /// Returns a termination error if the session lost its locks.
@@ -266,6 +298,36 @@ impl SessionAdvisory {
         let text = "terminating connection because its advisory locks were lost";
         let detail = "The locks expired while the node was partitioned from the cluster.";
         Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
+    }
+
+    /// Returns the handle through which this node takes the session's locks.
+    fn cluster(&self, db: &Db, connection: i32) -> Arc<SessionLocks> {
+        let new = || Arc::new(db.session_locks(connection));
+        let State { cluster, spare, .. } = &mut *self.state();
+        cluster.get_or_insert_with(|| spare.take().unwrap_or_else(new)).clone()
+    }
+
+    /// Takes a cluster lock, which has no count yet. Returns false if it is unavailable.
+    async fn acquire(
+        &self,
+        cluster: &SessionLocks,
+        name @ (key, shared): Name,
+        (wait, timeout): (bool, Option<Duration>),
+        txn: &TxnMeta,
+    ) -> SqlResult<bool> {
+        let lock = RowLock {
+            strength: if shared { LockStrength::Share } else { LockStrength::Update },
+            policy: if wait { WaitPolicy::Block } else { WaitPolicy::Error },
+            ..RowLock::UPDATE
+        };
+        let place = keys::advisory(self.state().database, key);
+        let number = match cluster.lock(&place, lock, timeout, Some(txn)).await {
+            Ok(number) => number,
+            Err(TxnError::Locked) => return Ok(false),
+            Err(error) => return self.lost().map_or_else(|| Err(error).or_sql(), Err),
+        };
+        self.state().held.insert(name, (number, Counts::default()));
+        Ok(true)
     }
 
     /// Releases all locks at session end.
@@ -292,51 +354,56 @@ pub(crate) struct StatementAdvisory<'a> {
 }
 
 impl StatementAdvisory<'_> {
-    fn cluster(&self) -> Arc<SessionLocks> {
-        let mut state = self.session.state();
-        let new = || Arc::new(self.db.session_locks(self.connection));
-        let State { cluster, spare, .. } = &mut *state;
-        cluster.get_or_insert_with(|| spare.take().unwrap_or_else(new)).clone()
-    }
-
     /// Acquires a lock. Returns false if it is unavailable.
     async fn lock(
         &self,
         txn: &mut TxnHandle,
-        (key, shared): Name,
+        name: Name,
         of_transaction: bool,
         wait: bool,
     ) -> SqlResult<bool> {
-        let name = (key, shared);
-        if !self.session.state().held.contains_key(&name) {
-            if self.session.state().held.len() >= MAX_LOCKS {
+        if let Some(result) = self.session.replayed_result() {
+            return result;
+        }
+        let result = self.take(txn, name, of_transaction, wait).await;
+        self.session.state().place.note_result(result.as_ref().ok().copied());
+        result
+    }
+
+    async fn take(
+        &self,
+        txn: &mut TxnHandle,
+        name: Name,
+        of_transaction: bool,
+        wait: bool,
+    ) -> SqlResult<bool> {
+        let session = self.session;
+        if !session.state().held.contains_key(&name) {
+            if session.state().held.len() >= MAX_LOCKS {
                 let text = format!("a session has {MAX_LOCKS} advisory locks at most");
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
             }
-            let lock = RowLock {
-                strength: if shared { LockStrength::Share } else { LockStrength::Update },
-                policy: if wait { WaitPolicy::Block } else { WaitPolicy::Error },
-                ..RowLock::UPDATE
+            let (gateway, terms) =
+                (session.state().place.gateway().cloned(), (wait, self.lock_timeout));
+            let locked = match gateway {
+                Some(gateway) => {
+                    let request = session.lock_on_gateway(&*gateway, name, terms, txn.meta());
+                    Box::pin(self.waits.during(|| gateway.guarantees().owner(), request)).await
+                }
+                None => {
+                    let cluster = session.cluster(self.db, self.connection);
+                    let request = session.acquire(&cluster, name, terms, txn.meta());
+                    self.waits.during(|| Some(cluster.owner()), request).await
+                }
             };
-            let cluster = self.cluster();
-            let place = keys::advisory(self.session.state().database, key);
-            let request = cluster.lock(&place, lock, self.lock_timeout, Some(txn.meta()));
-            let locked = self.waits.during(&cluster, request).await;
             txn.note_turn();
-            let number = match locked {
-                Ok(number) => number,
-                Err(TxnError::Locked) => return Ok(false),
-                Err(_) if cluster.is_lost() => {
-                    let lost = self.session.lost();
-                    return Err(lost.unwrap_or_else(|| SqlError::internal("lost by nobody")));
-                }
-                Err(error) => {
-                    self.session.state().is_victim = matches!(error, TxnError::Deadlock { .. });
-                    return Err(error).or_sql();
-                }
-            };
-            self.session.state().held.insert(name, (number, Counts::default()));
-            let owner = Some(cluster.owner());
+            if let Err(error) = &locked {
+                session.state().is_victim = error.state == SqlState::DEADLOCK_DETECTED;
+            }
+            if !locked? {
+                return Ok(false);
+            }
+            let owner = session.owner();
             txn.belongs_to(owner.clone());
             self.waits.set_owner(owner);
             // Advance the snapshot to see the previous holder's writes.
@@ -351,15 +418,19 @@ impl StatementAdvisory<'_> {
     }
 
     fn unlock(&self, name: Name) -> SqlResult<bool> {
+        let replayed = self.session.replayed_result().transpose()?;
         let mut state = self.session.state();
-        if state.held.get(&name).is_some_and(|(_, counts)| counts.session > 0) {
+        let is_held = || state.held.get(&name).is_some_and(|(_, counts)| counts.session > 0);
+        let is_held = replayed.unwrap_or_else(is_held);
+        state.place.note_result(Some(is_held));
+        if is_held {
             state.count(name, |counts| counts.session -= 1);
-            return Ok(true);
+        } else {
+            let mode = if name.1 { "ShareLock" } else { "ExclusiveLock" };
+            let text = format!("you don't own a lock of type {mode}");
+            state.notices.push(SqlError::new(SqlState::WARNING, text))?;
         }
-        let mode = if name.1 { "ShareLock" } else { "ExclusiveLock" };
-        let text = format!("you don't own a lock of type {mode}");
-        state.notices.push(SqlError::new(SqlState::WARNING, text))?;
-        Ok(false)
+        Ok(is_held)
     }
 }
 

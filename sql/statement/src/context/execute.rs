@@ -299,7 +299,7 @@ impl StatementContext<'_> {
             locks: known_locks,
             notes: Mutex::new(notes),
         };
-        let clock = || next_time(&last_time, engine.now());
+        let clock = || next_time(&last_time, session.resources.clock_time(engine.now()));
         let random = || engine.env.rng.next_u64();
         let context = ExecContext {
             eval: state.eval(&view, &clock, &random, &memory),

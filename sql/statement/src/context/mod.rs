@@ -4,6 +4,7 @@
 //! - CONTEXT-1. A plan runs only in a transaction that sees the table versions it was built for.
 
 pub mod advisory;
+pub mod callback;
 mod constraints;
 pub mod editor;
 pub mod execute;
@@ -66,7 +67,7 @@ use sequences::SessionSequences;
 use system_tables::SystemRows;
 use transaction::OpenTxn;
 use transaction_id::SessionTransactionId;
-use txn::db::{TicketSource, TxnHandle};
+use txn::db::TxnHandle;
 
 /// How to run a plan.
 enum RunMode<'j> {
@@ -118,13 +119,15 @@ pub struct SessionResources {
     pub functions: Functions,
     /// Set if the client is connected to another node (`forwarding`).
     guest: Option<Guest>,
+    /// Set on a host, and during a replay.
+    tape: Option<Arc<forwarding::Tape>>,
 }
 
 /// The client of another node.
 struct Guest {
     /// The gateway's region.
     region: Option<String>,
-    gateway: Arc<dyn TicketSource>,
+    gateway: Arc<dyn callback::Callbacks>,
 }
 
 impl SessionResources {
@@ -143,6 +146,7 @@ impl SessionResources {
             checks: privileges::epoch::PassedChecks::default(),
             functions: Functions::new(memory),
             guest: None,
+            tape: None,
         }
     }
 

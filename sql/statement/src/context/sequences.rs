@@ -639,14 +639,16 @@ impl<'a> StatementSequences<'a> {
     async fn set(&self, txn: &mut TxnHandle, request: Request) -> SqlResult<i64> {
         self.check_may_write(request.id, "setval")?;
         // A repetition could make the sequence issue values again (CONTEXT-SEQUENCES-1).
-        self.resources.announce_effect().await?;
-        self.taken().remove(&request.id);
-        if self.step(txn, request, set).await? && self.engine.regions().is_some() {
-            self.has_voided_blocks.store(true, Ordering::Relaxed);
+        if !self.resources.is_replaying() {
+            self.resources.announce_effect(super::callback::Effect::SkippedInReplay).await?;
+            self.taken().remove(&request.id);
+            if self.step(txn, request, set).await? && self.engine.regions().is_some() {
+                self.has_voided_blocks.store(true, Ordering::Relaxed);
+            }
+            self.session.known().ahead.retain(|it| it.0 != request.id);
         }
         self.engine.node_blocks.note_reset();
         let mut known = self.session.known();
-        known.ahead.retain(|it| it.0 != request.id);
         let used = known.entry(request.id)?;
         used.cached = None;
         if request.is_called {

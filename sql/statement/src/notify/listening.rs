@@ -63,24 +63,33 @@ impl Listening {
     }
 
     /// Returns the subscribed channels.
-    pub(crate) fn channels(&self) -> &BTreeSet<String> {
+    pub fn channels(&self) -> &BTreeSet<String> {
         &self.channels
     }
 
-    /// Before a commit, writes its notifications and subscribes to its new channels.
-    #[txn::boxed]
-    pub async fn prepare(
-        &mut self,
-        hub: &Arc<Hub>,
-        txn: &mut TxnHandle,
-        (pid, role): (i32, u32),
-        notes: &NotifyActions,
-    ) -> SqlResult<()> {
+    /// Returns the channels after a commit with these actions.
+    pub fn channels_after(&self, notes: &NotifyActions) -> SqlResult<BTreeSet<String>> {
         let planned = notes.channels(&self.channels);
         if planned.len() > MAX_CHANNELS {
             let text = format!("a session listens on {MAX_CHANNELS} channels at most");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
+        Ok(planned)
+    }
+
+    /// Before a host's commit, notes the channels to which its gateway has subscribed.
+    pub fn plan(&mut self, planned: BTreeSet<String>) {
+        self.planned = Some(planned);
+    }
+
+    /// Before a commit, subscribes to its new channels.
+    #[txn::boxed]
+    pub async fn subscribe(
+        &mut self,
+        hub: &Arc<Hub>,
+        role: u32,
+        planned: BTreeSet<String>,
+    ) -> SqlResult<()> {
         let named = |channel: &str| in_cluster(self.database, channel);
         let new: Vec<String> = planned.difference(&self.channels).map(|new| named(new)).collect();
         self.held.set(CHANNEL_BYTES * (self.channels.len() + new.len()))?;
@@ -92,7 +101,34 @@ impl Listening {
             });
             hub.listen(subscription.id, new.iter()).await?;
         }
-        hub.write(txn, pid, notes, named).await
+        Ok(())
+    }
+
+    /// Before a commit, writes its notifications.
+    #[txn::boxed]
+    pub async fn write(
+        &self,
+        hub: &Arc<Hub>,
+        txn: &mut TxnHandle,
+        pid: i32,
+        notes: &NotifyActions,
+    ) -> SqlResult<()> {
+        hub.write(txn, pid, notes, |channel: &str| in_cluster(self.database, channel)).await
+    }
+
+    /// Returns the channels after any pending commit, and the raw timestamp of the session's last
+    /// notification to itself, for another node.
+    pub(crate) fn export(&self) -> (Vec<String>, Option<u64>) {
+        let channels = self.planned.as_ref().unwrap_or(&self.channels);
+        (channels.iter().cloned().collect(), self.last_own.map(Timestamp::raw))
+    }
+
+    /// Takes over what another node has exported. On a gateway, the channels show whether the commit
+    /// for which it has subscribed has succeeded.
+    pub fn import(&mut self, channels: Vec<String>, last_own: Option<u64>) {
+        let channels = BTreeSet::from_iter(channels);
+        self.end(self.planned.as_ref() == Some(&channels));
+        (self.channels, self.last_own) = (channels, last_own.map(Timestamp::from_raw));
     }
 
     /// Records a commit whose notifications the session itself must await.

@@ -1,11 +1,12 @@
-//! A host that has not heard of its successor cleans up under the ID that both have.
+//! What a gateway can rely on after it has lost its host.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, ready};
 use tokio::time::sleep;
-use txn::db::{CommitTicket, Isolation, Replay, TicketSource, TxnOptions};
+use txn::db::{Db, Isolation, Replay, Settled, TxnOptions, Warrant, WarrantSource};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::deferred::MOMENT;
@@ -14,12 +15,12 @@ use super::end_to_end::{bytes, db};
 /// A gateway that the host no longer reaches.
 struct CutOff;
 
-impl TicketSource for CutOff {
-    fn obtain(&self, _: CommitTicket) -> BoxFuture<'_, Option<CommitTicket>> {
+impl WarrantSource for CutOff {
+    fn obtain(&self, _: Warrant) -> BoxFuture<'_, Option<Warrant>> {
         ready(None).boxed()
     }
 
-    fn announce_effect(&self) -> BoxFuture<'_, bool> {
+    fn conclusion(&self) -> BoxFuture<'static, bool> {
         ready(false).boxed()
     }
 
@@ -41,10 +42,12 @@ async fn the_rollback_of_a_host_leaves_the_commit_of_its_successor() {
                 host.get_for_update(key.into()).await.unwrap();
             }
             host.commit_through(Arc::new(CutOff), &mut None);
-            let trace = host.trace();
-            for step in
-                [Replay::Begin(&trace), Replay::Exchange(trace.read_ts), Replay::End(&trace)]
-            {
+            let checkpoint = host.checkpoint();
+            for step in [
+                Replay::Begin(&checkpoint),
+                Replay::Exchange(checkpoint.read_ts),
+                Replay::End(&checkpoint),
+            ] {
                 successor.replay(step).await.unwrap();
             }
             assert_eq!(successor.id(), host.id());
@@ -64,4 +67,55 @@ async fn the_rollback_of_a_host_leaves_the_commit_of_its_successor() {
             }
         }
     }
+}
+
+/// A gateway that grants each warrant, and never shows that it has the outcome.
+struct Granting(Db, Mutex<Vec<Warrant>>);
+
+impl WarrantSource for Granting {
+    fn obtain(&self, wanted: Warrant) -> BoxFuture<'_, Option<Warrant>> {
+        let granted = self.0.warrants().grant(wanted);
+        self.1.lock().unwrap().push(granted.clone());
+        ready(Some(granted)).boxed()
+    }
+
+    fn conclusion(&self) -> BoxFuture<'static, bool> {
+        ready(false).boxed()
+    }
+
+    fn has_taken_over(&self) -> bool {
+        false
+    }
+}
+
+/// Commits writes of `keys` as a host, and returns its one warrant.
+async fn commit_as_host(db: &Db, keys: &[&'static str]) -> Warrant {
+    let gateway = Arc::new(Granting(db.clone(), Mutex::default()));
+    let mut host = db.begin(TxnOptions::default());
+    keys.iter().for_each(|key| host.put((*key).into(), bytes(1)).unwrap());
+    host.commit_through(gateway.clone(), &mut None);
+    host.commit().await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    let [warrant] = std::mem::take(&mut *gateway.1.lock().unwrap()).try_into().unwrap();
+    warrant
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_under_an_earlier_warrant_is_found() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let db = db(&cluster);
+    let earlier = commit_as_host(&db, &["a"]).await;
+    let later = db.warrants().for_name(&earlier).unwrap();
+    assert!(earlier.outlasts(&later));
+    let committed = Settled::Committed(Bytes::new());
+    assert_ne!(db.warrants().settle(std::slice::from_ref(&later)).await, committed);
+    assert_eq!(db.warrants().settle(&[earlier, later]).await, committed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_record_of_a_commit_stays_for_its_gateway() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let db = db(&cluster);
+    let warrant = commit_as_host(&db, &["a", "z"]).await;
+    assert_eq!(db.warrants().settle(&[warrant]).await, Settled::Committed(Bytes::new()));
 }

@@ -149,7 +149,7 @@ async fn a_client_that_leaves_ends_its_statement_but_not_its_commit() {
             let mut client = world.client_for(UPDATE).await;
             run(&mut client, "BEGIN ISOLATION LEVEL READ COMMITTED").await;
             run(&mut client, UPDATE).await;
-            // The host has to ask for the ticket of so old a block.
+            // The host has to ask for the warrant of so old a block.
             sleep(Duration::from_millis(300)).await;
             let base = Duration::from_millis(60);
             world.cluster.shape_links(LinkProfile { base, ..LinkProfile::LAN });

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jepsen_style_tests::sim::wire_client::WireClient;
 use tokio::time::sleep;
 
-use super::{ROUND, World, in_the_world, run, state_of};
+use super::{ROUND, World, deal_leases, in_the_world, run, state_of};
 
 const READ: &str = "SELECT n FROM account WHERE id = 1";
 const UPDATE: &str = "UPDATE account SET n = n + 1 WHERE id = 1 RETURNING n";
@@ -261,16 +261,155 @@ async fn a_replicated_lock_does_not_pass_to_its_waiter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_loses_an_advisory_lock_with_its_host_is_told() {
+async fn a_lost_commit_over_two_ranges_has_its_outcome() {
+    in_the_world(async {
+        let world = World::start().await;
+        run(&mut world.open(world.host).await, "ALTER TABLE account SPLIT AT VALUES (3)").await;
+        sleep(Duration::from_secs(1)).await;
+        deal_leases(&world.cluster, &[world.host]).await;
+        let both = "UPDATE account SET n = n + 1 WHERE id IN (1, 5) RETURNING n";
+        let moments = [8, 18, 23, 28].into_iter().flat_map(|it| [(it, false), (it, true)]);
+        for (round, (tenths, crashes)) in (1..).zip(moments) {
+            let mut client = world.client_for(both).await;
+            let fail = async {
+                sleep(ROUND * tenths / 10).await;
+                if crashes {
+                    return world.cluster.crash(world.host).await;
+                }
+                // The host finishes the commit, and its cleanup.
+                world.cluster.network.cut(world.host, world.gateway);
+                sleep(Duration::from_secs(3)).await;
+                world.cluster.network.heal(world.host, world.gateway);
+            };
+            let point = format!("after {tenths}, crash: {crashes}");
+            assert_eq!(
+                tokio::join!(run(&mut client, both), fail).0,
+                Some(round.to_string()),
+                "{point}"
+            );
+            let sum = run(&mut client, "SELECT sum(n) FROM account").await;
+            assert_eq!(sum, Some((2 * round).to_string()), "{point}");
+            if crashes {
+                world.recover(world.host).await;
+            }
+        }
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_survives_with_its_clock_readings_copies_and_setval() {
     in_the_world(async {
         let world = World::start().await;
         let mut client = world.client_for(READ).await;
-        for statement in ["BEGIN", READ, "SELECT pg_advisory_lock(1)", "COMMIT"] {
-            assert_eq!(state_of(&mut client, statement).await, None);
+        run(&mut client, BLOCK[0]).await;
+        run(&mut client, READ).await;
+        let timed =
+            "INSERT INTO ledger (at, note) VALUES (clock_timestamp(), statement_timestamp())
+            RETURNING (at, note)";
+        let times = run(&mut client, timed).await;
+        run(&mut client, "SELECT setval('ledger_id_seq', 100)").await;
+        let large =
+            format!("INSERT INTO ledger (note) VALUES (left('{}', 1))", "x".repeat(2 << 20));
+        run(&mut client, &large).await;
+        // The host fails after one COPY, and within the next.
+        for is_last in [false, true] {
+            assert!(client.query("COPY ledger (note) FROM STDIN").await.unwrap().awaits_data);
+            client.put(b'd', b"first\n");
+            client.send().await.unwrap();
+            sleep(ROUND * 3).await;
+            if is_last {
+                world.cluster.crash(world.host).await;
+            }
+            client.put(b'd', b"second\n");
+            client.put(b'c', &[]);
+            client.send().await.unwrap();
+            let responses = client.receive(|it| it.is_ready).await.unwrap();
+            assert_eq!((responses.error, responses.done), (None, vec!["COPY 2".to_owned()]));
         }
-        world.cluster.crash(world.host).await;
-        let responses = client.receive(|it| it.error.is_some()).await.unwrap();
-        assert_eq!(responses.error.unwrap().0, "57P01");
+        run(&mut client, "COMMIT").await;
+        assert_eq!(run(&mut client, "SELECT (at, note) FROM ledger WHERE id = 1").await, times);
+        let notes = "SELECT string_agg(note, ' ' ORDER BY id) FROM ledger WHERE id > 100";
+        assert_eq!(run(&mut client, notes).await.unwrap(), "x first second first second");
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_result_that_is_on_its_way_survives_its_host() {
+    in_the_world(async {
+        let world = World::start().await;
+        let mut client = world.client_for(READ).await;
+        run(&mut client, BLOCK[0]).await;
+        run(&mut client, READ).await;
+        let crash = async {
+            sleep(ROUND * 5 / 2).await;
+            world.cluster.crash(world.host).await;
+        };
+        let long = "SELECT g, repeat('x', 10000) FROM generate_series(1, 200) g";
+        let responses = tokio::join!(client.query(long), crash).0.unwrap();
+        assert_eq!((responses.error, responses.is_in_block), (None, true));
+        let numbers = responses.rows.iter().map(|row| row[0].clone().unwrap());
+        assert!(numbers.eq((1..=200).map(|it| it.to_string())));
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+/// The client computes a write from a result that it has received before its batch's end.
+#[tokio::test(start_paused = true)]
+async fn a_repeated_batch_commits_only_after_the_same_results() {
+    for (is_changed, expected) in [(false, "7"), (true, "0")] {
+        in_the_world(async move {
+            let world = World::start().await;
+            let mut client = world.client_for(READ).await;
+            run(&mut client, BLOCK[0]).await;
+            run(&mut client, READ).await;
+            client.add(READ);
+            client.put(b'H', &[]);
+            client.send().await.unwrap();
+            client.receive(|it| !it.done.is_empty()).await.unwrap();
+            let mut other = world.open(world.gateway).await;
+            if is_changed {
+                run(&mut other, UPDATE).await;
+            }
+            world.cluster.crash(world.host).await;
+            client.add("UPDATE account SET n = 7 WHERE id = 2");
+            client.add("COMMIT");
+            client.put(b'S', &[]);
+            client.send().await.unwrap();
+            let responses = client.receive(|it| it.is_ready || it.error.is_some()).await.unwrap();
+            assert_eq!(responses.error.map(|it| it.0), is_changed.then(|| "40001".to_owned()));
+            let stored = run(&mut other, "SELECT n FROM account WHERE id = 2").await;
+            assert_eq!(stored.unwrap(), expected);
+            world.cluster.stop().await;
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_timeout_includes_the_time_on_a_lost_host() {
+    in_the_world(async {
+        let world = World::start().await;
+        let mut client = world.client_for(READ).await;
+        for statement in ["SET statement_timeout = '20s'", BLOCK[0], READ] {
+            run(&mut client, statement).await;
+        }
+        let crash = async {
+            sleep(Duration::from_secs(8)).await;
+            world.cluster.crash(world.host).await;
+        };
+        let begun = tokio::time::Instant::now();
+        let (state, ()) = tokio::join!(state_of(&mut client, "SELECT pg_sleep(18)"), crash);
+        assert_eq!(
+            (state.unwrap().as_str(), begun.elapsed().as_secs_f64().round()),
+            ("57014", 20.0)
+        );
+        run(&mut client, "ROLLBACK").await;
+        run(&mut client, "SELECT pg_sleep(18)").await;
         world.cluster.stop().await;
     })
     .await;

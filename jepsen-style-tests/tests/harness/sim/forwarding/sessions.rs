@@ -97,10 +97,18 @@ const OF_STATE: &[&str] = &[
     "SELECT length(repeat('x', 300000)), repeat('y', 300000)",
 ];
 
-/// Statements that tie a session to one node, and those that use or free it.
-const ANCHORING: &[&str] = &[
+/// Statements whose state the gateway holds, and those that use or free it.
+const LASTING: &[&str] = &[
     "DECLARE h CURSOR WITH HOLD FOR SELECT id FROM account ORDER BY id",
+    "DECLARE h SCROLL CURSOR WITH HOLD FOR SELECT id, 'ok'::mood, ARRAY['sad'::mood],
+        (n, 'ok'::mood, 'account'::regclass), 'ledger'::regclass, 1.5::numeric(4, 2), a FROM account a",
     "FETCH 1 FROM h",
+    "FETCH 2 FROM h",
+    "FETCH BACKWARD 1 FROM h",
+    "SELECT name, statement, is_holdable, is_scrollable FROM pg_cursors WHERE name = 'h'",
+    "SELECT pg_try_advisory_lock(1), pg_advisory_unlock_shared(3, 4) FROM account WHERE id = 1",
+    "SELECT pg_advisory_lock_shared(3, 4) FROM account WHERE id = 1",
+    "LISTEN c; NOTIFY c, 'own'",
     "CLOSE ALL",
     "SELECT pg_advisory_lock(1)",
     "SELECT pg_advisory_xact_lock(2)",
@@ -126,17 +134,17 @@ fn strings(parts: &[&str], rest: &[u8]) -> Vec<u8> {
     parts.iter().flat_map(|part| part.bytes().chain([0])).chain(rest.iter().copied()).collect()
 }
 
-fn statement(rng: &SeedRng, anchors: bool) -> &'static str {
+fn statement(rng: &SeedRng, lasts: bool) -> &'static str {
     rng.pick(match rng.between(0, 19) {
         0..=7 => WITH_DATA,
         8..=12 => CONTROL,
-        13 | 14 if anchors => ANCHORING,
+        13 | 14 if lasts => LASTING,
         _ => OF_STATE,
     })
 }
 
 /// Returns the messages up to one ReadyForQuery.
-fn batch(rng: &SeedRng, anchors: bool) -> Vec<Message> {
+fn batch(rng: &SeedRng, lasts: bool) -> Vec<Message> {
     let (name, portal) = (*rng.pick(&["a", "b", ""]), *rng.pick(&["", "", "q"]));
     let unnamed =
         |text| [(b'P', strings(&["", text], &[0; 2])), (b'B', vec![0; 8]), (b'E', vec![0; 5])];
@@ -145,17 +153,17 @@ fn batch(rng: &SeedRng, anchors: bool) -> Vec<Message> {
     let execute = (b'E', strings(&[portal], &[0, 0, 0, *rng.pick(&[0, 0, 2])]));
     let of_statement = |tag| (tag, [&b"S"[..], &strings(&[name], &[])].concat());
     let mut messages = match rng.between(0, 19) {
-        0..=7 => return vec![(b'Q', strings(&[statement(rng, anchors)], &[]))],
+        0..=7 => return vec![(b'Q', strings(&[statement(rng, lasts)], &[]))],
         8 => {
-            let text = [(); 3].map(|()| statement(rng, anchors)).join("; ");
+            let text = [(); 3].map(|()| statement(rng, lasts)).join("; ");
             return vec![(b'Q', strings(&[&text], &[]))];
         }
         9 => {
             let copy = (b'Q', strings(&["COPY ledger (note) FROM STDIN"], &[]));
             return vec![copy, (b'd', b"copied\n".to_vec()), (b'c', Vec::new())];
         }
-        10..=12 => unnamed(statement(rng, anchors)).to_vec(),
-        13 => (0..3).flat_map(|_| unnamed(statement(rng, anchors))).collect(),
+        10..=12 => unnamed(statement(rng, lasts)).to_vec(),
+        13 => (0..3).flat_map(|_| unnamed(statement(rng, lasts))).collect(),
         14 | 15 => vec![parse, (b'H', Vec::new()), bind, execute],
         16 | 17 => vec![bind, execute],
         18 => vec![of_statement(b'D'), execute],
@@ -203,7 +211,7 @@ async fn compare(mode: &str) {
     let mut forwarded = 0;
     for seed in 0..SEEDS {
         let rng = SeedRng::stream(seed, "session", 0);
-        let script: Vec<_> = (0..BATCHES).map(|_| batch(&rng, seed % 3 == 0)).collect();
+        let script: Vec<_> = (0..BATCHES).map(|_| batch(&rng, seed % 2 == 0)).collect();
         let mut expected = Vec::new();
         for (node, mode) in [(world.host, "off"), (world.gateway, mode)] {
             let setting = format!("ALTER DATABASE defaultdb SET remote_execution = '{mode}'");

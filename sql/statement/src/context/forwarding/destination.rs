@@ -15,9 +15,9 @@ use sql_values::types::Datum;
 use txn::NodeId;
 use txn::db::{Db, Leaseholders};
 
-use super::one_row::{OneRow, SentValue};
-use crate::context::SessionContext;
+use super::bound_keys::{BoundKeys, new_entries};
 use crate::context::transaction::OpenTxn;
+use crate::context::{SessionContext, StatementContext};
 
 /// A whole scan of more rows runs on all their leaseholders anyway, and is costly to repeat.
 const LARGE_TABLE_ROWS: u64 = 100_000;
@@ -30,15 +30,15 @@ pub struct Destination {
     pub cover: Range<Bytes>,
     /// The transaction has locked or written rows.
     pub writes: bool,
-    /// Set if the statement writes one row, and uses no other key.
-    row: Option<OneRow>,
+    /// The statement only reads one index, which takes no more requests from the gateway.
+    pub is_one_read: bool,
 }
 
 impl Destination {
     /// Returns all keys of a database.
     pub fn of_database(database: DatabaseId) -> Destination {
         let cover = row::prefix_span(&row::database_prefix(database));
-        Destination { spans: vec![cover.clone()], cover, writes: true, row: None }
+        Destination { spans: vec![cover.clone()], cover, writes: true, is_one_read: false }
     }
 
     /// True if a plan may lock or write rows.
@@ -63,12 +63,11 @@ impl Destination {
             && plan.ctes.iter().chain([&plan.root]).any(|it| it.effects() == Effects::Sequence)
     }
 
-    /// Returns the keys of a plan that is about to run, or why it should run on the client's node.
+    /// Returns the keys of a plan with any values, or why it should run on the client's node.
     pub fn of(
         session: &SessionContext<'_>,
         open: &OpenTxn,
         plan: &Plan,
-        params: &[Datum],
     ) -> Result<Destination, &'static str> {
         let (engine, writes) = (session.engine, Destination::is_writer(plan));
         if open.past().is_some() {
@@ -85,6 +84,7 @@ impl Destination {
         }
         let mut uses = Uses::default();
         plan.ctes.iter().chain([&plan.root]).for_each(|root| uses.add(root));
+        let is_one_read = !writes && uses.spans.len() == 1 && !uses.needs_rows;
         let (mut spans, known) =
             (uses.spans, |(id, _): &(TableId, u64)| open.catalog.known_by_id(*id));
         let objects = || plan.tables.iter().filter_map(known);
@@ -102,41 +102,51 @@ impl Destination {
         {
             spans = Destination::of_database(engine.database).spans;
         }
-        let cover = spans.iter().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
-        let cover = cover.ok_or("the statement uses no table with a home")?;
-        let row = OneRow::of(plan, params).filter(|_| spans.len() == 1 && !uses.has_partition);
-        Ok(Destination { spans, cover, writes, row })
+        let is_one_read = is_one_read && spans.len() == 1 && plan.pruned_parents.is_empty();
+        let found = Destination::of_spans(spans, writes);
+        Ok(Destination { is_one_read, ..found.ok_or("the statement uses no table with a home")? })
     }
 
-    /// Learns which of the first run's `values` name the written row.
-    pub fn find_key(&mut self, values: &[SentValue]) {
-        self.row = self.row.take().and_then(|row| row.found_in(values));
+    fn of_spans(spans: Vec<Range<Bytes>>, writes: bool) -> Option<Destination> {
+        let cover = spans.iter().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))?;
+        Some(Destination { spans, cover, writes, is_one_read: false })
     }
 
-    /// Returns the destination of the one row that a later run writes, if its `values` show that.
-    pub fn of_row(&self, values: impl FnOnce() -> Vec<SentValue>) -> Option<Destination> {
-        self.row.as_ref()?.key(&values()).map(Destination::of_key)
+    /// Returns the keys of one run of a plan. Evaluates the stable expressions that select them.
+    #[txn::boxed]
+    pub async fn of_run(
+        cx: &mut StatementContext<'_>,
+        plan: &Plan,
+        params: &[Datum],
+    ) -> Option<Destination> {
+        let spans = BoundKeys::evaluated(cx, plan, params).await.ok()?;
+        Destination::of_spans(spans, Destination::is_writer(plan))
     }
 
-    /// Like [`Destination::of_row`], for the run that has given this destination.
-    pub fn of_own_row(&self) -> Option<Destination> {
-        self.row.as_ref()?.first_key().map(Destination::of_key)
+    /// True if the constants and parameters show that a run needs another node than `own`.
+    pub fn needs_other_node(db: &Db, own: NodeId, plan: &Plan, params: &[Datum]) -> bool {
+        let found = BoundKeys::known(plan, params).and_then(|it| Destination::of_spans(it, false));
+        found.is_some_and(|found| match found.leaseholders(db) {
+            Leaseholders::One(node) => node != own,
+            Leaseholders::Several => true,
+            Leaseholders::Unknown => false,
+        })
     }
 
-    fn of_key(key: Bytes) -> Destination {
-        let (end, start) = (row::after(&key), key);
-        let cover = start..end;
-        Destination { spans: vec![cover.clone()], cover, writes: true, row: None }
+    /// Returns the nodes that have the leases, as far as this node knows.
+    pub fn leaseholders(&self, db: &Db) -> Leaseholders {
+        match db.leaseholders(&self.cover) {
+            Leaseholders::Several => {
+                let each = self.spans.iter().map(|span| db.leaseholders(span));
+                each.fold(Leaseholders::Unknown, Leaseholders::and)
+            }
+            found => found,
+        }
     }
 
     /// Returns the node that has all the leases, or why there is none.
     pub fn leaseholder(&self, db: &Db) -> Result<NodeId, &'static str> {
-        let mut found = db.leaseholders(&self.cover);
-        if found == Leaseholders::Several {
-            let each = self.spans.iter().map(|span| db.leaseholders(span));
-            found = each.fold(Leaseholders::Unknown, Leaseholders::and);
-        }
-        match found {
+        match self.leaseholders(db) {
             Leaseholders::One(node) => Ok(node),
             Leaseholders::Several => Err("the data has several leaseholders"),
             Leaseholders::Unknown => Err("this node has not located the data yet"),
@@ -149,6 +159,8 @@ impl Destination {
 struct Uses {
     spans: Vec<Range<Bytes>>,
     has_partition: bool,
+    /// A scan fetches rows from another index.
+    needs_rows: bool,
 }
 
 impl Uses {
@@ -161,6 +173,7 @@ impl Uses {
                 let (table, place) = (&scan.table, scan.table.place());
                 let has_rows = scan.index == table.primary_id() || scan.is_index_only();
                 self.has_partition |= table.family.is_partition;
+                self.needs_rows |= !has_rows || scan.search.is_some();
                 self.spans.push(match has_rows && scan.search.is_none() {
                     true => row::index_span(place, scan.index),
                     false => row::table_span(place),
@@ -178,17 +191,8 @@ impl Uses {
     fn add_insert(&mut self, insert: &Insert) {
         let table = &insert.table;
         self.has_partition |= table.family.is_partition || insert.leaves.is_some();
-        let Some(primary) = table.primary().filter(|_| insert.leaves.is_none()) else { return };
-        // A sequence's next value usually follows all stored keys.
-        let appends = primary.buckets == 0
-            && matches!(primary.key.first(), Some((_, false)))
-            && insert.input.effects() == Effects::Sequence;
-        for index in &table.indexes {
-            let mut span = row::index_span(table.place(), index.id);
-            if appends && index.id == primary.id {
-                span.start = [&span.start[..], &[u8::MAX]].concat().into();
-            }
-            self.spans.push(span);
+        if insert.leaves.is_none() {
+            self.spans.extend(table.indexes.iter().map(|index| new_entries(insert, index)));
         }
     }
 }

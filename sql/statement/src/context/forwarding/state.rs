@@ -1,19 +1,26 @@
 //! The state of a session, on its way to another node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog_store::temporary::TemporarySchema;
 use sql_parse::IsolationLevel;
 use sql_settings::settings::Modes;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::SqlResult;
 use sql_values::types::DatabaseLocale;
-use txn::db::TicketSource;
+use txn::Timestamp;
 
+use crate::clock_literals::MovedRun;
+use crate::context::callback::{Callback, Callbacks, Effect, MovedLock};
 use crate::context::roles::authority::LoginIdentity;
 use crate::context::sequences::UsedSequences;
 use crate::context::transaction::OpenTxn;
 use crate::context::{Guest, SessionContext, SessionResources};
 use crate::engine::SqlEngine;
+
+/// A session with more locks, channels and first runs stays on its gateway. Each report lists them all.
+const MAX_LISTED: usize = 256;
 
 /// The isolation levels, by their codes.
 const LEVELS: [IsolationLevel; 4] = [
@@ -113,6 +120,30 @@ pub struct Changes {
     /// From a gateway that knows it, whether the schema `$user` exists.
     #[prost(bool, optional, tag = "7")]
     pub has_user_schema: Option<bool>,
+    /// Absent once the recipient has applied it ahead of the other fields.
+    #[prost(message, optional, tag = "8")]
+    pub holdings: Option<Holdings>,
+    /// All first runs of the statements of functions.
+    #[prost(message, repeated, tag = "9")]
+    pub first_runs: Vec<MovedRun>,
+    /// The names and values of changed parameters, of which the client has not heard.
+    #[prost(string, repeated, tag = "10")]
+    pub unreported: Vec<String>,
+}
+
+/// What the gateway must hold for the session (CALLBACK-1). No replay changes it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Holdings {
+    #[prost(message, repeated, tag = "1")]
+    locks: Vec<MovedLock>,
+    #[prost(string, repeated, tag = "2")]
+    channels: Vec<String>,
+    /// The raw timestamp of the session's last notification to itself.
+    #[prost(fixed64, optional, tag = "3")]
+    last_notification: Option<u64>,
+    /// The position of each held cursor of a host, by its serial number.
+    #[prost(btree_map = "uint64, uint64", tag = "4")]
+    pub cursors: BTreeMap<u64, u64>,
 }
 
 /// A prepared statement. The recipient parses it when it is first used.
@@ -169,7 +200,7 @@ impl Block {
         let is_blank = open.explicit
             && (open.statements == 0 || open.is_read_committed())
             && open.txn.has_only_read()
-            && !(open.txn.has_writes() || open.txn.trace().is_shared)
+            && !(open.txn.has_writes() || open.txn.checkpoint().is_shared)
             && open.depth() == 0
             && open.past().is_none()
             && !open.has_pending_work()
@@ -198,27 +229,64 @@ impl Block {
 
 impl SessionResources {
     /// Makes these the resources of another node's client.
-    pub fn serve(&mut self, identity: &Identity, gateway: Arc<dyn TicketSource>) {
+    pub fn serve(&mut self, identity: &Identity, gateway: Arc<dyn Callbacks>) {
+        self.advisory.serve(gateway.clone());
         self.guest = Some(Guest { region: identity.region.clone(), gateway });
         self.sequences.begin_recording();
     }
 
-    /// Must precede an effect that no rollback undoes and that must not happen twice. The gateway of a
-    /// hosted session would otherwise run the statement again after this node's failure.
-    pub async fn announce_effect(&self) -> SqlResult<()> {
-        let Some(guest) = &self.guest else { return Ok(()) };
-        let lost =
-            || SqlError::new(SqlState::SERIALIZATION_FAILURE, "the client's node is unreachable");
-        guest.gateway.announce_effect().await.then_some(()).ok_or_else(lost)
+    /// Returns the gateway, if the client is connected to another node.
+    pub fn gateway(&self) -> Option<&Arc<dyn Callbacks>> {
+        self.guest.as_ref().map(|guest| &guest.gateway)
     }
 
-    /// True if the session has something that cannot leave this node.
-    pub fn are_anchored(&self) -> bool {
+    /// Must precede an effect. The gateway of a hosted session would otherwise run the statement again
+    /// after this node's failure.
+    pub async fn announce_effect(&self, effect: Effect) -> SqlResult<()> {
+        let Some(gateway) = self.gateway() else { return Ok(()) };
+        gateway.call(Callback::Effect(effect.into())).await.map(drop)
+    }
+
+    /// Creates the session's temporary schema, on its gateway (CALLBACK-1).
+    #[txn::boxed]
+    pub async fn create_temporary(
+        &self,
+        engine: &SqlEngine,
+        oid: u32,
+    ) -> SqlResult<TemporarySchema> {
+        let (leases, database) = (&engine.leases, engine.database);
+        let Some(gateway) = self.gateway() else {
+            return TemporarySchema::create(leases, database, oid).await;
+        };
+        let [oid, born] = gateway.call(Callback::Temporary(oid)).await?;
+        let (born, deadline) = (Timestamp::from_raw(born), gateway.guarantees().temporary.clone());
+        Ok(TemporarySchema::of_gateway(leases, database, oid as u32, born, deadline))
+    }
+
+    /// Returns the session's locks and channels, with these positions of its held cursors.
+    pub fn holdings(&self, cursors: BTreeMap<u64, u64>) -> Holdings {
+        let (channels, last_notification) = self.listening.export();
+        Holdings { locks: self.advisory.export(), channels, last_notification, cursors }
+    }
+
+    /// Takes over the locks and channels of another node, and returns the positions of its cursors.
+    pub fn import_holdings(&mut self, holdings: Holdings) -> BTreeMap<u64, u64> {
+        let Holdings { locks, channels, last_notification, cursors } = holdings;
+        self.advisory.import(&locks);
+        self.listening.import(channels, last_notification);
+        cursors
+    }
+
+    /// True if the session has something that a host could not use.
+    pub fn must_stay(&self) -> bool {
         // No `..` here: each new field needs a decision.
         let SessionResources {
             // `Changes` has these.
             sequences: _,
             generator: _,
+            advisory,
+            listening,
+            first_runs,
             // This ends with its transaction, which then is no `Block`.
             transaction_id: _,
             // Each node has its own caches.
@@ -227,13 +295,11 @@ impl SessionResources {
             checks: _,
             functions: _,
             guest: _,
-            // These cannot move.
-            advisory,
-            listening,
-            first_runs,
+            tape: _,
+            // A host reports its aliases, but only the gateway can resolve them all.
             row_aliases,
         } = self;
-        !(advisory.is_empty() && listening.channels().is_empty() && first_runs.is_empty())
+        advisory.count() + listening.channels().len() + first_runs.count() > MAX_LISTED
             || row_aliases.get().is_some_and(|aliases| aliases.is_used())
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn with_scalars<T>(
         locks: OnceLock::new(),
         notes: Mutex::new(notes),
     };
-    let clock = || next_time(last_time, engine.now());
+    let clock = || next_time(last_time, session.resources.clock_time(engine.now()));
     let random = || engine.env.rng.next_u64();
     let eval = state.eval(&view, &clock, &random, memory);
     let changes = ChangeLog::new(memory);

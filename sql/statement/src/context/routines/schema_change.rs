@@ -131,7 +131,7 @@ async fn ensure_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {
         return Ok(());
     }
     let oid = cx.open.catalog.allocate(1).await?;
-    let schema = TemporarySchema::create(&engine.leases, engine.database, oid).await?;
+    let schema = cx.session.resources.create_temporary(engine, oid).await?;
     let name = place.get_or_init(|| schema).name().clone();
     cx.open
         .assignments

@@ -11,7 +11,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use bytes::Bytes;
 
 use crate::types::{Datum, TypeId};
 
@@ -40,6 +42,8 @@ struct Holder {
     session: u64,
     node: NodeAliases,
     is_used: AtomicBool,
+    /// Set if the client is connected to another node: the aliases of which that node has not heard.
+    unreported: OnceLock<Mutex<Vec<Bytes>>>,
 }
 
 #[derive(Default)]
@@ -110,7 +114,8 @@ impl NodeAliases {
         let mut table = self.lock();
         table.last_session += 1;
         let (session, is_used) = (table.last_session, AtomicBool::new(false));
-        RowAliases(Arc::new(Holder { role, session, node: self.clone(), is_used }))
+        let unreported = OnceLock::new();
+        RowAliases(Arc::new(Holder { role, session, node: self.clone(), is_used, unreported }))
     }
 }
 
@@ -136,7 +141,7 @@ impl RowAliases {
     /// Returns the alias of a long `tid`, and any other value unchanged.
     pub fn shorten(&self, tid: &Datum) -> Datum {
         let Some(bytes) = long_bytes(tid) else { return tid.clone() };
-        let Holder { role, session, node, is_used } = &*self.0;
+        let Holder { role, session, node, is_used, unreported } = &*self.0;
         is_used.store(true, Ordering::Relaxed);
         let (mut table, mut attempt) = (node.lock(), 0);
         let size = ENTRY_BYTES + bytes.len();
@@ -156,7 +161,29 @@ impl RowAliases {
         let holding = table.holdings.entry(*role).or_default().entry(*session).or_default();
         holding.sent.push_back((alias, size));
         holding.bytes += size;
+        if let Some(unreported) = unreported.get() {
+            let entry = [&alias.to_le_bytes()[..], bytes].concat().into();
+            unreported.lock().unwrap_or_else(PoisonError::into_inner).push(entry);
+        }
         super::short(alias)
+    }
+
+    /// Returns the aliases since the last call, for [`RowAliases::adopt`] on another node. The first
+    /// call begins to record them.
+    pub fn take_unreported(&self) -> Vec<Bytes> {
+        let unreported = self.0.unreported.get_or_init(Mutex::default);
+        std::mem::take(&mut *unreported.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Remembers an alias that another node has sent to this session's client.
+    pub fn adopt(&self, entry: &[u8]) {
+        let Some((alias, bytes)) = entry.split_first_chunk() else { return };
+        let own = self.shorten(&Datum::Packed(TypeId::Tid, bytes.into()));
+        let alias = u64::from_le_bytes(*alias);
+        if super::number_of(&own) != Some(alias) {
+            // The role has now received this alias for two rows, so it must name neither.
+            self.0.node.lock().addresses.remove(&(self.0.role, alias));
+        }
     }
 
     /// Returns the `tid` that the role received under an alias, unless the node has forgotten it.
@@ -187,6 +214,18 @@ mod tests {
         assert_eq!(aliases.resolve(&alias), Some(other));
         assert_eq!(aliases.resolve(&super::super::short(wanted)), Some(one));
         assert_eq!(node.open(1).resolve(&alias), None);
+    }
+
+    #[test]
+    fn an_adopted_alias_names_its_row_or_none() {
+        let (host, gateway) = (NodeAliases::default().open(0), NodeAliases::default().open(0));
+        assert!(host.take_unreported().is_empty());
+        let rows = ["a", "b", "c"].map(|key| of_row(&[Datum::text(key)], 3));
+        let aliases = [host.shorten(&rows[0]), host.shorten(&rows[1])];
+        let taken = super::super::number_of(&aliases[1]).unwrap();
+        gateway.0.node.lock().addresses.insert((0, taken), (rows[2].clone(), 1));
+        host.take_unreported().iter().for_each(|entry| gateway.adopt(entry));
+        assert_eq!(aliases.map(|it| gateway.resolve(&it)), [Some(rows[0].clone()), None]);
     }
 
     #[test]

@@ -1,0 +1,245 @@
+//! Finds the keys that one run of a plan uses, before it runs.
+//!
+//! Constants, parameters and stable calls of built-in functions, such as `current_setting`, narrow an
+//! index to some spans and a partitioned table to some partitions. Any other condition narrows nothing.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::family::KeyRestriction;
+use sql_catalog::descriptor::locality::TableLocality;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::function::{Body, Volatility};
+use sql_plan::node::{Append, Insert, Scan, Values};
+use sql_plan::{Effects, Expr, IndexSpan, KeyRange, Node, Plan};
+use sql_rows::row;
+use sql_values::error::SqlResult;
+use sql_values::stack::grow_stack;
+use sql_values::types::{Datum, SqlType, Zone};
+
+use crate::context::StatementContext;
+use crate::context::footprint::reached::Reached;
+use crate::sinks::Collected;
+
+/// A scan of more ranges, or an INSERT of more rows, counts as a use of the whole index.
+const MAX_RANGES: usize = 64;
+
+/// Returns the keys that an INSERT may add to an index, whatever its values.
+pub(super) fn new_entries(insert: &Insert, index: &IndexDescriptor) -> Range<Bytes> {
+    let mut span = row::index_span(insert.table.place(), index.id);
+    // A sequence's next value usually follows all stored keys.
+    if index.primary
+        && index.buckets == 0
+        && matches!(index.key.first(), Some((_, false)))
+        && insert.input.effects() == Effects::Sequence
+    {
+        span.start = [&span.start[..], &[u8::MAX]].concat().into();
+    }
+    span
+}
+
+/// True if evaluating an expression reads no row, has no effect and needs no privilege.
+fn is_stable(expr: &Expr) -> bool {
+    !expr.any(&mut |part| match part {
+        _ if part.ty().holds_names() => true,
+        Expr::Call { function, .. } => {
+            !matches!(function.body, Body::Scalar(_)) || function.volatility == Volatility::Volatile
+        }
+        Expr::Slot(..)
+        | Expr::Outer { .. }
+        | Expr::Subquery { .. }
+        | Expr::Checked { .. }
+        | Expr::Guarded(..) => true,
+        _ => false,
+    })
+}
+
+/// Returns a span that has all keys of a range, or `None` if that is the whole index.
+fn span_of(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    range: &KeyRange,
+) -> Option<Range<Bytes>> {
+    if index.bucket_count() > 0 {
+        // Only a whole key selects one bucket.
+        let is_whole = index.unique && range.equal.len() == index.key.len();
+        let key = row::point_key(table, index, is_whole.then_some(&range.equal)?).ok()?;
+        return Some(key.clone()..row::after(&key));
+    }
+    let lower = range.lower.as_ref().map(|(value, is_inclusive)| (value, *is_inclusive));
+    let upper = range.upper.as_ref().map(|(value, is_inclusive)| (value, *is_inclusive));
+    row::bounded_span(table, index, &range.equal, lower, upper).ok()?
+}
+
+/// One pass over a plan.
+pub(super) struct BoundKeys<'a> {
+    plan: &'a Plan,
+    params: &'a [Datum],
+    /// The stable expressions that the pass has met, and their values if an earlier pass has found them.
+    stable: Vec<Expr>,
+    values: Vec<Datum>,
+    spans: Vec<Range<Bytes>>,
+}
+
+impl<'a> BoundKeys<'a> {
+    fn of(plan: &'a Plan, params: &'a [Datum], stable: Vec<Expr>, values: Vec<Datum>) -> Self {
+        let mut keys = BoundKeys { plan, params, stable, values, spans: Vec::new() };
+        plan.ctes.iter().chain([&plan.root]).for_each(|root| keys.add(root));
+        keys
+    }
+
+    /// Returns the keys, unless they depend on a stable expression.
+    pub(super) fn known(plan: &Plan, params: &[Datum]) -> Option<Vec<Range<Bytes>>> {
+        let keys = BoundKeys::of(plan, params, Vec::new(), Vec::new());
+        keys.stable.is_empty().then_some(keys.spans)
+    }
+
+    /// Returns the keys, after evaluating the stable expressions.
+    pub(super) async fn evaluated(
+        cx: &mut StatementContext<'_>,
+        plan: &Plan,
+        params: &[Datum],
+    ) -> SqlResult<Vec<Range<Bytes>>> {
+        let BoundKeys { stable, spans, .. } = BoundKeys::of(plan, params, Vec::new(), Vec::new());
+        if stable.is_empty() {
+            return Ok(spans);
+        }
+        let (types, mut rows) = (stable.iter().map(Expr::ty).collect(), Collected::default());
+        let values = Plan::of(Node::Values(Values { rows: vec![stable.clone()], types }));
+        cx.run(&values, params, &mut rows).await?;
+        Ok(BoundKeys::of(plan, params, stable, rows.0.pop().unwrap_or_default()).spans)
+    }
+
+    fn value(&mut self, expr: &Expr) -> Option<Datum> {
+        match expr {
+            Expr::Const(value, _) => Some(value.clone()),
+            Expr::Param(at, _) => self.params.get(*at).cloned(),
+            _ => {
+                let at = self.stable.iter().position(|known| known == expr);
+                if at.is_none() && self.stable.len() < MAX_RANGES && is_stable(expr) {
+                    self.stable.push(expr.clone());
+                }
+                self.values.get(at?).cloned()
+            }
+        }
+    }
+
+    /// Returns the ranges of some conditions, or `None` if they may select any key.
+    fn ranges(&mut self, spans: &[IndexSpan], key: &[SqlType]) -> Option<Vec<KeyRange>> {
+        let spans = Some(spans).filter(|spans| (1..=MAX_RANGES).contains(&spans.len()))?;
+        // The first pass must meet all expressions.
+        let values_of = |span: &IndexSpan| -> Vec<_> {
+            span.exprs().into_iter().map(|expr| self.value(expr)).collect()
+        };
+        let values: Vec<_> = spans.iter().map(values_of).collect();
+        let mut ranges = Vec::new();
+        for (span, values) in spans.iter().zip(values) {
+            // Another time zone moves a bound by some hours at most.
+            ranges.extend(
+                span.ranges(values.into_iter().collect::<Option<_>>()?, key, &|| Zone::UTC),
+            );
+            (ranges.len() <= MAX_RANGES).then_some(())?;
+        }
+        Some(ranges)
+    }
+
+    fn add(&mut self, node: &Node) {
+        match node {
+            // Any replica serves a plain read of a reference table.
+            Node::Scan(scan)
+                if scan.table.locality() == TableLocality::Global && !scan.is_locking() => {}
+            Node::Scan(scan) => self.add_scan(scan),
+            Node::Append(append) if let Some(inputs) = self.chosen(append) => {
+                return grow_stack(|| inputs.into_iter().for_each(|input| self.add(input)));
+            }
+            Node::Insert(insert) => self.add_insert(insert),
+            Node::Update(update) if update.leaves.is_none() => {
+                let table = &update.table;
+                let is_assigned = |at| update.assignments.iter().any(|it| Some(it.0) == at);
+                self.add_indexes(table, |index| {
+                    index.key.iter().any(|(id, _)| is_assigned(table.position(*id)))
+                });
+            }
+            Node::Delete(delete) if delete.leaves.is_none() => {
+                self.add_indexes(&delete.table, |index| !index.primary);
+            }
+            _ => {}
+        }
+        grow_stack(|| {
+            node.inputs(&mut |input, _| self.add(input));
+            node.subplans().into_iter().for_each(|subplan| self.add(subplan));
+        });
+    }
+
+    fn add_indexes(&mut self, table: &TableDescriptor, is_used: impl Fn(&IndexDescriptor) -> bool) {
+        let used = table.indexes.iter().filter(|index| is_used(index));
+        self.spans.extend(used.map(|index| row::index_span(table.place(), index.id)));
+    }
+
+    /// Returns the partitions that an Append reads, if its conditions choose among them.
+    fn chosen<'n>(&mut self, append: &'n Append) -> Option<Vec<&'n Node>> {
+        let choice = append.choice.as_ref()?;
+        let ranges = self.ranges(&choice.spans, &choice.key_types())?;
+        let asked: Vec<_> = ranges.into_iter().map(KeyRestriction::from).collect();
+        let is_read = |place| asked.iter().any(|asked| choice.table.family.may_have(place, asked));
+        let inputs = append.inputs.iter().zip(&choice.places);
+        Some(inputs.filter(|(_, place)| is_read(**place)).map(|(input, _)| input).collect())
+    }
+
+    fn add_scan(&mut self, scan: &Scan) {
+        let table = &*scan.table;
+        let Some(index) = table.index(scan.index).filter(|_| scan.search.is_none()) else {
+            return self.spans.push(row::table_span(table.place()));
+        };
+        let types = (0..index.key.len()).map(|at| Some(row::key_column(table, index, at).ok()?.0));
+        let ranges = types.collect::<Option<Vec<_>>>().and_then(|it| self.ranges(&scan.spans, &it));
+        let spans = ranges.and_then(|all| all.iter().map(|it| span_of(table, index, it)).collect());
+        self.spans.extend(spans.unwrap_or_else(|| vec![row::index_span(table.place(), index.id)]));
+        self.add_indexes(table, |other| other.primary && !index.primary && !scan.is_index_only());
+    }
+
+    fn add_insert(&mut self, insert: &Insert) {
+        let table = &*insert.table;
+        if let Some(leaves) = &insert.leaves {
+            let reached = Reached::by(self.plan, self.params).tables;
+            let written = leaves.all.iter().filter(|leaf| reached.contains(&leaf.table.id));
+            return self.spans.extend(written.map(|leaf| row::table_span(leaf.table.place())));
+        }
+        for index in &table.indexes {
+            let entry_of = |row: usize| {
+                let column = |id| self.inserted(&insert.input, row, table.position(id)?);
+                let values: Vec<_> = index.key.iter().map(|(id, _)| *id).map(column).collect();
+                let equal: Vec<_> = values.into_iter().map_while(|value| value).collect();
+                let range = KeyRange { equal, ..KeyRange::default() };
+                span_of(table, index, Some(&range).filter(|it| !it.equal.is_empty())?)
+            };
+            let rows = row_count(&insert.input).filter(|_| index.is_ordered());
+            let spans: Vec<_> = (0..rows.unwrap_or(0)).map(entry_of).collect();
+            let spans = spans.into_iter().collect::<Option<Vec<_>>>().filter(|_| rows.is_some());
+            self.spans.extend(spans.unwrap_or_else(|| vec![new_entries(insert, index)]));
+        }
+    }
+
+    /// Returns a column's value in a row of VALUES.
+    fn inserted(&mut self, mut node: &Node, row: usize, mut column: usize) -> Option<Datum> {
+        loop {
+            match node {
+                Node::Values(values) => return self.value(values.rows.get(row)?.get(column)?),
+                Node::Project(project) => match project.exprs.get(column)? {
+                    Expr::Slot(at, _) => (node, column) = (&*project.input, *at),
+                    expr => return self.value(expr),
+                },
+                _ => return None,
+            }
+        }
+    }
+}
+
+/// Returns the number of rows of a short VALUES list.
+fn row_count(mut node: &Node) -> Option<usize> {
+    while let Node::Project(project) = node {
+        node = &project.input;
+    }
+    let Node::Values(values) = node else { return None };
+    Some(values.rows.len()).filter(|count| *count <= MAX_RANGES)
+}
