@@ -831,3 +831,11 @@ impl TxnRecord {
         TxnRecord { status, commit_ts, ..TxnRecord::default() }
     }
 }
+
+impl TxnMeta {
+    /// When the transaction began. Unlike its other timestamps, this never changes.
+    #[inline]
+    pub fn began(&self) -> kv::clock::Timestamp {
+        kv::clock::Timestamp::from_raw(self.began)
+    }
+}

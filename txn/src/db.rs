@@ -24,6 +24,7 @@ use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
 pub use crate::coordinator::spill::{SpillFile, SpillStorage};
+pub use crate::coordinator::{Access, Attempt, Condition, Event, Expect, Flush, Gateway, KeyRole};
 pub use crate::coordinator::{At, AwaitWritesUntil, LockTimeout, OnDeadlock, OwnWrites, Replicate};
 pub use crate::coordinator::{
     BodyError, CommitDeadline, EarlyMove, Isolation, LockWaitObserver, PageRead, ReadLog, Released,
@@ -32,10 +33,14 @@ pub use crate::coordinator::{
 };
 pub use crate::coordinator::{BufferBudget, KeyScope, OuterReads, SuspendedWait, change_tag};
 pub use crate::coordinator::{Checkpoint, Replay, Settled, Warrant, WarrantSource, Warrants};
+pub use crate::coordinator::{LocalRead, PlanReads, Prefetch, ReadStatus, SnapshotRule, SpanEnd};
 pub use crate::coordinator::{LockBatch, TakenKey, TentativeLocks};
 pub use crate::coordinator::{Scope, SharedAdmission, StatementOptions, Txn, Validate};
+pub use crate::coordinator::{Unlocked, ValidatedReads, WaitLink, WriteStatus};
 pub use crate::coordinator::{WithPolicy, Writers};
+pub use crate::coordinator::{bulk, bytes_in, changes, has_read_ahead, lock_ahead};
 use crate::coordinator::{list_locks, report_wait};
+pub use crate::coordinator::{shared_snapshot, stock, written};
 use crate::feed::{Feed, FeedOptions};
 use crate::ingest::{self, IngestOptions, Ingester};
 
@@ -157,6 +162,13 @@ impl Db {
     /// Begins a transaction, now. Sends nothing.
     pub fn begin(&self, options: TxnOptions) -> Txn {
         Txn(TxnHandle::begin(self.sender.clone(), options))
+    }
+
+    /// Like [`Db::begin`], and charges the writes that the gateway keeps to `budget`.
+    pub fn begin_within(&self, options: TxnOptions, budget: Arc<dyn BufferBudget>) -> Txn {
+        let mut txn = self.begin(options);
+        txn.charge_to(budget);
+        txn
     }
 
     /// Begins a read-only transaction at `ts`, which the local clock must have reached. It has

@@ -125,7 +125,7 @@ impl Feed {
     }
 
     /// Lets the nearest replica answer [`Feed::catch_up`] under the read leases of these spans, as in
-    /// [`crate::db::TxnHandle::use_read_leases`]. That selects a route, and changes no result.
+    /// [`crate::db::Expect::RareWrites`]. That selects a route, and changes no result.
     pub fn through_read_leases(mut self, spans: Vec<Range<Bytes>>) -> Self {
         let spans = spans.into_iter().map(|Range { start, end }| Span { start, end });
         self.reader.leased_spans = spans.collect();

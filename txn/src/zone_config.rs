@@ -32,7 +32,7 @@ use kv::report::SharedPoll;
 use prost::Message;
 
 use crate::cluster_settings::Values;
-use crate::db::{Db, TxnError, TxnHandle, TxnOptions};
+use crate::db::{Access, Db, TxnError, TxnHandle, TxnOptions};
 
 /// The span of the system range that stores the rules.
 const RULES: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 2], [SYSTEM_PREFIX, 3]];
@@ -111,80 +111,6 @@ impl Db {
     }
 }
 
-impl TxnHandle {
-    /// The rules whose spans begin in a half-open span of keys, in their order.
-    #[kv::boxed]
-    pub async fn zone_configs(
-        &mut self,
-        within: Range<Bytes>,
-    ) -> Result<Vec<SpanConfig>, TxnError> {
-        let rows =
-            self.scan(row_key(&within.start), row_key(&within.end), MAX_ZONE_CONFIGS).await?;
-        rows.iter().map(|row| span_config(&row.key, &row.value)).collect()
-    }
-
-    /// The rule of the span that begins with a key, if it has one.
-    #[kv::boxed]
-    pub async fn zone_config(&mut self, start: &[u8]) -> Result<Option<ZoneConfig>, TxnError> {
-        let row = self.get(row_key(start)).await?;
-        Ok(row.as_ref().map(decode::<Row>).transpose()?.map(|row| row.rule.unwrap_or_default()))
-    }
-
-    /// Sets or removes the rule of a half-open span, effective at commit. There is at most one rule
-    /// per start key.
-    ///
-    /// # Errors
-    /// [`TxnError::TooLarge`] beyond [`MAX_ZONE_CONFIGS`] rules.
-    #[kv::boxed]
-    pub async fn set_zone_config(
-        &mut self,
-        span: Range<Bytes>,
-        rule: Option<ZoneConfig>,
-    ) -> Result<(), TxnError> {
-        let key = row_key(&span.start);
-        let is_new = self.get_for_update(key.clone()).await?.is_none();
-        match rule {
-            Some(rule) => {
-                self.mark(|rules| rules + u64::from(is_new)).await?;
-                self.put(key, encode(&Row { end: span.end, rule: Some(rule) }))
-            }
-            None if is_new => Ok(()),
-            None => {
-                self.mark(|rules| rules.saturating_sub(1)).await?;
-                self.delete(key)
-            }
-        }
-    }
-
-    /// Removes the rules that start within a half-open span whose data is gone.
-    #[kv::boxed]
-    pub async fn remove_zone_configs(&mut self, within: Range<Bytes>) -> Result<(), TxnError> {
-        for (span, _) in self.zone_configs(within).await? {
-            self.set_zone_config(span, None).await?;
-        }
-        Ok(())
-    }
-
-    /// Sets those of the cluster settings that are not set yet, effective at commit.
-    #[kv::boxed]
-    pub async fn add_settings(&mut self, mut values: Values) -> Result<(), TxnError> {
-        self.mark(|rules| rules).await?;
-        values.extend(read_settings(self).await?);
-        self.put(settings_key(), encode(&SettingsRow { values }))
-    }
-
-    async fn mark(&mut self, count: impl FnOnce(u64) -> u64) -> Result<Mark, TxnError> {
-        let key = Bytes::from_static(&MARK);
-        let old = self.get_for_update(key.clone()).await?;
-        let old: Mark = old.as_ref().map(decode).transpose()?.unwrap_or_default();
-        let mark = Mark { changes: old.changes + 1, rules: count(old.rules) };
-        if mark.rules > old.rules && mark.rules > MAX_ZONE_CONFIGS as u64 {
-            return Err(TxnError::TooLarge);
-        }
-        self.put(key, encode(&mark)).map(|()| mark)
-    }
-}
-
 /// Returns the key of the row that holds all cluster settings.
 pub fn settings_key() -> Bytes {
     Bytes::from_static(&SETTINGS)
@@ -234,7 +160,7 @@ pub async fn change_setting(
     let changed = db.run(TxnOptions::default(), |txn| {
         let change = change.clone();
         Box::pin(async move {
-            let mark = txn.mark(|rules| rules).await?;
+            let mark = mark(txn, |rules| rules).await?;
             let mut row = SettingsRow { values: read_settings(txn).await? };
             match change {
                 Some((name, Some(value))) => drop(row.values.insert(name, value)),
@@ -303,10 +229,78 @@ impl Listener {
         // (TXN-ZONE-CONFIG-1).
         let rules = match mark.rules {
             0 => Vec::new(),
-            _ => txn.zone_configs(Bytes::new()..Bytes::from_static(&[0xff])).await?,
+            _ => list(&mut txn, Bytes::new()..Bytes::from_static(&[0xff])).await?,
         };
         Ok(Some((mark, rules)))
     }
+}
+
+/// The rules whose spans begin in a half-open span of keys, in their order.
+#[kv::boxed]
+pub async fn list(txn: &mut TxnHandle, within: Range<Bytes>) -> Result<Vec<SpanConfig>, TxnError> {
+    let rows = txn.scan(row_key(&within.start), row_key(&within.end), MAX_ZONE_CONFIGS).await?;
+    rows.iter().map(|row| span_config(&row.key, &row.value)).collect()
+}
+
+/// The rule of the span that begins with a key, if it has one.
+#[kv::boxed]
+pub async fn get(txn: &mut TxnHandle, start: &[u8]) -> Result<Option<ZoneConfig>, TxnError> {
+    let row = txn.get(row_key(start)).await?;
+    Ok(row.as_ref().map(decode::<Row>).transpose()?.map(|row| row.rule.unwrap_or_default()))
+}
+
+/// Sets or removes the rule of a half-open span, effective at commit. There is at most one rule
+/// per start key.
+///
+/// # Errors
+/// [`TxnError::TooLarge`] beyond [`MAX_ZONE_CONFIGS`] rules.
+#[kv::boxed]
+pub async fn set(
+    txn: &mut TxnHandle,
+    span: Range<Bytes>,
+    rule: Option<ZoneConfig>,
+) -> Result<(), TxnError> {
+    let key = row_key(&span.start);
+    let is_new = txn.read(key.clone(), Access::FOR_UPDATE).await?.is_none();
+    match rule {
+        Some(rule) => {
+            mark(txn, |rules| rules + u64::from(is_new)).await?;
+            txn.put(key, encode(&Row { end: span.end, rule: Some(rule) }))
+        }
+        None if is_new => Ok(()),
+        None => {
+            mark(txn, |rules| rules.saturating_sub(1)).await?;
+            txn.delete(key)
+        }
+    }
+}
+
+/// Removes the rules that start within a half-open span whose data is gone.
+#[kv::boxed]
+pub async fn remove_all(txn: &mut TxnHandle, within: Range<Bytes>) -> Result<(), TxnError> {
+    for (span, _) in list(txn, within).await? {
+        set(txn, span, None).await?;
+    }
+    Ok(())
+}
+
+/// Sets those of the cluster settings that are not set yet, effective at commit.
+#[kv::boxed]
+pub async fn add_settings(txn: &mut TxnHandle, mut values: Values) -> Result<(), TxnError> {
+    mark(txn, |rules| rules).await?;
+    values.extend(read_settings(txn).await?);
+    txn.put(settings_key(), encode(&SettingsRow { values }))
+}
+
+async fn mark(txn: &mut TxnHandle, count: impl FnOnce(u64) -> u64) -> Result<Mark, TxnError> {
+    let key = Bytes::from_static(&MARK);
+    let old = txn.read(key.clone(), Access::FOR_UPDATE).await?;
+    let old: Mark = old.as_ref().map(decode).transpose()?.unwrap_or_default();
+    let mark = Mark { changes: old.changes + 1, rules: count(old.rules) };
+    if mark.rules > old.rules && mark.rules > MAX_ZONE_CONFIGS as u64 {
+        return Err(TxnError::TooLarge);
+    }
+    txn.put(key, encode(&mark)).map(|()| mark)
 }
 
 #[cfg(test)]
@@ -334,10 +328,10 @@ mod tests {
         assert_eq!((rules, listener.load_if_changed(Some(first)).await), (Vec::new(), Ok(None)));
 
         let mut txn = db.begin(TxnOptions::default());
-        txn.set_zone_config(span("m", "n"), replicas(5)).await.unwrap();
-        txn.set_zone_config(span("mm", "mn"), replicas(1)).await.unwrap();
-        txn.set_zone_config(span("m", "n"), replicas(7)).await.unwrap();
-        txn.set_zone_config(span("x", "y"), None).await.unwrap();
+        set(&mut txn, span("m", "n"), replicas(5)).await.unwrap();
+        set(&mut txn, span("mm", "mn"), replicas(1)).await.unwrap();
+        set(&mut txn, span("m", "n"), replicas(7)).await.unwrap();
+        set(&mut txn, span("x", "y"), None).await.unwrap();
         txn.commit().await.unwrap();
         let (second, rules) =
             listener.load_if_changed(Some(first)).await.unwrap().expect("another mark");
@@ -346,7 +340,7 @@ mod tests {
         assert_eq!(second.rules, 2);
 
         let mut txn = db.begin(TxnOptions::default());
-        txn.remove_zone_configs(span("m", "n")).await.unwrap();
+        remove_all(&mut txn, span("m", "n")).await.unwrap();
         txn.commit().await.unwrap();
         let (third, rules) =
             listener.load_if_changed(Some(second)).await.unwrap().expect("another mark");

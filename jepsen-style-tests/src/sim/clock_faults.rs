@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv::clock::Timestamp;
 use kv::env::TaskScope;
 use kv::range::bootstrap::META_RANGE;
-use txn::db::TxnOptions;
+use txn::db::{Condition, TxnOptions};
 
 use crate::sim::cluster::{Cluster, EPOCH_MS, MAX_OFFSET};
 
@@ -39,7 +39,7 @@ pub(super) fn push_commits_ahead(cluster: &Cluster) {
         {
             let (mut txn, clock) =
                 (node.db().begin(TxnOptions::default()), node.env().clock.clone());
-            txn.commit_after(ts);
+            txn.require(Condition::After(ts));
             let push = async move {
                 if txn.try_catch_up().await == Ok(true) {
                     // Only the entry in the timestamp cache matters.

@@ -23,7 +23,7 @@ use kv::range::bootstrap::DATA_PREFIX;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use txn::coordinator::TxnError;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Db, SnapshotRule, TxnOptions, bulk};
 
 use crate::activity::spawn_client;
 use crate::rng::SeedRng;
@@ -180,7 +180,7 @@ impl Watch {
                 let deadline = Some(clock.monotonic() + timeout - LOOK / 10);
                 let mut txn = db.begin(TxnOptions { deadline, ..TxnOptions::default() });
                 if how.is_held {
-                    txn.write_through([(place, Some(value))]).await?;
+                    bulk::write_through(&mut txn, [(place, Some(value))]).await?;
                     clock.sleep(how.pause).await;
                 } else {
                     clock.sleep(how.pause).await;
@@ -232,8 +232,8 @@ impl Watch {
             Box::pin(async move {
                 let as_of = back.map(|back| clock.now().saturating_sub(back));
                 let mut txn = db.begin(TxnOptions { as_of, ..TxnOptions::default() });
-                if txn.id()[0].is_multiple_of(4) {
-                    txn.require_stable_snapshot();
+                if txn.meta().id[0].is_multiple_of(4) {
+                    txn.set_snapshot(SnapshotRule::Stable);
                 }
                 let rows = txn.scan(first, end, usize::MAX).await?;
                 Ok((txn.commit().await?, rows))

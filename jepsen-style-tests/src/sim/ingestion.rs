@@ -186,7 +186,7 @@ async fn configure_zone(db: Db) -> Result<()> {
     let (range_bytes_max, garbage_seconds) = (Some(RANGE_BYTES), Some(GC_SECONDS));
     let zone = ZoneConfig { range_bytes_max, garbage_seconds, ..ZoneConfig::default() };
     let mut txn = db.begin(TxnOptions::default());
-    txn.set_zone_config(all_tables(), Some(zone)).await?;
+    txn::zone_config::set(&mut txn, all_tables(), Some(zone)).await?;
     txn.commit().await?;
     Ok(())
 }

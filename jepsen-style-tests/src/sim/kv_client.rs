@@ -16,7 +16,8 @@ use node::node::Node;
 use tokio::sync::oneshot;
 use txn::api::{MAX_VALUE_BYTES, Row};
 use txn::coordinator::{TxnError, TxnHandle};
-use txn::db::{Db, RowLock, TxnOptions};
+use txn::db::{Db, Flush, RowLock, TxnOptions};
+use txn::mvcc::Order;
 
 use crate::client::{Access, Answer, ClientOp, Key, ReadMode, Side};
 use crate::generator::ACCOUNTS;
@@ -89,7 +90,7 @@ pub(super) fn split_keys() -> Vec<Bytes> {
 
 /// Returns a byte of the transaction id, for per-transaction random choices.
 fn id_byte(txn: &TxnHandle, at: usize) -> u8 {
-    txn.id().get(at).copied().unwrap_or_default()
+    txn.meta().id.get(at).copied().unwrap_or_default()
 }
 
 /// Encodes a value. One transaction in 128 pads it to a log-uniform size up to the limit.
@@ -117,13 +118,17 @@ fn decode(value: Option<Bytes>) -> Option<i64> {
 async fn read(txn: &mut TxnHandle, key: Key, mode: ReadMode) -> Result<Option<i64>, TxnError> {
     let key = key_bytes(key);
     Ok(decode(match mode {
-        ReadMode::Plain if txn.id().first().is_some_and(|byte| byte % 3 == 0) => {
+        ReadMode::Plain if txn.meta().id.first().is_some_and(|byte| byte % 3 == 0) => {
             let (start, end) = (Bytes::from_static(&[DATA_PREFIX]), successor(&key));
-            let last = txn.scan_reverse(start, end, 1).await?.pop();
+            let last = txn
+                .read_span((start, end), Order::Descending, 1, txn::db::Access::Plain)
+                .await?
+                .to_vec()
+                .pop();
             last.filter(|row| row.key == key).map(|row| row.value)
         }
         ReadMode::Plain => txn.get(key).await?,
-        ReadMode::Locking => txn.get_for_update(key).await?,
+        ReadMode::Locking => txn.read(key, txn::db::Access::FOR_UPDATE).await?,
     }))
 }
 
@@ -146,7 +151,7 @@ async fn write(txn: &mut TxnHandle, key: Key, value: Option<i64>) -> Result<(), 
         }
         Some(value) => txn.put(key_bytes(key), encode(txn, value))?,
     }
-    txn.make_room().await?;
+    txn.flush(Flush::IfFull).await?;
     if detours && !is_first {
         roll_back_savepoint(txn, key).await?;
     }
@@ -157,7 +162,7 @@ async fn write(txn: &mut TxnHandle, key: Key, value: Option<i64>) -> Result<(), 
 async fn roll_back_savepoint(txn: &mut TxnHandle, key: Key) -> Result<(), TxnError> {
     let mark = txn.savepoint()?;
     txn.put(key_bytes(key), encode(txn, WRONG))?;
-    txn.make_room().await?;
+    txn.flush(Flush::IfFull).await?;
     txn.rollback_to(mark)?;
     if id_byte(txn, 2).is_multiple_of(2) {
         txn.release(mark)?;
@@ -176,7 +181,10 @@ async fn scan_accounts_back(txn: &mut TxnHandle) -> Result<Vec<(u64, i64)>, TxnE
     let (start, mut end) = (Bytes::from_static(&[DATA_PREFIX]), Bytes::from_static(KEYSPACE_END));
     let mut accounts = Vec::new();
     loop {
-        let rows = txn.scan_reverse(start.clone(), end, PAGE_ROWS).await?;
+        let rows = txn
+            .read_span((start.clone(), end), Order::Descending, PAGE_ROWS, txn::db::Access::Plain)
+            .await?
+            .to_vec();
         let last = rows.last().filter(|_| rows.len() == PAGE_ROWS).map(|row| row.key.clone());
         accounts.extend(accounts_of(rows));
         match last {
@@ -333,7 +341,7 @@ async fn access_list(
     }
     let key = key_bytes(Key::List(key));
     let text = match (element, id_byte(txn, 6) % 4) {
-        (Some(_), 0) => txn.get_for_update(key.clone()).await?,
+        (Some(_), 0) => txn.read(key.clone(), txn::db::Access::FOR_UPDATE).await?,
         (Some(_), 2) => txn.get_for_blind_update(key.clone(), RowLock::UPDATE, &|_| true).await?,
         (_, 1) => txn.scan(key.clone(), successor(&key), 1).await?.pop().map(|row| row.value),
         _ => txn.get(key.clone()).await?,
@@ -347,7 +355,7 @@ async fn access_list(
         Some(element) => {
             let comma = if text.is_empty() { "" } else { "," };
             txn.put(key, Bytes::from(format!("{text}{comma}{element}")))?;
-            txn.make_room().await?;
+            txn.flush(Flush::IfFull).await?;
             Ok(None)
         }
     }

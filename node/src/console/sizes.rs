@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Db, TxnOptions, bytes_in};
 
 /// A refresh starts no batch of a group after this time. The next one continues with the oldest sizes.
 const REFRESH_TIME: Duration = Duration::from_secs(1);
@@ -43,7 +43,8 @@ impl Sizes {
                 let mut sizes = Vec::new();
                 if Instant::now() < deadline {
                     let mut txn = db.begin(TxnOptions::default());
-                    let measured = tokio::time::timeout(BATCH_TIMEOUT, txn.bytes_in(batch)).await;
+                    let measured =
+                        tokio::time::timeout(BATCH_TIMEOUT, bytes_in(&mut txn, batch)).await;
                     sizes = measured.ok().and_then(Result::ok).unwrap_or_default();
                 }
                 for (at, span) in batch.iter().enumerate() {

@@ -19,7 +19,7 @@ use sql_catalog_store::comments;
 use sql_exec::large_object::{Header, LargeObject, PAGE_CHUNKS, last_number, next_page, span};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{TxnHandle, TxnOptions};
+use txn::db::{Access, Flush, TxnHandle, TxnOptions};
 use txn::rows::Row;
 
 use crate::rewrite::Rewriter;
@@ -190,7 +190,7 @@ async fn write_batch(
     let header_key = |database, oid| span(database, LARGE_OBJECT_HEADERS, Some(oid)).start;
     let mut txn = state.engine.db.begin(TxnOptions::default());
     let keys = Vec::from_iter(objects.iter().map(|(oid, _)| header_key(to, *oid)));
-    let present = txn.get_many(&keys).await.or_sql()?;
+    let present = txn.read_many(&keys, Access::Plain).await.or_sql()?;
     if let Some(at) = present.iter().position(Option::is_some) {
         // A checkpoint with an unknown outcome may have written it.
         state.lock_job(&mut txn).await?;
@@ -206,14 +206,14 @@ async fn write_batch(
         while let Some(chunk) = chunks.next_in(&old).await? {
             let key = [&new.start[..], &chunk.key[old.start.len()..]].concat();
             txn.put(key.into(), chunk.value).or_sql()?;
-            txn.make_room().await.or_sql()?;
+            txn.flush(Flush::IfFull).await.or_sql()?;
             entries += 1;
         }
         next = [&[CURSOR][..], &row::after(&header_key(from, *oid))[..]].concat();
         state.engine.env.pace().await;
     }
     // A session may hold one of the keys. CANCEL JOB must not have to wait for that session too.
-    txn.write_through([]).await.or_sql()?;
+    txn.flush(Flush::Complete).await.or_sql()?;
     state.lock_job(&mut txn).await?;
     state.commit_checkpoint(txn, entries, Some(next.into())).await
 }
@@ -250,7 +250,7 @@ async fn delete(txn: &mut TxnHandle, database: DatabaseId, oid: u32) -> SqlResul
             // A slice of the page would keep all its chunks in memory.
             txn.delete(Bytes::copy_from_slice(&row.key)).or_sql()?;
         }
-        txn.make_room().await.or_sql()?;
+        txn.flush(Flush::IfFull).await.or_sql()?;
     }
     comments::remove_existing(txn, database, (oid, LARGE_OBJECT_COMMENT)).await?;
     txn.delete(span(database, LARGE_OBJECT_HEADERS, Some(oid)).start).or_sql()

@@ -16,7 +16,7 @@ use sql_exec::large_object;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::TxnOptions;
+use txn::db::{Condition, TxnOptions};
 use txn::ingest::{Existing, IngestError, IngestOptions};
 use txn::rows::Rows;
 
@@ -294,7 +294,7 @@ async fn checkpoint(
 ) -> SqlResult<()> {
     let mut txn = state.begin_checkpoint().await?;
     // The publication overwrites the job's record, so it commits above every ingested row.
-    txn.commit_after(Timestamp::from_raw(totals.written));
+    txn.require(Condition::After(Timestamp::from_raw(totals.written)));
     state.job.progress.bytes += totals.bytes;
     state.commit_checkpoint(txn, totals.rows, next).await
 }

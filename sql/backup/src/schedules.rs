@@ -48,7 +48,8 @@ impl<'a> ScheduleMerge<'a> {
         plan: &'a RestorePlan,
         roles: [Roles; 2],
     ) -> Self {
-        let resumes = plan.resumes_schedules || txn.mutation(Mutant::RestoreResumesSchedules);
+        let resumes =
+            plan.resumes_schedules || txn.gateway().mutation(Mutant::RestoreResumesSchedules);
         ScheduleMerge { image, plan, roles, resumes, placed: PlacedSchedules::default() }
     }
 

@@ -22,7 +22,7 @@ use sql_catalog_store::{salvage, sequence};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Mutant;
-use txn::db::{TxnHandle, TxnOptions};
+use txn::db::{Access, TxnHandle, TxnOptions};
 use txn::feed::FeedOptions;
 
 use crate::manifest::Record;
@@ -55,7 +55,7 @@ async fn later_positions(source: &Source<'_>, spans: Vec<Span>) -> SqlResult<Vec
                 let mut keys = vec![descriptor, state];
                 // The job protects no other data from garbage collection.
                 keys.extend(Some(state_with_data).filter(|key| spans::overlap(&spans, key, key)));
-                let found = past.get_many(&keys).await.or_sql()?;
+                let found = past.read_many(&keys, Access::Plain).await.or_sql()?;
                 let records = keys.into_iter().zip(found);
                 image.0.extend(records.filter_map(|(key, value)| Some((key, value?))));
             }

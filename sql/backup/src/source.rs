@@ -8,7 +8,7 @@ use sql_catalog_store::image::{self, Image};
 use sql_rows::OrSql;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::SqlResult;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Db, TxnOptions, shared_snapshot};
 use txn::rows::{Rows, RowsBuilder};
 use txn::{Mutant, Timestamp};
 
@@ -164,7 +164,9 @@ pub(crate) async fn snapshot_time(
 ) -> SqlResult<Timestamp> {
     match as_of {
         Some(ts) => Ok(ts),
-        None => Box::pin(engine.db.begin(TxnOptions::default()).export_snapshot()).await.or_sql(),
+        None => Box::pin(shared_snapshot::export(&mut engine.db.begin(TxnOptions::default())))
+            .await
+            .or_sql(),
     }
 }
 
@@ -199,7 +201,7 @@ impl ClusterScan {
             return Ok(Vec::new());
         }
         let mut txn = self.db.begin(TxnOptions::default());
-        if !txn.mutation(Mutant::BackupReadsPresent) {
+        if !txn.gateway().mutation(Mutant::BackupReadsPresent) {
             txn.look_back(self.at).or_sql()?;
         }
         let mut pages = Vec::new();

@@ -20,7 +20,7 @@ use sql_rows::OrSql;
 use sql_rows::row::{self, prefix_span};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnHandle, TxnOptions};
+use txn::db::{Txn, TxnHandle, TxnOptions, bytes_in};
 use txn::{Timestamp, garbage};
 
 use crate::encryption::Cipher;
@@ -266,7 +266,7 @@ pub(crate) async fn with_total<T>(
         engine.env.clock.sleep(MEASURE_AFTER).await;
         let spans = Vec::from_iter(spans.iter().map(Span::range));
         // The job needs no total.
-        if let Ok(sizes) = engine.db.begin(TxnOptions::default()).bytes_in(&spans).await {
+        if let Ok(sizes) = bytes_in(&mut engine.db.begin(TxnOptions::default()), &spans).await {
             engine.monitor.tallies.set_total(&job, Total::Bytes(sizes.into_iter().sum()));
         }
     };
@@ -296,7 +296,10 @@ impl<'e> JobState<'e> {
 
     pub(crate) async fn load(engine: &'e SqlEngine, job: Job) -> SqlResult<Self> {
         let mut txn = engine.db.begin(TxnOptions::default());
-        let found = txn.get_many(&[key(PLAN, job.id), key(ACCESS, job.id)]).await.or_sql()?;
+        let found = txn
+            .read_many(&[key(PLAN, job.id), key(ACCESS, job.id)], txn::db::Access::Plain)
+            .await
+            .or_sql()?;
         let [Some(plan), Some(access)] = &found[..] else { return Err(replaced()) };
         let (mut plan, mut access): (Plan, Access) = (codec::decode(plan)?, codec::decode(access)?);
         if let Some(location) = access.location.strip_prefix(UPGRADED_ONLY) {

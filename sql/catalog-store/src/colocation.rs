@@ -12,7 +12,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::ttl::parameter;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, NextId, invalid};
 use crate::keys;
@@ -36,7 +36,7 @@ pub(crate) async fn take(
     let taken = db.run(TxnOptions::default(), move |txn| {
         let key = key.clone();
         Box::pin(async move {
-            let stored = match txn.get_for_update(key.clone()).await? {
+            let stored = match txn.read(key.clone(), Access::FOR_UPDATE).await? {
                 Some(bytes) => Some(codec::decode::<NextId>(&bytes).map_err(invalid)?.id),
                 None => None,
             };
@@ -65,7 +65,7 @@ pub async fn adopt(
     while let Some((_, table)) = last.pop_last() {
         let Some(group) = parameter(&table.options, PARAMETER) else { continue };
         let key = counter(database, group);
-        if txn.get_for_update(key.clone()).await.or_sql()?.is_none() {
+        if txn.read(key.clone(), Access::FOR_UPDATE).await.or_sql()?.is_none() {
             txn.put(key, codec::encode(&NextId { id: table.id.0 + 1 })).or_sql()?;
         }
     }

@@ -4,7 +4,7 @@ use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::TxnHandle;
+use txn::db::{Access, TxnHandle};
 
 use crate::{ALL_ROWS, codec, keys};
 
@@ -79,7 +79,7 @@ pub async fn forget_parts(
     for oid in oids {
         keys.extend([0, KEY_COMMENT].map(|column| keys::comment(database, *oid, column)));
     }
-    let stored = txn.get_many(&keys).await.or_sql()?;
+    let stored = txn.read_many(&keys, Access::Plain).await.or_sql()?;
     let mut found = keys.into_iter().zip(stored).filter(|(_, comment)| comment.is_some());
     found.try_for_each(|(key, _)| txn.delete(key)).or_sql()
 }
@@ -103,7 +103,7 @@ pub async fn shift(
     moves: &[(u32, u32)],
 ) -> SqlResult<()> {
     let keys: Vec<_> = moves.iter().map(|(from, _)| keys::comment(database, *from, 0)).collect();
-    let stored = txn.get_many(&keys).await.or_sql()?;
+    let stored = txn.read_many(&keys, Access::Plain).await.or_sql()?;
     for ((key, comment), (_, to)) in keys.into_iter().zip(stored).zip(moves) {
         if let Some(comment) = comment {
             txn.delete(key).or_sql()?;

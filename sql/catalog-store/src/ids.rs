@@ -21,7 +21,7 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::subobject::{Subobject, possible_owners};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, NextId, invalid};
 use crate::keys;
@@ -68,7 +68,7 @@ fn exhausted() -> SqlError {
 async fn reserve(db: &Db, count: u32, wanted: u32) -> SqlResult<Range<u32>> {
     let allocated = db.run(TxnOptions::default(), move |txn| {
         Box::pin(async move {
-            let next = match txn.get_for_update(keys::next_id()).await? {
+            let next = match txn.read(keys::next_id(), Access::FOR_UPDATE).await? {
                 Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
                 None => FIRST_USER_OID,
             };
@@ -107,7 +107,7 @@ pub(crate) async fn are_derived_oids(
         return Ok(false);
     }
     let keys: Vec<_> = owners.into_iter().map(|id| keys::descriptor(database, id)).collect();
-    for stored in txn.get_many(&keys).await.or_sql()?.into_iter().flatten() {
+    for stored in txn.read_many(&keys, Access::Plain).await.or_sql()?.into_iter().flatten() {
         let owner = codec::decode_table(&stored)?;
         if Subobject::derived(&owner).iter().any(|it| ids.contains(&it.oid(&owner))) {
             return Ok(true);

@@ -18,7 +18,7 @@ use sql_catalog::system::{PUBLIC, is_temporary_schema};
 use sql_rows::OrSql;
 use sql_rows::row::{prefix_span, table_of_key};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::TxnHandle;
+use txn::db::{Access, Flush, TxnHandle};
 use txn::rows::Row;
 
 use crate::comments::{self, Comment, Place, SHARED};
@@ -371,22 +371,23 @@ impl Contents {
         if self.descriptors.values().any(|table| table.schema == PUBLIC) {
             txn.delete(keys::schema(database, PUBLIC)).or_sql()?;
         }
-        let is_recorded = txn.peek(keys::recording(database)).await.or_sql()?.is_some();
+        let is_recorded =
+            txn.read(keys::recording(database), Access::Peek).await.or_sql()?.is_some();
         for table in self.descriptors.values() {
             // The target's slots decide this, and not the source's.
             let table = &crate::store::with_recording(table, is_recorded);
-            codec::check_writable(None, table, txn.version())?;
+            codec::check_writable(None, table, txn.gateway().version())?;
             for ((schema, name), object) in names_of(table) {
                 let key = keys::name(database, &schema, &name);
                 txn.put(key, codec::encode_object(object)).or_sql()?;
             }
             links::write(txn, None, Some(table))?;
             txn.put(keys::descriptor(database, table.id), codec::encode_table(table)).or_sql()?;
-            txn.make_room().await.or_sql()?;
+            txn.flush(Flush::IfFull).await.or_sql()?;
         }
         for (place, comment) in &self.comments {
             comments::put(txn, database, *place, Some(comment.clone()))?;
-            txn.make_room().await.or_sql()?;
+            txn.flush(Flush::IfFull).await.or_sql()?;
         }
         for attachment in &self.attachments {
             let owner = self.descriptors.get(&attachment.owner).and_then(Descriptor::sequence);
@@ -398,7 +399,7 @@ impl Contents {
                 }
                 None => txn.put(attachment.key(database), attachment.value.clone()).or_sql()?,
             }
-            txn.make_room().await.or_sql()?;
+            txn.flush(Flush::IfFull).await.or_sql()?;
         }
         Ok(())
     }

@@ -59,7 +59,7 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::Registry;
 use tokio::sync::Notify;
-use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Condition, Db, TxnError, TxnHandle, TxnOptions};
 use txn::leaseholder_call::LeaseholderCall;
 use txn::trips::Meter;
 use txn::{Env, Timestamp};
@@ -155,7 +155,7 @@ impl Release {
             true => txn.delete(own)?,
             false => txn.put(own, codec::encode(&left))?,
         }
-        txn.commit_after(self.relied_until);
+        txn.require(Condition::After(self.relied_until));
         Ok(())
     }
 }

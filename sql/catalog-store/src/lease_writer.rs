@@ -16,7 +16,7 @@ use sql_catalog::descriptor::definition::{FIRST_USER_OID, references};
 use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use txn::Timestamp;
-use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, invalid};
 use crate::keys;
@@ -88,7 +88,7 @@ pub(crate) async fn write(
     };
     let ids: Vec<ClusterId> = ids.iter().map(|id| terms.cluster_id(*id)).collect();
     let locks: Vec<Bytes> = ids.iter().copied().map(keys::schema_lock).collect();
-    let locks = txn.get_many(&locks).await?;
+    let locks = txn.read_many(&locks, Access::Plain).await?;
     // The descriptors are read afterwards, because the owner of a shut lock may be writing one.
     let (mut allowed, mut wanted) = (Vec::new(), Vec::new());
     for (id, row) in ids.into_iter().zip(locks) {
@@ -103,13 +103,14 @@ pub(crate) async fn write(
             wanted.push(keys::lease(id, terms.holder));
         }
     }
-    let (mut rows, mut written) = (txn.get_many(&wanted).await?.into_iter(), Vec::new());
+    let (mut rows, mut written) =
+        (txn.read_many(&wanted, Access::Plain).await?.into_iter(), Vec::new());
     let until = Timestamp::from_raw(terms.until);
     for (id, level, shared) in allowed {
         let (Some(stored), earlier) = (rows.next().flatten(), rows.next().flatten()) else {
             continue;
         };
-        let table = codec::read_table(&stored, txn.version()).map_err(invalid)?;
+        let table = codec::read_table(&stored, txn.gateway().version()).map_err(invalid)?;
         if let Some(Request { level, epoch: Some(epoch) }) = request
             && level.epoch(table.version) != epoch
         {
@@ -180,7 +181,7 @@ async fn write_order(txn: &mut TxnHandle, order: Arc<Order>) -> Result<Granted, 
     let mut seen: BTreeSet<u32> = order.ids.iter().chain(&order.held).copied().collect();
     let mut requested: Vec<TableId> = order.ids.iter().copied().map(TableId).collect();
     if !order.names.is_empty() {
-        for row in txn.get_many(&order.names).await?.into_iter().flatten() {
+        for row in txn.read_many(&order.names, Access::Plain).await?.into_iter().flatten() {
             let object = codec::decode_object(&row).map_err(invalid)?;
             if object.kind.has_descriptor() && seen.insert(object.table.0) {
                 requested.push(object.table);

@@ -13,7 +13,7 @@ use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system::table_of_row_type;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::TxnHandle;
+use txn::db::{Access, TxnHandle};
 
 use crate::{MAX_TABLES, codec, keys};
 
@@ -96,7 +96,7 @@ pub async fn add_row_type_links(txn: &mut TxnHandle, ty: QualifiedTableId) -> Sq
     let Some(stored) = stored else { return Ok(()) };
     let ty = codec::decode_table(&stored)?;
     let links = row_type_links(&ty);
-    for (link, found) in links.iter().zip(txn.get_many(&links).await.or_sql()?) {
+    for (link, found) in links.iter().zip(txn.read_many(&links, Access::Plain).await.or_sql()?) {
         if found.is_none() {
             txn.put(link.clone(), codec::encode(&codec::Link {})).or_sql()?;
         }

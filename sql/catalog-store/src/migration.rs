@@ -107,7 +107,7 @@ pub struct Plan {
 #[txn::boxed]
 pub async fn read(txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
     let rows = txn.peek_span(keys::descriptors(database), ALL_ROWS).await.or_sql()?;
-    rows.iter().map(|(_, value)| codec::read_table(value, txn.version())).collect()
+    rows.iter().map(|(_, value)| codec::read_table(value, txn.gateway().version())).collect()
 }
 
 /// Returns the plans that bind a database's definitions. They precede all others.

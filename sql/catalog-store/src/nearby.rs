@@ -1,7 +1,7 @@
 //! Reads the catalog from the nearest replica, in a cluster with several regions.
 //!
 //! Transactions declare the rarely written parts of the catalog for read leases
-//! ([`TxnHandle::use_read_leases`]). That selects a route and changes no result, so the node's lagging
+//! ([`txn::db::Expect::RareWrites`]). That selects a route and changes no result, so the node's lagging
 //! copy of the zone configurations may decide it. Claims, statistics and sequence states are left
 //! out, because each write would revoke the leases.
 
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::row;
 use txn::Env;
-use txn::db::{Db, Txn, TxnHandle, TxnOptions};
+use txn::db::{Db, Expect, Txn, TxnHandle, TxnOptions};
 use txn::zone_config::RegionConfig;
 
 use crate::{comments, keys, regions};
@@ -33,7 +33,7 @@ pub fn regions_of(db: &Db, env: &Env, database: DatabaseId) -> Option<Arc<Region
 pub fn begin_for_login(db: &Db) -> Txn {
     let mut txn = db.begin(TxnOptions::default());
     if db.system_regions().is_some() {
-        login_spans().into_iter().for_each(|span| txn.use_read_leases(span));
+        login_spans().into_iter().for_each(|span| txn.expect(Expect::RareWrites(span)));
     }
     txn
 }
@@ -65,7 +65,7 @@ pub(crate) fn catalog_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
 
 /// Makes `txn` read the catalog of a database with regions nearby.
 pub fn declare_catalog(txn: &mut TxnHandle, database: DatabaseId) {
-    catalog_spans(database).into_iter().for_each(|span| txn.use_read_leases(span));
+    catalog_spans(database).into_iter().for_each(|span| txn.expect(Expect::RareWrites(span)));
 }
 
 /// Reads a span's first key in the background, so that the node learns its leaseholder or, with
@@ -74,7 +74,7 @@ pub fn contact(db: &Db, env: &Env, span: Range<Bytes>, has_read_leases: bool) {
     let deadline = Some(env.clock.monotonic() + CONTACT_TIMEOUT);
     let mut txn = db.begin(TxnOptions { deadline, ..TxnOptions::default() });
     if has_read_leases {
-        txn.use_read_leases(span.clone());
+        txn.expect(Expect::RareWrites(span.clone()));
     }
     let read = async move { drop(txn.get(span.start).await) };
     env.tasks.spawn("range contact", Box::pin(read));

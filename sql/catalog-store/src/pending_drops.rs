@@ -20,7 +20,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::row::{after, prefix_span};
 use txn::Timestamp;
-use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Db, Flush, TxnError, TxnHandle, TxnOptions};
 use txn::zone_config::MAX_ZONE_CONFIGS;
 
 use crate::claim::{self, Kind, Record};
@@ -116,7 +116,7 @@ async fn delete_first_leases(
             leases.to_vec().into_iter().try_for_each(|lease| txn.delete(lease.key))?;
             unread.extend(rest);
         }
-        txn.make_room().await?;
+        txn.flush(Flush::IfFull).await?;
     }
     Ok(descriptors.get(FEW_KEYS - 1).map(|last| after(&last.key)))
 }
@@ -133,7 +133,7 @@ async fn delete_few(txn: &mut TxnHandle, row: Bytes, span: Range<Bytes>) -> Resu
         return Ok(false);
     }
     entries.into_iter().try_for_each(|entry| txn.delete(entry.key))?;
-    txn.remove_zone_configs(span).await?;
+    txn::zone_config::remove_all(txn, span).await?;
     txn.delete(row).map(|()| true)
 }
 
@@ -143,12 +143,12 @@ async fn finish_or_postpone(
     row: Bytes,
     span: Range<Bytes>,
 ) -> Result<(), TxnError> {
-    let zones = txn.zone_configs(span.clone()).await?;
+    let zones = txn::zone_config::list(txn, span.clone()).await?;
     if let Some(seconds) = zones.iter().filter_map(|(_, zone)| zone.garbage_seconds).max() {
         let since = txn.read_ts().saturating_add(Duration::from_secs(seconds) + GC_MARGIN).raw();
         return txn.put(row, codec::encode(&PendingDrop { since }));
     }
-    txn.remove_zone_configs(span).await?;
+    txn::zone_config::remove_all(txn, span).await?;
     txn.delete(row)
 }
 

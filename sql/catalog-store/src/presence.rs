@@ -32,7 +32,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::Notify;
 use txn::Timestamp;
-use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Condition, Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::claim::{self, Claim, Kind, Record};
 use crate::codec;
@@ -132,7 +132,7 @@ impl Presence {
             let text = "could not serialize access: this node's database heartbeat expired";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
-        txn.commit_before(self.claim.deadline.clone());
+        txn.require(Condition::Before(self.claim.deadline.clone()));
         Ok(())
     }
 
@@ -305,7 +305,7 @@ impl Presences {
         self.sessions.have_left(presence.database.id);
         let relied_until = self.leases.relied_until();
         presence.claim.release(TxnOptions::default(), move |txn, term| {
-            txn.commit_after(relied_until);
+            txn.require(Condition::After(relied_until));
             Box::pin(std::future::ready(txn.delete(term.key)))
         });
     }

@@ -30,7 +30,7 @@ pub fn cached(db: &Db, database: DatabaseId) -> Option<Arc<RegionConfig>> {
 /// Reads a database's regions.
 #[txn::boxed]
 pub async fn read(txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<Option<RegionConfig>> {
-    let rule = txn.zone_config(&row::database_prefix(database)).await.or_sql()?;
+    let rule = txn::zone_config::get(txn, &row::database_prefix(database)).await.or_sql()?;
     Ok(rule.and_then(|rule| rule.regions))
 }
 
@@ -40,7 +40,8 @@ pub async fn read_all(
     txn: &mut TxnHandle,
     databases: Vec<Database>,
 ) -> SqlResult<Vec<(Database, RegionConfig)>> {
-    let rules = txn.zone_configs(Bytes::new()..Bytes::from_static(&[0xff])).await.or_sql()?;
+    let rules =
+        txn::zone_config::list(txn, Bytes::new()..Bytes::from_static(&[0xff])).await.or_sql()?;
     let mut by_start: BTreeMap<Bytes, RegionConfig> =
         rules.into_iter().filter_map(|(span, rule)| Some((span.start, rule.regions?))).collect();
     let with_regions = |database: Database| {
@@ -135,7 +136,7 @@ async fn edit(
     span: Range<Bytes>,
     change: impl FnOnce(&mut ZoneConfig),
 ) -> SqlResult<()> {
-    let old = txn.zone_config(&span.start).await.or_sql()?.unwrap_or_default();
+    let old = txn::zone_config::get(txn, &span.start).await.or_sql()?.unwrap_or_default();
     let mut new = old.clone();
     change(&mut new);
     if new == old { Ok(()) } else { zone::store(txn, span, new).await }
@@ -183,7 +184,7 @@ pub async fn write_home(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResu
 /// Returns true if the system ranges already have these regions and survive as much.
 #[txn::boxed]
 pub async fn system_covers(txn: &mut TxnHandle, config: &RegionConfig) -> SqlResult<bool> {
-    let rule = txn.zone_config(&system_span().start).await.or_sql()?;
+    let rule = txn::zone_config::get(txn, &system_span().start).await.or_sql()?;
     Ok(rule.and_then(|rule| rule.regions).is_some_and(|system| {
         system.goal() >= config.goal() && config.regions.iter().all(|it| system.contains(it))
     }))
@@ -195,7 +196,10 @@ pub async fn system_covers(txn: &mut TxnHandle, config: &RegionConfig) -> SqlRes
 pub async fn update_system(txn: &mut TxnHandle, nodes: &[Locality]) -> SqlResult<()> {
     let all = databases::all(txn).await?;
     let all: Vec<RegionConfig> = read_all(txn, all).await?.into_iter().map(|it| it.1).collect();
-    let old = txn.zone_config(&system_span().start).await.or_sql()?.and_then(|rule| rule.regions);
+    let old = txn::zone_config::get(txn, &system_span().start)
+        .await
+        .or_sql()?
+        .and_then(|rule| rule.regions);
     // The leases stay where they are for as long as that is the primary region of any database.
     let kept = old.and_then(|old| all.iter().find(|config| config.primary == old.primary));
     let mut new = ZoneConfig::default();

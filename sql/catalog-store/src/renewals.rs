@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
-use txn::db::{CommitDeadline, TxnError};
+use txn::db::{Access, CommitDeadline, Condition, TxnError};
 use txn::report::SharedCall;
 use txn::{Mutant, Timestamp};
 
@@ -124,13 +124,16 @@ async fn apply(claims: &Claims, mut renewals: Vec<Renewal>) -> Result<Vec<u64>, 
                 keys.push(renewal.key.clone());
                 keys.extend(renewal.unless.clone());
             }
-            let (mut values, mut ids) = (txn.get_many(&keys).await?.into_iter(), Vec::new());
+            let (mut values, mut ids) =
+                (txn.read_many(&keys, Access::Plain).await?.into_iter(), Vec::new());
             for renewal in renewals.iter() {
                 let is_same = values.next().flatten().as_ref() == Some(&renewal.old);
                 let is_barred = renewal.unless.is_some() && values.next().flatten().is_some();
                 if (is_same || is_unchecked) && !is_barred {
                     txn.put(renewal.key.clone(), renewal.new.clone())?;
-                    txn.commit_before(CommitDeadline::new(Timestamp::from_raw(renewal.expiry)));
+                    txn.require(Condition::Before(CommitDeadline::new(Timestamp::from_raw(
+                        renewal.expiry,
+                    ))));
                     ids.push(renewal.id);
                 }
             }
@@ -177,7 +180,8 @@ mod tests {
             let ids = apply(&Claims::new(db.clone(), env.clone()), renewals).await.unwrap();
             assert_eq!(ids, if mutant.is_none() { vec![2] } else { vec![2, 3, 4] });
             let keys = ["a", "d", "e"].map(Bytes::from);
-            let values = db.begin(TxnOptions::default()).get_many(&keys).await.unwrap();
+            let values =
+                db.begin(TxnOptions::default()).read_many(&keys, Access::Plain).await.unwrap();
             assert_eq!(values, ["new", "old", "old"].map(|value| Some(Bytes::from(value))));
         }
     }

@@ -40,7 +40,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::ClusterId;
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, CommitDeadline, Condition, TxnError, TxnHandle, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use crate::claim::{self, Claim, Kind};
@@ -490,12 +490,12 @@ impl SchemaLockGuard {
     /// lease. Call [`release_in`] just before the commit: an earlier intent could block all readers
     /// of schema locks for the rest of the change.
     pub async fn enter(&self, txn: &mut TxnHandle) -> SqlResult<()> {
-        let bytes = txn.peek(keys::schema_lock(self.table)).await;
+        let bytes = txn.read(keys::schema_lock(self.table), Access::Peek).await;
         let schema_lock: SchemaLock = codec::decode(&bytes.or_sql()?.ok_or_else(lost)?)?;
         if schema_lock.owner != self.claim.owner {
             return Err(lost());
         }
-        txn.commit_before(self.claim.deadline.clone());
+        txn.require(Condition::Before(self.claim.deadline.clone()));
         Ok(())
     }
 

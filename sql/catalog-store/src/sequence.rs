@@ -25,7 +25,7 @@ use sql_catalog::descriptor::{Descriptor, Header, IndexId, TableId};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::api::{Draw, Drawn};
-use txn::db::{RowLock, TxnError, TxnHandle, WaitPolicy};
+use txn::db::{Access, RowLock, TxnError, TxnHandle, WaitPolicy, stock};
 
 use crate::{ALL_ROWS, codec, keys};
 
@@ -103,13 +103,13 @@ async fn lock_stored(
     // Holding the descriptor's lock while waiting in another range could deadlock with DROP. The
     // state's lock excludes changes of the definition by itself (SEQUENCE-2).
     if let Some(bytes) = txn.get(keys[1].clone()).await?
-        && let Ok(table) = codec::read_table(&bytes, txn.version())
+        && let Ok(table) = codec::read_table(&bytes, txn.gateway().version())
         && let Some(place) = Place::of(&table).filter(|place| place.is_with_data)
     {
-        let state = txn.get_for_update(place.key()).await?;
+        let state = txn.read(place.key(), Access::FOR_UPDATE).await?;
         return Ok(Stored::new(table, state.as_ref()).map(Some));
     }
-    let found = txn.get_many_for_update(&keys).await?;
+    let found = txn.read_many(&keys, Access::FOR_UPDATE).await?;
     complete(txn, found, true).await
 }
 
@@ -120,7 +120,7 @@ pub async fn read(
     id: QualifiedTableId,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
     let keys = [keys::state(id.database, id.id), keys::descriptor(id.database, id.id)];
-    let found = txn.get_many(&keys).await?;
+    let found = txn.read_many(&keys, Access::Plain).await?;
     complete(txn, found, false).await
 }
 
@@ -131,12 +131,12 @@ async fn complete(
     locks: bool,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
     let [state, Some(table)] = &found[..] else { return Ok(Ok(None)) };
-    let table = match codec::read_table(table, txn.version()) {
+    let table = match codec::read_table(table, txn.gateway().version()) {
         Ok(table) => table,
         Err(error) => return Ok(Err(error)),
     };
     let state = match Place::of(&table).filter(|place| place.is_with_data) {
-        Some(place) if locks => txn.get_for_update(place.key()).await?,
+        Some(place) if locks => txn.read(place.key(), Access::FOR_UPDATE).await?,
         Some(place) => txn.get(place.key()).await?,
         None => state.clone(),
     };
@@ -158,7 +158,8 @@ pub async fn read_all(
     places.retain(|place| place.is_with_data);
     if !places.is_empty() {
         let keys: Vec<Bytes> = places.iter().map(|place| place.key()).collect();
-        for (place, found) in places.iter().zip(txn.get_many(&keys).await.or_sql()?) {
+        for (place, found) in places.iter().zip(txn.read_many(&keys, Access::Plain).await.or_sql()?)
+        {
             let state = found.map(|bytes| codec::decode_state(&bytes)).transpose()?;
             states.extend(state.map(|state| (place.id.id, state)));
         }
@@ -173,7 +174,7 @@ pub async fn lock_marked(
     place: Place,
     version: u64,
 ) -> Result<Option<(SequenceState, Mark)>, TxnError> {
-    let found = txn.get_for_update(place.key()).await?;
+    let found = txn.read(place.key(), Access::FOR_UPDATE).await?;
     Ok(marked(found).filter(|(_, mark)| mark.version == version))
 }
 
@@ -185,7 +186,7 @@ pub async fn lock_marked_or_unused(
     place: Place,
     version: u64,
 ) -> Result<Option<(SequenceState, Mark)>, TxnError> {
-    let found = txn.get_for_update(place.key()).await?;
+    let found = txn.read(place.key(), Access::FOR_UPDATE).await?;
     Ok(match found.as_ref().map(|bytes| codec::decode_marked_state(bytes)) {
         Some(Ok((state, Some(UNUSED)))) => Some((state, Mark { version, since: state.stamp + 1 })),
         _ => marked(found).filter(|(_, mark)| mark.version == version),
@@ -199,7 +200,7 @@ pub async fn lock_free_marked(
     keys: &[Bytes],
 ) -> Result<Vec<Option<(SequenceState, Mark)>>, TxnError> {
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
-    Ok(txn.get_many_locked(keys, skip).await?.into_iter().map(marked).collect())
+    Ok(txn.read_many(keys, Access::Lock(skip)).await?.into_iter().map(marked).collect())
 }
 
 /// Reads a sequence's state alone. Returns it if it has a mark.
@@ -252,7 +253,7 @@ pub async fn draw(
         return Ok(None);
     }
     let draw = Draw { key: Place::new(id, definition).key(), count, label: Some(version) };
-    Ok(txn.draw(draw).await?.and_then(|drawn| {
+    Ok(stock::draw(txn, draw).await?.and_then(|drawn| {
         let (state, count) = (before_stock(&drawn, definition)?, count.min(drawn.stock));
         let values = match count {
             0 => Block::EMPTY,
@@ -276,7 +277,7 @@ pub async fn withdraw(
         return Ok(state);
     }
     let place = Place::new(id, definition);
-    let drawn = txn.draw(Draw { key: place.key(), count: u64::MAX, label: None }).await?;
+    let drawn = stock::draw(txn, Draw { key: place.key(), count: u64::MAX, label: None }).await?;
     let exact = drawn.filter(|it| it.stock > 0).and_then(|it| before_stock(&it, definition));
     let Some(exact) = exact.filter(|exact| exact.stamp == state.stamp) else { return Ok(state) };
     let exact = SequenceState { stamp: state.stamp + 1, ..exact };
@@ -296,7 +297,7 @@ pub async fn positions(
         }
     }
     let keys = wanted.iter().map(|(key, ..)| key.clone()).collect();
-    let stocks = txn.stocks(keys).await.or_sql()?;
+    let stocks = stock::read(txn, keys).await.or_sql()?;
     let exact = wanted.into_iter().filter_map(|(key, id, definition)| {
         Some((id, before_stock(stocks.get(&key)?, &definition)?))
     });

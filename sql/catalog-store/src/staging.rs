@@ -19,7 +19,7 @@ use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor};
 use sql_rows::{OrSql, pages, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Db, OwnWrites, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Condition, Db, KeyRole, OwnWrites, TxnError, TxnHandle, TxnOptions};
 
 use crate::claim::{self, Claim, Heartbeat, Kind};
 use crate::codec;
@@ -112,7 +112,7 @@ impl Staging {
         self.may_be_published.store(true, Ordering::Relaxed);
         replace_ids(table, &self.replaced, &self.staged);
         let key = keys::staging(StagingRow::Spans, self.claim.owner);
-        txn.rely_on(&key);
+        txn.require(Condition::Unchanged(&key));
         txn.delete(key).or_sql()
     }
 
@@ -120,7 +120,7 @@ impl Staging {
     /// The flag is one of the transaction's writes, so every kind of rollback restores it.
     pub fn set_pending(&self, txn: &mut TxnHandle, is_pending: bool) -> SqlResult<()> {
         let key = keys::staging(StagingRow::Pending, self.claim.owner);
-        txn.withhold_until_commit(&key);
+        txn.mark_key(&key, KeyRole::Withheld);
         if is_pending { txn.put(key, Bytes::from_static(&[1])) } else { txn.delete(key) }.or_sql()
     }
 

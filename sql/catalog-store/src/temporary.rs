@@ -22,7 +22,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Holding, Share};
 use txn::Timestamp;
-use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, CommitDeadline, Condition, TxnError, TxnHandle, TxnOptions};
 
 use crate::claim::{self, Claim, Heartbeat, Kind, Record};
 use crate::codec::{self, invalid};
@@ -120,12 +120,12 @@ impl TemporarySchema {
     #[txn::boxed]
     pub async fn enter(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         if txn.read_ts() < self.born {
-            txn.rely_on(&cutoff(self.oid));
+            txn.require(Condition::Unchanged(&cutoff(self.oid)));
         } else if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
             let text = "the session's temporary tables were dropped because its heartbeat expired";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
-        txn.commit_before(self.deadline.clone());
+        txn.require(Condition::Before(self.deadline.clone()));
         Ok(())
     }
 
@@ -182,7 +182,9 @@ async fn remove_some(
     owner: Option<u64>,
 ) -> SqlResult<bool> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    let Some(bytes) = txn.get_for_update(keys::temporary(database, oid)).await.or_sql()? else {
+    let Some(bytes) =
+        txn.read(keys::temporary(database, oid), Access::FOR_UPDATE).await.or_sql()?
+    else {
         return Ok(true);
     };
     let heartbeat: Heartbeat = codec::decode(&bytes)?;
@@ -247,10 +249,10 @@ async fn peek_table(
     database: DatabaseId,
     id: TableId,
 ) -> SqlResult<Option<Arc<TableDescriptor>>> {
-    let Some(bytes) = txn.peek(keys::descriptor(database, id)).await.or_sql()? else {
+    let Some(bytes) = txn.read(keys::descriptor(database, id), Access::Peek).await.or_sql()? else {
         return Ok(None);
     };
-    Ok(codec::read_table(&bytes, txn.version())?.relation().cloned())
+    Ok(codec::read_table(&bytes, txn.gateway().version())?.relation().cloned())
 }
 
 /// Removes, in the background, the schemas of sessions whose nodes have died.

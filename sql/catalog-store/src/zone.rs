@@ -104,7 +104,7 @@ pub(crate) async fn store(
     rule: ZoneConfig,
 ) -> SqlResult<()> {
     let rule = (rule != ZoneConfig::default()).then_some(rule);
-    txn.set_zone_config(span, rule).await.map_err(|error| match error {
+    txn::zone_config::set(txn, span, rule).await.map_err(|error| match error {
         TxnError::TooLarge => {
             let text = format!("more than {MAX_ZONE_CONFIGS} zone configurations");
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)

@@ -1,6 +1,6 @@
 //! Stores the values of a new index's expressions and predicate in the existing rows.
 //!
-//! The values are written as amendments ([`TxnHandle::amend`]), outside the schema change's transaction.
+//! The values are written as amendments ([`txn::db::bulk::amend`]), outside the schema change's transaction.
 //! Readers with an earlier descriptor skip them like a dropped column, and row locks do not matter.
 //!
 //! - INDEX-VALUES-1. A rollback leaves the values behind, and frees their column IDs. A statement
@@ -26,7 +26,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::api::{Amend, MAX_VALUE_BYTES};
-use txn::db::{TxnError, TxnHandle};
+use txn::db::{Access, Flush, TxnError, TxnHandle, bulk, written};
 
 use crate::change::{self, Table};
 use crate::{computed, ingestion, rows};
@@ -108,12 +108,12 @@ async fn amend_all(
         }
         let txn = &mut cx.open.txn;
         // The refused rows are normally those that the transaction has written itself.
-        let (_, mut refused) = txn.amend(amends).await.or_sql()?;
+        let (_, mut refused) = bulk::amend(txn, amends).await.or_sql()?;
         if notes::is_recorded(txn, table) {
             keep_stamps(txn, &mut refused).await?;
         }
         refused.into_iter().try_for_each(|row| txn.put(row.key, row.value)).or_sql()?;
-        txn.make_room().await.or_sql()?;
+        txn.flush(Flush::IfFull).await.or_sql()?;
         cx.session.interrupt.give_way().await?;
     }
     Ok(())
@@ -122,7 +122,7 @@ async fn amend_all(
 /// Gives amended rows the stamps of the transaction's own changes again.
 async fn keep_stamps(txn: &mut TxnHandle, amends: &mut [Amend]) -> SqlResult<()> {
     let keys: Vec<Bytes> = amends.iter().map(|amend| amend.key.clone()).collect();
-    for (amend, own) in amends.iter_mut().zip(txn.own_writes(&keys).await.or_sql()?) {
+    for (amend, own) in amends.iter_mut().zip(written::own_writes(txn, &keys).await.or_sql()?) {
         if let Some(stamp) = own.as_deref().map(Stamp::of).transpose()?.flatten() {
             amend.value = stamp.append_to(std::mem::take(&mut amend.value))?;
         }
@@ -142,18 +142,18 @@ pub(crate) async fn fill(
     let engine = cx.session.engine;
     for attempt in 1..=MAX_ATTEMPTS {
         let amends = amendments(cx, (table, columns), &mut source, found).await?;
-        let (_, refused) = source.amend(amends).await.or_sql()?;
+        let (_, refused) = bulk::amend(&mut source, amends).await.or_sql()?;
         if refused.is_empty() {
             return Ok(());
         }
         let keys: Vec<Bytes> = refused.into_iter().map(|amend| amend.key).collect();
         if attempt >= UNLOCKED_ATTEMPTS {
             // Unlike an amendment, this wait takes part in deadlock detection.
-            cx.open.txn.get_many_for_update(&keys).await.or_sql()?;
+            cx.open.txn.read_many(&keys, Access::FOR_UPDATE).await.or_sql()?;
         }
         engine.env.clock.reach(cx.open.txn.read_ts()).await;
         source = pages::snapshot(&engine.db, engine.env.clock.now());
-        let values = source.get_many(&keys).await.or_sql()?;
+        let values = source.read_many(&keys, Access::Plain).await.or_sql()?;
         found = keys.into_iter().zip(values).filter_map(|(key, it)| Some((key, it?))).collect();
     }
     let text = format!("could not store index values in table \"{}\"", table.name);

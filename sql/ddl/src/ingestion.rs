@@ -16,6 +16,7 @@ use sql_rows::{OrSql, row};
 use sql_statement::context::editor::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::SqlResult;
+use txn::db::Condition;
 
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
@@ -82,7 +83,7 @@ async fn publish(
         return Ok(false);
     }
     // Logical decoding reads the ingested rows just before the commit, as old values.
-    open.txn.commit_after(ts.next());
+    open.txn.require(Condition::After(ts.next()));
     open.catalog.publish(&mut open.txn, table, staging).await?;
     Ok(true)
 }

@@ -118,7 +118,9 @@ async fn descriptors(
     }
     // REPEATABLE READ may commit although its reads have changed, and then cannot catch up. Its
     // commit validates the zone configurations instead, which hold the home of every table with rows.
-    txn.zone_configs(row::prefix_span(&row::database_prefix(database))).await.or_sql()?;
+    txn::zone_config::list(txn, row::prefix_span(&row::database_prefix(database)))
+        .await
+        .or_sql()?;
     descriptors_of(&mut Box::new(db.begin(TxnOptions::default())), database).await
 }
 

@@ -20,7 +20,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use txn::db::{RowLock, TxnHandle, WithPolicy};
+use txn::db::{Flush, RowLock, TxnHandle, WithPolicy, written};
 
 use crate::change::{self, Table};
 use crate::columns::column_name;
@@ -39,7 +39,7 @@ async fn clear(txn: &mut TxnHandle, span: Range<Bytes>) -> SqlResult<()> {
     let mut pages = pages::Pages::new(span);
     while let Some(page) = pages.next(txn).await? {
         page.iter().try_for_each(|(key, _)| txn.delete(Bytes::copy_from_slice(key))).or_sql()?;
-        txn.make_room().await.or_sql()?;
+        txn.flush(Flush::IfFull).await.or_sql()?;
     }
     Ok(())
 }
@@ -96,14 +96,14 @@ pub(crate) async fn clear_table(
 /// transaction has written itself.
 async fn record_clearing(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<()> {
     let span = row::index_span(table.place(), table.primary_id());
-    if !txn.may_have_written(&span) {
+    if !written::may_have_written(txn, &span) {
         return SchemaNote::Cleared(table.id, table.primary_id()).put(txn, table.database);
     }
     let mut pages = pages::Pages::new(span);
     while let Some(page) = pages.next(txn).await? {
         let keys = page.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
         Recorder::truncate(txn, table, keys).await?;
-        txn.make_room().await.or_sql()?;
+        txn.flush(Flush::IfFull).await.or_sql()?;
     }
     Ok(())
 }
@@ -118,7 +118,7 @@ fn whole_rows(table: &TableDescriptor) -> pages::Pages {
 pub(crate) async fn put_all(txn: &mut TxnHandle, entries: Vec<(Bytes, Bytes)>) -> SqlResult<()> {
     for (key, value) in entries {
         txn.put(key, value).or_sql()?;
-        txn.make_room().await.or_sql()?;
+        txn.flush(Flush::IfFull).await.or_sql()?;
     }
     Ok(())
 }
@@ -184,7 +184,7 @@ pub(crate) async fn add_search_entries(
         for entry in bulk::entries(table, index, row)? {
             cx.session.interrupt.spend(1)?;
             cx.open.txn.put(entry.key, entry.value).or_sql()?;
-            cx.open.txn.make_room().await.or_sql()?;
+            cx.open.txn.flush(Flush::IfFull).await.or_sql()?;
         }
     }
     Ok(())
@@ -272,11 +272,11 @@ async fn move_rows(
         clear_index(&mut cx.open.txn, old, index).await?;
     }
     // Buffered writes would hide the old rows.
-    cx.open.txn.write_through([]).await.or_sql()?;
+    cx.open.txn.flush(Flush::Complete).await.or_sql()?;
     let index_expressions = IndexExpressions::take(old, new, &mut values);
     let mut scan = TableScan::new(old, values, &cx.memory());
     // The end of a called function removes the pin, so each batch names the writes that it sees.
-    let before = cx.open.txn.visible_writes();
+    let before = cx.open.txn.writes().visible;
     loop {
         let rows = cx.with_policy(before).next_rows(&mut scan, BATCH).await?;
         if rows.is_empty() {
@@ -287,7 +287,7 @@ async fn move_rows(
         for index in &new.indexes {
             add_entries(cx, new, index, &rows).await?;
         }
-        cx.open.txn.write_through([]).await.or_sql()?;
+        cx.open.txn.flush(Flush::Complete).await.or_sql()?;
     }
 }
 

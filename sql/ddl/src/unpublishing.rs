@@ -91,7 +91,7 @@ pub(crate) async fn written_tables(
     let (ids, mut written) = (Vec::from_iter(cx.open.catalog.statistics.written_tables()), vec![]);
     if !ids.is_empty() && Catalog::of(cx).descriptor(NO_SCHEMA, DESCRIPTOR_NAME).await?.is_some() {
         // The transaction's notes then keep the descriptors of each change (SCHEMA-NOTES-1).
-        let has_notes = cx.open.txn.last_change() > 0;
+        let has_notes = cx.open.txn.writes().last_change > 0;
         for id in ids {
             let membership = Membership::of(cx, id).await?;
             let membership = membership.filter(|it| !(has_notes && it.is_recorded()));

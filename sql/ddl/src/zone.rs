@@ -120,7 +120,8 @@ fn span_of(table: &Table, oid: u32) -> Range<Bytes> {
 }
 
 async fn rule_of(catalog: &mut Catalog<'_>, table: &Table, oid: u32) -> SqlResult<ZoneConfig> {
-    let rule = catalog.txn.zone_config(&span_of(table, oid).start).await.or_sql()?;
+    let rule =
+        txn::zone_config::get(&mut catalog.txn, &span_of(table, oid).start).await.or_sql()?;
     Ok(rule.unwrap_or_default().explicit())
 }
 
@@ -237,7 +238,7 @@ pub(crate) async fn publish_existing(
             .map(|index| ((PG_CLASS, index.oid), row::index_span(table.place(), index.id).start)),
     );
     for (object, start) in spans {
-        if let Some(rule) = catalog.txn.zone_config(&start).await.or_sql()? {
+        if let Some(rule) = txn::zone_config::get(&mut catalog.txn, &start).await.or_sql()? {
             publish(catalog, object, &rule)?;
         }
     }
@@ -337,7 +338,7 @@ pub async fn resolve(cx: &mut CatalogEditor<'_>, of: &ZoneTarget) -> SqlResult<Z
 /// Reads the configuration of the zone that begins at `start`.
 #[txn::boxed]
 pub async fn config_at(cx: &mut CatalogEditor<'_>, start: &Bytes) -> SqlResult<Option<ZoneConfig>> {
-    cx.open.txn.zone_config(start).await.or_sql()
+    txn::zone_config::get(&mut cx.open.txn, start).await.or_sql()
 }
 
 /// Returns the configuration inherited from enclosing zones.

@@ -598,8 +598,8 @@ impl Run<'_> {
     pub(crate) fn batched_subprograms(&self) -> Option<Arc<dyn Subprograms>> {
         // Without a statement's snapshot, a call that waits for a lock advances the read timestamp, and
         // an earlier read could then fail its refresh.
-        let is_safe = || !self.shared.pace.may_wait() || self.txn.has_snapshot();
-        let pays = || !self.txn.is_on_single_node() && is_safe();
+        let is_safe = || !self.shared.pace.may_wait() || self.txn.reads().has_snapshot;
+        let pays = || !self.txn.gateway().is_only_node() && is_safe();
         self.subprograms().filter(|_| pays()).cloned()
     }
 

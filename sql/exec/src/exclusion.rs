@@ -28,7 +28,8 @@ use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Bound, Datum, Network, Range as RangeValue, TextFormat};
 use txn::db::{
-    Isolation, LockStrength, OwnWrites, RowLock, TxnHandle, Validate, WaitPolicy, Writers,
+    Access, Flush, Isolation, LockStrength, OuterReads, OwnWrites, RowLock, TentativeLocks,
+    TxnHandle, Validate, WaitPolicy, Writers,
 };
 
 use crate::pending::Pending;
@@ -104,7 +105,7 @@ impl ExclusionCheck<'_> {
         }
         let found = self.find(&probes, None, is_final, txn).await?;
         if found.is_none() && !commits_next {
-            Box::pin(txn.write_through([])).await.or_sql()?;
+            Box::pin(txn.flush(Flush::Complete)).await.or_sql()?;
             txn.rollback_to(unlocked).or_sql()?;
         }
         if found.is_some() && txn.isolation() != Isolation::ReadCommitted {
@@ -172,7 +173,7 @@ impl ExclusionCheck<'_> {
             Isolation::ReadCommitted => self.wait_for_removals(probes, txn).await?,
             _ => drop(self.wait_for_writers(probes, txn).await?),
         }
-        txn.get_many_for_update(&names).await.or_sql()?;
+        txn.read_many(&names, Access::FOR_UPDATE).await.or_sql()?;
         if txn.isolation() == Isolation::ReadCommitted {
             self.wait_for_writers(probes, txn).await?;
         }
@@ -183,12 +184,12 @@ impl ExclusionCheck<'_> {
     async fn wait_for_removals(&self, probes: &[Probe<'_>], txn: &mut TxnHandle) -> SqlResult<()> {
         let share = |policy| RowLock { strength: LockStrength::Share, policy, ..RowLock::UPDATE };
         let entries = self.wait_for_writers(probes, txn).await?;
-        let free = txn.look_at_many(&entries, share(WaitPolicy::Skip)).await.or_sql()?;
+        let free = txn.read_many(&entries, Access::Look(share(WaitPolicy::Skip))).await.or_sql()?;
         // One at a time, because a remover may need the other entries too.
         for (entry, _) in entries.into_iter().zip(free).filter(|(_, value)| value.is_none()) {
-            let mut locks = txn.begin_locks().or_sql()?;
+            let mut locks = TentativeLocks::begin(txn).or_sql()?;
             txn.lock_newest(&[entry], share(WaitPolicy::Block), Some(&mut locks)).await.or_sql()?;
-            txn.give_up_locks(locks, &[]).await.or_sql()?;
+            locks.give_up(txn, &[]).await.or_sql()?;
         }
         Ok(())
     }
@@ -202,7 +203,7 @@ impl ExclusionCheck<'_> {
     ) -> SqlResult<Vec<Bytes>> {
         let catches_up = txn.isolation() == Isolation::ReadCommitted;
         let outer = match catches_up {
-            true => Some(txn.begin_nested_statement().await.or_sql()?),
+            true => Some(OuterReads::begin_nested(txn).await.or_sql()?),
             false => None,
         };
         let txn = &mut *txn.with(Writers::Wait);
@@ -213,7 +214,7 @@ impl ExclusionCheck<'_> {
             entries.extend(found.map(|(key, _)| Bytes::copy_from_slice(key)));
         }
         if let Some(outer) = outer {
-            txn.end_nested_statement(outer);
+            outer.restore(txn);
         }
         Ok(entries)
     }
@@ -227,7 +228,7 @@ impl ExclusionCheck<'_> {
         txn: &mut TxnHandle,
     ) -> SqlResult<Option<Conflict>> {
         let outer = match txn.isolation() == Isolation::ReadCommitted && !is_final {
-            true => Some(txn.begin_nested_statement().await.or_sql()?),
+            true => Some(OuterReads::begin_nested(txn).await.or_sql()?),
             false => None,
         };
         let validate = if is_final { Validate::AtCommit } else { Validate::ByLevel };
@@ -240,7 +241,7 @@ impl ExclusionCheck<'_> {
             }
         }
         if let Some(outer) = outer {
-            txn.end_nested_statement(outer);
+            outer.restore(txn);
         }
         found
     }
@@ -278,7 +279,7 @@ impl ExclusionCheck<'_> {
         // For each key: whether its own row was seen, and another row that conflicts with it.
         let mut seen: Vec<(bool, Option<Row>)> = vec![(pending.is_some(), None); probe.keys.len()];
         for keys in keys.chunks(PAGE) {
-            let stored = txn.get_many(keys).await.or_sql()?;
+            let stored = txn.read_many(keys, Access::Plain).await.or_sql()?;
             for (key, stored) in keys.iter().zip(&stored) {
                 let newest = pending.and_then(|pending| pending.known(key)).unwrap_or(stored);
                 let Some(stored) = newest else { continue };

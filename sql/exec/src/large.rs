@@ -141,7 +141,7 @@ impl Run<'_> {
         let mut chunks = self.shared.pending.take_known(&mut keys);
         // The read timestamp may have passed a change of a row that is not in the read set.
         if !large::fetch(self.txn, keys, &mut chunks).await?
-            && self.txn.failed_attempts() < MAX_ATTEMPTS
+            && self.txn.attempt().failures < MAX_ATTEMPTS
         {
             return Err(store::restart_error().detail("A large value of a row was not found."));
         }

@@ -20,7 +20,7 @@ use sql_rows::OrSql;
 use sql_rows::row::{self, VALUE_VERSION};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
-use txn::db::TxnHandle;
+use txn::db::{Access, Flush, TxnHandle};
 
 /// The size of a chunk. Clients write in multiples of it, so their writes read no chunk.
 pub(crate) const CHUNK_BYTES: u64 = 8 << 10;
@@ -171,7 +171,7 @@ impl LargeObject {
     ) -> SqlResult<Option<LargeObject>> {
         let key = key(database, LARGE_OBJECT_HEADERS, &[oid]);
         let value = match lock {
-            true => txn.get_for_update(key).await,
+            true => txn.read(key, Access::FOR_UPDATE).await,
             false => Box::pin(txn.get(key)).await,
         };
         let header = value.or_sql()?.map(|value| Header::decode(&value)).transpose()?;
@@ -181,10 +181,10 @@ impl LargeObject {
     /// Writes the header.
     #[txn::boxed]
     pub async fn save(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
-        self.header.writer = txn.began().raw();
+        self.header.writer = txn.meta().began().raw();
         let key = key(self.database, LARGE_OBJECT_HEADERS, &[self.oid]);
         txn.put(key, self.header.encode()).or_sql()?;
-        txn.make_room().await.or_sql()
+        txn.flush(Flush::IfFull).await.or_sql()
     }
 
     fn chunk_key(&self, number: u64) -> Bytes {
@@ -245,7 +245,7 @@ impl LargeObject {
             chunk.resize(chunk.len().max(within + part.len()), 0);
             chunk[within..within + part.len()].copy_from_slice(part);
             txn.put(self.chunk_key(number), versioned(&chunk)).or_sql()?;
-            txn.make_room().await.or_sql()?;
+            txn.flush(Flush::IfFull).await.or_sql()?;
             interrupt.spend_bytes(part.len())?;
             (offset, data) = (offset + part.len() as u64, rest);
             self.header.size = self.header.size.max(offset);
@@ -269,7 +269,7 @@ impl LargeObject {
                 // A slice of the page would keep all its chunks in memory.
                 txn.delete(Bytes::copy_from_slice(&row.key)).or_sql()?;
             }
-            txn.make_room().await.or_sql()?;
+            txn.flush(Flush::IfFull).await.or_sql()?;
         }
         if let Some(last) = kept.checked_sub(1) {
             let mut chunk = self.chunk(txn, last).await?;

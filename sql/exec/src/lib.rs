@@ -91,7 +91,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::stack::GrowStack;
 use sql_values::types::Datum;
-use txn::db::{At, StatementSnapshot, TxnHandle, WriteView};
+use txn::db::{Access, At, ReadLog, StatementSnapshot, TxnHandle, WriteView};
 
 use crate::sink::ResultSink;
 pub use authorized::{Approval, Authorized, PrivilegeCheck};
@@ -200,7 +200,7 @@ pub async fn run_profiled(
         result = execution.next(plan, txn, ctx).await.map(|rows| consume(&rows));
     }
     // An error may have left a measurement open.
-    txn.replace_read_log(None);
+    ReadLog::exchange(txn, None);
     *profile = *execution.shared.profile.take().unwrap_or_default();
     result.map(|()| execution.affected())
 }
@@ -209,7 +209,7 @@ pub async fn run_profiled(
 /// statement cannot be retried once rows have been sent.
 pub async fn flush_if_full(txn: &mut TxnHandle, sink: &mut dyn ResultSink) -> SqlResult<()> {
     // Such a statement has one row, and must be able to run again if its commit fails.
-    if txn.is_optimistic() {
+    if txn.attempt().is_optimistic {
         return Ok(());
     }
     if sink.is_full() && sink.can_discard() {
@@ -277,10 +277,10 @@ async fn restart_for_new_key(
     /// Under steady inserts, every attempt could meet another new key.
     const MAX_ATTEMPTS: u32 = 10;
     let scans = |node: &Node| node.contains(&|node| matches!(node, Node::Scan(_)));
-    if !txn.is_snapshot_behind()
-        || txn.failed_attempts() >= MAX_ATTEMPTS
+    if !txn.reads().is_snapshot_behind
+        || txn.attempt().failures >= MAX_ATTEMPTS
         || !plan.ctes.iter().chain([&plan.root]).any(scans)
-        || !has_skipped && txn.peek(key).await.or_sql()?.is_some()
+        || !has_skipped && txn.read(key, Access::Peek).await.or_sql()?.is_some()
     {
         return Ok(());
     }
@@ -407,9 +407,9 @@ impl Execution {
         if self.view.is_some() {
             return;
         }
-        (self.view, self.shared.is_paused) = (Some(txn.view_writes()), true);
+        (self.view, self.shared.is_paused) = (Some(WriteView::of(txn)), true);
         if self.snapshot.is_none() {
-            self.snapshot = txn.take_snapshot();
+            self.snapshot = StatementSnapshot::take(txn);
         }
     }
 
@@ -565,11 +565,11 @@ impl Execution {
             // Any update after the read must change the address, also one by a function of this
             // statement, and also if the transaction has written the row itself.
             if plan.reads_ctid {
-                txn.begin_generation();
+                txn.note(txn::db::Event::Generation);
             }
             let mut rows = self.make_rows(plan, txn, ctx).await;
             if plan.reads_ctid {
-                txn.begin_generation();
+                txn.note(txn::db::Event::Generation);
             }
             if !self.shared.large_values.is_empty()
                 && let Err(error) = Program::of(plan).column_uses(plan).check_unread(plan)
@@ -628,7 +628,7 @@ impl Execution {
         let rows = match state {
             State::New => {
                 run.shared.is_single_read =
-                    run.txn.has_snapshot() && !run.shared.is_paused && program.is_single_read;
+                    run.txn.reads().has_snapshot && !run.shared.is_paused && program.is_single_read;
                 program.trace_locks(plan, &mut run);
                 if is_write {
                     let measurement = run.begin_measuring();

@@ -11,7 +11,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
-use txn::db::{Savepoint, TxnError, TxnHandle};
+use txn::db::{Flush, Savepoint, TxnError, TxnHandle};
 use txn::rows::RowsBuilder;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -194,7 +194,7 @@ impl Pending {
         self.known.clear();
         self.known_held.clear();
         self.note_own(keys)?;
-        txn.make_room().await.or_sql()
+        txn.flush(Flush::IfFull).await.or_sql()
     }
 
     /// True if the statement has written this key. Flushed keys must have been prefetched.
@@ -258,14 +258,14 @@ impl Pending {
     ) -> SqlResult<()> {
         // The chunk must not keep the whole encoded row alive.
         let chunk = Bytes::copy_from_slice(&chunk);
-        if self.bytes <= txn.room().1 / 2 {
+        if self.bytes <= txn::db::bulk::flush_threshold(txn).1 / 2 {
             return self.set(key, Some(chunk));
         }
         self.hide_flushes(txn)?;
         // A row that had this key earlier in the statement may have deleted the chunk.
         self.entries.remove(&key);
         txn.put(key, chunk).or_sql()?;
-        txn.make_room().await.or_sql()
+        txn.flush(Flush::IfFull).await.or_sql()
     }
 
     /// Deletes the move tombstone of a moved row, whose own writes are buffered too.
@@ -404,7 +404,7 @@ impl Pending {
         pool: &Pool,
         txn: &mut TxnHandle,
     ) -> SqlResult<()> {
-        let (keys, bytes) = txn.room();
+        let (keys, bytes) = txn::db::bulk::flush_threshold(txn);
         // Also respect the statement's memory limit, however small.
         let is_large = self.held.bytes() > pool.buffer_limit() / KEPT_PART;
         if self.entries.len() <= keys && self.bytes <= bytes && !is_large {
@@ -415,7 +415,7 @@ impl Pending {
         if self.own.is_some() {
             self.note_own(entries.keys().cloned().collect::<Vec<_>>())?;
         }
-        txn.write_sorted(entries.into_iter().collect()).await.or_sql()
+        txn::db::bulk::write_sorted(txn, entries.into_iter().collect()).await.or_sql()
     }
 
     /// Sorts further writes to the writer's indexes until [`Pending::send_deferred`]. Nothing finds
@@ -456,9 +456,12 @@ impl Pending {
             return Err(error);
         }
         // The rest of a large statement goes the way of its earlier writes.
-        if self.through.is_some() && !self.touched && txn.sends_runs(self.entries.len()) {
+        if self.through.is_some()
+            && !self.touched
+            && txn::db::bulk::sends_runs(txn, self.entries.len())
+        {
             let entries = self.take_entries().into_iter().collect();
-            if let Err(error) = txn.write_sorted(entries).await.or_sql() {
+            if let Err(error) = txn::db::bulk::write_sorted(txn, entries).await.or_sql() {
                 self.abandon(txn);
                 return Err(error);
             }
@@ -470,9 +473,9 @@ impl Pending {
             Some(savepoint) => savepoint,
             None if entries.is_empty() => return Ok(()),
             // No savepoint is needed for a single write, or for writes known to fit.
-            None if entries.len() == 1 || txn.has_room(entries.len(), bytes) => {
+            None if entries.len() == 1 || txn::db::bulk::has_room(txn, entries.len(), bytes) => {
                 put_all(entries, txn)?;
-                return txn.make_room().await.or_sql();
+                return txn.flush(Flush::IfFull).await.or_sql();
             }
             None => txn.savepoint().or_sql()?,
         };
@@ -482,7 +485,7 @@ impl Pending {
             return Err(error);
         }
         txn.release(begun).or_sql()?;
-        txn.make_room().await.or_sql()
+        txn.flush(Flush::IfFull).await.or_sql()
     }
 
     /// Discards a failed statement's writes and rolls back those already flushed.

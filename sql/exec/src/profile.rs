@@ -89,7 +89,7 @@ impl Profile {
     pub(crate) fn begin(&self, txn: &mut TxnHandle, pool: &Pool) -> Box<Measurement> {
         Box::new(Measurement {
             started: self.now(),
-            outer_reads: txn.replace_read_log(Some(Box::default())),
+            outer_reads: ReadLog::exchange(txn, Some(Box::default())),
             outer_spills: pool.spilled_bytes() - self.charged_spills,
         })
     }
@@ -115,7 +115,7 @@ impl Profile {
             counters.startup_time += time;
         }
         counters.spilled_bytes += spilled;
-        if let Some(reads) = txn.replace_read_log(measurement.outer_reads) {
+        if let Some(reads) = ReadLog::exchange(txn, measurement.outer_reads) {
             counters.reads.add(&reads);
         }
     }

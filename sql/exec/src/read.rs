@@ -21,7 +21,7 @@ use sql_rows::row::{self, Projection, Row};
 use sql_rows::{OrSql, of_table};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
-use txn::db::Isolation;
+use txn::db::{Access, Isolation, Unlocked};
 use txn::rows::Rows;
 
 pub(crate) use self::entries::EntryDecoder;
@@ -55,8 +55,8 @@ pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
     // A policy may be a filter or a join above the scan, and the rows that it hides must stay free.
     !run.shared.hides_rows
         && run.shared.scans_lock.unwrap_or_else(|| {
-            let is_contended =
-                run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS && !run.txn.has_snapshot();
+            let is_contended = run.txn.attempt().failures >= MAX_OPTIMISTIC_ATTEMPTS
+                && !run.txn.reads().has_snapshot;
             lock.policy == WaitPolicy::Block && (cannot_retry(run) || is_contended)
         })
 }
@@ -118,21 +118,21 @@ async fn point(
     // A retryable statement need not lock an uncontended key, unless it must exclude FOR KEY SHARE.
     let is_weak = |lock: RowLock| lock.strength != sql_plan::LockStrength::Update;
     let is_free = matches!(how, ReadMode::Locked(lock) if is_weak(lock)) && run.ctx.may_repeat;
-    if is_free && let Some(value) = run.txn.get_unlocked(key).or_sql()? {
+    if is_free {
         // A row that is not written may justify another write, as the parent of a new child does.
         let is_shared = matches!(how, ReadMode::Locked(lock) if lock.strength > sql_plan::LockStrength::NoKeyUpdate);
-        if is_shared || run.shared.has_ctes {
-            run.txn.keep_unlocked(key.clone());
+        let check = if is_shared || run.shared.has_ctes { Unlocked::Kept } else { Unlocked::Read };
+        if let Some(value) = run.txn.get_unlocked(key, check).or_sql()? {
+            return Ok(value);
         }
-        return Ok(value);
     }
     let value = match how {
-        ReadMode::Locked(lock) if run.txn.has_snapshot() && !run.shared.is_single_read => {
+        ReadMode::Locked(lock) if run.txn.reads().has_snapshot && !run.shared.is_single_read => {
             return Box::pin(Lookup::lock_at_snapshot(key, lock, run)).await;
         }
         ReadMode::Locked(lock) => match update {
             Some(update) => blind::lock_row(update, key.clone(), lock, run).await,
-            None => run.txn.get_locked(key.clone(), changed::of_row(lock, run)).await,
+            None => run.txn.read(key.clone(), Access::Lock(changed::of_row(lock, run))).await,
         },
         ReadMode::Plain | ReadMode::Looking(_) => run.txn.get(key.clone()).await,
     };
@@ -151,9 +151,9 @@ pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -
             let keys = keys.iter().map(|key| (key, b"")).collect();
             return run.txn.fetch_rows(keys).await.or_sql();
         }
-        ReadMode::Plain => run.txn.get_many(&keys).await.or_sql()?,
+        ReadMode::Plain => run.txn.read_many(&keys, Access::Plain).await.or_sql()?,
         ReadMode::Looking(lock) => {
-            run.txn.look_at_many(&keys, store::txn_lock(lock)).await.or_sql()?
+            run.txn.read_many(&keys, Access::Look(store::txn_lock(lock))).await.or_sql()?
         }
     };
     Ok(changed::found(keys, values))
@@ -232,7 +232,7 @@ pub(crate) async fn rows_of(
         ReadMode::Looking(_) => true,
         // SKIP LOCKED omits rows that other transactions have locked. An entry in a statement's
         // snapshot may belong to a row that has been deleted since.
-        ReadMode::Locked(lock) => lock.policy == WaitPolicy::Skip || run.txn.has_snapshot(),
+        ReadMode::Locked(lock) => lock.policy == WaitPolicy::Skip || run.txn.reads().has_snapshot,
     };
     let rows = points(keys, how, run).await?;
     if rows.len() < entries.len() && !may_lack {
@@ -299,7 +299,7 @@ pub(crate) async fn point_row(
     let entry = (key, value);
     let is_locked = lock.is_some();
     // A statement that reads nothing else may as well have begun after its wait.
-    let is_current = run.shared.is_single_read || !run.txn.is_snapshot_behind();
+    let is_current = run.shared.is_single_read || !run.txn.reads().is_snapshot_behind;
     let row = if table.holds_rows(index) && (!is_locked || is_current && !run.shared.is_paused) {
         let stored = run.loaded(table, Some(columns), entry.1).await?;
         Some(match resolved {

@@ -1,5 +1,5 @@
 //! Relation and database sizes: the uncompressed bytes of keys and values in one replica. The
-//! executor gets them from `txn::db::TxnHandle::bytes_in`.
+//! executor gets them from `bytes_in`.
 
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::descriptor::database::Database;

@@ -14,7 +14,7 @@ use sql_catalog_store::{codec, keys, share};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Env;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Access, Db, Flush, TxnOptions};
 
 /// The number of events that the cluster keeps, and that a node queues.
 pub const CAPACITY: usize = 1_000;
@@ -163,7 +163,7 @@ impl EventLog {
     /// Writes events into the slots that are empty or whose events they displace.
     async fn append(&self, batch: &[Event]) -> SqlResult<()> {
         let mut txn = self.db.begin(TxnOptions::default());
-        let next = txn.get_for_update(keys::next_event()).await.or_sql()?;
+        let next = txn.read(keys::next_event(), Access::FOR_UPDATE).await.or_sql()?;
         let mut next: u32 = next.map_or(Ok(0), |next| codec::decode(&next))?;
         let (start, end) = keys::events();
         let rows = txn.scan(start, end, CAPACITY).await.or_sql()?.into_iter();
@@ -178,7 +178,7 @@ impl EventLog {
         let free = (0..slots).map(|offset| (first + offset) % slots);
         let free: Vec<u32> = free.filter(|slot| !occupied.contains(&keys::event(*slot))).collect();
         for (slot, event) in free.into_iter().zip(unstored) {
-            txn.make_room().await.or_sql()?;
+            txn.flush(Flush::IfFull).await.or_sql()?;
             txn.put(keys::event(slot), codec::encode(&event)).or_sql()?;
             next = (slot + 1) % slots;
         }

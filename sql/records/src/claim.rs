@@ -26,7 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
-use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{CommitDeadline, Condition, Db, TxnError, TxnHandle, TxnOptions};
 use txn::rows::Row;
 use txn::{Env, Timestamp};
 
@@ -199,7 +199,7 @@ impl Claim {
         let renewed = self.write(options, |txn, term| {
             Box::pin(async move {
                 let Some(last) = term.own_heartbeat(txn).await? else { return Ok(None) };
-                txn.commit_before(CommitDeadline::new(last.expiry()));
+                txn.require(Condition::Before(CommitDeadline::new(last.expiry())));
                 term.put_heartbeat(txn).map(Some)
             })
         });

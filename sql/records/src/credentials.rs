@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use prost::Message;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Db, Flush, TxnError, TxnHandle, TxnOptions};
 
 use crate::{codec, keys};
 
@@ -146,7 +146,7 @@ async fn merge(
         if token.id == new.id {
             old = Some(token);
         } else if token.expires.saturating_add(EXPIRY_MARGIN_SECONDS) < now {
-            txn.make_room().await?;
+            txn.flush(Flush::IfFull).await?;
             txn.delete(keys::credential(TOKEN, &token.id))?;
         } else {
             others += 1;

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, Either, join_all, select};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Db, TxnError, TxnOptions};
+use txn::db::{Access, Db, TxnError, TxnOptions};
 use txn::{Env, Mutant, NodeId};
 
 pub use self::parts::Cut;
@@ -118,7 +118,9 @@ impl Board {
         let keys: Vec<Bytes> = (0..parts.len()).map(|at| self.key(SLOT, at)).collect();
         let mut txn = self.claims.db.begin(TxnOptions::default());
         let (mut free, mut is_settled) = (Vec::new(), true);
-        for (at, slot) in txn.get_many(&keys).await.or_sql()?.into_iter().enumerate() {
+        for (at, slot) in
+            txn.read_many(&keys, Access::Plain).await.or_sql()?.into_iter().enumerate()
+        {
             let slot = slot.map(|bytes| codec::decode::<Heartbeat>(&bytes)).transpose()?;
             is_settled &= slot == Some(SETTLED);
             if slot.is_none_or(|slot| slot.has_expired(txn.read_ts())) {
@@ -226,7 +228,7 @@ pub struct Team {
 impl Team {
     /// Returns `None` if this node must work alone. Sends nothing.
     pub fn new(db: &Db, env: &Env) -> Option<Team> {
-        if db.begin(TxnOptions::default()).is_on_single_node() {
+        if db.begin(TxnOptions::default()).gateway().is_only_node() {
             return None;
         }
         let nodes = db.reports().nodes().into_iter().map(|node| node.0).collect();
@@ -355,7 +357,7 @@ impl Team {
         }
         let keys: Vec<Bytes> = (0..own.len()).map(|at| board.key(RESULT, at)).collect();
         let mut txn = self.claims.db.begin(TxnOptions::default());
-        let mut stored = txn.get_many(&keys).await.or_sql()?;
+        let mut stored = txn.read_many(&keys, Access::Plain).await.or_sql()?;
         if self.claims.env.mutation(Mutant::DivisionDropsResults) {
             stored.fill(Some(codec::encode(&())));
         }

@@ -29,7 +29,7 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_rows::OrSql;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::cut_bytes;
-use txn::db::{Db, TxnError, TxnHandle, TxnMeta, TxnOptions};
+use txn::db::{Access, Db, TxnError, TxnHandle, TxnMeta, TxnOptions};
 
 use crate::claim::{Claim, Claims, Heartbeat, Kind, Record};
 use crate::codec::{self, decode_in_txn};
@@ -473,7 +473,7 @@ pub fn put(txn: &mut TxnHandle, job: &Job) -> Result<(), TxnError> {
 /// Reads and locks an active job.
 #[txn::boxed]
 pub async fn lock(txn: &mut TxnHandle, key: JobKey) -> Result<Option<Job>, TxnError> {
-    let found = txn.get_for_update(keys::job(key.table, key.id)).await?;
+    let found = txn.read(keys::job(key.table, key.id), Access::FOR_UPDATE).await?;
     found.map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 
@@ -487,7 +487,7 @@ pub async fn read(db: &Db, key: JobKey) -> Result<Option<Job>, TxnError> {
 #[txn::boxed]
 pub async fn read_in(txn: &mut TxnHandle, key: JobKey) -> Result<Option<Job>, TxnError> {
     let both = [keys::job(key.table, key.id), keys::ended_job(key.id)];
-    let found = txn.get_many(&both).await?;
+    let found = txn.read_many(&both, Access::Plain).await?;
     found.into_iter().flatten().next().map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 

@@ -30,7 +30,9 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions, Validate};
+use txn::db::{
+    Access, CommitDeadline, Condition, Db, KeyRole, TxnError, TxnHandle, TxnOptions, Validate,
+};
 use txn::{NodeId, Timestamp};
 
 use self::snapshots::{Issuer, Ledger};
@@ -254,7 +256,10 @@ impl TransactionId {
                 lock(&self.issued).ledger.failed.insert(database, id);
                 Err(snapshots::overtaken())
             }
-            _ => txn.put_witness(key, Bytes::from_static(COMMITTED)).or_sql(),
+            _ => {
+                txn.mark_key(&key, KeyRole::Witness);
+                txn.put(key, Bytes::from_static(COMMITTED)).or_sql()
+            }
         }
     }
 }
@@ -264,7 +269,7 @@ async fn are_present<const N: usize>(
     txn: &mut TxnHandle,
     keys: [Bytes; N],
 ) -> SqlResult<[bool; N]> {
-    let found = txn.with(Validate::AtCommit).get_many(&keys).await.or_sql()?;
+    let found = txn.with(Validate::AtCommit).read_many(&keys, Access::Plain).await.or_sql()?;
     Ok(std::array::from_fn(|at| found.get(at).is_some_and(Option::is_some)))
 }
 
@@ -481,7 +486,7 @@ async fn decide(
     let decided = db.run(TxnOptions::default(), |txn| {
         Box::pin(async move {
             let key = outcome_key(database, id);
-            txn.commit_before(CommitDeadline::new(expiry_of(id)));
+            txn.require(Condition::Before(CommitDeadline::new(expiry_of(id))));
             if let Some(stored) = txn.get(key.clone()).await? {
                 return Ok(stored);
             }

@@ -30,7 +30,7 @@ use sql_rows::OrSql;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::TxnOptions;
+use txn::db::{TxnOptions, shared_snapshot};
 
 /// The number of LSNs in a millisecond.
 const PER_MILLISECOND: u64 = 1 << 22;
@@ -83,7 +83,8 @@ impl Lsn {
     /// has reached it. This is `pg_current_wal_lsn()`, and the start of a new slot.
     #[txn::boxed]
     pub async fn current(engine: &SqlEngine) -> SqlResult<Lsn> {
-        let horizon = engine.db.begin(TxnOptions::default()).export_snapshot().await.or_sql()?;
+        let horizon =
+            shared_snapshot::export(&mut engine.db.begin(TxnOptions::default())).await.or_sql()?;
         let boundary = horizon.next_millisecond();
         engine.env.clock.reach(boundary).await;
         Ok(Lsn(boundary.raw()))

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{At, OwnWrites, RowLock, TxnHandle, Validate};
+use txn::db::{Access, At, OwnWrites, RowLock, TxnHandle, Validate};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -185,7 +185,7 @@ pub async fn fetch(
 /// Reads chunks, and leaves the keys of the missing ones.
 async fn peek(txn: &mut TxnHandle, keys: &mut Vec<Bytes>, found: &mut Chunks) -> SqlResult<()> {
     for keys in keys.chunks(READ_CHUNKS) {
-        let values = txn.look_at_many(keys, RowLock::UPDATE).await.or_sql()?;
+        let values = txn.read_many(keys, Access::Peek).await.or_sql()?;
         found.extend(keys.iter().zip(values).filter_map(|(key, it)| Some((key.clone(), it?))));
     }
     keys.retain(|key| !found.contains_key(key));
@@ -204,7 +204,7 @@ pub async fn are_in(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<b
     let span = row::index_span(table.place(), table.primary_id().side());
     // Only an empty span is relied on, so writers of large values do not fail the caller.
     let rows = txn
-        .look_at_rows((span.start.clone(), span.end.clone()), Order::Ascending, 1, RowLock::UPDATE)
+        .read_span((span.start.clone(), span.end.clone()), Order::Ascending, 1, Access::Peek)
         .await;
     if !rows.or_sql()?.is_empty() {
         return Ok(true);

@@ -29,7 +29,7 @@ use sql_catalog::function::LogicalMessage;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::api::ABOUT_DELETIONS;
-use txn::db::{TxnHandle, change_tag};
+use txn::db::{TxnHandle, change_tag, written};
 
 use crate::errors::OrSql;
 use crate::row;
@@ -56,7 +56,7 @@ fn corrupted() -> SqlError {
 /// Returns whether the transaction records its changes of a table (NOTES-2).
 #[inline]
 pub fn is_recorded(txn: &TxnHandle, table: &TableDescriptor) -> bool {
-    match txn.last_change() {
+    match txn.writes().last_change {
         0 => table.layout.is_recorded && table.is_publishable(),
         _ => table.is_recordable(),
     }
@@ -73,7 +73,7 @@ impl Place {
 
     /// Returns a place after all earlier ones of the transaction.
     pub fn next(txn: &mut TxnHandle) -> Place {
-        Place(txn.next_change() << 1)
+        Place(written::next_change(txn) << 1)
     }
 
     /// Like [`Place::next`], for several changes.
@@ -181,8 +181,8 @@ impl RowNote {
 /// Returns the transaction's [`Writer`].
 pub fn writer(txn: &TxnHandle) -> Writer {
     let mut writer = [0; 16];
-    writer[..8].copy_from_slice(&txn.began().raw().to_be_bytes());
-    writer[8..].iter_mut().zip(txn.id().iter()).for_each(|(own, byte)| *own = *byte);
+    writer[..8].copy_from_slice(&txn.meta().began().raw().to_be_bytes());
+    writer[8..].iter_mut().zip(txn.meta().id.iter()).for_each(|(own, byte)| *own = *byte);
     writer
 }
 

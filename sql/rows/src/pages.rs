@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{Db, TxnHandle};
+use txn::db::{Access, Db, TxnHandle};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -51,7 +51,8 @@ impl Pages {
     #[txn::boxed]
     pub async fn next(&mut self, txn: &mut TxnHandle) -> SqlResult<Option<Rows>> {
         let span = (self.unread.start.clone(), self.unread.end.clone());
-        let mut rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;
+        let mut rows =
+            txn.read_span(span, Order::Ascending, self.limit, Access::Plain).await.or_sql()?;
         if let Some(loader) = &self.loader
             && rows.iter().any(|(_, stored)| row::is_partial(stored))
         {

@@ -7,7 +7,7 @@ use prost::Message;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_values::error::SqlResult;
-use txn::db::TxnHandle;
+use txn::db::{Flush, TxnHandle, written};
 
 use crate::errors::OrSql;
 use crate::notes::{self, Origin, Place, RowNote, Stamp};
@@ -24,7 +24,7 @@ pub struct Recorder {
     values: BTreeMap<QualifiedTableId, Vec<Vec<u8>>>,
     /// The place of all further changes, once their order may violate a constraint.
     unordered: Option<Place>,
-    /// Results of [`TxnHandle::own_writes`] that needed a request.
+    /// Results of [`txn::db::written::own_writes`] that needed a request.
     fetched: BTreeMap<Bytes, Option<Bytes>>,
 }
 
@@ -41,8 +41,8 @@ impl Recorder {
     /// Looks up together which of these rows the transaction has written.
     #[txn::boxed]
     pub async fn prefetch(&mut self, txn: &mut TxnHandle, mut keys: Vec<Bytes>) -> SqlResult<()> {
-        keys.retain(|key| txn.known_own_write(key).is_none());
-        let values = txn.own_writes(&keys).await.or_sql()?;
+        keys.retain(|key| written::known_own_write(txn, key).is_none());
+        let values = written::own_writes(txn, &keys).await.or_sql()?;
         self.fetched = keys.into_iter().zip(values).collect();
         Ok(())
     }
@@ -134,9 +134,11 @@ impl Recorder {
         key: &Bytes,
         successor: &[u8],
     ) -> SqlResult<Option<Bytes>> {
-        let own = match txn.known_own_write(key).or_else(|| self.fetched.remove(key)) {
+        let own = match written::known_own_write(txn, key).or_else(|| self.fetched.remove(key)) {
             Some(own) => own,
-            None => txn.own_writes(std::slice::from_ref(key)).await.or_sql()?.pop().flatten(),
+            None => {
+                written::own_writes(txn, std::slice::from_ref(key)).await.or_sql()?.pop().flatten()
+            }
         };
         let Some(stored) = own.as_ref().filter(|stored| row::is_partial(stored)) else {
             return Ok(own);
@@ -146,12 +148,12 @@ impl Recorder {
         let side = row::index_prefix(table.place(), table.primary_id().side());
         let chunks: Vec<Bytes> = removed.iter().flat_map(|it| it.keys(&side)).collect();
         for chunk in chunks {
-            let found = txn.own_writes(std::slice::from_ref(&chunk)).await.or_sql()?;
+            let found = written::own_writes(txn, std::slice::from_ref(&chunk)).await.or_sql()?;
             if let Some(bytes) = found.into_iter().flatten().next() {
                 // A copy that no note refers to is harmless, so a failure need not undo it.
                 let key = notes::copy_key(table.place(), &notes::writer(txn), &chunk);
                 txn.put(key, bytes).or_sql()?;
-                txn.make_room().await.or_sql()?;
+                txn.flush(Flush::IfFull).await.or_sql()?;
             }
         }
         Ok(own)

@@ -13,7 +13,8 @@ pub(super) fn begin_statement(session: &Session, statement: &Statement) {
         Statement::Execute { .. } => true,
         _ => false,
     };
-    let has_written = matches!(&session.state, State::Open(open) if !open.txn.has_only_read());
+    let has_written =
+        matches!(&session.state, State::Open(open) if !open.txn.writes().has_only_read);
     let may_queue = is_query
         && session.client.connection_id != 0
         && !has_written

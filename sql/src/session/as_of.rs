@@ -147,7 +147,7 @@ async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
         let text = format!("AS OF SYSTEM TIME: {text}");
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text).at_if(as_of.position)
     };
-    let had_read = matches!(&session.state, State::Open(open) if open.txn.has_read());
+    let had_read = matches!(&session.state, State::Open(open) if open.txn.reads().has_read);
     let text = format!("SELECT {}", as_of.text);
     let placed = |error| SqlError { position: as_of.position, ..error };
     let mut cx = session.statement_context()?;
@@ -162,7 +162,7 @@ async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
     let mut rows = Collected::default();
     cx.run(&plan, &[], &mut rows).await.map_err(placed)?;
     let mut rows = rows.0;
-    let has_read = matches!(&session.state, State::Open(open) if open.txn.has_read());
+    let has_read = matches!(&session.state, State::Open(open) if open.txn.reads().has_read);
     if has_read != had_read || rows.len() != 1 {
         return Err(invalid("only constant expressions are allowed"));
     }

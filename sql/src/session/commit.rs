@@ -39,9 +39,7 @@ impl Session {
 
     /// Call before the session waits for its client, so that an idle block holds up nothing needlessly.
     pub(super) async fn become_idle(&mut self) {
-        if let State::Open(open) = &mut self.state
-            && open.txn.has_idle_claims()
-        {
+        if let State::Open(open) = &mut self.state {
             open.txn.withdraw_claims().await;
         }
         self.rest();
@@ -253,7 +251,7 @@ impl Session {
         let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
         self.audit.may_have_committed = true;
         let span = spans::commit();
-        let (id, has_writes) = (self.resources.transaction_id.get(), open.txn.has_writes());
+        let (id, has_writes) = (self.resources.transaction_id.get(), open.txn.writes().has_writes);
         id.iter().filter(|_| has_writes).for_each(|id| id.begin_commit());
         let is_droppable = self.engine.env.mutation(Mutant::CancelledTakenForUndone);
         let result = open.commit((!is_droppable).then_some(&self.interrupt)).await;
@@ -298,7 +296,7 @@ impl Session {
     /// Makes a transaction that has asked for its ID commit its outcome with its other writes.
     async fn add_outcome(&mut self) -> SqlResult<()> {
         match (&mut self.state, self.resources.transaction_id.get()) {
-            (State::Open(open), Some(id)) if open.txn.has_writes() => {
+            (State::Open(open), Some(id)) if open.txn.writes().has_writes => {
                 id.join_commit(&self.engine.db, &mut open.txn, self.engine.env.clock.now()).await
             }
             _ => Ok(()),
@@ -309,11 +307,11 @@ impl Session {
     fn add_commit_note(&mut self) -> SqlResult<()> {
         let State::Open(open) = &mut self.state else { return Ok(()) };
         let (OpenTxn { txn, catalog, .. }, id) = (&mut **open, &self.resources.transaction_id);
-        if !(id.is_assigned() || catalog.is_changing()) || !txn.has_writes() {
+        if !(id.is_assigned() || catalog.is_changing()) || !txn.writes().has_writes {
             return Ok(());
         }
         let mut tables = catalog.changed().filter_map(|id| catalog.known_by_id(id)?.relation());
-        if txn.last_change() == 0 && !tables.any(|table| notes::is_recorded(txn, table)) {
+        if txn.writes().last_change == 0 && !tables.any(|table| notes::is_recorded(txn, table)) {
             return Ok(());
         }
         let objects = catalog.changed().map(|id| id.0).collect();

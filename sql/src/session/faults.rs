@@ -136,7 +136,7 @@ impl Session {
         let State::Open(open) = &self.state else { return None };
         // The second step of a schema change, and DDL in functions, do not set `has_run_ddl`.
         let has_ddl = faults.has_run_ddl || self.running.changes_schema || self.has_changed_schemas;
-        if has_ddl || !open.jobs.is_empty() || !open.txn.has_writes() {
+        if has_ddl || !open.jobs.is_empty() || !open.txn.writes().has_writes {
             return None;
         }
         let is_first = faults.rates.replace(rates) != Some(rates);

@@ -72,11 +72,11 @@ impl HorizonChoice {
     /// Learns from an error that the statement could not hide by a restart.
     pub(super) fn note_error(&mut self, engine: &SqlEngine, state: &State, error: &SqlError) {
         let State::Open(open) = state else { return };
-        if error.state != SqlState::SERIALIZATION_FAILURE || !open.txn.is_uncertain_reader() {
+        if error.state != SqlState::SERIALIZATION_FAILURE || !open.txn.reads().is_uncertain_reader {
             return;
         }
         let end = engine.env.clock.monotonic() + FALLBACK;
-        if open.txn.has_regional_snapshot() {
+        if open.txn.reads().has_polled_region {
             self.global_until = end;
         }
         if open.explicit && !open.read_only {

@@ -149,8 +149,8 @@ impl Session {
         let (mut started, mut checkpoint) = (0, None);
         if let State::Open(open) | State::Failed(Some(open)) = &mut self.state {
             // From now on, the gateway may continue the transaction.
-            open.txn.commit_through(hosting.gateway.clone(), &mut None);
-            (started, checkpoint) = (open.started, Some(open.txn.checkpoint()));
+            Warrant::require(&mut open.txn, hosting.gateway.clone(), &mut None);
+            (started, checkpoint) = (open.started, Some(Checkpoint::of(&open.txn)));
         } else {
             draws = Draws::default();
         }
@@ -175,7 +175,7 @@ impl Session {
             return;
         };
         if hosting.unused.is_some() && Destination::is_writer(plan) {
-            open.txn.commit_through(hosting.gateway.clone(), &mut hosting.unused);
+            Warrant::require(&mut open.txn, hosting.gateway.clone(), &mut hosting.unused);
         }
         if hosting.is_chosen_by_key && !hosting.has_strayed {
             let (db, own) = (&self.engine.db, self.engine.env.node_id);
@@ -197,7 +197,7 @@ impl Session {
     pub(super) fn involve_gateway(&mut self, sink: &dyn ResultSink) {
         let Some(mut hosting) = self.hosting.take() else { return };
         let tag = hosting.last_tag.take();
-        if matches!(&self.state, State::Open(open) if open.txn.has_writes()) {
+        if matches!(&self.state, State::Open(open) if open.txn.writes().has_writes) {
             // The gateway could not take over a job.
             let has_jobs = matches!(&self.state, State::Open(open) if !open.jobs.is_empty());
             let ending = tag.as_deref().filter(|_| !has_jobs).zip(sink.unsent());
@@ -208,7 +208,7 @@ impl Session {
             });
             hosting.gateway.expect_commit(ending, hosting.commits == self.retry.commits);
             if let State::Open(open) = &mut self.state {
-                open.txn.commit_through(hosting.gateway.clone(), &mut hosting.unused);
+                Warrant::require(&mut open.txn, hosting.gateway.clone(), &mut hosting.unused);
             }
         }
         self.hosting = Some(hosting);

@@ -31,7 +31,7 @@ use sql_settings::settings::MAINTENANCE_PATH;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{StatementOptions, Txn, TxnError, TxnHandle, TxnOptions};
+use txn::db::{StatementOptions, Txn, TxnError, TxnHandle, TxnOptions, WaitLink};
 
 use super::retry::is_transient;
 use super::{Login, Session, SqlEngine, replication};
@@ -238,8 +238,8 @@ async fn record_alone(engine: &SqlEngine, job: &Job) -> SqlResult<()> {
     if job.awaited_by.is_some() {
         // It holds no lock while it waits, so any cycle passes through the awaiting session
         // (JOB-3).
-        txn.belongs_to(job.awaited_by.clone());
-        txn.prevail_in_deadlocks();
+        txn.link_waits(WaitLink::Session(job.awaited_by.clone()));
+        txn.link_waits(WaitLink::Prevailing);
     }
     record(&mut txn, job, engine.now()).await?;
     txn.commit().await.map(|_| ()).or_sql()
@@ -380,10 +380,10 @@ impl Runner {
             engine.activities.set_job_locks(self.connection, locks);
         }
         if job.awaited_by.is_some() {
-            cx.open.txn.belongs_to(job.awaited_by.clone());
+            cx.open.txn.link_waits(WaitLink::Session(job.awaited_by.clone()));
             cx.open.catalog.session_waits().set_owner(job.awaited_by.clone());
             if self.deadlocks >= MAX_DEADLOCKS {
-                cx.open.txn.prevail_in_deadlocks();
+                cx.open.txn.link_waits(WaitLink::Prevailing);
             }
         }
         if is_transfer {

@@ -28,6 +28,6 @@ impl Session {
     /// True if the running statement's output must be discarded unless it commits, because it may
     /// show a version that is not durable (TXN-PROVISIONAL-1).
     pub fn withholds_result(&self) -> bool {
-        matches!(&self.state, State::Open(open) if open.txn.is_optimistic())
+        matches!(&self.state, State::Open(open) if open.txn.attempt().is_optimistic)
     }
 }

@@ -51,7 +51,9 @@ impl Session {
     /// Returns false if the replay has ended its transaction.
     pub async fn step_replay(&mut self, step: Replay<'_>) -> bool {
         match &mut self.state {
-            State::Open(open) | State::Failed(Some(open)) => open.txn.replay(step).await.is_ok(),
+            State::Open(open) | State::Failed(Some(open)) => {
+                step.apply(&mut open.txn).await.is_ok()
+            }
             State::Failed(None) | State::Idle => false,
         }
     }
@@ -97,7 +99,9 @@ impl Session {
 
     /// Fails a commit whose client may have acted on other results than this run's.
     pub(super) fn check_verified(&self) -> SqlResult<()> {
-        if self.is_unverified() && matches!(&self.state, State::Open(it) if it.txn.has_writes()) {
+        if self.is_unverified()
+            && matches!(&self.state, State::Open(it) if it.txn.writes().has_writes)
+        {
             let text = "the repeated statements have given other results";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }

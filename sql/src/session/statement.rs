@@ -10,7 +10,7 @@ use sql_statement::context::routines::{nested, paused};
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::context::{StatementContext, loads, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{OnDeadlock, StatementOptions, Validate, WithPolicy};
+use txn::db::{OnDeadlock, SnapshotRule, StatementOptions, Validate, WithPolicy};
 
 use super::context::session_context;
 use super::cursor::plpgsql;
@@ -164,7 +164,7 @@ impl Session {
         open.txn.note_request(if portal.is_some() { clock.latest() } else { clock.now() });
         if open.is_read_committed() {
             open.begin_statement().await?;
-        } else if open.explicit && open.statements == 0 && !open.txn.has_read() {
+        } else if open.explicit && open.statements == 0 && !open.txn.reads().has_read {
             // As in PostgreSQL, the first statement takes the snapshot, not BEGIN.
             open.txn.try_catch_up().await.or_sql()?;
         }
@@ -233,7 +233,7 @@ impl Session {
             entry.set_locks(locks);
         }
         if open.read_only && open.explicit {
-            open.txn.declare_read_only();
+            open.txn.set_snapshot(SnapshotRule::ReadOnly);
         }
         open.catalog.set_lock_timeout(lock_timeout);
         open.catalog.set_statement(store::Statement {

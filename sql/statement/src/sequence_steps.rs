@@ -12,7 +12,7 @@ use sql_catalog_store::sequence::{self, Place, Stocked, Stored, not_a_sequence};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Mutant;
 use txn::api::Restock;
-use txn::db::{TxnError, TxnHandle};
+use txn::db::{TxnError, TxnHandle, stock};
 
 /// The outcome of a [`Step`]. An SQL error leaves the transaction usable.
 type Outcome<'t, T> = BoxFuture<'t, Result<SqlResult<T>, TxnError>>;
@@ -146,7 +146,10 @@ fn fill_stock(
     let Ok((block, state)) = definition.take("", state, request.ahead) else { return Ok(None) };
     let (place, count) = (request.place(known), block.remaining());
     sequence::put_marked(txn, place, state, Some(mark))?;
-    txn.restock_at_commit(Restock { key: place.key(), count, label: known.version, inherits });
+    stock::restock_at_commit(
+        txn,
+        Restock { key: place.key(), count, label: known.version, inherits },
+    );
     Ok(Some(state.stamp))
 }
 
@@ -161,7 +164,7 @@ pub(crate) async fn top_up(
         let Some(known) = request.known else { continue };
         let key = request.place(known).key();
         if range.is_none() {
-            range = Some(txn.range_around(key.clone()).await?);
+            range = Some(stock::range_around(txn, key.clone()).await?);
         }
         if range.as_ref().is_some_and(|range| range.contains(&key)) {
             keys.push(key);
@@ -175,7 +178,7 @@ pub(crate) async fn top_up(
         return Ok(Vec::new());
     }
     // Under the locks, the stocks can only shrink.
-    let (stocks, mut filled) = (txn.stocks(keys.clone()).await?, Vec::new());
+    let (stocks, mut filled) = (stock::read(txn, keys.clone()).await?, Vec::new());
     for ((key, (request, version)), found) in keys.iter().zip(requests).zip(states) {
         if let Some((state, mark)) = found.filter(|(_, mark)| mark.version == version)
             && let Some(left) = stocks.get(key).map(|it| it.stock)
@@ -319,10 +322,10 @@ pub(crate) fn set(txn: &mut TxnHandle, request: Request) -> Outcome<'_, bool> {
     Box::pin(async move {
         let is_overtaken = |state: SequenceState, txn: &TxnHandle| {
             request.stamp.is_some_and(|stamp| stamp != state.stamp)
-                && !txn.mutation(Mutant::SequenceSetBack)
+                && !txn.gateway().mutation(Mutant::SequenceSetBack)
         };
         // Returning values voids no other node's block, so it keeps the mark.
-        let keeps_mark = request.stamp.is_some() || txn.mutation(Mutant::SetvalKeepsMark);
+        let keeps_mark = request.stamp.is_some() || txn.gateway().mutation(Mutant::SetvalKeepsMark);
         let Request { value, is_called, .. } = request;
         if let Some(known) = request.known
             && let place = request.place(known)

@@ -25,7 +25,7 @@ use sql_values::error::SqlResult;
 use sql_values::shares::{Limit, Tenant};
 use tokio::sync::oneshot;
 use txn::Env;
-use txn::db::{Db, TxnHandle, TxnOptions};
+use txn::db::{Db, TxnHandle, TxnOptions, bytes_in};
 
 /// A measurement reads this far in the past, where it disturbs no writer.
 const SNAPSHOT_AGE: Duration = Duration::from_secs(4);
@@ -270,7 +270,7 @@ impl SizeLimits {
             Tenant::Role(role) => role,
             Tenant::Database(id) => {
                 let span = row::prefix_span(&row::database_prefix(DatabaseId(id)));
-                return Ok(txn.bytes_in(&[span]).await.or_sql()?.into_iter().sum());
+                return Ok(bytes_in(&mut txn, &[span]).await.or_sql()?.into_iter().sum());
             }
         };
         let mut size = 0;
@@ -279,7 +279,7 @@ impl SizeLimits {
             let tables = all.iter().filter_map(Descriptor::relation);
             let owned = tables.filter(|table| table.is_stored() && table.rights.own.owner == role);
             let spans = Vec::from_iter(owned.map(|it| row::table_span(database.id.place(it.id))));
-            size += txn.bytes_in(&spans).await.or_sql()?.into_iter().sum::<u64>();
+            size += bytes_in(&mut txn, &spans).await.or_sql()?.into_iter().sum::<u64>();
             self.env.pace().await;
         }
         Ok(size)

@@ -10,7 +10,9 @@ use sql_catalog_store::keys;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Db, Isolation, LockStrength, RowLock, SessionLocks, Txn, TxnHandle};
+use txn::db::{
+    Condition, Db, Isolation, LockStrength, RowLock, SessionLocks, Txn, TxnHandle, shared_snapshot,
+};
 
 /// Formats a timestamp in the shape of PostgreSQL's identifiers.
 fn identifier(raw: u64) -> String {
@@ -31,8 +33,8 @@ pub(crate) async fn export(
         let text = "cannot export a snapshot from a subtransaction";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
     }
-    let raw = txn.export_snapshot().await.or_sql()?.raw();
-    txn.rely_on(&keys::never_written());
+    let raw = shared_snapshot::export(txn).await.or_sql()?.raw();
+    txn.require(Condition::Unchanged(&keys::never_written()));
     Ok((AdvisoryKey::Snapshot(raw), identifier(raw)))
 }
 
@@ -69,7 +71,7 @@ pub async fn import(db: &Db, database: DatabaseId, txn: &mut Txn, text: &str) ->
     if db.locks((key.clone(), row::after(&key))).await.or_sql()?.is_empty() {
         return Err(invalid().detail("No open transaction in this database has exported it."));
     }
-    txn.import_snapshot(Timestamp::from_raw(raw)).await.or_sql()?;
-    txn.rely_on(&keys::never_written());
+    shared_snapshot::import(txn, Timestamp::from_raw(raw)).await.or_sql()?;
+    txn.require(Condition::Unchanged(&keys::never_written()));
     Ok(())
 }

@@ -12,7 +12,7 @@ use sql::session::Session;
 use sql::types::{Datum, SqlType};
 use tokio::time::Instant;
 use txn::Env;
-use txn::db::{Config, Db, Txn, TxnOptions};
+use txn::db::{Access, Config, Db, Flush, Txn, TxnOptions};
 use txn_testing::{CrashableScope, LocalCluster};
 
 use super::{
@@ -275,7 +275,7 @@ pub(super) async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session,
     }
     let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
     let mut txn = db.begin(TxnOptions::default());
-    assert!(txn.get_many_for_update(&keys).await.expect("reads")[0].is_some());
+    assert!(txn.read_many(&keys, Access::FOR_UPDATE).await.expect("reads")[0].is_some());
     txn
 }
 
@@ -371,7 +371,7 @@ async fn a_build_that_is_cancelled_is_undone() {
     encode_key_datum(&mut key, SqlType::Int4, &Datum::Int4(1300), false).unwrap();
     let mut lock = lock_row(&cluster, &mut one, 1300).await;
     lock.delete(key.into()).unwrap();
-    lock.send_buffered().await.unwrap();
+    lock.flush(Flush::Begin).await.unwrap();
     ok(&mut one, "set statement_timeout = '4s'").await;
     let (built, ()) = futures::join!(run(&mut one, "create index t_b on t (b)"), async {
         pause(1_000).await;

@@ -57,7 +57,7 @@ async fn a_dropped_table_keeps_its_gc_age_until_that_has_passed() {
     let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
     let zones = async || {
         let all = vec![0].into()..vec![0xff].into();
-        db.begin(TxnOptions::default()).zone_configs(all).await.unwrap().len()
+        txn::zone_config::list(&mut db.begin(TxnOptions::default()), all).await.unwrap().len()
     };
     ok(&mut session, CREATE).await;
     ok(&mut session, "alter table t configure zone using gc.ttlseconds = 60").await;

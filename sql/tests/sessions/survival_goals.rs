@@ -47,7 +47,9 @@ async fn home(session: &mut Session, table: &str) -> String {
 }
 
 async fn system(node: &SqlEngine) -> String {
-    let rule = node.db.begin(TxnOptions::default()).zone_config(&system_span().start).await;
+    let rule =
+        txn::zone_config::get(&mut node.db.begin(TxnOptions::default()), &system_span().start)
+            .await;
     rule.expect("the read succeeds").and_then(|rule| rule.regions).map_or("none".into(), |config| {
         format!("{} of {}: {}", config.primary, config.regions.join(" "), config.goal().name())
     })
@@ -194,7 +196,7 @@ async fn a_catalog_query_in_a_database_with_regions_reads_only_the_changes() {
     ok(&mut session(&node), APP).await;
     // This cluster has no task that follows the rules.
     let all = system_span().start..vec![u8::MAX].into();
-    let rules = node.db.begin(TxnOptions::default()).zone_configs(all).await;
+    let rules = txn::zone_config::list(&mut node.db.begin(TxnOptions::default()), all).await;
     cluster.reload_zone_configs(rules.expect("the read succeeds"));
     let mut app = session_in(&node, "app").await;
     ok(&mut app, &String::from_iter((0..100).map(|n| format!("create table t{n} ();")))).await;

@@ -7,7 +7,7 @@ use sql::row::{index_span, table_span};
 use sql::session::{Session, TxnStatus, resume_jobs};
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{FIRST_INDEX, TableId};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{Access, Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::ingestion::{change_with_writes, ingested};
@@ -49,7 +49,9 @@ async fn hold_up(cluster: &Arc<LocalCluster>, session: &mut Session) -> Txn {
     let span = index_span(place(session).await, FIRST_INDEX);
     let rows = db(cluster).begin(TxnOptions::default()).scan(span.start, span.end, 1_050).await;
     let mut txn = db(cluster).begin(TxnOptions::default());
-    txn.get_for_update(rows.expect("reads").pop().expect("a row").key).await.expect("locks");
+    txn.read(rows.expect("reads").pop().expect("a row").key, Access::FOR_UPDATE)
+        .await
+        .expect("locks");
     txn
 }
 

@@ -21,54 +21,55 @@ impl Piece for Amend {
     }
 }
 
-impl TxnHandle {
-    /// Replaces values that the transaction has read with equivalent ones, without waiting for locks
-    /// and without failing other transactions. The keys must ascend. The transaction sees the new
-    /// values once it has advanced to the returned timestamp, and commits above it.
-    ///
-    /// Also returns the requests that were refused, in order: those for keys that this transaction
-    /// has written, or that another has written since the snapshot or keeps writing.
-    #[kv::boxed]
-    pub async fn amend(&mut self, all: Vec<Amend>) -> Result<(Timestamp, Vec<Amend>), TxnError> {
-        self.ensure_open()?;
-        let (mut refused, mut pending): (Vec<_>, Vec<_>) = all.into_iter().partition(|amend| {
-            self.buffer.get(&amend.key).is_some()
-                || self.is_in_flight(&amend.key)
-                || amend.value.len() > MAX_VALUE_BYTES
-        });
-        let (meta, mut written) = (self.state.meta.clone(), Timestamp::ZERO);
-        let max_wait_ms = Some(self.sender.config.lock_poll.as_millis() as u32);
-        let batch = |amends: &[Amend]| BatchRequest {
-            txn: Some(meta.clone()),
-            requests: amends.iter().map(|it| request(RequestKind::Amend(it.clone()))).collect(),
-            max_wait_ms,
-            ..BatchRequest::default()
-        };
-        for _ in 0..MAX_WAITS {
-            pending.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-            let sent = std::mem::take(&mut pending);
-            let answers = self.sender.fan_out(sent, self.fan_out_deadline(), batch).await;
-            for (amends, answer) in answers.map_err(TxnError::from_send)? {
-                let response = answer.response;
-                match &response.error {
-                    None => {
-                        written = written.max(Timestamp::from_raw(response.write_ts));
-                        let outcomes = amends.into_iter().zip(&response.responses);
-                        refused.extend(outcomes.filter(|(_, it)| it.skipped).map(|(it, _)| it));
-                    }
-                    Some(error) if error.kind() == ErrorKind::Waiting => pending.extend(amends),
-                    // The replaced versions are larger than the new ones.
-                    Some(error) if error.kind() == ErrorKind::TooLarge => refused.extend(amends),
-                    Some(error) => return self.settle(Err(TxnError::from_server(error))),
+/// Replaces values that the transaction has read with equivalent ones, without waiting for locks
+/// and without failing other transactions. The keys must ascend. The transaction sees the new
+/// values once it has advanced to the returned timestamp, and commits above it.
+///
+/// Also returns the requests that were refused, in order: those for keys that this transaction
+/// has written, or that another has written since the snapshot or keeps writing.
+#[kv::boxed]
+pub async fn amend(
+    txn: &mut TxnHandle,
+    all: Vec<Amend>,
+) -> Result<(Timestamp, Vec<Amend>), TxnError> {
+    txn.ensure_open()?;
+    let (mut refused, mut pending): (Vec<_>, Vec<_>) = all.into_iter().partition(|amend| {
+        txn.buffer.get(&amend.key).is_some()
+            || txn.is_in_flight(&amend.key)
+            || amend.value.len() > MAX_VALUE_BYTES
+    });
+    let (meta, mut written) = (txn.state.meta.clone(), Timestamp::ZERO);
+    let max_wait_ms = Some(txn.sender.config.lock_poll.as_millis() as u32);
+    let batch = |amends: &[Amend]| BatchRequest {
+        txn: Some(meta.clone()),
+        requests: amends.iter().map(|it| request(RequestKind::Amend(it.clone()))).collect(),
+        max_wait_ms,
+        ..BatchRequest::default()
+    };
+    for _ in 0..MAX_WAITS {
+        pending.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        let sent = std::mem::take(&mut pending);
+        let answers = txn.sender.fan_out(sent, txn.fan_out_deadline(), batch).await;
+        for (amends, answer) in answers.map_err(TxnError::from_send)? {
+            let response = answer.response;
+            match &response.error {
+                None => {
+                    written = written.max(Timestamp::from_raw(response.write_ts));
+                    let outcomes = amends.into_iter().zip(&response.responses);
+                    refused.extend(outcomes.filter(|(_, it)| it.skipped).map(|(it, _)| it));
                 }
+                Some(error) if error.kind() == ErrorKind::Waiting => pending.extend(amends),
+                // The replaced versions are larger than the new ones.
+                Some(error) if error.kind() == ErrorKind::TooLarge => refused.extend(amends),
+                Some(error) => return txn.settle(Err(TxnError::from_server(error))),
             }
         }
-        refused.append(&mut pending);
-        refused.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-        self.sender.env.clock.reach(written).await;
-        if !self.state.is_historical() {
-            self.commit_after(written);
-        }
-        Ok((written, refused))
     }
+    refused.append(&mut pending);
+    refused.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+    txn.sender.env.clock.reach(written).await;
+    if !txn.state.is_historical() {
+        txn.state.forward_writes(written);
+    }
+    Ok((written, refused))
 }

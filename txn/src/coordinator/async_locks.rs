@@ -450,7 +450,7 @@ impl TxnHandle {
             && self.protects_locks()
             && strength != LockStrength::KeyShare
             && !self.mutation(Mutant::CommitOverLostLocks)
-            && (self.locks.asynchronous.pending.is_some() || !self.is_on_single_node())
+            && (self.locks.asynchronous.pending.is_some() || !self.sender.is_only_node())
         {
             self.note_grants(strength, std::iter::once(Bytes::copy_from_slice(key)));
         }
@@ -471,7 +471,7 @@ impl TxnHandle {
         if !is_needed || self.read_ts() < state.is_single_node_until {
             return;
         }
-        if self.is_on_single_node() {
+        if self.sender.is_only_node() {
             state.is_single_node_until = self.read_ts().saturating_add(ROUND_DELAY);
             return;
         }

@@ -30,6 +30,7 @@ pub struct Savepoint(u32);
 pub struct WriteView(Arc<u32>);
 
 impl WriteView {
+    #[inline]
     pub(super) fn sequence(&self) -> u32 {
         *self.0
     }
@@ -103,6 +104,7 @@ impl WriteBuffer {
         }
     }
 
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -118,6 +120,7 @@ impl WriteBuffer {
     }
 
     /// Number of the last write; zero before the first.
+    #[inline]
     pub(crate) fn sequence(&self) -> u32 {
         self.sequence
     }

@@ -15,7 +15,7 @@
 //!
 //! With several regions, that round trip leads to the farthest one. A transaction may therefore poll
 //! only the gateway's region, and move above the clocks and writes of its nodes. A block does so
-//! only if its first read stays in that region ([`TxnHandle::note_first_read`]).
+//! only if its first read stays in that region ([`TxnHandle::begin_plan`]).
 //!
 //! - CERTAINTY-3. Such a poll never shrinks the interval. It only supplies observed timestamps
 //!   (STATE-3), which rule out what those nodes write later. A version is still uncertain on any
@@ -55,9 +55,9 @@ pub enum EarlyMove {
 /// Decides when a transaction ends its uncertainty.
 #[derive(Default)]
 pub(super) struct Certainty {
-    /// See [`Txn::require_stable_snapshot`].
+    /// See [`SnapshotRule::Stable`].
     is_required: bool,
-    /// See [`Txn::declare_read_only`].
+    /// See [`SnapshotRule::ReadOnly`].
     is_read_only: bool,
     /// See [`super::StatementOptions`].
     pub(super) is_restartable: bool,
@@ -65,7 +65,7 @@ pub(super) struct Certainty {
     /// Earlier reads have changed, so a further early move would fail too.
     has_failed_to_move: bool,
     pub(super) prefers_region: bool,
-    /// See [`TxnHandle::note_first_read`].
+    /// The first read of a regional table has stayed in the region.
     has_read_in_region: bool,
     /// Whether all of the statement's plans read within the region, once one has begun.
     pub(super) reads_locally: Option<bool>,
@@ -73,22 +73,70 @@ pub(super) struct Certainty {
     pub(super) scanned_rows: usize,
 }
 
+/// What a plan is about to read. The transaction asks only for the answers that it needs.
+pub trait PlanReads: Sync {
+    /// True if it locks or writes rows.
+    fn locks_rows(&self) -> bool;
+    /// True if it uses a table.
+    fn has_tables(&self) -> bool;
+    /// True if it scans a whole index that other sessions may write often.
+    fn has_full_scan(&self) -> bool;
+    /// Returns whether it reads in the gateway's region, or `None` if it reads no regional table.
+    fn stays_in_region(&self) -> Option<bool>;
+}
+
+/// How a transaction's reads get their timestamp.
+#[derive(Clone, Copy, Debug)]
+pub enum SnapshotRule {
+    /// By this isolation level. Historical transactions ignore it.
+    Level(Isolation),
+    /// The first read fixes the timestamp, so that plain reads never ask for a retry. Has no effect
+    /// after the first read, lock or write, or at READ COMMITTED.
+    Stable,
+    /// As `Stable`, and [`TxnHandle::try_catch_up`] leaves the snapshot alone once it has served peeks. A
+    /// transaction that may write must remain able to catch up.
+    ReadOnly,
+}
+
 impl TxnHandle {
+    /// Moves to a horizon before a plan runs, if the statement's [`EarlyMove`] asks for that.
+    pub async fn begin_plan(&mut self, plan: &impl PlanReads) -> Result<(), TxnError> {
+        // If a block's first read leaves the region, its statement polls the cluster. A later read never
+        // does: the earlier rows could change during the longer poll, and fail the block.
+        if self.awaits_first_read()
+            && !plan.locks_rows()
+            && let Some(is_local) = plan.stays_in_region()
+        {
+            self.certainty.has_read_in_region = is_local;
+            self.certainty.prefers_region &= is_local;
+        }
+        let moves = match self.early_move() {
+            EarlyMove::Never => false,
+            EarlyMove::BeforeFullScan => plan.has_full_scan(),
+            EarlyMove::BeforePlainRead => {
+                self.has_only_read() && plan.has_tables() && !plan.locks_rows()
+                    || plan.has_full_scan()
+            }
+            EarlyMove::BeforeAnyPlan => true,
+        };
+        if moves { self.try_early_move().await } else { Ok(()) }
+    }
+
     /// Returns that option of the statement, or [`EarlyMove::Never`] if a move would gain nothing.
-    pub fn early_move(&self) -> EarlyMove {
+    fn early_move(&self) -> EarlyMove {
         let Certainty { early_move, has_failed_to_move, prefers_region, .. } = self.certainty;
         let is_needless = early_move == EarlyMove::Never
             || has_failed_to_move
             || !self.state.is_uncertain()
             || prefers_region && self.state.has_observed_region()
             // The gateway's own clock reading already rules out later writes.
-            || self.is_on_single_node();
+            || self.sender.is_only_node();
         if is_needless { EarlyMove::Never } else { early_move }
     }
 
     /// Moves to the horizon of the region or of the cluster, unless earlier reads have changed.
     #[kv::boxed]
-    pub async fn try_early_move(&mut self) -> Result<(), TxnError> {
+    async fn try_early_move(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let moved = match self.certainty.prefers_region {
             true => self.observe_region().await,
@@ -105,12 +153,13 @@ impl TxnHandle {
     }
 
     /// True if the transaction has only read, and can still meet uncertain versions.
-    pub fn is_uncertain_reader(&self) -> bool {
+    #[inline]
+    pub(super) fn is_uncertain_reader(&self) -> bool {
         self.state.is_uncertain() && self.has_only_read()
     }
 
-    /// True if the caller should call [`TxnHandle::note_first_read`] before a plan that only reads.
-    pub fn awaits_first_read(&self) -> bool {
+    /// True if the next plan that only reads decides between a poll of the region and one of the cluster.
+    fn awaits_first_read(&self) -> bool {
         let Certainty { prefers_region, has_read_in_region, is_read_only, early_move, .. } =
             self.certainty;
         let polls_before_reading = is_read_only && self.is_stable()
@@ -118,23 +167,9 @@ impl TxnHandle {
         prefers_region && !has_read_in_region && polls_before_reading && self.is_uncertain_reader()
     }
 
-    /// Declares whether a block's first read of a regional table stays in the gateway's region. If
-    /// it leaves the region, the running statement polls the cluster.
-    ///
-    /// A later read never does. The earlier rows could change during the longer poll, which would
-    /// fail blocks that otherwise succeed.
-    pub fn note_first_read(&mut self, is_local: bool) {
-        self.certainty.has_read_in_region = is_local;
-        self.certainty.prefers_region &= is_local;
-    }
-
-    /// Declares whether a plan of the running statement expects its data in the gateway's region.
-    pub fn expect_local_reads(&mut self, are_local: bool) {
-        *self.certainty.reads_locally.get_or_insert(true) &= are_local;
-    }
-
     /// True if the transaction has neither locked nor written anything.
-    pub fn has_only_read(&self) -> bool {
+    #[inline]
+    pub(super) fn has_only_read(&self) -> bool {
         self.state.meta.anchor.is_empty() && self.buffer.is_empty()
     }
 
@@ -247,21 +282,15 @@ impl TxnHandle {
 }
 
 impl Txn {
-    /// Fixes the read timestamp at the first read, so that plain reads never ask for a retry. Has
-    /// no effect after the first read, lock or write, or at READ COMMITTED.
-    pub fn require_stable_snapshot(&mut self) {
-        self.certainty.is_required |= !self.has_read();
-    }
-
-    /// As [`Txn::require_stable_snapshot`], and [`TxnHandle::try_catch_up`] leaves the snapshot alone
-    /// once it has served peeks. A transaction that may write must remain able to catch up.
-    pub fn declare_read_only(&mut self) {
-        self.certainty.is_read_only = true;
-        self.require_stable_snapshot();
-    }
-
-    /// True if read-only work has polled only its region, and so can still meet uncertain versions.
-    pub fn has_regional_snapshot(&self) -> bool {
-        self.state.has_observed_region() && self.is_uncertain_reader()
+    /// Applies a rule. Call before any read or lock.
+    pub fn set_snapshot(&mut self, rule: SnapshotRule) {
+        match rule {
+            SnapshotRule::Level(_) if self.state.is_historical() => {}
+            SnapshotRule::Level(isolation) => self.isolation = isolation,
+            SnapshotRule::Stable | SnapshotRule::ReadOnly => {
+                self.certainty.is_read_only |= matches!(rule, SnapshotRule::ReadOnly);
+                self.certainty.is_required |= !self.has_read();
+            }
+        }
     }
 }

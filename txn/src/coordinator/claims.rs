@@ -34,7 +34,7 @@ impl TxnHandle {
     }
 
     /// Call if the transaction may not write some of the rows that it has locked for that.
-    pub fn doubt_claims(&mut self) {
+    pub(super) fn doubt_claims(&mut self) {
         if self.locks.keys.len() <= MAX_LOCKS {
             let all = self.locks.keys.values_mut();
             all.filter(|it| it.claim == Claim::Certain).for_each(|it| it.claim = Claim::Doubtful);
@@ -54,14 +54,15 @@ impl TxnHandle {
 }
 
 impl Txn {
-    /// True if [`Txn::withdraw_claims`] has work to do.
-    pub fn has_idle_claims(&self) -> bool {
-        self.idle_claims().next().is_some()
+    /// Turns the locks of rows that the transaction has not written into those of a query (CLAIMS-1).
+    pub async fn withdraw_claims(&mut self) {
+        if self.idle_claims().next().is_some() {
+            self.send_withdrawals().await;
+        }
     }
 
-    /// Turns the locks of rows that the transaction has not written into those of a query (CLAIMS-1).
     #[kv::boxed]
-    pub async fn withdraw_claims(&mut self) {
+    async fn send_withdrawals(&mut self) {
         let keys = Vec::from_iter(self.idle_claims().cloned());
         for key in &keys {
             self.locks.keys.entry(key.clone()).and_modify(|held| held.claim = Claim::None);

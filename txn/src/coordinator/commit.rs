@@ -109,7 +109,7 @@ pub(super) struct CommitState {
     pub(super) warrants: Option<Arc<dyn super::WarrantSource>>,
     /// The receipt of that node's warrant.
     pub(super) receipt: Option<Box<Receipt>>,
-    /// See [`TxnHandle::restock_at_commit`].
+    /// See [`crate::db::stock::restock_at_commit`].
     pub(super) restock: Vec<Restock>,
     /// The leaseholder has handed back a commit with checks, which the gateway now runs itself.
     pub(super) has_sent_checks: bool,
@@ -119,9 +119,9 @@ pub(super) struct CommitState {
     pub(super) may_defer: bool,
     /// The outcome is unknown, but can no longer change (EVIDENCE-1).
     pub(super) is_final: bool,
-    /// See [`TxnHandle::put_witness`].
-    witness: Option<Bytes>,
-    /// See [`TxnHandle::declare_writes`].
+    /// See [`crate::db::KeyRole::Witness`].
+    pub(super) witness: Option<Bytes>,
+    /// See [`crate::db::Condition::DurableOutside`].
     unlogged: SpanSet,
 }
 
@@ -271,7 +271,7 @@ impl TxnHandle {
                     .chain(locked.last())
                     .all(|it| range.contains_key(it))
                 && self.erased.iter().all(|span| range.contains_span(&span.start, &span.end)));
-            if !is_joint || self.erased.is_empty() && self.is_on_single_node() {
+            if !is_joint || self.erased.is_empty() && self.sender.is_only_node() {
                 return Ok(Protocol::OnePhase(Target { range, is_here, is_joint }));
             }
             // Mere locks on other ranges, such as that of a referenced row, need no record.
@@ -470,7 +470,7 @@ impl TxnHandle {
     fn needs_receipt(&self, range: &RangeDescriptor) -> bool {
         let holder =
             || self.sender.routing().leaseholders(&(range.start.clone()..range.end.clone()));
-        !self.is_on_single_node()
+        !self.sender.is_only_node()
             && self.commit.receipt.is_none()
             && range.start.first() >= Some(&DATA_PREFIX)
             && matches!(holder(), Leaseholders::One(node) if node != self.sender.env.node_id)

@@ -33,14 +33,14 @@ pub struct Config {
     pub max_buffer_keys: usize,
     /// Bytes of keys and values that a transaction may buffer.
     pub max_buffer_bytes: usize,
-    /// Buffered keys beyond which [`crate::db::TxnHandle::make_room`] sends them.
+    /// Buffered keys beyond which [`crate::db::Flush::IfFull`] sends them.
     pub flush_keys: usize,
     /// Replaces `flush_keys` for a transaction whose locks are replicated.
     pub flush_locks: usize,
-    /// Buffered bytes beyond which [`crate::db::TxnHandle::make_room`] sends them.
+    /// Buffered bytes beyond which [`crate::db::Flush::IfFull`] sends them.
     pub flush_bytes: usize,
     /// Minimum number of keys for which a range tombstone is used
-    /// ([`crate::db::TxnHandle::delete_spans`]).
+    /// ([`crate::db::bulk::delete_spans`]).
     pub erase_from: usize,
     /// Locked keys that a transaction lists. It stores further locks, and tracks only their spans.
     pub max_locks: usize,
@@ -97,6 +97,20 @@ impl Default for Config {
             feed_bytes: 16 << 20,
             memory: CacheConfig::default(),
         }
+    }
+}
+
+impl Config {
+    /// Returns a page size or threshold, within [`Config::max_page_rows`].
+    #[inline]
+    pub fn page_rows(&self, rows: usize) -> usize {
+        rows.min(self.max_page_rows)
+    }
+
+    /// Returns the keys and bytes that one sorted write should have, if its transaction has not
+    /// locked those keys.
+    pub fn sorted_room(&self) -> (usize, usize) {
+        (self.flush_keys.max(self.memory.run_keys), self.flush_bytes)
     }
 }
 

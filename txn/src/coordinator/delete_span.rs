@@ -13,42 +13,6 @@ use super::{TxnHandle, bound};
 use crate::api::Span;
 
 impl TxnHandle {
-    /// Deletes half-open spans at commit. This must be the transaction's only write and its last
-    /// operation. The commit fails with [`TxnError::Retry`] if it cannot use one phase.
-    pub fn delete_spans(
-        &mut self,
-        spans: impl IntoIterator<Item = (Bytes, Bytes)>,
-    ) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        self.ensure_writes()?;
-        self.ensure_no_span_deletion()?;
-        if !self.buffer.is_empty() || self.flushed {
-            return Err(TxnError::Invalid("span deletion combined with other writes".into()));
-        }
-        for (start, end) in spans {
-            let (start, end) = (bound(start), bound(end));
-            if start.is_empty() {
-                return Err(TxnError::Invalid("a key must not be empty".into()));
-            }
-            if start < end {
-                self.requests.note_write();
-                self.erased.push(Span { start, end });
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the minimum number of keys that justifies [`TxnHandle::delete_spans`]. Every range
-    /// tombstone adds work for later readers.
-    pub fn erases_from(&self) -> usize {
-        self.sender.config.erase_from
-    }
-
-    /// Returns a page size or threshold, within [`crate::db::Config::max_page_rows`].
-    pub fn page_rows(&self, rows: usize) -> usize {
-        rows.min(self.sender.config.max_page_rows)
-    }
-
     /// Rejects operations after a span deletion (TXN-DELETE-SPAN-1).
     pub(super) fn ensure_no_span_deletion(&self) -> Result<(), TxnError> {
         match self.erased.is_empty() {
@@ -56,4 +20,29 @@ impl TxnHandle {
             false => Err(TxnError::Invalid("no operation may follow a span deletion".into())),
         }
     }
+}
+
+/// Deletes half-open spans at commit. This must be the transaction's only write and its last
+/// operation. The commit fails with [`TxnError::Retry`] if it cannot use one phase.
+pub fn delete_spans(
+    txn: &mut TxnHandle,
+    spans: impl IntoIterator<Item = (Bytes, Bytes)>,
+) -> Result<(), TxnError> {
+    txn.ensure_open()?;
+    txn.ensure_writes()?;
+    txn.ensure_no_span_deletion()?;
+    if !txn.buffer.is_empty() || txn.flushed {
+        return Err(TxnError::Invalid("span deletion combined with other writes".into()));
+    }
+    for (start, end) in spans {
+        let (start, end) = (bound(start), bound(end));
+        if start.is_empty() {
+            return Err(TxnError::Invalid("a key must not be empty".into()));
+        }
+        if start < end {
+            txn.requests.note_write();
+            txn.erased.push(Span { start, end });
+        }
+    }
+    Ok(())
 }

@@ -27,7 +27,7 @@ const MAX_ROWS: usize = 256;
 
 impl TxnHandle {
     /// False if [`TxnHandle::fence_removals`] is sure to ask for intents.
-    pub fn may_fence(&self) -> bool {
+    pub(super) fn may_fence(&self) -> bool {
         !self.flushed
             && !self.locks.are_synchronous
             && self.replication() != Replication::Sync

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use kv::keys::successor;
 
-use super::TxnHandle;
 use super::error::TxnError;
+use super::{Access, TxnHandle};
 use crate::api::MAX_KEY_BYTES;
 use crate::rows::{Rows, RowsBuilder};
 
@@ -16,10 +16,10 @@ use crate::rows::{Rows, RowsBuilder};
 const SLICE: usize = 512;
 
 impl TxnHandle {
-    /// Like [`TxnHandle::get_many`] for the keys of `keys`. Returns the rows that exist, in that order.
+    /// Like [`crate::db::TxnHandle::read_many`] for the keys of `keys`. Returns the rows that exist, in that order.
     #[kv::boxed]
     pub async fn fetch_rows(&mut self, mut keys: Rows) -> Result<Rows, TxnError> {
-        self.begin_plain_read()?;
+        self.begin_read(Access::Plain, [])?;
         let (mut rows, mut last_yield) = (RowsBuilder::default(), keys.len());
         while let Some(found) = self.fetch_locally(&mut keys) {
             rows.append(found);
@@ -32,7 +32,7 @@ impl TxnHandle {
         if !keys.is_empty() {
             let keys: Vec<Bytes> =
                 keys.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
-            let values = self.get_many(&keys).await?;
+            let values = self.read_many(&keys, Access::Plain).await?;
             for (key, value) in keys.iter().zip(values) {
                 value.iter().for_each(|value| rows.push(key, value));
             }

@@ -4,30 +4,46 @@
 //!   batch fails, its writes are kept and resent.
 //! - FLUSH-2. Savepoints survive a flush: reads, resolution and commit all ignore rolled-back
 //!   sequence numbers.
-//! - FLUSH-3. Buffered and in-flight writes count against a [`BufferBudget`]. A transaction that
+//! - FLUSH-3. Buffered and in-flight writes count against a [`super::BufferBudget`]. A transaction that
 //!   gets no more of it waits until its writes are intents, so the budget never fails one.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::budget::{BufferBudget, BufferGrant, WRITE_BYTES};
+use super::TxnHandle;
+use super::budget::WRITE_BYTES;
 use super::buffer::WriteView;
 use super::error::TxnError;
-use super::policy::OwnWrites;
 use super::row_lock::Replication;
-use super::spans::SpanSet;
-use super::{Txn, TxnHandle};
 
-/// The read set of the statements that enclose a nested statement.
-pub struct OuterReads(SpanSet);
+/// When [`TxnHandle::flush`] sends the buffered writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flush {
+    /// If they exceed the flush threshold or the budget. Meant for the pauses between the writes of a
+    /// potentially large transaction.
+    IfFull,
+    /// In any case, without waiting for their intents.
+    Begin,
+    /// In any case, and their intents exist when the call returns.
+    Complete,
+}
 
 impl TxnHandle {
-    /// Flushes the buffer if it exceeds the flush threshold or the budget. Call between the writes of
-    /// a potentially large transaction. An error may come from an earlier flush.
-    pub async fn make_room(&mut self) -> Result<(), TxnError> {
+    /// Sends the buffered writes. An error may come from an earlier flush.
+    pub async fn flush(&mut self, when: Flush) -> Result<(), TxnError> {
         self.ensure_open()?;
+        match when {
+            Flush::IfFull => self.make_room().await,
+            Flush::Begin => self.send_all_buffered().await,
+            Flush::Complete => {
+                let sent = self.write_buffered().await;
+                self.settle(sent)
+            }
+        }
+    }
+
+    async fn make_room(&mut self) -> Result<(), TxnError> {
         let (keys, bytes) = self.room();
         if self.buffer.exceeds(keys, bytes) {
             self.send_all_buffered().await?;
@@ -58,14 +74,8 @@ impl TxnHandle {
         self.grant.resize(self.buffer.bytes() + WRITE_BYTES * self.buffer.len() + in_flight)
     }
 
-    /// Exempts `key` from all flushes, so that its readers meet no intent before the commit. Meant
-    /// for a few keys whose writers exclude each other by other means. Call before writing it.
-    pub fn withhold_until_commit(&mut self, key: &Bytes) {
-        self.buffer.withhold(key);
-    }
-
-    /// Returns the flush threshold of [`TxnHandle::make_room`] in keys and bytes.
-    pub fn room(&self) -> (usize, usize) {
+    /// Returns the flush threshold of [`crate::db::Flush::IfFull`] in keys and bytes.
+    pub(super) fn room(&self) -> (usize, usize) {
         let config = &self.sender.config;
         let keys = match self.lock_replication() {
             Replication::Never => config.flush_keys,
@@ -87,104 +97,9 @@ impl TxnHandle {
         self.policy.own_writes.until = None;
     }
 
-    /// Returns the writes that plain reads see now, without any that follow. The caller must keep a
-    /// savepoint for as long as it uses the result.
-    pub fn visible_writes(&self) -> OwnWrites {
-        OwnWrites { until: self.policy.own_writes.until.or(Some(self.buffer.sequence())) }
-    }
-
-    /// Preserves the transaction's writes as they are now. The view's [`OwnWrites`] hides all later
-    /// ones, whichever savepoints have been released since.
-    pub fn view_writes(&mut self) -> WriteView {
-        self.buffer.view()
-    }
-
-    /// Returns the sequence number of the last buffered write, which no rollback lowers.
-    pub fn last_write(&self) -> u32 {
-        self.buffer.sequence()
-    }
-
-    /// True while a [`WriteView`] exists. Writes that bypass the buffer could not be hidden from it.
-    pub fn has_write_views(&self) -> bool {
-        self.buffer.last_view().is_some()
-    }
-
     /// Returns the number of the last write that the read in progress may see.
     pub(super) fn last_visible(&self) -> u32 {
         self.policy.own_writes.until.map_or(u32::MAX, |_| self.state.meta.sequence)
-    }
-
-    /// Begins a nested statement at READ COMMITTED. It reads the latest committed data, unless
-    /// that would invalidate a read of an enclosing statement.
-    #[kv::boxed]
-    pub async fn begin_nested_statement(&mut self) -> Result<OuterReads, TxnError> {
-        self.set_reads_aside();
-        if self.try_catch_up().await? {
-            // Catching up has just read the clock.
-            self.state.begin_statement_at(&self.sender.env, self.sender.env.clock.latest());
-        }
-        Ok(self.reads_so_far())
-    }
-
-    /// Returns the read set, so that [`TxnHandle::end_nested_statement`] can leave later reads out of it.
-    /// At SERIALIZABLE, only reads whose outcome no other transaction can change may be left out.
-    pub fn reads_so_far(&self) -> OuterReads {
-        OuterReads(self.state.reads.clone())
-    }
-
-    /// Returns the reads that the commit depends on below SERIALIZABLE.
-    pub fn validated_reads(&self) -> OuterReads {
-        OuterReads(self.validated_reads.clone())
-    }
-
-    /// Forgets the validated reads since `earlier`, except those that begin below `start`. They must
-    /// have led only to an error, or to writes that have been undone.
-    pub fn undo_validated_reads(&mut self, earlier: &OuterReads, start: &[u8]) {
-        let later = std::mem::replace(&mut self.validated_reads, earlier.0.clone());
-        for span in later.iter().take_while(|span| span.start < start) {
-            self.validated_reads.insert(span.start, span.end);
-        }
-    }
-
-    /// Forgets the reads of a finished nested statement, except those that the commit depends on.
-    pub fn end_nested_statement(&mut self, outer: OuterReads) {
-        // Validated reads enter the read set too, so an unchanged one has them all.
-        if std::mem::replace(&mut self.state.reads, outer.0).has_spans_of(&self.state.reads) {
-            return;
-        }
-        for span in self.validated_reads.iter() {
-            self.state.reads.insert(span.start, span.end);
-        }
-    }
-
-    /// Writes these keys and all buffered ones as intents before returning.
-    pub async fn write_through(
-        &mut self,
-        writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)> + Send,
-    ) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        for (key, value) in writes {
-            match value {
-                Some(value) => self.put(key, value)?,
-                None => self.delete(key)?,
-            }
-        }
-        let sent = self.flush().await;
-        self.settle(sent)
-    }
-
-    /// Those of the keys that were written since [`TxnHandle::pin`].
-    #[kv::boxed]
-    pub async fn written_since_pin(&mut self, keys: &[Bytes]) -> Result<BTreeSet<Bytes>, TxnError> {
-        keys.iter().try_for_each(|key| self.ready(key))?;
-        if !self.flushed {
-            return Ok(self.since_pin(keys, Vec::new()));
-        }
-        self.set_visible_sequence(None);
-        self.select_snapshot();
-        let read = self.read_keys(keys, None, None).await;
-        let own = self.settle(read)?.own;
-        Ok(self.since_pin(keys, own))
     }
 
     pub(super) fn since_pin(&self, keys: &[Bytes], mut own: Vec<(Bytes, u32)>) -> BTreeSet<Bytes> {
@@ -207,7 +122,8 @@ impl TxnHandle {
         keys
     }
 
-    async fn flush(&mut self) -> Result<(), TxnError> {
+    #[kv::boxed]
+    async fn write_buffered(&mut self) -> Result<(), TxnError> {
         self.confirm_all().await?;
         self.await_pipelined_writes().await?;
         let keys = self.cover_buffered();
@@ -223,15 +139,15 @@ impl TxnHandle {
     }
 }
 
-impl Txn {
-    /// Charges the writes that the gateway keeps to `budget` (FLUSH-3).
-    pub fn set_buffer_budget(&mut self, budget: Arc<dyn BufferBudget>) {
-        self.grant = BufferGrant::of(budget);
+impl WriteView {
+    /// Preserves a transaction's writes as they are now. The view's [`super::OwnWrites`] hides all later
+    /// ones, whichever savepoints have been released since.
+    pub fn of(txn: &mut TxnHandle) -> WriteView {
+        txn.buffer.view()
     }
 
-    /// Like [`TxnHandle::make_room`], but flushes regardless of size.
-    pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        self.send_all_buffered().await
+    /// True while a transaction has a view. Writes that bypass the buffer could not be hidden from it.
+    pub fn exists(txn: &TxnHandle) -> bool {
+        txn.buffer.last_view().is_some()
     }
 }

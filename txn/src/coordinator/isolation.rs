@@ -36,10 +36,6 @@
 //!
 //! If a write depends on data that no row lock protects (a table descriptor, or a span being
 //! empty), the reader must read it with [`super::Validate::AtCommit`].
-//!
-//! A transaction normally advances its read timestamp when it meets a newer version. One that
-//! shares its snapshot does not: it ignores newer versions in plain reads, and fails if it locks
-//! one.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -70,31 +66,13 @@ pub enum Isolation {
 
 impl TxnHandle {
     /// Returns the isolation level.
+    #[inline]
     pub fn isolation(&self) -> Isolation {
         self.isolation
     }
 
-    /// Protects new locks if that takes no round of consensus. Each later statement would otherwise
-    /// refresh their rows (ISOLATION-2).
-    pub fn expect_more_statements(&mut self) {
-        if !self.locks.are_synchronous {
-            self.locks.are_protected = true;
-        }
-    }
-
-    /// See [`super::StatementOptions::is_optimistic`]. The caller then sends no result before the commit.
-    pub fn is_optimistic(&self) -> bool {
-        self.locks.are_optional
-    }
-
-    /// Treats a key from [`TxnHandle::get_unlocked`] as kept, with a lock that is already lost
-    /// (ISOLATION-5).
-    pub fn keep_unlocked(&mut self, key: Bytes) {
-        self.locks.kept.insert(key);
-    }
-
     /// Makes the commit validate a key at every isolation level, as if the statement had read it.
-    pub fn rely_on(&mut self, key: &Bytes) {
+    pub(super) fn rely_on(&mut self, key: &Bytes) {
         self.deselect_snapshot();
         self.state.reads.add(key.clone(), None);
         if self.isolation != Isolation::Serializable {
@@ -111,13 +89,9 @@ impl TxnHandle {
         }
     }
 
-    /// Returns whether a statement can restart in this transaction after a retryable error.
-    pub fn can_repeat_statement(&self) -> bool {
-        self.isolation == Isolation::ReadCommitted && self.phase.is_open() && !self.waits.is_victim
-    }
-
     /// Returns the number of failed attempts of the transaction and its current statement.
-    pub fn failed_attempts(&self) -> u32 {
+    #[inline]
+    pub(super) fn failed_attempts(&self) -> u32 {
         self.state.meta.priority.saturating_add(self.repeats)
     }
 
@@ -138,11 +112,6 @@ impl TxnHandle {
         } else {
             Replication::Async
         }
-    }
-
-    /// True if this node appears to be the cluster's only one.
-    pub fn is_on_single_node(&self) -> bool {
-        self.sender.is_single_node.get().is_some_and(|test| test())
     }
 
     /// Records that a read has found a row, which it may have locked (ISOLATION-6).
@@ -255,37 +224,9 @@ impl TxnHandle {
         }
         TxnError::from_server(error)
     }
-
-    /// Fixes the read timestamp and returns it. At READ COMMITTED, later statements still see newer
-    /// data.
-    ///
-    /// The snapshot first advances past the uncertainty interval, so that it contains every commit
-    /// acknowledged before the transaction began. This waits for at most the maximum clock offset.
-    /// If earlier reads have changed by then, the transaction must be retried.
-    #[kv::boxed]
-    pub async fn export_snapshot(&mut self) -> Result<Timestamp, TxnError> {
-        self.ensure_open()?;
-        if self.state.is_uncertain() {
-            let advanced = self.end_uncertainty().await;
-            self.settle(advanced)?;
-        }
-        self.has_exported = true;
-        // Importers must see what the exporter sees, so its snapshot may no longer advance.
-        if self.isolation != Isolation::ReadCommitted {
-            self.state.share(self.read_ts());
-        }
-        Ok(self.read_ts())
-    }
 }
 
 impl Txn {
-    /// Sets the isolation level. Call before any read or lock. Ignored by historical transactions.
-    pub fn set_isolation(&mut self, isolation: Isolation) {
-        if !self.state.is_historical() {
-            self.isolation = isolation;
-        }
-    }
-
     /// Begins a statement. At READ COMMITTED, this takes a new snapshot.
     pub async fn begin_statement(&mut self) -> Result<(), TxnError> {
         self.locks.are_optional = false;
@@ -383,21 +324,6 @@ impl Txn {
         let recovered = self.recover_locks().await;
         self.settle(recovered)?;
         self.start_replicator();
-        Ok(())
-    }
-
-    /// Reads at a timestamp that another transaction has exported. Allowed only before the first
-    /// read, lock or write.
-    #[kv::boxed]
-    pub async fn import_snapshot(&mut self, ts: Timestamp) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        if self.has_read() || !self.buffer.is_empty() || self.heartbeater.is_some() {
-            return Err(TxnError::Invalid("a snapshot was imported after the first read".into()));
-        }
-        // The exporter's clock may be ahead. Reading in the future would push writers there.
-        self.sender.env.clock.reach(ts).await;
-        self.gc_guard = Some(self.sender.running.enter(ts, self.scope));
-        self.state.share(ts);
         Ok(())
     }
 }

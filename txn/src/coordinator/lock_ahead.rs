@@ -15,7 +15,7 @@ use super::locks::EarlyReads;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Piece, request};
 use super::wait::LockWait;
-use super::{Isolation, Operation, TxnHandle};
+use super::{Isolation, Operation, TentativeLocks, TxnHandle};
 use crate::api::{BatchRequest, ErrorKind, Get, LockStrength, MAX_KEY_BYTES, RequestKind};
 
 /// Bounds on the rows that [`TxnHandle::keep_locked_row`] keeps.
@@ -32,61 +32,11 @@ impl Piece for Get {
 }
 
 impl TxnHandle {
-    /// Returns whether [`TxnHandle::lock_ahead`] can save a round trip.
-    pub fn may_lock_ahead(&self) -> bool {
-        !self.is_on_single_node() && self.may_keep_responses()
-    }
-
     fn may_keep_responses(&self) -> bool {
         !self.flushed
             && !self.locks.was_refused
             && self.state.may_advance()
             && self.replication() != Replication::Sync
-    }
-
-    /// Tries to take the locks that the statement is about to request. The first key should be one
-    /// that it writes, because that may become the anchor.
-    #[kv::boxed]
-    pub async fn lock_ahead(&mut self, mut wanted: Vec<(Bytes, RowLock)>) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        // A written key is usually locked, and may have a provisional version.
-        wanted.retain(|(key, _)| key.len() <= MAX_KEY_BYTES && self.buffer.get(key).is_none());
-        let Some((anchor, _)) = wanted.first().cloned() else { return Ok(()) };
-        let range = self.sender.lookup(&anchor, self.op_deadline()).await;
-        let range = range.map_err(TxnError::from_send)?;
-        let is_remote = || {
-            let holder =
-                self.sender.routing().leaseholders(&(range.start.clone()..range.end.clone()));
-            match holder {
-                Leaseholders::One(node) => node != self.sender.env.node_id,
-                // A cold node may not have found the leaseholder in another region yet.
-                Leaseholders::Unknown | Leaseholders::Several => {
-                    self.sender.env.regions.are_several()
-                }
-            }
-        };
-        if !self.may_lock_ahead()
-            || wanted.len() == 1
-            || wanted.iter().all(|(key, _)| range.contains_key(key)) && !is_remote()
-            || self.locks.keys.len() + wanted.len() > self.sender.config.max_locks
-        {
-            return Ok(());
-        }
-        wanted.sort_unstable_by(|a, b| (&a.0, a.1.strength).cmp(&(&b.0, b.1.strength)));
-        // A join locks a row once for each match. Only a foreign key check skips repeated keys.
-        let is_repeated = |pair: &&[(Bytes, RowLock)]| {
-            pair[0].0 == pair[1].0 && pair[1].1.strength != LockStrength::KeyShare
-        };
-        let repeated =
-            wanted.windows(2).filter(is_repeated).map(|pair| pair[1].0.clone()).collect();
-        wanted.dedup_by(|next, first| next.0 == first.0);
-        let locks = self.begin_locks()?;
-        self.begin_locking(&anchor, wanted.len());
-        let are_granted = self.request_early(wanted, repeated).await;
-        match self.settle(are_granted)? {
-            true => self.keep_locks(locks).await,
-            false => self.give_up_locks(locks, &[]).await,
-        }
     }
 
     /// Keeps a row that a request has locked FOR UPDATE, because the same statement often goes on to
@@ -161,5 +111,54 @@ impl TxnHandle {
         }
         self.locks.early = Some(Box::new(early));
         Ok(true)
+    }
+}
+
+/// Returns whether [`crate::db::lock_ahead::request_locks`] can save a round trip.
+pub fn pays(txn: &TxnHandle) -> bool {
+    !txn.sender.is_only_node() && txn.may_keep_responses()
+}
+
+/// Tries to take the locks that the statement is about to request. The first key should be one
+/// that it writes, because that may become the anchor.
+#[kv::boxed]
+pub async fn request_locks(
+    txn: &mut TxnHandle,
+    mut wanted: Vec<(Bytes, RowLock)>,
+) -> Result<(), TxnError> {
+    txn.ensure_open()?;
+    // A written key is usually locked, and may have a provisional version.
+    wanted.retain(|(key, _)| key.len() <= MAX_KEY_BYTES && txn.buffer.get(key).is_none());
+    let Some((anchor, _)) = wanted.first().cloned() else { return Ok(()) };
+    let range = txn.sender.lookup(&anchor, txn.op_deadline()).await;
+    let range = range.map_err(TxnError::from_send)?;
+    let is_remote = || {
+        let holder = txn.sender.routing().leaseholders(&(range.start.clone()..range.end.clone()));
+        match holder {
+            Leaseholders::One(node) => node != txn.sender.env.node_id,
+            // A cold node may not have found the leaseholder in another region yet.
+            Leaseholders::Unknown | Leaseholders::Several => txn.sender.env.regions.are_several(),
+        }
+    };
+    if !pays(txn)
+        || wanted.len() == 1
+        || wanted.iter().all(|(key, _)| range.contains_key(key)) && !is_remote()
+        || txn.locks.keys.len() + wanted.len() > txn.sender.config.max_locks
+    {
+        return Ok(());
+    }
+    wanted.sort_unstable_by(|a, b| (&a.0, a.1.strength).cmp(&(&b.0, b.1.strength)));
+    // A join locks a row once for each match. Only a foreign key check skips repeated keys.
+    let is_repeated = |pair: &&[(Bytes, RowLock)]| {
+        pair[0].0 == pair[1].0 && pair[1].1.strength != LockStrength::KeyShare
+    };
+    let repeated = wanted.windows(2).filter(is_repeated).map(|pair| pair[1].0.clone()).collect();
+    wanted.dedup_by(|next, first| next.0 == first.0);
+    let locks = TentativeLocks::begin(txn)?;
+    txn.begin_locking(&anchor, wanted.len());
+    let are_granted = txn.request_early(wanted, repeated).await;
+    match txn.settle(are_granted)? {
+        true => locks.keep(txn).await,
+        false => locks.give_up(txn, &[]).await,
     }
 }

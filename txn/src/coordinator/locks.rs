@@ -91,7 +91,7 @@ pub(super) struct HeldLocks {
     /// See [`super::StatementOptions::is_optimistic`].
     pub(super) are_optional: bool,
     pub(super) numbers: LockNumbering,
-    /// See [`super::TxnHandle::turns`].
+    /// See [`crate::db::WriteStatus::turns`].
     pub(super) turns: u64,
     /// Locks are being released.
     pub(super) releasing: Option<Released>,

@@ -5,7 +5,9 @@
 //! learns that the outcome is unknown. See `isolation` for the weaker levels.
 //!
 //! The `owner` begins and ends statements and the transaction. Statements get only its handle, and
-//! state what each read means by a `policy`.
+//! state what each read means by its `access` and a `policy`. They learn about the transaction from its
+//! `status`, and `declare` what its commit must meet. A protocol with few callers has a type or a public
+//! module of its own, which takes the handle as an argument.
 //!
 //! The other modules, from the caller down:
 //!
@@ -51,17 +53,21 @@
 //!
 //! Not implemented: flushing the buffer for reads that are evaluated elsewhere.
 
+mod access;
 mod amend;
 mod async_locks;
 mod budget;
 mod buffer;
+pub mod bulk;
 mod certainty;
+pub mod changes;
 mod claims;
 pub(crate) mod cleanup;
 mod commit;
 mod commit_wait;
 pub(crate) mod config;
 mod deadline;
+mod declare;
 mod delete_span;
 mod error;
 mod fence;
@@ -71,9 +77,10 @@ mod heartbeat;
 mod heartbeat_state;
 mod isolation;
 mod leased_spans;
-mod lock_ahead;
+pub mod lock_ahead;
 mod lock_batch;
 mod locks;
+mod nested;
 mod owner;
 mod parallel_commit;
 mod passing;
@@ -93,19 +100,21 @@ mod scan_stream;
 pub(crate) mod sender;
 mod session;
 mod set_aside;
+pub mod shared_snapshot;
 mod snapshot;
 mod sorted;
 mod spans;
 pub(crate) mod spill;
 mod state;
-mod stock;
+mod status;
+pub mod stock;
 mod stored_locks;
 mod succession;
 mod tentative;
 mod wait;
 mod warrant;
 mod write_time;
-mod written;
+pub mod written;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -114,42 +123,45 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
-use kv::version::NodeVersion;
 
+pub use access::{Access, Unlocked};
 pub use budget::BufferBudget;
 pub use buffer::{Savepoint, WriteView};
-pub use certainty::EarlyMove;
+pub use certainty::{EarlyMove, PlanReads, SnapshotRule};
 pub use deadline::CommitDeadline;
+pub use declare::{Condition, Expect, KeyRole};
 pub use error::{BodyError, RetryCause, TxnError};
-pub use flush::OuterReads;
+pub use flush::Flush;
 pub use isolation::Isolation;
 pub use lock_batch::LockBatch;
 pub use locks::Released;
+pub use nested::{OuterReads, ValidatedReads};
 pub use owner::{StatementOptions, Txn};
 pub use policy::{At, AwaitWritesUntil, LockTimeout, OnDeadlock, OwnWrites, Replicate, Scope};
 pub use policy::{SharedAdmission, Validate, WithPolicy, Writers};
-pub use read::{PageRead, SpanPage};
+pub use read::{LocalRead, PageRead, Prefetch, SpanEnd, SpanPage, bytes_in};
+pub use read_ahead::has_read_ahead;
 pub use read_log::ReadLog;
 pub use row_lock::RowLock;
 pub use running::KeyScope;
 pub use scan_stream::ScanStream;
+pub use sender::Gateway;
 pub use session::SessionLocks;
 pub(crate) use session::list_locks;
 pub use snapshot::StatementSnapshot;
 pub use sorted::TakenKey;
 pub(crate) use state::new_id;
+pub use status::{Attempt, Event, ReadStatus, WriteStatus};
 pub use succession::{Checkpoint, Replay};
 pub use tentative::TentativeLocks;
 pub(crate) use wait::report_wait;
-pub use wait::{LockWaitObserver, SuspendedWait};
+pub use wait::{LockWaitObserver, SuspendedWait, WaitLink};
 pub use warrant::{Settled, Warrant, WarrantSource, Warrants};
 pub use written::change_tag;
 
-use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadFor, ReadSeries, Row, Span, TxnMeta};
+use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadSeries, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
-use crate::mvcc::Order;
 use crate::observer::{self, TxnEvent};
-use crate::rows::Rows;
 use budget::BufferGrant;
 use buffer::WriteBuffer;
 use certainty::Certainty;
@@ -178,7 +190,7 @@ pub struct TxnHandle {
     sender: Sender,
     state: TxnState,
     buffer: WriteBuffer,
-    /// Covers `buffer` and `flight`, as of the last [`TxnHandle::make_room`].
+    /// Covers `buffer` and `flight`, as of the last [`crate::db::Flush::IfFull`].
     grant: BufferGrant,
     locks: HeldLocks,
     waits: WaitOptions,
@@ -217,7 +229,7 @@ pub struct TxnHandle {
     heartbeater: Option<Heartbeater>,
     phase: Phase,
     commit: CommitState,
-    /// See [`TxnHandle::is_marked_as_writer`].
+    /// See [`crate::db::WriteStatus::is_marked_as_writer`].
     is_marked_as_writer: bool,
     deadline: Option<Duration>,
     /// See [`TxnOptions::scope`].
@@ -226,11 +238,17 @@ pub struct TxnHandle {
     gc_guard: Option<RunningGuard>,
     /// Another transaction may read at one of its earlier snapshots.
     has_exported: bool,
-    /// See [`TxnHandle::generation`].
+    /// See [`crate::db::WriteStatus::generation`].
     generation: u32,
 }
 
 impl TxnHandle {
+    /// Returns what all transactions of this node share.
+    #[inline]
+    pub fn gateway(&self) -> &Gateway {
+        &self.sender
+    }
+
     pub(crate) fn begin(sender: Sender, options: TxnOptions) -> Self {
         let mut state = TxnState::begin(&sender.env, options.priority);
         state.meta.stores_locks = true;
@@ -303,52 +321,26 @@ impl TxnHandle {
         }
     }
 
-    /// Lets the nearest replica serve this transaction's plain reads and refreshes within `span`,
-    /// under a read lease. They are never stale, but every write to the span must then revoke the
-    /// leases first. Always name a span by the same bounds. Has no effect on a node without a region.
-    pub fn use_read_leases(&mut self, span: std::ops::Range<Bytes>) {
-        if self.sender.env.regions.own().is_some() {
-            self.state.leased.insert(bound(span.start), bound(span.end));
-        }
-    }
-
     /// Returns the metadata that requests carry.
+    #[inline]
     pub fn meta(&self) -> &TxnMeta {
         &self.state.meta
     }
 
     /// The transaction's id: 16 random bytes.
-    pub fn id(&self) -> &Bytes {
+    pub(super) fn id(&self) -> &Bytes {
         &self.state.meta.id
     }
 
-    /// The gateway's cluster version, for checking gates.
-    pub fn version(&self) -> &NodeVersion {
-        &self.sender.env.version
-    }
-
-    /// When the transaction began. Unlike its other timestamps, this never changes.
-    pub fn began(&self) -> Timestamp {
-        Timestamp::from_raw(self.state.meta.began)
-    }
-
-    /// Records that the caller counts this transaction as a writer. No rollback undoes that.
-    pub fn mark_as_writer(&mut self) {
-        self.is_marked_as_writer = true;
-    }
-
-    /// True after [`TxnHandle::mark_as_writer`], or after a rollback of writes to a savepoint.
-    pub fn is_marked_as_writer(&self) -> bool {
-        self.is_marked_as_writer
-    }
-
     /// Returns the read timestamp. It may advance, provided that earlier reads remain valid.
+    #[inline]
     pub fn read_ts(&self) -> Timestamp {
         self.state.read_ts()
     }
 
     /// Returns whether the read set is non-empty, which ties the transaction to its read timestamp.
-    pub fn has_read(&self) -> bool {
+    #[inline]
+    pub(super) fn has_read(&self) -> bool {
         !self.state.reads.is_empty()
     }
 
@@ -396,219 +388,7 @@ impl TxnHandle {
         }
     }
 
-    /// Adds a deadline for the commit timestamp, such as the end of a schema lease. Missing any
-    /// deadline fails the commit with [`TxnError::DeadlineExceeded`].
-    pub fn commit_before(&mut self, deadline: CommitDeadline) {
-        self.commit.deadlines.push(deadline);
-    }
-
-    /// Requires a commit timestamp of at least `ts`, which some node's clock must have reached.
-    /// This orders the commit after those acknowledged by then.
-    pub fn commit_after(&mut self, ts: Timestamp) {
-        self.state.forward_writes(ts);
-    }
-
-    /// The value of a key, if it has one.
-    #[kv::boxed]
-    pub async fn get(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
-        if key.len() > MAX_KEY_BYTES {
-            return Ok(None);
-        }
-        self.ready(&key)?;
-        self.set_visible_sequence(self.policy.own_writes.until);
-        self.select_snapshot();
-        let read = self.read_key(key, None).await;
-        self.settle(read)
-    }
-
-    /// Like [`TxnHandle::get`], and locks the key exclusively until the transaction ends. Waits for
-    /// conflicting locks.
-    #[kv::boxed]
-    pub async fn get_for_update(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
-        self.get_locked(key, RowLock::UPDATE).await
-    }
-
-    /// Optimistically reads an uncontended key that is about to be written. Returns `None` if a
-    /// lock is needed. A conflict before the commit forces a retry, which should lock the key.
-    pub fn get_unlocked(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
-        self.ensure_writes()?;
-        self.ready(key)?;
-        let is_allowed = self.isolation == Isolation::Serializable || self.locks.are_optional;
-        // The leaseholder does not see buffered writes.
-        if !is_allowed || self.buffer.get(key).is_some() {
-            return Ok(None);
-        }
-        self.set_visible_sequence(self.policy.own_writes.until);
-        // The commit validates the read in place of a lock, at every level (ISOLATION-1).
-        let read = self.with(Validate::AtCommit).read_here(key, ReadFor::Write);
-        self.note_turn();
-        Ok(read)
-    }
-
-    /// Returns a number that rises whenever the transaction locks an existing row, and so follows that
-    /// row's earlier holders.
-    pub fn turns(&self) -> u64 {
-        self.locks.turns
-    }
-
-    /// Counts a lock of another kind in [`TxnHandle::turns`].
-    pub fn note_turn(&mut self) {
-        self.locks.turns += 1;
-    }
-
-    /// Like [`TxnHandle::get_for_update`] with the given lock. A skipped key yields `None`.
-    pub async fn get_locked(
-        &mut self,
-        key: Bytes,
-        lock: RowLock,
-    ) -> Result<Option<Bytes>, TxnError> {
-        self.ensure_writes()?;
-        self.ready(&key)?;
-        self.set_visible_sequence(self.policy.own_writes.until);
-        let read = self.read_key(key, Some(lock)).await;
-        self.settle(read)
-    }
-
-    /// Returns the values of `keys` in order, batching the requests by range.
-    #[kv::boxed]
-    pub async fn get_many(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, TxnError> {
-        self.many(keys, None).await
-    }
-
-    /// Like [`TxnHandle::get_many`], without adding to the read set. See [`TxnHandle::look_at_rows`].
-    #[kv::boxed]
-    pub async fn look_at_many(
-        &mut self,
-        keys: &[Bytes],
-        lock: RowLock,
-    ) -> Result<Vec<Option<Bytes>>, TxnError> {
-        self.many(keys, Some(lock)).await
-    }
-
-    async fn many(
-        &mut self,
-        keys: &[Bytes],
-        look: Option<RowLock>,
-    ) -> Result<Vec<Option<Bytes>>, TxnError> {
-        let readable = keys.iter().filter(|key| key.len() <= MAX_KEY_BYTES);
-        readable.into_iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(self.policy.own_writes.until);
-        self.select_snapshot();
-        let read = self.read_keys(keys, None, look).await;
-        self.settle(read).map(|read| read.values)
-    }
-
-    /// Like [`TxnHandle::get_many`], and locks every key FOR UPDATE. An error may leave some locked.
-    #[kv::boxed]
-    pub async fn get_many_for_update(
-        &mut self,
-        keys: &[Bytes],
-    ) -> Result<Vec<Option<Bytes>>, TxnError> {
-        self.get_many_locked(keys, RowLock::UPDATE).await
-    }
-
-    /// Like [`TxnHandle::get_many_for_update`] with the given lock. A skipped key yields `None`.
-    #[kv::boxed]
-    pub async fn get_many_locked(
-        &mut self,
-        keys: &[Bytes],
-        lock: RowLock,
-    ) -> Result<Vec<Option<Bytes>>, TxnError> {
-        self.ensure_writes()?;
-        keys.iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(self.policy.own_writes.until);
-        let read = self.read_keys(keys, Some(lock), None).await;
-        self.settle(read).map(|read| read.values)
-    }
-
-    /// The first `limit` rows of `[start, end)`, ascending.
-    #[kv::boxed]
-    pub async fn scan(
-        &mut self,
-        start: Bytes,
-        end: Bytes,
-        limit: usize,
-    ) -> Result<Vec<Row>, TxnError> {
-        let rows = self.scan_rows((start, end), Order::Ascending, limit, None).await?;
-        Ok(rows.to_vec())
-    }
-
-    /// Returns the last `limit` rows of `[start, end)`, descending. Earlier keys are not read.
-    pub async fn scan_reverse(
-        &mut self,
-        start: Bytes,
-        end: Bytes,
-        limit: usize,
-    ) -> Result<Vec<Row>, TxnError> {
-        let rows = self.scan_rows((start, end), Order::Descending, limit, None).await?;
-        Ok(rows.to_vec())
-    }
-
-    /// Returns the first `limit` rows of a span in `order`, and takes `lock` on each. It may lock
-    /// further rows if buffered writes fill the limit. Absent keys are not locked.
-    #[kv::boxed]
-    pub async fn scan_rows(
-        &mut self,
-        span: (Bytes, Bytes),
-        order: Order,
-        limit: usize,
-        lock: Option<RowLock>,
-    ) -> Result<Rows, TxnError> {
-        if lock.is_some() {
-            self.ensure_writes()?;
-        }
-        self.span(span, order, limit, lock, None).await
-    }
-
-    /// Reads the start of each span, ascending, batching the requests by range. Returns about `limit`
-    /// rows of each, or fewer, and the part of the span that remains unread. At least one span
-    /// makes progress.
-    #[kv::boxed]
-    pub async fn scan_spans(
-        &mut self,
-        spans: &[std::ops::Range<Bytes>],
-        limit: usize,
-    ) -> Result<Vec<SpanPage>, TxnError> {
-        self.begin_plain_read()?;
-        let spans = spans.iter().map(|span| bound(span.start.clone())..bound(span.end.clone()));
-        let read = self.read_spans(spans.collect(), limit).await;
-        self.settle(read)
-    }
-
-    /// Returns candidate rows for a caller that will lock and reread some of them. Takes no locks
-    /// and adds nothing to the read set, so the rows need not be valid at commit or consistent
-    /// across pages. With the skip policy, it omits rows with conflicting locks instead of waiting.
-    /// With any other policy, this is a `peek`.
-    #[kv::boxed]
-    pub async fn look_at_rows(
-        &mut self,
-        span: (Bytes, Bytes),
-        order: Order,
-        limit: usize,
-        lock: RowLock,
-    ) -> Result<Rows, TxnError> {
-        self.span(span, order, limit, None, Some(lock)).await
-    }
-
-    async fn span(
-        &mut self,
-        (start, end): (Bytes, Bytes),
-        order: Order,
-        limit: usize,
-        lock: Option<RowLock>,
-        look: Option<RowLock>,
-    ) -> Result<Rows, TxnError> {
-        self.ensure_open()?;
-        self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.policy.own_writes.until);
-        if lock.is_none() {
-            self.select_snapshot();
-        }
-        let read = self.read_span((bound(start), bound(end)), order, limit, lock, look).await;
-        self.settle(read)
-    }
-
-    /// Sets a key. Nothing is sent before the commit, or before [`TxnHandle::make_room`].
+    /// Sets a key. Nothing is sent before the commit, or before [`crate::db::Flush::IfFull`].
     pub fn put(&mut self, key: Bytes, value: Bytes) -> Result<(), TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
@@ -625,11 +405,6 @@ impl TxnHandle {
         self.ready(&key)?;
         self.requests.note_write();
         self.buffer.put(key, None)
-    }
-
-    /// Returns whether `keys` more writes totalling `bytes` are certain to fit in the buffer.
-    pub fn has_room(&self, keys: usize, bytes: usize) -> bool {
-        self.buffer.has_room(keys, bytes)
     }
 
     /// Creates a savepoint for writes and locks.
@@ -666,7 +441,7 @@ impl TxnHandle {
     }
 
     /// Returns whether the deliberate bug `mutant` is enabled. For use by higher layers.
-    pub fn mutation(&self, mutant: Mutant) -> bool {
+    pub(super) fn mutation(&self, mutant: Mutant) -> bool {
         self.sender.env.mutation(mutant)
     }
 
@@ -686,7 +461,8 @@ impl TxnHandle {
     }
 
     /// Returns whether the commit has anything to write.
-    pub fn has_writes(&self) -> bool {
+    #[inline]
+    pub(super) fn has_writes(&self) -> bool {
         !self.buffer.is_empty() || self.flushed || !self.erased.is_empty()
     }
 

@@ -4,10 +4,12 @@
 //!   A statement gets the [`TxnHandle`] handle, which reads, locks and writes.
 
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv::clock::Timestamp;
 
+use super::budget::{BufferBudget, BufferGrant};
 use super::certainty::EarlyMove;
 use super::error::TxnError;
 use super::locks::Released;
@@ -43,7 +45,7 @@ pub struct StatementOptions {
     /// Read-only work may poll only the gateway's region (CERTAINTY-3). Its reads are as current as
     /// otherwise, but those of a stable snapshot can then ask for a retry.
     pub prefers_region: bool,
-    /// When plans, including those of functions, should call [`TxnHandle::try_early_move`].
+    /// Before which plans, including those of functions, [`TxnHandle::begin_plan`] moves.
     pub early_move: EarlyMove,
     /// A commit is acknowledged only when no later transaction can be ordered before it.
     pub has_commit_wait: bool,
@@ -66,6 +68,11 @@ impl DerefMut for Txn {
 }
 
 impl Txn {
+    /// Charges the writes that the gateway keeps to `budget` (FLUSH-3).
+    pub(crate) fn charge_to(&mut self, budget: Arc<dyn BufferBudget>) {
+        self.grant = BufferGrant::of(budget);
+    }
+
     /// Returns the options in effect.
     #[inline]
     pub fn options(&self) -> StatementOptions {

@@ -14,7 +14,8 @@ use crate::api::{Heartbeat, RequestKind};
 
 impl TxnHandle {
     /// Returns whether the next plain read may pass intents.
-    pub fn may_pass(&self) -> bool {
+    #[inline]
+    pub(super) fn may_pass(&self) -> bool {
         match self.policy.writers {
             Writers::Wait => false,
             Writers::Pass if self.isolation == Isolation::ReadCommitted => true,

@@ -35,6 +35,7 @@ impl Phase {
         *self = next;
     }
 
+    #[inline]
     pub(super) fn is_open(&self) -> bool {
         matches!(self, Phase::Open)
     }

@@ -144,6 +144,7 @@ impl ReadPolicy {
         }
     }
 
+    #[inline]
     pub(super) fn validates(&self) -> bool {
         self.validate == Validate::AtCommit
     }

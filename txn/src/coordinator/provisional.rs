@@ -16,7 +16,7 @@ use kv::mutant::Mutant;
 use super::error::TxnError;
 use super::row_lock::RowLock;
 use super::sender::request;
-use super::{Operation, TxnHandle};
+use super::{Access, Operation, TxnHandle};
 use crate::api::{CheckVersion, MAX_ONE_PHASE_WRITES, Provisional, RequestKind};
 
 /// The most unconfirmed versions. Further updates wait for durable ones.
@@ -31,7 +31,7 @@ pub(super) struct ProvisionalReads {
 }
 
 impl TxnHandle {
-    /// Like [`TxnHandle::get_locked`], but may return a value whose commit is not durable yet.
+    /// Like [`crate::db::Access::Lock`], but may return a value whose commit is not durable yet.
     ///
     /// `is_blind` is called only then, with that value and the durable one. It must return true
     /// only if the caller would do nothing with either but compute the key's next value, without
@@ -42,9 +42,7 @@ impl TxnHandle {
         lock: RowLock,
         is_blind: &(dyn Fn([&Bytes; 2]) -> bool + Sync),
     ) -> Result<Option<Bytes>, TxnError> {
-        self.ensure_writes()?;
-        self.ready(&key)?;
-        self.set_visible_sequence(self.policy.own_writes.until);
+        self.begin_read(Access::Lock(lock), [&key])?;
         self.provisional.offered = None;
         // A read log would show the value's size. A shared snapshot cannot advance to the version.
         if self.provisional.unconfirmed.len() < MAX_UNCONFIRMED
@@ -63,7 +61,7 @@ impl TxnHandle {
             return Ok(value);
         }
         // Nothing depends on the value, so its loss need not fail the transaction.
-        self.get_locked(key, lock).await
+        self.read(key, Access::Lock(lock)).await
     }
 
     /// True if a read of some keys must first confirm a version (TXN-PROVISIONAL-2).

@@ -28,10 +28,11 @@ use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use smallvec::{SmallVec, smallvec};
 
-pub use self::concurrent::PageRead;
+pub use self::concurrent::{PageRead, Prefetch};
+pub use self::local::{LocalRead, SpanEnd};
+pub use self::sizes::bytes_in;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
-use super::read_log::ReadLog;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
@@ -43,7 +44,7 @@ use crate::api::{
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
 
-/// Bounds [`TxnHandle::take_own_deletion`] at a few batches of writes.
+/// Bounds [`crate::db::written::take_own_deletion`] at a few batches of writes.
 const MAX_FOUND_DELETIONS: usize = 4_096;
 
 /// Rows that one request asks for at most.
@@ -137,7 +138,8 @@ impl TxnHandle {
         let chunk = std::slice::from_ref(&key);
         let (mut responses, locked) = loop {
             let locked = lock.map(|lock| (lock, self.lock_replication()));
-            let read = self.read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await;
+            let read =
+                self.send_read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await;
             if let Some((responses, _)) = self.unless_table_is_full(lock, read)? {
                 break (responses, locked);
             }
@@ -181,15 +183,9 @@ impl TxnHandle {
         Ok(value)
     }
 
-    /// Returns whether a key that a locking read has just found absent was deleted by this
-    /// transaction. Answers only once for each read.
-    pub fn take_own_deletion(&mut self, key: &Bytes) -> bool {
-        self.found_deletions.remove(key) || self.buffer.get(key).is_some()
-    }
-
     /// Reads keys given in any order, possibly repeated. Sends locking batches sequentially in
     /// key order, so that transactions locking the same keys do not deadlock. With `look`
-    /// ([`TxnHandle::look_at_rows`]), the keys are not added to the read set.
+    /// ([`crate::db::Access::Look`]), the keys are not added to the read set.
     pub(super) async fn read_keys(
         &mut self,
         keys: &[Bytes],
@@ -253,7 +249,7 @@ impl TxnHandle {
             }
             let locked = lock.map(|lock| (lock, self.lock_replication()));
             let gets = self.gets(chunk, locked, look);
-            let read = self.read(ReadTarget::Key(first), lock, gets).await;
+            let read = self.send_read(ReadTarget::Key(first), lock, gets).await;
             let Some((responses, _)) = self.unless_table_is_full(lock, read)? else { continue };
             let mut read = 0;
             for (key, response) in chunk.iter().zip(responses) {
@@ -349,7 +345,7 @@ impl TxnHandle {
 
     /// Reads up to `limit` rows from one end of `[start, end)`. Only the scanned part enters the
     /// read set, and with `look` nothing does.
-    pub(super) async fn read_span(
+    pub(super) async fn read_rows(
         &mut self,
         (mut start, mut end): (Bytes, Bytes),
         order: Order,
@@ -480,7 +476,7 @@ impl TxnHandle {
             Order::Ascending => ReadTarget::Key(start),
             Order::Descending => ReadTarget::Before(end, start),
         };
-        let (mut responses, range) = self.read(at, lock, scan).await?;
+        let (mut responses, range) = self.send_read(at, lock, scan).await?;
         let response = responses.pop().expect("the sender counts answers");
         let covered = covered(clip(&range), &response.resume, order).ok_or_else(no_progress)?;
         Ok((rows_of(response)?, covered))
@@ -570,7 +566,8 @@ impl TxnHandle {
                 let here = chunk.iter().take_while(|at| range.contains_key(&spans[**at].start));
                 here.map(|at| read(*at).request(&range.end)).collect()
             };
-            let (responses, range) = self.read(ReadTarget::Key(&starts[done]), None, scans).await?;
+            let (responses, range) =
+                self.send_read(ReadTarget::Key(&starts[done]), None, scans).await?;
             done += responses.len();
             for (&at, response) in chunk.iter().zip(responses) {
                 match self.accept_page(&read(at), &spans[at], &range.end, response)? {
@@ -587,7 +584,7 @@ impl TxnHandle {
 
     /// Sends the reads from `read_on` (at least one) to the range of `at`, waiting and refreshing
     /// as required. The caller must record them before sending anything else.
-    async fn read(
+    async fn send_read(
         &mut self,
         at: ReadTarget<'_>,
         lock: Option<RowLock>,
@@ -704,27 +701,6 @@ impl TxnHandle {
             moves += 1;
             self.refresh_reads(Timestamp::from_raw(error.retry_ts), deadline).await?;
         }
-    }
-
-    /// Counts subsequent reads in `log`, and returns the previous log. `None` stops the counting.
-    pub fn replace_read_log(&mut self, log: Option<Box<ReadLog>>) -> Option<Box<ReadLog>> {
-        std::mem::replace(&mut self.read_log, log)
-    }
-
-    /// Reads one key without adding it to the read set.
-    #[kv::boxed]
-    pub async fn peek(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
-        Ok(self.look_at_many(&[key], RowLock::UPDATE).await?.pop().flatten())
-    }
-
-    /// Reads the first `limit` rows of a span without adding it to the read set.
-    #[kv::boxed]
-    pub async fn peek_span(
-        &mut self,
-        span: (Bytes, Bytes),
-        limit: usize,
-    ) -> Result<Rows, TxnError> {
-        self.look_at_rows(span, Order::Ascending, limit, RowLock::UPDATE).await
     }
 
     /// Adds a span to the read set. The caller must have peeked at it at the current read

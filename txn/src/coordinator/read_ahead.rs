@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use kv::keys::successor;
 
+use super::TxnHandle;
 use crate::api::{LockMode, RequestKind, Response};
 
 /// No more responses are kept beyond this size.
@@ -105,4 +106,9 @@ impl ReadsAhead {
         };
         if self.view == *view { requests.iter().map(answer).collect() } else { None }
     }
+}
+
+/// Returns whether [`crate::db::Prefetch::Ahead`] probably has a span.
+pub fn has_read_ahead(txn: &TxnHandle, span: &Range<Bytes>) -> bool {
+    txn.locks.reads_ahead.as_ref().is_some_and(|ahead| ahead.has(span))
 }

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures::FutureExt;
 
+use super::TxnHandle;
 use super::sender::Sender;
 use crate::api::Response;
 use crate::processor::ScanPiece;
 
-/// What a transaction has read from ranges. See [`crate::db::TxnHandle::replace_read_log`].
+/// What a transaction has read from ranges. See [`crate::db::ReadLog::exchange`].
 #[derive(Clone, Debug, Default)]
 pub struct ReadLog {
     /// The IDs of the ranges that answered.
@@ -76,5 +77,12 @@ impl ReadLog {
     pub(super) fn note_row(&mut self, key: &[u8], value: &[u8]) {
         self.keys += 1;
         self.bytes += (key.len() + value.len()) as u64;
+    }
+}
+
+impl ReadLog {
+    /// Counts subsequent reads in `log`, and returns the previous log. `None` stops the counting.
+    pub fn exchange(txn: &mut TxnHandle, log: Option<Box<ReadLog>>) -> Option<Box<ReadLog>> {
+        std::mem::replace(&mut txn.read_log, log)
     }
 }

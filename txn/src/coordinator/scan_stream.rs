@@ -207,17 +207,6 @@ impl ScanStream {
 }
 
 impl TxnHandle {
-    /// Returns the range that holds `key`, as its leaseholder reports it.
-    #[kv::boxed]
-    pub async fn range_status(&mut self, key: Bytes) -> Result<kv::rpc::RangeStatus, TxnError> {
-        self.sender.routing().status(key).await.map_err(TxnError::from_send)
-    }
-
-    /// Returns the configured number of rows per chunk of a [`ScanStream`].
-    pub fn scan_chunk_rows(&self) -> u32 {
-        self.sender.config.memory.chunk_rows
-    }
-
     fn first_own_write(&self, start: &Bytes, end: &Bytes) -> Option<&Bytes> {
         let key = self.buffer.first_key_in(start, end, self.last_visible())?;
         (!self.mutation(Mutant::PushdownSkipsOwnWrites)).then_some(key)

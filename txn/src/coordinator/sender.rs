@@ -6,6 +6,7 @@
 //!   ([`FanOutDeadline`]), so it times out only when it stops making progress.
 
 use std::future::poll_fn;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
@@ -14,12 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::stream::StreamExt;
-use kv::api::{Routing, SendError};
+use kv::api::{Leaseholders, Routing, SendError};
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::NodeId;
+use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::RangeErrorReason;
+use kv::rpc::{RangeErrorReason, RangeStatus};
+use kv::version::NodeVersion;
 
 use crate::api::{
     BatchProtocol, BatchRequest, BatchResponse, Commit, ErrorKind, Leaseholder, Put, Request,
@@ -27,6 +30,7 @@ use crate::api::{
 };
 use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::config::Config;
+use crate::coordinator::error::TxnError;
 use crate::coordinator::heartbeat_state::FirstHeartbeats;
 use crate::coordinator::running::RunningTxns;
 use crate::coordinator::spill::SpillStorage;
@@ -43,7 +47,7 @@ pub(crate) struct Sender {
 }
 
 /// The state that all transactions of a gateway share through one reference count.
-pub(crate) struct Gateway {
+pub struct Gateway {
     pub(crate) env: Env,
     pub(crate) config: Arc<Config>,
     pub(crate) first_beats: Arc<FirstHeartbeats>,
@@ -58,6 +62,43 @@ pub(crate) struct Gateway {
     /// Counts the transactions that have numbered their changes (`written`).
     pub(super) next_tag: AtomicU64,
     routing: Arc<dyn Routing<BatchProtocol>>,
+}
+
+impl Gateway {
+    /// The node's cluster version, for checking gates.
+    #[inline]
+    pub fn version(&self) -> &NodeVersion {
+        &self.env.version
+    }
+
+    /// The bounds and intervals of the node's transactions.
+    #[inline]
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Returns whether the deliberate bug `mutant` is enabled.
+    #[inline]
+    pub fn mutation(&self, mutant: Mutant) -> bool {
+        self.env.mutation(mutant)
+    }
+
+    /// True if this node appears to be the cluster's only one.
+    pub fn is_only_node(&self) -> bool {
+        self.is_single_node.get().is_some_and(|test| test())
+    }
+
+    /// Returns false if this node appears to hold all leases of a span.
+    pub fn may_be_remote(&self, span: &Range<Bytes>) -> bool {
+        let own = Leaseholders::One(self.env.node_id);
+        !self.is_only_node() && self.routing.leaseholders(span) != own
+    }
+
+    /// Returns the range that holds `key`, as its leaseholder reports it.
+    #[kv::boxed]
+    pub async fn range_status(&self, key: Bytes) -> Result<RangeStatus, TxnError> {
+        self.routing.status(key).await.map_err(TxnError::from_send)
+    }
 }
 
 impl std::ops::Deref for Sender {

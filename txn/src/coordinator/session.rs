@@ -11,7 +11,7 @@
 //! - TXN-SESSION-1. The record is written in the same command as the first lock. The session then
 //!   keeps its locks until it is aborted, at the earliest `TXN_EXPIRY` after its last heartbeat.
 //! - TXN-SESSION-2. [`SessionLocks::lasts`] precedes that expiry by the maximum offset. Session
-//!   transactions that commit before it ([`super::TxnHandle::commit_before`]) precede all that begin
+//!   transactions that commit before it ([`crate::db::Condition::Before`]) precede all that begin
 //!   after another session acquires the lock.
 //! - TXN-SESSION-3. A requested lock is released if the request is cancelled.
 //! - TXN-SESSION-4. A cluster's only node loses its sessions together with its locks. It therefore

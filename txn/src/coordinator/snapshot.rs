@@ -11,7 +11,7 @@
 //! - TXN-SNAPSHOT-2. A snapshot advances only by a refresh of its own reads. These include the
 //!   transaction's reads that are not validated, such as unleased descriptors, by which it decodes
 //!   rows.
-//! - TXN-SNAPSHOT-3. While [`TxnHandle::is_snapshot_behind`], a locking read may return a version that
+//! - TXN-SNAPSHOT-3. While [`crate::db::ReadStatus::is_snapshot_behind`], a locking read may return a version that
 //!   the snapshot does not see. The caller must test that row again, or call
 //!   [`TxnHandle::advance_snapshot`].
 //! - TXN-SNAPSHOT-4. A snapshot is swapped into `TxnState` only for one read. `TxnHandle::settle`, which
@@ -25,9 +25,6 @@ use super::policy::{At, Part, Writers};
 use super::spans::SpanSet;
 use super::state::ReadState;
 use super::{Isolation, Operation, TxnHandle, bound};
-
-/// With more spans in the read set, a refresh for each of a function's statements costs too much.
-const CHEAP_REFRESH_SPANS: usize = 32;
 
 /// What one READ COMMITTED statement sees of other transactions.
 pub struct StatementSnapshot(Box<ReadState>);
@@ -78,68 +75,25 @@ impl Part for &mut Option<StatementSnapshot> {
 }
 
 impl TxnHandle {
-    /// Returns a snapshot at the transaction's read timestamp. Returns `None` if the transaction
-    /// has one snapshot for all its statements, or validates their reads (TXN-SNAPSHOT-1).
-    pub fn take_snapshot(&mut self) -> Option<StatementSnapshot> {
-        self.deselect_snapshot();
-        self.allows_snapshots().then(|| {
-            StatementSnapshot(Box::new(self.state.fork(self.snapshots.unprotected.clone())))
-        })
-    }
-
-    /// Like [`TxnHandle::take_snapshot`], but includes all commits acknowledged so far. It refreshes no
-    /// validated read, so its cost does not grow with the locks of the enclosing statements.
-    #[kv::boxed]
-    pub async fn take_latest_snapshot(&mut self) -> Result<Option<StatementSnapshot>, TxnError> {
-        self.ensure_open()?;
-        let mut snapshot = self.take_snapshot();
-        if snapshot.is_some() {
-            let txn = &mut *self.with((At::Snapshot, &mut snapshot));
-            let (now, deadline) = (txn.sender.env.clock.now(), txn.op_deadline());
-            txn.select_snapshot();
-            match txn.refresh_reads(now, deadline).await {
-                Ok(()) => txn.state.renew_uncertainty(&txn.sender.env, now),
-                // A descriptor has changed, so the snapshot stays where it is valid
-                // (TXN-SNAPSHOT-2).
-                Err(_) if txn.operation == Operation::FailedStatement => {
-                    txn.operation = Operation::Ordinary;
-                }
-                Err(error) => return txn.settle(Err(error)),
-            }
-        }
-        Ok(snapshot)
-    }
-
     /// True if the next plain read uses a statement snapshot.
-    pub fn has_snapshot(&self) -> bool {
+    #[inline]
+    pub(super) fn has_snapshot(&self) -> bool {
         self.policy.at == At::Snapshot
             && self.snapshots.current.is_some()
             && self.allows_snapshots()
     }
 
     /// Returns the timestamp of the entered snapshot, even while reads do not use it.
-    pub fn snapshot_ts(&self) -> Option<Timestamp> {
+    #[inline]
+    pub(super) fn snapshot_ts(&self) -> Option<Timestamp> {
         let snapshot = self.snapshots.current.as_ref().filter(|_| self.allows_snapshots())?;
         Some(snapshot.0.read_ts())
     }
 
     /// Returns the highest timestamp at which the transaction or one of its statements has read.
-    pub fn newest_read_ts(&self) -> Timestamp {
+    #[inline]
+    pub(super) fn newest_read_ts(&self) -> Timestamp {
         self.read_ts().max(self.snapshots.newest)
-    }
-
-    /// True if a locking read may have returned a version that plain reads do not see
-    /// (TXN-SNAPSHOT-3).
-    pub fn is_snapshot_behind(&self) -> bool {
-        self.has_snapshot() && self.snapshot_ts().is_some_and(|ts| ts < self.read_ts())
-    }
-
-    /// Adds a span to the snapshot's read set. The caller must have read it at or above the
-    /// snapshot's timestamp, and use only the rows that the snapshot has.
-    pub fn track_snapshot_read(&mut self, (start, end): (Bytes, Bytes)) {
-        self.select_snapshot();
-        self.track_read((bound(start), bound(end)));
-        self.deselect_snapshot();
     }
 
     /// Advances the snapshot to the transaction's read timestamp. If its reads have changed, fails
@@ -156,7 +110,7 @@ impl TxnHandle {
     /// Ensures that no read of the snapshot can ask for a retry. This too fails if its earlier
     /// reads have changed.
     #[kv::boxed]
-    pub async fn resolve_snapshot(&mut self) -> Result<(), TxnError> {
+    pub(super) async fn resolve_snapshot(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.select_snapshot();
         let mut moved = Ok(());
@@ -166,11 +120,7 @@ impl TxnHandle {
         self.settle(moved)
     }
 
-    /// True if the read set is small enough to be refreshed for each statement of a function.
-    pub fn is_cheap_to_refresh(&self) -> bool {
-        self.state.reads.len() <= CHEAP_REFRESH_SPANS
-    }
-
+    #[inline]
     pub(super) fn allows_snapshots(&self) -> bool {
         self.isolation == Isolation::ReadCommitted
             && !self.policy.validates()
@@ -198,5 +148,51 @@ impl TxnHandle {
             self.state.learn_from(&snapshot.0);
             self.snapshots.newest = self.snapshots.newest.max(snapshot.0.read_ts());
         }
+    }
+}
+
+impl StatementSnapshot {
+    /// Returns a snapshot at the transaction's read timestamp. Returns `None` if the transaction
+    /// has one snapshot for all its statements, or validates their reads (TXN-SNAPSHOT-1).
+    pub fn take(txn: &mut TxnHandle) -> Option<StatementSnapshot> {
+        txn.deselect_snapshot();
+        txn.allows_snapshots()
+            .then(|| StatementSnapshot(Box::new(txn.state.fork(txn.snapshots.unprotected.clone()))))
+    }
+
+    /// Like [`crate::db::StatementSnapshot::take`], but includes all commits acknowledged so far. It refreshes no
+    /// validated read, so its cost does not grow with the locks of the enclosing statements.
+    #[kv::boxed]
+    pub async fn take_latest(txn: &mut TxnHandle) -> Result<Option<StatementSnapshot>, TxnError> {
+        txn.ensure_open()?;
+        let mut snapshot = StatementSnapshot::take(txn);
+        if snapshot.is_some() {
+            let txn = &mut *txn.with((At::Snapshot, &mut snapshot));
+            let (now, deadline) = (txn.sender.env.clock.now(), txn.op_deadline());
+            txn.select_snapshot();
+            match txn.refresh_reads(now, deadline).await {
+                Ok(()) => txn.state.renew_uncertainty(&txn.sender.env, now),
+                // A descriptor has changed, so the snapshot stays where it is valid
+                // (TXN-SNAPSHOT-2).
+                Err(_) if txn.operation == Operation::FailedStatement => {
+                    txn.operation = Operation::Ordinary;
+                }
+                Err(error) => return txn.settle(Err(error)),
+            }
+        }
+        Ok(snapshot)
+    }
+
+    /// Ensures that no read of a snapshot can ask for a retry. Fails like [`TxnHandle::advance_snapshot`].
+    pub async fn resolve(txn: &mut TxnHandle, snapshot: &mut Option<Self>) -> Result<(), TxnError> {
+        txn.with((At::Snapshot, snapshot)).resolve_snapshot().await
+    }
+
+    /// Adds a span to the entered snapshot's read set. The caller must have read it at or above the
+    /// snapshot's timestamp, and use only the rows that the snapshot has.
+    pub fn track_read(txn: &mut TxnHandle, (start, end): (Bytes, Bytes)) {
+        txn.select_snapshot();
+        txn.track_read((bound(start), bound(end)));
+        txn.deselect_snapshot();
     }
 }

@@ -2,7 +2,7 @@
 //! ([`super::pipeline`]), under one sequence number.
 //!
 //! - SORTED-1. The buffer is sent first, so it never hides a later write.
-//! - SORTED-2. An insert that its run has not written is *unconfirmed*. [`TxnHandle::confirm_inserts`]
+//! - SORTED-2. An insert that its run has not written is *unconfirmed*. [`crate::db::bulk::confirm_inserts`]
 //!   locks and reads its key, and then either writes it or reports it as a duplicate. A transaction
 //!   cannot commit with an unconfirmed insert.
 //! - SORTED-3. The writes that the gateway still has afterwards, in flight or buffered, count against
@@ -13,11 +13,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv::keys::successor;
 
-use super::TxnHandle;
 use super::error::TxnError;
 use super::pipeline::Inserts;
 use super::row_lock::RowLock;
 use super::runs::clusters;
+use super::{Flush, TxnHandle};
 use crate::api::{MAX_VALUE_BYTES, Put};
 
 /// Unconfirmed inserts that are locked and read together.
@@ -25,7 +25,7 @@ const CONFIRMED_KEYS: usize = 1_000;
 
 /// An insert whose key has a value.
 pub struct TakenKey {
-    /// Its position among the entries of [`TxnHandle::insert_sorted`].
+    /// Its position among the entries of [`crate::db::bulk::insert_sorted`].
     pub position: usize,
     /// The key.
     pub key: Bytes,
@@ -34,69 +34,6 @@ pub struct TakenKey {
 }
 
 impl TxnHandle {
-    /// Returns whether this many writes are enough for sorted runs, and the cluster accepts those.
-    pub fn sends_runs(&self, writes: usize) -> bool {
-        self.sender.sends_runs(writes)
-    }
-
-    /// Returns the keys and bytes that one call of [`TxnHandle::write_sorted`] should have, if the
-    /// transaction has not locked those keys.
-    pub fn sorted_room(&self) -> (usize, usize) {
-        let config = &self.sender.config;
-        (config.flush_keys.max(config.memory.run_keys), config.flush_bytes)
-    }
-
-    /// Sends writes in the background. Their keys must strictly ascend, and a missing value
-    /// deletes. An error may come from an earlier flush.
-    #[kv::boxed]
-    pub async fn write_sorted(
-        &mut self,
-        writes: Vec<(Bytes, Option<Bytes>)>,
-    ) -> Result<(), TxnError> {
-        self.buffer.has_deleted |= writes.iter().any(|(_, value)| value.is_none());
-        let puts = self.prepare_sorted(writes).await;
-        if let Some(puts) = self.settle(puts)? {
-            self.send_in_background(puts, false);
-        }
-        self.make_room().await
-    }
-
-    /// False if the transaction has certainly deleted no key from `first` to `last`.
-    pub fn may_have_deleted(&self, first: &Bytes, last: &Bytes) -> bool {
-        self.buffer.has_deleted
-            && (self.buffer.first_key_in(first, &successor(last), u32::MAX).is_some()
-                || self.sent_spans.iter().any(|span| span.start <= *last && *first < span.end))
-    }
-
-    /// Like [`TxnHandle::write_sorted`], but writes only the keys that have no value.
-    /// [`TxnHandle::confirm_inserts`] must follow before the next such call, and before any of the keys is
-    /// read or written.
-    #[kv::boxed]
-    pub async fn insert_sorted(&mut self, entries: Vec<(Bytes, Bytes)>) -> Result<(), TxnError> {
-        self.ensure_inserts_confirmed()?;
-        let writes = entries.into_iter().map(|(key, value)| (key, Some(value))).collect();
-        let puts = self.prepare_sorted(writes).await;
-        let Some(puts) = self.settle(puts)? else { return Ok(()) };
-        let mut unconfirmed = Vec::new();
-        match self.sends_runs(puts.len()) {
-            true => self.send_in_background(puts.clone(), true),
-            false => unconfirmed = puts.to_vec(),
-        }
-        self.inserts = Some(Box::new(Inserts { puts, unconfirmed }));
-        Ok(())
-    }
-
-    /// Completes the last [`TxnHandle::insert_sorted`], and returns its duplicates in key order
-    /// (SORTED-2).
-    #[kv::boxed]
-    pub async fn confirm_inserts(&mut self) -> Result<Vec<TakenKey>, TxnError> {
-        self.ensure_open()?;
-        let taken = self.confirm_each_insert().await;
-        let taken = self.settle(taken)?;
-        self.make_room().await?;
-        Ok(taken)
-    }
-
     async fn confirm_each_insert(&mut self) -> Result<Vec<TakenKey>, TxnError> {
         let mut taken = Vec::new();
         if self.inserts.is_some() {
@@ -171,4 +108,80 @@ impl TxnHandle {
         self.locks.attach(&mut puts);
         Ok(Some(puts.into()))
     }
+}
+
+/// Returns whether this many writes are enough for sorted runs, and the cluster accepts those.
+pub fn sends_runs(txn: &TxnHandle, writes: usize) -> bool {
+    txn.sender.sends_runs(writes)
+}
+
+/// Writes these keys and all buffered ones as intents before returning. A missing value deletes.
+pub async fn write_through(
+    txn: &mut TxnHandle,
+    writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)> + Send,
+) -> Result<(), TxnError> {
+    for (key, value) in writes {
+        match value {
+            Some(value) => txn.put(key, value)?,
+            None => txn.delete(key)?,
+        }
+    }
+    txn.flush(Flush::Complete).await
+}
+
+/// Returns the threshold of [`Flush::IfFull`] in keys and bytes.
+pub fn flush_threshold(txn: &TxnHandle) -> (usize, usize) {
+    txn.room()
+}
+
+/// Returns whether `keys` more writes totalling `bytes` are certain to fit in the buffer.
+pub fn has_room(txn: &TxnHandle, keys: usize, bytes: usize) -> bool {
+    txn.buffer.has_room(keys, bytes)
+}
+
+/// Sends writes in the background. Their keys must strictly ascend, and a missing value
+/// deletes. An error may come from an earlier flush.
+#[kv::boxed]
+pub async fn write_sorted(
+    txn: &mut TxnHandle,
+    writes: Vec<(Bytes, Option<Bytes>)>,
+) -> Result<(), TxnError> {
+    txn.buffer.has_deleted |= writes.iter().any(|(_, value)| value.is_none());
+    let puts = txn.prepare_sorted(writes).await;
+    if let Some(puts) = txn.settle(puts)? {
+        txn.send_in_background(puts, false);
+    }
+    txn.flush(Flush::IfFull).await
+}
+
+/// Like [`crate::db::bulk::write_sorted`], but writes only the keys that have no value.
+/// [`crate::db::bulk::confirm_inserts`] must follow before the next such call, and before any of the keys is
+/// read or written.
+#[kv::boxed]
+pub async fn insert_sorted(
+    txn: &mut TxnHandle,
+    entries: Vec<(Bytes, Bytes)>,
+) -> Result<(), TxnError> {
+    txn.ensure_inserts_confirmed()?;
+    let writes = entries.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    let puts = txn.prepare_sorted(writes).await;
+    let Some(puts) = txn.settle(puts)? else { return Ok(()) };
+    let mut unconfirmed = Vec::new();
+    match txn.sender.sends_runs(puts.len()) {
+        true => txn.send_in_background(puts.clone(), true),
+        false => unconfirmed = puts.to_vec(),
+    }
+    txn.inserts = Some(Box::new(Inserts { puts, unconfirmed }));
+    Ok(())
+}
+
+/// Completes the last [`crate::db::bulk::insert_sorted`], and returns its duplicates in key order
+/// (SORTED-2).
+#[kv::boxed]
+pub async fn confirm_inserts(txn: &mut TxnHandle) -> Result<Vec<TakenKey>, TxnError> {
+    txn.ensure_open()?;
+    let taken = txn.confirm_each_insert().await;
+    let taken = txn.settle(taken)?;
+    txn.flush(Flush::IfFull).await?;
+    Ok(taken)
 }

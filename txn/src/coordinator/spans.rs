@@ -38,6 +38,7 @@ fn end_of(start: &[u8], end: Option<&Bytes>) -> Bytes {
 }
 
 impl SpanSet {
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.spans.is_empty() && self.unsorted.is_empty()
     }

@@ -84,6 +84,7 @@ pub(crate) struct ReadState {
 }
 
 impl ReadState {
+    #[inline]
     pub(crate) fn read_ts(&self) -> Timestamp {
         Timestamp::from_raw(self.read_ts)
     }
@@ -188,6 +189,7 @@ impl TxnState {
         self.forward_writes(ts);
     }
 
+    #[inline]
     pub(crate) fn read_ts(&self) -> Timestamp {
         Timestamp::from_raw(self.meta.read_ts)
     }
@@ -229,6 +231,7 @@ impl TxnState {
         self.observed.has_region = true;
     }
 
+    #[inline]
     pub(crate) fn has_observed_region(&self) -> bool {
         self.observed.has_region
     }
@@ -241,6 +244,7 @@ impl TxnState {
         self.time == ReadTime::Historical
     }
 
+    #[inline]
     pub(crate) fn is_uncertain(&self) -> bool {
         self.meta.read_ts < self.meta.global_limit
     }

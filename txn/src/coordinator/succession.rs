@@ -111,10 +111,10 @@ impl TxnHandle {
     }
 }
 
-impl Txn {
+impl Checkpoint {
     /// Describes the transaction for a successor.
-    pub fn checkpoint(&self) -> Checkpoint {
-        let (txn, meta) = (&self.0, &self.0.state.meta);
+    pub fn of(txn: &Txn) -> Checkpoint {
+        let (txn, meta) = (&txn.0, &txn.0.state.meta);
         let mut grants = txn.locks.asynchronous.export();
         let has_record =
             txn.heartbeater.as_ref().is_some_and(|it| it.lasts().get() > Timestamp::ZERO);
@@ -132,12 +132,13 @@ impl Txn {
             is_shared: txn.has_exported || !txn.state.may_advance(),
         }
     }
+}
 
+impl Replay<'_> {
     /// Takes a step of a replay. After an error, the caller must roll back.
-    #[kv::boxed]
-    pub async fn replay(&mut self, step: Replay<'_>) -> Result<(), TxnError> {
-        let txn = &mut self.0;
-        match step {
+    pub async fn apply(self, txn: &mut Txn) -> Result<(), TxnError> {
+        let txn = &mut txn.0;
+        match self {
             Replay::Begin(checkpoint) => return txn.succeed(checkpoint).await,
             // The session has restarted the transaction, which therefore has neither locks nor snapshots.
             _ if txn.state.replayed_at.is_none() => {

@@ -7,20 +7,18 @@
 //! - TENTATIVE-3. The transaction writes nothing while it has tentative locks.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 
 use super::buffer::Savepoint;
+use super::changes::ensure_unchanged;
 use super::error::TxnError;
-use super::refresh::Reads;
 use super::row_lock::{Replication, RowLock};
-use super::spans::SpanSet;
 use super::{Operation, TxnHandle};
 
-/// Locks that await [`TxnHandle::keep_locks`] or [`TxnHandle::give_up_locks`].
+/// Locks that await [`crate::db::TentativeLocks::keep`] or [`crate::db::TentativeLocks::give_up`].
 pub struct TentativeLocks {
     savepoint: Savepoint,
     reads: Vec<Read>,
@@ -34,12 +32,6 @@ pub(super) struct Read {
 }
 
 impl TxnHandle {
-    /// Begins a set of tentative locks.
-    pub fn begin_locks(&mut self) -> Result<TentativeLocks, TxnError> {
-        let savepoint = self.savepoint()?;
-        Ok(TentativeLocks { savepoint, reads: Vec::new() })
-    }
-
     /// Locks and reads keys. Also sees the writes since [`TxnHandle::pin`], and returns their keys. The lock
     /// must not skip, and joins `tentative` if that is given.
     #[kv::boxed]
@@ -67,68 +59,55 @@ impl TxnHandle {
         let ts = self.read_ts();
         self.tentative_reads.push(Read { key, lock, ts });
     }
+}
+
+impl TentativeLocks {
+    /// Begins a set of tentative locks.
+    pub fn begin(txn: &mut TxnHandle) -> Result<TentativeLocks, TxnError> {
+        let savepoint = txn.savepoint()?;
+        Ok(TentativeLocks { savepoint, reads: Vec::new() })
+    }
 
     /// Turns tentative locks into ordinary ones.
     #[kv::boxed]
-    pub async fn keep_locks(&mut self, locks: TentativeLocks) -> Result<(), TxnError> {
-        self.refresh_tentative(&locks).await?;
-        for Read { key, lock, .. } in locks.reads {
-            self.note_key_read(&key, Some(lock));
+    pub async fn keep(self, txn: &mut TxnHandle) -> Result<(), TxnError> {
+        self.refresh(txn).await?;
+        for Read { key, lock, .. } in self.reads {
+            txn.note_key_read(&key, Some(lock));
         }
-        self.release(locks.savepoint)
+        txn.release(self.savepoint)
     }
 
     /// Releases tentative locks. Those of their keys that are in `read` count as plain reads.
     #[kv::boxed]
-    pub async fn give_up_locks(
-        &mut self,
-        locks: TentativeLocks,
-        read: &[Bytes],
-    ) -> Result<(), TxnError> {
+    pub async fn give_up(self, txn: &mut TxnHandle, read: &[Bytes]) -> Result<(), TxnError> {
         if !read.is_empty() {
-            self.refresh_tentative(&locks).await?;
+            self.refresh(txn).await?;
         }
         for key in read {
-            self.track_read((key.clone(), successor(key)));
+            txn.track_read((key.clone(), successor(key)));
         }
         // Unlike after an ordinary rollback, the statement continues.
-        let own_writes = self.policy.own_writes;
-        let is_marked_as_writer = self.is_marked_as_writer;
-        self.rollback_to(locks.savepoint)?;
-        self.policy.own_writes = own_writes;
-        self.is_marked_as_writer = is_marked_as_writer;
-        self.release(locks.savepoint)?;
-        self.released().await;
+        let own_writes = txn.policy.own_writes;
+        let is_marked_as_writer = txn.is_marked_as_writer;
+        txn.rollback_to(self.savepoint)?;
+        txn.policy.own_writes = own_writes;
+        txn.is_marked_as_writer = is_marked_as_writer;
+        txn.release(self.savepoint)?;
+        txn.released().await;
         Ok(())
     }
 
     /// Enforces TENTATIVE-2.
-    async fn refresh_tentative(&mut self, locks: &TentativeLocks) -> Result<(), TxnError> {
-        let now = self.read_ts();
-        let mut rest = &locks.reads[..];
+    async fn refresh(&self, txn: &mut TxnHandle) -> Result<(), TxnError> {
+        let now = txn.read_ts();
+        let mut rest = &self.reads[..];
         while let Some(ts) = rest.first().map(|read| read.ts).filter(|ts| *ts < now) {
             let (batch, later) = rest.split_at(rest.partition_point(|read| read.ts == ts));
             let spans = batch.iter().map(|read| read.key.clone()..successor(&read.key)).collect();
-            self.ensure_unchanged(spans, ts, now).await?;
+            ensure_unchanged(txn, spans, ts, now).await?;
             rest = later;
         }
         Ok(())
-    }
-
-    /// Fails like a refresh if another transaction has written to the spans after `from`, up to
-    /// `to`. The read set and the read timestamp stay as they are.
-    #[kv::boxed]
-    pub async fn ensure_unchanged(
-        &mut self,
-        spans: Vec<Range<Bytes>>,
-        from: Timestamp,
-        to: Timestamp,
-    ) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        let mut sorted = SpanSet::default();
-        spans.into_iter().for_each(|span| sorted.insert(span.start, span.end));
-        let reads = Reads { spans: sorted.iter().collect(), kept: Vec::new() };
-        let checked = self.refresh_part(reads, from, to, self.op_deadline()).await;
-        self.settle(checked)
     }
 }

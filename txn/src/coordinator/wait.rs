@@ -31,7 +31,7 @@ use super::policy::OnDeadlock;
 use super::row_lock::RowLock;
 use super::sender::{Sender, request};
 use super::state::new_id;
-use super::{Txn, TxnHandle};
+use super::{Access, TxnHandle};
 use crate::api::{
     BatchRequest, BatchResponse, ErrorKind, RequestKind, Ticket, TxnMeta, Wait, WaitPolicy,
 };
@@ -46,6 +46,21 @@ pub trait LockWaitObserver: Send + Sync {
     fn is_waiting(&self, txn: &TxnMeta);
 }
 
+/// Something outside a transaction that its lock waits concern.
+pub enum WaitLink<'t> {
+    /// The owner of its session's locks ([`super::SessionLocks::owner`]), whose waiters also wait for it.
+    Session(Option<TxnMeta>),
+    /// A transaction that cannot continue while this one waits (TXN-WAIT-4).
+    Main(&'t TxnHandle),
+    /// Every other transaction of a deadlock, one of which becomes the victim. Set before the first lock.
+    Prevailing,
+    /// A layer with waits of its own.
+    Observer(Arc<dyn LockWaitObserver>),
+    /// Once this holds, waits end with `LockTimeout`. A commit that ends so has a known outcome
+    /// (TXN-WAIT-1), unlike one that is dropped.
+    Cancellation(Box<dyn Fn() -> bool + Send + Sync>),
+}
+
 /// How a transaction waits for locks.
 #[derive(Default)]
 pub(super) struct WaitOptions {
@@ -58,7 +73,7 @@ pub(super) struct WaitOptions {
     pub(super) is_victim: bool,
     /// The wait that [`TxnHandle::get_many_or_suspend`] resumes. `TxnHandle::settle` resets it.
     pub(super) resumed: Option<SuspendedWait>,
-    /// See [`Txn::stop_waiting_when`].
+    /// See [`WaitLink::Cancellation`].
     is_cancelled: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
@@ -250,7 +265,7 @@ impl TxnHandle {
         }
     }
 
-    /// Like [`TxnHandle::get_many_locked`], but returns `None` once it has waited a round for another key
+    /// Like [`crate::db::Access::Lock`], but returns `None` once it has waited a round for another key
     /// than that of `wait`, which then names the new one. Some keys may stay locked.
     #[kv::boxed]
     pub async fn get_many_or_suspend(
@@ -259,9 +274,7 @@ impl TxnHandle {
         lock: RowLock,
         wait: &mut SuspendedWait,
     ) -> Result<Option<Vec<Option<Bytes>>>, TxnError> {
-        self.ensure_writes()?;
-        keys.iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(self.policy.own_writes.until);
+        self.begin_read(Access::Lock(lock), keys)?;
         self.waits.resumed = Some(std::mem::take(wait));
         let read = self.read_keys(keys, Some(lock), None).await;
         *wait = self.waits.resumed.take().unwrap_or_default();
@@ -271,41 +284,24 @@ impl TxnHandle {
         }
     }
 
-    /// Sets the observer of this transaction's lock waits.
-    pub fn observe_lock_waits(&mut self, observer: Arc<dyn LockWaitObserver>) {
-        self.waits.observer = Some(observer);
-    }
-
-    /// Links the transaction to its session's locks ([`super::SessionLocks::owner`]) for deadlock
-    /// detection: their waiters also wait for this transaction.
-    pub fn belongs_to(&mut self, owner: Option<TxnMeta>) {
-        self.waits.session = owner;
+    /// Replaces the link of this kind.
+    pub fn link_waits(&mut self, link: WaitLink<'_>) {
+        match link {
+            WaitLink::Session(owner) => self.waits.session = owner,
+            WaitLink::Main(main) => {
+                // Without an anchor it has no locks.
+                let main = Some(main.meta()).filter(|meta| !meta.anchor.is_empty());
+                self.waits.main = main.cloned().map(Box::new);
+            }
+            // Retries count up from zero and never get this far.
+            WaitLink::Prevailing => self.state.meta.priority = 1 << 30,
+            WaitLink::Observer(observer) => self.waits.observer = Some(observer),
+            WaitLink::Cancellation(is_cancelled) => self.waits.is_cancelled = Some(is_cancelled),
+        }
     }
 
     /// Returns whether the transaction has survived a deadlock since the last call.
     pub fn take_survived_deadlock(&mut self) -> bool {
         std::mem::take(&mut self.waits.is_victim)
-    }
-}
-
-impl Txn {
-    /// Records for deadlock detection that `main` cannot continue while this transaction waits
-    /// (TXN-WAIT-4).
-    pub fn run_beside(&mut self, main: &TxnHandle) {
-        // Without an anchor it has no locks.
-        let main = Some(main.meta()).filter(|meta| !meta.anchor.is_empty());
-        self.waits.main = main.cloned().map(Box::new);
-    }
-
-    /// Makes another transaction the victim of any deadlock. Call this before the first lock.
-    pub fn prevail_in_deadlocks(&mut self) {
-        // Retries count up from zero and never get this far.
-        self.state.meta.priority = 1 << 30;
-    }
-
-    /// Makes lock waits end with `LockTimeout` once `is_cancelled` holds. A commit that ends so has a
-    /// known outcome (TXN-WAIT-1), unlike one that is dropped.
-    pub fn stop_waiting_when(&mut self, is_cancelled: Box<dyn Fn() -> bool + Send + Sync>) {
-        self.waits.is_cancelled = Some(is_cancelled);
     }
 }

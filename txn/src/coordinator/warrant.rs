@@ -134,25 +134,6 @@ impl TxnHandle {
     }
 }
 
-impl Txn {
-    /// Makes the commit wait for a warrant of `source`. A transaction that holds nothing under its own
-    /// ID takes the name of `unused`, so that it need not ask.
-    pub fn commit_through(&mut self, source: Arc<dyn WarrantSource>, unused: &mut Option<Warrant>) {
-        self.0.commit.warrants = Some(source);
-        // An anchor in another range than the writes would rule out a one-phase commit.
-        let is_near = |warrant: &mut Warrant| {
-            self.0.buffer.first_written().is_none_or(|key| {
-                known_range(&self.0.sender, key).is_some_and(|it| it.contains_key(&warrant.anchor))
-            })
-        };
-        if self.0.state.meta.anchor.is_empty()
-            && let Some(warrant) = unused.take_if(is_near)
-        {
-            warrant.give_to(&mut self.0.state.meta);
-        }
-    }
-}
-
 /// A gateway's handle for issuing and settling warrants.
 pub struct Warrants<'a>(pub(crate) &'a Sender);
 
@@ -244,5 +225,24 @@ impl Warrants<'_> {
                 Txn(TxnHandle::begin(self.0.clone(), TxnOptions::default())).get(write.key).await;
         }
         self.0.env.clock.sleep(RECOVERY_PAUSE).await;
+    }
+}
+
+impl Warrant {
+    /// Makes the commit wait for a warrant of `source`. A transaction that holds nothing under its own
+    /// ID takes the name of `unused`, so that it need not ask.
+    pub fn require(txn: &mut Txn, source: Arc<dyn WarrantSource>, unused: &mut Option<Warrant>) {
+        txn.0.commit.warrants = Some(source);
+        // An anchor in another range than the writes would rule out a one-phase commit.
+        let is_near = |warrant: &mut Warrant| {
+            txn.0.buffer.first_written().is_none_or(|key| {
+                known_range(&txn.0.sender, key).is_some_and(|it| it.contains_key(&warrant.anchor))
+            })
+        };
+        if txn.0.state.meta.anchor.is_empty()
+            && let Some(warrant) = unused.take_if(is_near)
+        {
+            warrant.give_to(&mut txn.0.state.meta);
+        }
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! - WRITE-TIME-1. A commit is at most [`MAX_BACKDATING`] before the client's last request that
 //!   wrote. It fails if the reads that it validates have changed by then.
-//! - WRITE-TIME-2. A commit follows the last call of [`TxnHandle::follow_present`].
+//! - WRITE-TIME-2. A commit follows the last [`super::Condition::AfterPresent`].
 //! - WRITE-TIME-3. A transaction that numbers its changes commits above all that it has read. The
 //!   transactions of a change stream that share a timestamp are thus independent, in any order.
 //!
@@ -25,8 +25,8 @@ const MAX_BACKDATING: Duration = Duration::from_millis(200);
 pub(super) struct RequestTimes {
     current: Timestamp,
     last_writing: Timestamp,
-    /// See [`TxnHandle::follow_present`].
-    floor: Timestamp,
+    /// See [`Condition::AfterPresent`](super::Condition::AfterPresent).
+    pub(super) floor: Timestamp,
 }
 
 impl RequestTimes {
@@ -37,11 +37,6 @@ impl RequestTimes {
 }
 
 impl TxnHandle {
-    /// Orders the commit after all that this node has seen so far (WRITE-TIME-2).
-    pub fn follow_present(&mut self) {
-        self.requests.floor = self.sender.env.clock.now();
-    }
-
     /// Moves the commit up as far as the module's rules require.
     pub(super) fn follow_last_write(&mut self) {
         let RequestTimes { last_writing, floor, .. } = self.requests;
@@ -49,7 +44,7 @@ impl TxnHandle {
             self.state.forward_writes(last_writing);
         }
         self.state.forward_writes(floor);
-        if self.last_change() > 0 {
+        if self.buffer.last_change > 0 {
             self.state.forward_writes(self.read_ts().max(self.snapshots.newest).next());
         }
     }

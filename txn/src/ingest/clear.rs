@@ -9,6 +9,7 @@ use kv::keys::successor;
 use crate::coordinator::config::TxnOptions;
 use crate::coordinator::sender::{Backoff, Sender};
 use crate::coordinator::{Txn, TxnError, TxnHandle};
+use crate::db::bulk;
 
 /// Attempts at a range tombstone before keys are deleted individually.
 const ATTEMPTS: u32 = 8;
@@ -54,7 +55,7 @@ async fn delete(
 ) -> Result<(Bytes, Timestamp), TxnError> {
     let mut txn = Txn(TxnHandle::begin(sender.clone(), TxnOptions::default()));
     if as_a_whole {
-        txn.delete_spans([(start, end.clone())])?;
+        bulk::delete_spans(&mut txn, [(start, end.clone())])?;
     } else {
         let rows = txn.scan(start, end.clone(), KEYS).await?;
         if let Some(last) = rows.get(KEYS - 1) {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::env::Rng;
 use kv::mutant::Mutant;
-use txn::db::{Config, Db, TxnOptions};
+use txn::db::{Config, Db, Flush, TxnOptions, bulk};
 use txn::feed::{Change, FeedOptions, History};
 use txn_testing::{LocalCluster, TestRng};
 
@@ -41,7 +41,7 @@ pub(crate) async fn client(cluster: Arc<LocalCluster>, rng: TestRng) {
         let (a, c) = (rng.below(12), rng.below(12));
         // Ignore errors: failed writes must not appear in the feed.
         let _ = match rng.below(8) {
-            0 => txn.delete_spans([(key(a.min(c)), key(a.max(c) + 1))]),
+            0 => bulk::delete_spans(&mut txn, [(key(a.min(c)), key(a.max(c) + 1))]),
             1 => txn.delete(key(a)),
             2 => txn.get(key(c)).await.and_then(|_| txn.put(key(a), format!("{n}").into())),
             _ => {
@@ -49,7 +49,7 @@ pub(crate) async fn client(cluster: Arc<LocalCluster>, rng: TestRng) {
             }
         };
         if rng.below(4) == 0 {
-            let _ = txn.write_through([]).await;
+            let _ = txn.flush(Flush::Complete).await;
             pause(&rng, 20).await;
         }
         match rng.below(5) {

@@ -10,7 +10,7 @@ use kv::engine::Engine;
 use kv::keys::Space;
 use kv::range::descriptor::RangeDescriptor;
 use kv::range::size::SizeScan;
-use txn::db::{Config, Db, TxnError, TxnOptions};
+use txn::db::{Config, Db, TxnError, TxnOptions, bulk};
 use txn::ingest::{Existing, IngestError, IngestOptions, Ingested, RunSource};
 use txn_testing::{LocalCluster, ProposalFault};
 
@@ -94,7 +94,7 @@ async fn a_sparse_run_finds_its_duplicate_and_the_failure_is_final() {
 async fn a_run_waits_for_intents_and_stays_above_reads() {
     let (cluster, db) = open(&[]);
     let mut writer = db.begin(TxnOptions::default());
-    writer.write_through([(Bytes::from("z"), Some(Bytes::new()))]).await.unwrap();
+    bulk::write_through(&mut writer, [(Bytes::from("z"), Some(Bytes::new()))]).await.unwrap();
     let read_meanwhile = async {
         cluster.env.clock.sleep(Duration::from_secs(1)).await;
         let read_ts = cluster.env.clock.now();

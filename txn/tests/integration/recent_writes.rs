@@ -14,7 +14,7 @@ use kv::env::{Event, Observer, Rng, TaskScope};
 use kv::mutant::Mutant;
 use txn::api::{BatchRequest, EndTxn, Put, Request, RequestKind, TxnMeta};
 use txn::concurrency::CacheConfig;
-use txn::db::TxnOptions;
+use txn::db::{Flush, TxnOptions, bulk};
 use txn::feed::FeedOptions;
 use txn::ingest::{Existing, IngestOptions};
 use txn::observer::TxnEvent;
@@ -167,7 +167,7 @@ async fn an_intent_from_before_the_list_is_delivered_before_it_is_resolved() {
     let (db, now) = (db(&cluster), || cluster.env.clock.now());
     let mut txn = db.begin(TxnOptions::default());
     [1, 9].into_iter().for_each(|n| txn.put(key(n), "late".into()).unwrap());
-    txn.write_through([]).await.unwrap();
+    txn.flush(Flush::Complete).await.unwrap();
     sleep(100).await;
     let mut feed = db.subscribe(key(5)..key(20), now(), FeedOptions::default());
     for _ in 0..3 {
@@ -214,15 +214,19 @@ async fn idle_writers_cost_a_feed_few_reads_and_lose_no_change() {
         let [mut kept, mut undone] = [(); 2].map(|()| db.begin(TxnOptions::default()));
         for (first, txn) in [(0, &mut kept), (1, &mut undone)] {
             let writes = (first..WRITES).step_by(3).map(|n| (many(n), Some("idle".into())));
-            txn.write_through(writes).await.unwrap();
+            bulk::write_through(txn, writes).await.unwrap();
         }
         for round in 0..6 {
             if round == 2 {
                 db.split(many(WRITES / 2 + 2)).await.unwrap();
-                kept.write_through([(many(WRITES), Some("late".into()))]).await.unwrap();
+                bulk::write_through(&mut kept, [(many(WRITES), Some("late".into()))])
+                    .await
+                    .unwrap();
             }
             let mut short = db.begin(TxnOptions::default());
-            short.write_through([(many(3 * round + 2), Some("short".into()))]).await.unwrap();
+            bulk::write_through(&mut short, [(many(3 * round + 2), Some("short".into()))])
+                .await
+                .unwrap();
             short.commit().await.unwrap();
             sleep(100).await;
             cluster.take_work();

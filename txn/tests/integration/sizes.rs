@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::env::Rng;
-use txn::db::{Config, Db, TxnOptions};
+use txn::db::{Config, Db, Flush, TxnOptions, bytes_in};
 use txn::ingest::{Existing, IngestOptions};
 use txn_testing::{LocalCluster, ProposalFault, TestRng};
 
@@ -27,7 +27,7 @@ fn tables(first: u8, last: u8) -> Range<Bytes> {
 }
 
 async fn sizes(db: &Db, spans: &[Range<Bytes>]) -> Vec<u64> {
-    db.begin(TxnOptions::default()).bytes_in(spans).await.unwrap()
+    bytes_in(&mut db.begin(TxnOptions::default()), spans).await.unwrap()
 }
 
 async fn scanned(db: &Db, span: &Range<Bytes>) -> u64 {
@@ -72,11 +72,11 @@ async fn uncommitted_writes_count_and_make_no_request_wait() {
     assert_eq!(sizes(&db, &spans).await, [0]);
     let mut txn = db.begin(TxnOptions::default());
     txn.put(key(b'b', 1), "1234".into()).unwrap();
-    txn.send_buffered().await.unwrap();
+    txn.flush(Flush::Begin).await.unwrap();
     txn.put(key(b'b', 2), "1234".into()).unwrap();
     settle().await;
     assert_eq!(sizes(&db, &spans).await, [10]);
-    assert_eq!(txn.bytes_in(&spans).await.unwrap(), [20]);
+    assert_eq!(bytes_in(&mut txn, &spans).await.unwrap(), [20]);
     txn.rollback();
     settle().await;
     assert_eq!(sizes(&db, &spans).await, [0]);

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use sql::catalog::decode_table;
 use sql::catalog::descriptor::{IndexId, TableDescriptor};
 use sql::row;
-use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Db, SnapshotRule, TxnError, TxnHandle, TxnOptions};
 
 /// The descriptors of the first database.
 const DESCRIPTORS: [&[u8]; 2] = [b"\x02d", b"\x02e"];
@@ -26,7 +26,7 @@ async fn entries(
 /// indexes that were ingested. A [`TxnError`] means that the check could not read.
 pub(super) async fn check(db: Db, prefix: &str) -> Result<usize> {
     let (mut txn, mut ingested) = (db.begin(TxnOptions::default()), 0);
-    txn.require_stable_snapshot();
+    txn.set_snapshot(SnapshotRule::Stable);
     let [start, end] = DESCRIPTORS.map(Bytes::from_static);
     for descriptor in txn.scan(start, end, ALL).await? {
         let Some(table) = decode_table(&descriptor.value)?.into_relation() else { continue };

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use node::node::Node;
 use tokio::time::timeout;
-use txn::db::{TxnError, TxnOptions};
+use txn::db::{Access, TxnError, TxnOptions};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key};
 use crate::observer::Path;
@@ -30,9 +30,9 @@ fn counter() -> Bytes {
 /// Increments the counter in a transaction whose record is on the other range, at `anchor`.
 async fn increment(node: Node, anchor: Bytes) -> Result<(), TxnError> {
     let mut txn = node.db().begin(TxnOptions::default());
-    txn.get_for_update(anchor.clone()).await?;
-    let count = txn.get_for_update(counter()).await?.map_or(0, |value| value.len());
-    let id = txn.id().clone();
+    txn.read(anchor.clone(), Access::FOR_UPDATE).await?;
+    let count = txn.read(counter(), Access::FOR_UPDATE).await?.map_or(0, |value| value.len());
+    let id = txn.meta().id.clone();
     txn.put(anchor, id)?;
     txn.put(counter(), vec![b'x'; count + 1].into())?;
     txn.commit().await.map(drop)

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use txn::api::TXN_EXPIRY;
 use txn::coordinator::TxnError;
-use txn::db::TxnOptions;
+use txn::db::{Access, TxnOptions};
 
 use super::fixture::{EXTRA, Fixture, LEFT, RIGHT, key, update};
 use crate::observer::{Path, SETTLE};
@@ -24,10 +24,10 @@ async fn lock_both(
     idle: Duration,
 ) -> Result<(), TxnError> {
     let mut txn = node.db().begin(TxnOptions::default());
-    txn.get_for_update(first.clone()).await?;
+    txn.read(first.clone(), Access::FOR_UPDATE).await?;
     node.env().clock.sleep(idle).await;
-    txn.get_for_update(second.clone()).await?;
-    let id = txn.id().clone();
+    txn.read(second.clone(), Access::FOR_UPDATE).await?;
+    let id = txn.meta().id.clone();
     txn.put(first, id.clone())?;
     txn.put(second, id)?;
     txn.commit().await.map(drop)

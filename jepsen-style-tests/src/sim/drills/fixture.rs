@@ -46,7 +46,7 @@ pub(super) async fn update(node: Node, keys: Vec<Bytes>) -> Result<(), TxnError>
     let mut txn = node.db().begin(TxnOptions::default());
     for key in keys {
         txn.get(key.clone()).await?;
-        let id = txn.id().clone();
+        let id = txn.meta().id.clone();
         txn.put(key, id)?;
     }
     txn.commit().await.map(drop)

@@ -13,7 +13,7 @@ use kv::ids::NodeId;
 use node::node::Node;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
-use txn::db::{Config, Db, TxnError, TxnOptions};
+use txn::db::{Access, Config, Db, TxnError, TxnOptions};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key, update};
 use crate::observer::Path;
@@ -36,8 +36,8 @@ async fn owner(node: Node, locked: oneshot::Sender<()>) -> Result<(), TxnError> 
     let db = Db::new(node.env().clone(), Arc::new(node.router().clone()), Config::default());
     let mut txn = db.begin(TxnOptions::default());
     for side in [LEFT, RIGHT] {
-        txn.get_for_update(key(side, "late")).await?;
-        let id = txn.id().clone();
+        txn.read(key(side, "late"), Access::FOR_UPDATE).await?;
+        let id = txn.meta().id.clone();
         txn.put(key(side, "late"), id)?;
     }
     // This fails only if the drill has ended.
@@ -50,8 +50,8 @@ async fn next_writer(node: Node, locked: oneshot::Receiver<()>) -> Result<(), Tx
     // If the owner has failed, this is an ordinary write.
     let _ = locked.await;
     let mut txn = node.db().begin(TxnOptions::default());
-    txn.get_for_update(key(RIGHT, "late")).await?;
-    let id = txn.id().clone();
+    txn.read(key(RIGHT, "late"), Access::FOR_UPDATE).await?;
+    let id = txn.meta().id.clone();
     txn.put(key(RIGHT, "late"), id)?;
     txn.commit().await.map(drop)
 }

@@ -10,7 +10,7 @@ use kv::ids::NodeId;
 use node::node::Node;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-use txn::db::{Isolation, RowLock, StatementOptions, TxnError, TxnOptions, WaitPolicy};
+use txn::db::{Access, Isolation, RowLock, StatementOptions, TxnError, TxnOptions, WaitPolicy};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key};
 
@@ -48,12 +48,12 @@ async fn block(
     keys.rotate_left(usize::from(round.locks_row_first));
     for key in keys {
         txn.begin_statement().await.ok()?;
-        txn.get_for_update(key).await.ok()?;
+        txn.read(key, Access::FOR_UPDATE).await.ok()?;
     }
     locked.send(()).ok()?;
     resume.await.ok()?;
     let written = if round.writes_row { row() } else { other };
-    let id = txn.id().clone();
+    let id = txn.meta().id.clone();
     Some(match txn.put(written, id) {
         Ok(()) => txn.commit().await.map(drop),
         Err(error) => Err(error),
@@ -64,9 +64,9 @@ async fn block(
 async fn rival(node: Node) -> Result<(), TxnError> {
     let mut txn = node.db().begin(TxnOptions::default());
     // The new lease must precede the lock, or it would abort this transaction too.
-    txn.peek(row()).await?;
-    txn.get_locked(row(), RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE }).await?;
-    let id = txn.id().clone();
+    txn.read(row(), Access::Peek).await?;
+    txn.read(row(), Access::Lock(RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE })).await?;
+    let id = txn.meta().id.clone();
     txn.put(row(), id)?;
     txn.commit().await.map(drop)
 }

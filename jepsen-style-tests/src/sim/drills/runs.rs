@@ -12,7 +12,7 @@ use node::node::Node;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use txn::Timestamp;
-use txn::db::{Config, Db, TxnError, TxnOptions};
+use txn::db::{Config, Db, TxnError, TxnOptions, bulk};
 
 use super::fixture::{Fixture, RIGHT, key};
 use crate::sim::settings::NODES;
@@ -31,7 +31,7 @@ async fn owner(
     (written, resume): (oneshot::Sender<()>, oneshot::Receiver<()>),
 ) -> Result<Timestamp, TxnError> {
     let mut txn = node.db().begin(TxnOptions::default());
-    txn.write_through([(shared(), Some(Bytes::from("owner")))]).await?;
+    bulk::write_through(&mut txn, [(shared(), Some(Bytes::from("owner")))]).await?;
     // Either fails only if the drill has ended.
     let _ = written.send(());
     let _ = resume.await;
@@ -45,7 +45,8 @@ async fn runner(node: Node) -> Result<Timestamp, TxnError> {
     let db = Db::new(node.env().clone(), Arc::new(node.router().clone()), config);
     let mut txn = db.begin(TxnOptions::default());
     let keys = [key(RIGHT, "run1"), shared(), key(RIGHT, "run3")];
-    txn.write_sorted(keys.map(|key| (key, Some(Bytes::from("runner")))).to_vec()).await?;
+    bulk::write_sorted(&mut txn, keys.map(|key| (key, Some(Bytes::from("runner")))).to_vec())
+        .await?;
     txn.commit().await
 }
 

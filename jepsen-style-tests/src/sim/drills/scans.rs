@@ -10,7 +10,7 @@ use kv::ids::NodeId;
 use kv::keys::successor;
 use node::node::Node;
 use tokio::time::Instant;
-use txn::db::{ScanStream, Txn, TxnError, TxnHandle, TxnOptions};
+use txn::db::{ReadLog, ScanStream, SnapshotRule, Txn, TxnError, TxnHandle, TxnOptions, bulk};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key};
 
@@ -58,9 +58,9 @@ impl Count {
     /// Reads a piece or, where the stream stops, one row. Returns false at the end.
     async fn step(&mut self, txn: &mut TxnHandle) -> Result<bool> {
         let Some(start) = self.stream.resume_key().cloned() else { return Ok(false) };
-        txn.replace_read_log(Some(Box::default()));
+        ReadLog::exchange(txn, Some(Box::default()));
         if self.stream.next(txn, None).await?.is_some() {
-            self.rows += txn.replace_read_log(None).map_or(0, |log| log.processed_rows);
+            self.rows += ReadLog::exchange(txn, None).map_or(0, |log| log.processed_rows);
             return Ok(true);
         }
         let Some(row) = txn.scan(start, end(), 1).await?.pop() else { return Ok(false) };
@@ -119,7 +119,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
 impl Drill<'_> {
     fn begin(&self) -> Txn {
         let mut txn = self.gateway.db().begin(TxnOptions::default());
-        txn.require_stable_snapshot();
+        txn.set_snapshot(SnapshotRule::Stable);
         txn
     }
 
@@ -177,7 +177,7 @@ impl Drill<'_> {
     async fn open_intent(&mut self, key: Bytes, commits: bool) -> Result<()> {
         self.check().await?;
         let mut writer = self.gateway.db().begin(TxnOptions::default());
-        writer.write_through([(key, Some(Bytes::new()))]).await?;
+        bulk::write_through(&mut writer, [(key, Some(Bytes::new()))]).await?;
         self.fixture.pause(100, 200).await;
         let mut reader = self.begin();
         let count = async { Count::begin(&mut reader).await?.total(&mut reader).await };
@@ -240,7 +240,7 @@ impl Drill<'_> {
     }
 
     async fn range_tombstone(&mut self) -> Result<()> {
-        self.write(|txn| txn.delete_spans([(right(30), end())])).await?;
+        self.write(|txn| bulk::delete_spans(txn, [(right(30), end())])).await?;
         self.rows -= ROWS - 15;
         self.check().await
     }

@@ -10,7 +10,7 @@ use node::node::Node;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use txn::coordinator::TxnError;
-use txn::db::{Replicate, TxnOptions};
+use txn::db::{Access, Replicate, TxnOptions};
 
 use super::fixture::{EXTRA, Fixture, LEFT, RIGHT, key, update};
 use crate::observer::Path;
@@ -163,9 +163,9 @@ async fn hold_locks(fixture: &Fixture) -> oneshot::Sender<()> {
     let gateway = *fixture.rng.pick(&NODES);
     fixture.start(gateway, move |node| async move {
         let mut txn = node.db().begin(TxnOptions::default());
-        txn.get_for_update(key(RIGHT, "locked")).await?;
+        txn.read(key(RIGHT, "locked"), Access::FOR_UPDATE).await?;
         txn.with(replicates.then_some(Replicate::Always))
-            .get_for_update(key(RIGHT, "replicated"))
+            .read(key(RIGHT, "replicated"), Access::FOR_UPDATE)
             .await?;
         let _ = ready.send(());
         let _ = released.await;

@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use kv::clock::{Clock, Timestamp};
 use kv::range::bootstrap::DATA_PREFIX;
-use txn::db::{Db, TxnError, TxnOptions};
+use txn::db::{Access, Db, Flush, TxnError, TxnOptions, bulk};
 use txn::ingest::{IngestError, IngestOptions};
 
 /// The key space has this many slots, and splits only between them.
@@ -81,13 +81,13 @@ impl Ledger {
         delay: Option<Duration>,
     ) -> Result<Timestamp, TxnError> {
         let mut txn = db.begin(TxnOptions::default());
-        let (id, mut previous) = (txn.id().clone(), BTreeMap::new());
+        let (id, mut previous) = (txn.meta().id.clone(), BTreeMap::new());
         for key in keys {
-            previous.insert(key.clone(), txn.get_for_update(key.clone()).await?);
+            previous.insert(key.clone(), txn.read(key.clone(), Access::FOR_UPDATE).await?);
             txn.put(key, id.clone())?;
         }
         if let Some(delay) = delay {
-            txn.write_through([]).await?;
+            txn.flush(Flush::Complete).await?;
             clock.sleep(delay).await;
         }
         self.records().updates.insert(id.clone(), Update { previous, fate: Fate::Unknown });
@@ -116,7 +116,7 @@ impl Ledger {
         self.records().short_lived.insert(key.clone(), [written, Fate::Failed]);
         clock.sleep(lifetime).await;
         let mut txn = db.begin(TxnOptions::default());
-        txn.delete_spans([(key.clone(), kv::keys::successor(&key))])?;
+        bulk::delete_spans(&mut txn, [(key.clone(), kv::keys::successor(&key))])?;
         self.records().short_lived.insert(key.clone(), [written, Fate::Unknown]);
         let result = txn.commit().await;
         self.records().short_lived.insert(key, [written, Fate::of(&result)]);

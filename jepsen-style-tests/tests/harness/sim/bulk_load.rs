@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::placement::ResolvedZoneConfig;
 use tokio::time::sleep;
-use txn::db::TxnOptions;
+use txn::db::{TxnOptions, bulk};
 
 use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
@@ -36,7 +36,7 @@ async fn an_uncommitted_load_is_split_as_it_grows_and_is_not_merged() {
         let mut txn = node.db().begin(TxnOptions::default());
         // The last write replaces an intent.
         for n in (0..BATCHES).chain([0]) {
-            txn.write_through([(key(n), value.clone())]).await.unwrap();
+            bulk::write_through(&mut txn, [(key(n), value.clone())]).await.unwrap();
             let sizes = sizes().await;
             assert!(
                 sizes.iter().all(|size| *size < 4 * RANGE_BYTES),

@@ -12,7 +12,7 @@ use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
 use kv::range::members::ReplicaTarget;
 use kv::store::stats;
 use tokio::time::{Instant, sleep};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{Condition, SnapshotRule, Txn, TxnOptions};
 use txn::zone_config::change_setting;
 
 use super::{KEY, in_the_world};
@@ -46,10 +46,10 @@ async fn sees_commit(cluster: &Cluster, reader: u64, round: u8) -> bool {
     let (mut txn, value) = (begin(cluster, 1), Bytes::from(vec![round]));
     txn.put(KEY.into(), value.clone()).unwrap();
     let later = txn.read_ts().saturating_add(MAX_OFFSET / 2);
-    txn.commit_after(later);
+    txn.require(Condition::After(later));
     txn.commit().await.unwrap();
     let mut txn = begin(cluster, reader);
-    txn.require_stable_snapshot();
+    txn.set_snapshot(SnapshotRule::Stable);
     txn.get(KEY.into()).await.unwrap() == Some(value)
 }
 

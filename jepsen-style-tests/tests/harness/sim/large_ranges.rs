@@ -19,7 +19,7 @@ use node::node::Node;
 use sql::catalog::descriptor::TableId;
 use sql::catalog::descriptor::database::DatabaseId;
 use tokio::time::{Instant, sleep};
-use txn::db::{RangeInfo, TxnOptions};
+use txn::db::{RangeInfo, TxnOptions, bytes_in};
 
 use super::costs::plain_seed;
 use super::{holder, in_the_world};
@@ -269,7 +269,8 @@ async fn a_small_table_in_a_large_range_shows_its_growth_at_once() {
         write(&gateway, FIRST, 5_001..5_100, 1 << 10).await;
         sleep(SECOND / 10).await;
         let table = key(FIRST, 0)..key(FIRST, 10_000);
-        let sizes = gateway.db().begin(TxnOptions::default()).bytes_in(&[table]).await.unwrap();
+        let sizes =
+            bytes_in(&mut gateway.db().begin(TxnOptions::default()), &[table]).await.unwrap();
         let kib = sizes[0] >> 10;
         assert!((195..210).contains(&kib), "{kib} KiB");
         stop(cluster).await;

@@ -39,7 +39,7 @@ use kv_sim::disk::Stall;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 use txn::api::TXN_EXPIRY;
-use txn::db::{StatementOptions, TxnOptions};
+use txn::db::{Access, StatementOptions, TxnOptions};
 
 use jepsen_style_tests::client::Workload;
 use jepsen_style_tests::generator::{Generator, GeneratorConfig};
@@ -332,14 +332,14 @@ async fn lock_time_of_interrupted_commit(mutant: Option<Mutant>) -> Duration {
     let [own, taken] = [1, 2].map(|name| bytes::Bytes::from(vec![DATA_PREFIX, name]));
     let begin = || Box::new(node.db().begin(TxnOptions::default()));
     let (start, mut blocker, mut interrupted) = (Instant::now(), begin(), begin());
-    blocker.get_for_update(taken.clone()).await.unwrap();
-    interrupted.get_for_update(own.clone()).await.unwrap();
+    blocker.read(taken.clone(), Access::FOR_UPDATE).await.unwrap();
+    interrupted.read(own.clone(), Access::FOR_UPDATE).await.unwrap();
     interrupted.put(taken.clone(), taken).unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(50), interrupted.commit()).await.is_err());
     drop(interrupted);
     let mut next = begin();
     next.configure(StatementOptions { lock_timeout: Some(4 * TXN_EXPIRY), ..next.options() });
-    next.get_for_update(own).await.unwrap();
+    next.read(own, Access::FOR_UPDATE).await.unwrap();
     let held = start.elapsed();
     drop((blocker, next, node));
     cluster.stop().await;

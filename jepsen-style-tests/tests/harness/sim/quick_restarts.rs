@@ -9,7 +9,7 @@ use kv::rpc::{NodeOperation, NodeReport, NodesRequest};
 use kv::version::VersionRange;
 use node::node::Node;
 use tokio::time::{Instant, sleep};
-use txn::db::TxnOptions;
+use txn::db::{Flush, TxnOptions};
 
 use super::costs::plain_seed;
 use super::{KEY, in_the_world};
@@ -128,7 +128,7 @@ async fn a_transaction_of_the_previous_process_delays_no_writer() {
         let cluster = single_node(None).await;
         let mut open = node(&cluster).db().begin(TxnOptions::default());
         open.put(KEY.into(), vec![1].into()).unwrap();
-        open.send_buffered().await.unwrap();
+        open.flush(Flush::Begin).await.unwrap();
         // Its heartbeat writes a record.
         sleep(Duration::from_secs(2)).await;
         restart(&cluster, 0).await;

@@ -8,7 +8,7 @@ use jepsen_style_tests::world::LinkProfile;
 use kv::ids::NodeId;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
 use tokio::time::{Instant, sleep};
-use txn::db::TxnOptions;
+use txn::db::{Condition, SnapshotRule, TxnOptions};
 
 use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
@@ -254,10 +254,10 @@ async fn write_then_read(
     let mut txn = begin(writer);
     txn.put(KEY.into(), value.into()).unwrap();
     let later = txn.read_ts().saturating_add(MAX_OFFSET / 2);
-    txn.commit_after(later);
+    txn.require(Condition::After(later));
     txn.commit().await.unwrap();
     let (mut txn, start) = (begin(reader), Instant::now());
-    txn.require_stable_snapshot();
+    txn.set_snapshot(SnapshotRule::Stable);
     assert_eq!(txn.get(KEY.into()).await, Ok(Some(value.into())));
     start.elapsed()
 }

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{Descriptor, Format};
 use sql_catalog::system::KEY_COMMENT;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Access, Db, TxnOptions};
 
 use crate::comments::{Comment, PG_CONSTRAINT};
 use crate::jobs::{self, Job, Task};
@@ -31,7 +31,7 @@ pub async fn move_comments(db: &Db, database: DatabaseId, all: &[Descriptor]) ->
             continue;
         }
         let own = keys::comment(database, oid, KEY_COMMENT);
-        let found = txn.get_many(&[row.key.clone(), own.clone()]).await.or_sql()?;
+        let found = txn.read_many(&[row.key.clone(), own.clone()], Access::Plain).await.or_sql()?;
         // A statement may have replaced either comment since the scan.
         if found[0].as_ref() == Some(&row.value) {
             txn.delete(row.key).or_sql()?;

@@ -17,7 +17,7 @@ use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use txn::db::TxnHandle;
+use txn::db::{Access, KeyRole, TxnHandle};
 
 use crate::codec::{self, NextId};
 use crate::jobs::{self, Job, JobKey, ScheduledRun, Task};
@@ -90,21 +90,21 @@ pub fn surveyed(survey: &crate::survey::Survey) -> Option<Vec<Schedule>> {
 /// Waits until no other open transaction has created a schedule for `role`.
 #[txn::boxed]
 pub async fn lock_quota(txn: &mut TxnHandle, role: u32) -> SqlResult<()> {
-    txn.get_for_update(keys::schedule_quota(role)).await.map(drop).or_sql()
+    txn.read(keys::schedule_quota(role), Access::FOR_UPDATE).await.map(drop).or_sql()
 }
 
 /// Stores a schedule.
 pub fn put(txn: &mut TxnHandle, schedule: &Schedule) -> SqlResult<()> {
     let key = keys::schedule(schedule.database, &schedule.name);
     // An intent would block every node's scheduler while the transaction is open.
-    txn.withhold_until_commit(&key);
+    txn.mark_key(&key, KeyRole::Withheld);
     txn.put(key, codec::encode(schedule)).or_sql()
 }
 
 /// Deletes a schedule.
 pub fn delete(txn: &mut TxnHandle, database: u32, name: &str) -> SqlResult<()> {
     let key = keys::schedule(database, name);
-    txn.withhold_until_commit(&key);
+    txn.mark_key(&key, KeyRole::Withheld);
     txn.delete(key).or_sql()
 }
 
@@ -196,7 +196,7 @@ pub async fn start_run(
 }
 
 async fn allocate_run_id(txn: &mut TxnHandle) -> SqlResult<u32> {
-    let id = match txn.get_for_update(keys::next_run_id()).await.or_sql()? {
+    let id = match txn.read(keys::next_run_id(), Access::FOR_UPDATE).await.or_sql()? {
         Some(bytes) => codec::decode::<NextId>(&bytes)?.id,
         None => FIRST_RUN_ID,
     };

@@ -153,7 +153,7 @@ impl Snapshot {
         loop {
             let rows = txn.peek_span((start, span.end.clone()), PAGE_ROWS).await.or_sql()?;
             for (key, value) in rows.iter() {
-                self.apply(records, key, Some(value), txn.version())?;
+                self.apply(records, key, Some(value), txn.gateway().version())?;
                 note(key);
             }
             admit(self)?;

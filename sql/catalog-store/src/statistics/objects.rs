@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
-use txn::db::TxnHandle;
+use txn::db::{Access, TxnHandle};
 
 use crate::{codec, keys, links};
 
@@ -44,7 +44,8 @@ pub(super) async fn read(
         let mut ids = links::views(txn, table.database.place(owner)).await?;
         ids.extend((owner != table.id).then_some(owner));
         for id in ids {
-            let stored = txn.peek(keys::descriptor(table.database, id)).await.or_sql()?;
+            let stored =
+                txn.read(keys::descriptor(table.database, id), Access::Peek).await.or_sql()?;
             let Some(found) = stored.map(|it| codec::decode_table(&it)).transpose()? else {
                 continue;
             };

@@ -15,7 +15,7 @@ use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Memory, Pool, Reservation, heap_bytes, row_bytes};
 use sql_values::types::{Datum, SqlType};
-use txn::db::TxnHandle;
+use txn::db::{Access, TxnHandle};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::details;
@@ -265,7 +265,8 @@ impl Sample<'_> {
     ) -> SqlResult<()> {
         let fitting = PAGE_BYTES as u64 / width.max(1);
         for keys in keys.chunks((fitting as usize).clamp(1, MAX_PAGE_ROWS)) {
-            for (key, value) in keys.iter().zip(txn.get_many(keys).await.or_sql()?) {
+            for (key, value) in keys.iter().zip(txn.read_many(keys, Access::Plain).await.or_sql()?)
+            {
                 self.sampler.interrupt.spend(1)?;
                 let hash = xxh3_64(key);
                 if let Some(value) = value.filter(|_| hash < self.hash_limit) {

@@ -9,7 +9,7 @@ use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
 use txn::Env;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Db, SnapshotRule, TxnOptions};
 
 use super::cache::{Entry, SharedCache};
 use super::objects::Compiler;
@@ -105,7 +105,7 @@ impl Statistics {
     /// Analyzes a table's committed rows and stores the result, in transactions of its own.
     pub async fn analyze(&self, table: QualifiedTableId, sampler: Sampler<'_>) -> SqlResult<()> {
         let mut txn = self.db.begin(TxnOptions::default());
-        txn.declare_read_only();
+        txn.set_snapshot(SnapshotRule::ReadOnly);
         let Some(descriptor) = storage::descriptor(&mut txn, table).await? else { return Ok(()) };
         let mut sample = sampler.begin(&descriptor);
         sample.read_objects(&mut txn).await?;

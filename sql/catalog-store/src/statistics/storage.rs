@@ -7,7 +7,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Db, LockStrength, RowLock, TxnError, TxnHandle, TxnOptions, WaitPolicy};
+use txn::db::{Access, Db, LockStrength, RowLock, TxnError, TxnHandle, TxnOptions, WaitPolicy};
 
 use super::record::{Record, Summary};
 use super::sample::has_rows;
@@ -28,13 +28,13 @@ pub async fn summaries(
     let keys: Vec<Bytes> = tables.iter().copied().map(keys::table_statistics).collect();
     let skip_locked =
         RowLock { strength: LockStrength::KeyShare, policy: WaitPolicy::Skip, ..RowLock::UPDATE };
-    let stored = txn.look_at_many(&keys, skip_locked).await.or_sql()?;
+    let stored = txn.read_many(&keys, Access::Look(skip_locked)).await.or_sql()?;
     Ok(stored.into_iter().map(decode_summary).collect())
 }
 
 /// Reads one summary without adding it to the read set.
 pub(super) async fn summary(txn: &mut TxnHandle, table: QualifiedTableId) -> SqlResult<Summary> {
-    Ok(decode_summary(txn.peek(keys::table_statistics(table)).await.or_sql()?))
+    Ok(decode_summary(txn.read(keys::table_statistics(table), Access::Peek).await.or_sql()?))
 }
 
 /// Adds the distributions to a stored summary, or returns `cached` if that is newer.
@@ -45,7 +45,7 @@ pub(super) async fn complete(
     cached: Record,
 ) -> Result<Record, TxnError> {
     let columns = match summary.epoch > cached.summary.epoch {
-        true => txn.peek(keys::column_statistics(table)).await?.unwrap_or_default(),
+        true => txn.read(keys::column_statistics(table), Access::Peek).await?.unwrap_or_default(),
         false => cached.columns.clone(),
     };
     Ok(Record { summary, columns }.or_newer(cached))

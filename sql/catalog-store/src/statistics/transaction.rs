@@ -10,7 +10,7 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 use txn::Timestamp;
-use txn::db::TxnHandle;
+use txn::db::{Flush, TxnHandle};
 
 use super::cache::Committed;
 use super::record::{MIN_ROWS, Record, Summary};
@@ -166,7 +166,7 @@ impl TxnStatistics {
             || record.summary.analyzed_rows.or(cached.analyzed_rows).is_some()
         {
             storage::write(txn, table, &stored, &record).or_sql()?;
-            txn.make_room().await.or_sql()?;
+            txn.flush(Flush::IfFull).await.or_sql()?;
         }
         let (record, is_written) = (Some(Arc::new(record)), self.is_written(table.id));
         let own = Uncommitted {

@@ -18,7 +18,9 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Isolation, LockTimeout, Txn, TxnError, TxnHandle, TxnOptions};
+use txn::db::{
+    Access, Condition, Isolation, LockTimeout, Txn, TxnError, TxnHandle, TxnOptions, WaitLink,
+};
 use txn::version::NodeVersion;
 
 use super::{Freshness, LockMark, Overlay, TxnCatalog, Used, concurrent_change};
@@ -107,7 +109,7 @@ impl TxnCatalog {
     pub async fn table_of_constraint(&mut self, txn: &mut TxnHandle, id: TableId) -> FoundTable {
         let table = self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation);
         if self.overlay.used.get(&id).is_none_or(|used| used.lease.is_none()) {
-            txn.rely_on(&keys::descriptor(self.database, id));
+            txn.require(Condition::Unchanged(&keys::descriptor(self.database, id)));
         }
         Ok(table)
     }
@@ -142,7 +144,7 @@ impl TxnCatalog {
     /// Whether the snapshot can move to the present unnoticed, and the committed catalog is the one
     /// that the transaction sees.
     pub(super) fn may_begin_later(&self, txn: &TxnHandle) -> bool {
-        let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
+        let is_free = !txn.reads().has_read || txn.isolation() == Isolation::ReadCommitted;
         is_free
             && self.overlay.changing.is_empty()
             && self.locked.is_empty()
@@ -179,7 +181,7 @@ impl TxnCatalog {
         let key = keys::descriptor(self.database, id);
         // Under the schema lock, the commit deadline protects the descriptor.
         let is_entered = self.entered.contains_key(&id);
-        let read = if is_entered { txn.peek(key).await } else { txn.get(key).await };
+        let read = if is_entered { txn.read(key, Access::Peek).await } else { txn.get(key).await };
         match self.decode(id, read.or_sql()?)? {
             Some(table) => self.enter(Used { freshness: Freshness::Stale, ..Used::of(table) }),
             None => self.overlay.forget_dropped(id),
@@ -194,7 +196,7 @@ impl TxnCatalog {
         // Skip the lease: no change can invalidate a read-only snapshot, and a dump would have to
         // renew one lease per table.
         let keeps_snapshot = self.statement.is_read_only && !is_free;
-        if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
+        if keeps_snapshot && txn.read(key.clone(), Access::Peek).await.or_sql()?.is_some() {
             schema_lock::pass(
                 &self.leases,
                 self.place(id).cluster_id(),
@@ -217,7 +219,7 @@ impl TxnCatalog {
         let Some(lease) = lease else { return Ok(false) };
         let mut seen = Some(lease.table.clone());
         if txn.read_ts() < lease.start {
-            let earlier = decoded(txn.peek(key).await, self.leases.db().version())?;
+            let earlier = decoded(txn.read(key, Access::Peek).await, self.leases.db().version())?;
             let was_loading = earlier.is_none()
                 && staging::was_loading(self.leases.db(), &lease.table, txn.read_ts()).await?;
             let is_usable = match &earlier {
@@ -262,7 +264,7 @@ impl TxnCatalog {
 
     pub(super) fn note_held(&self, txn: &mut TxnHandle, lease: &Lease) {
         self.holder.holdings().leases.insert(lease.table.id.0, lease.level.into());
-        txn.observe_lock_waits(self.holder.clone());
+        txn.link_waits(WaitLink::Observer(self.holder.clone()));
     }
 
     /// Begins a separate transaction for catalog reads. Its waits count as those of `txn` for those
@@ -273,9 +275,9 @@ impl TxnCatalog {
         if nearby::regions_of(self.leases.db(), self.leases.env(), self.database).is_some() {
             nearby::declare_catalog(&mut beside, self.database);
         }
-        beside.observe_lock_waits(self.holder.clone());
-        beside.run_beside(txn);
-        beside.belongs_to(self.holder.session().clone());
+        beside.link_waits(WaitLink::Observer(self.holder.clone()));
+        beside.link_waits(WaitLink::Main(txn));
+        beside.link_waits(WaitLink::Session(self.holder.session().clone()));
         beside
     }
 
@@ -398,7 +400,7 @@ impl TxnCatalog {
         }
         let epoch = |version| Level::Writes.epoch(version);
         if used.snapshot_version.map(epoch) != Some(epoch(lease.table.version)) {
-            txn.commit_after(lease.start);
+            txn.require(Condition::After(lease.start));
         }
         if used.table.version < lease.table.version {
             lease.table.types.hold();
@@ -462,8 +464,9 @@ impl TxnCatalog {
                     txn.try_catch_up().await.or_sql()?;
                 }
                 // The lease has outlived the creation of an index, which the snapshot may contain.
-                let read = Box::pin(txn.peek(keys::descriptor(self.database, id))).await;
-                in_snapshot = decoded(read, txn.version())?;
+                let read =
+                    Box::pin(txn.read(keys::descriptor(self.database, id), Access::Peek)).await;
+                in_snapshot = decoded(read, txn.gateway().version())?;
                 is_usable = in_snapshot.as_ref().is_some_and(|it| reads_alike(it, current));
             }
         }
@@ -517,7 +520,8 @@ impl TxnCatalog {
 
     pub(super) async fn read_committed_descriptor(&self, txn: &TxnHandle, id: TableId) -> Found {
         let mut beside = self.begin_beside(txn, TxnOptions::default());
-        let stored = beside.peek(keys::descriptor(self.database, id)).await.or_sql()?;
+        let stored =
+            beside.read(keys::descriptor(self.database, id), Access::Peek).await.or_sql()?;
         let table = self.decode(id, stored)?;
         if self.is_dump() {
             return Ok(table);
@@ -586,7 +590,7 @@ impl TxnCatalog {
                 continue;
             }
             if used.lease.is_none() {
-                txn.rely_on(&keys::descriptor(self.database, id));
+                txn.require(Condition::Unchanged(&keys::descriptor(self.database, id)));
             }
             // No other cutoff is valid while this session holds the schema lock.
             if !is_written || used.write_lease.is_some() || self.locked.contains(&id) {
@@ -600,7 +604,7 @@ impl TxnCatalog {
                 return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
             }
             used.is_not_cut_off = true;
-            txn.rely_on(&keys::cutoff(cut_off));
+            txn.require(Condition::Unchanged(&keys::cutoff(cut_off)));
         }
         Ok(())
     }

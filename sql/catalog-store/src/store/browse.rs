@@ -24,7 +24,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
 use txn::Timestamp;
-use txn::db::{Isolation, RowLock, TxnHandle};
+use txn::db::{Access, Condition, Isolation, RowLock, TxnHandle, written};
 
 use super::{TxnCatalog, Used};
 use crate::level::Level;
@@ -46,12 +46,12 @@ const REGIONAL_BIND_PATIENCE: Duration = Duration::from_millis(500);
 /// Returns a time after which a refresh must have begun to include all commits that the running
 /// statement must see.
 fn start_of(txn: &TxnHandle) -> Timestamp {
-    txn.read_ts().max(txn.began())
+    txn.read_ts().max(txn.meta().began())
 }
 
 /// Returns the earliest time at which the running statement reads.
 fn oldest_ts(txn: &TxnHandle) -> Timestamp {
-    txn.snapshot_ts().map_or(txn.read_ts(), |ts| ts.min(txn.read_ts()))
+    txn.reads().snapshot_ts.map_or(txn.read_ts(), |ts| ts.min(txn.read_ts()))
 }
 
 impl TxnCatalog {
@@ -72,8 +72,11 @@ impl TxnCatalog {
     /// would meet the transaction's own intents, and says nothing about the past.
     fn refreshable(&self, txn: &TxnHandle) -> Option<(&Arc<NodeSnapshot>, Source)> {
         let (memory, free) = self.budget.as_ref()?;
-        let has_intents = txn.has_sent_writes()
-            && Records::of(self.database).spans().iter().any(|span| txn.may_have_written(span));
+        let has_intents = txn.writes().has_sent_writes
+            && Records::of(self.database)
+                .spans()
+                .iter()
+                .any(|span| written::may_have_written(txn, span));
         if self.overlay.is_past || has_intents {
             return None;
         }
@@ -142,7 +145,7 @@ impl TxnCatalog {
         });
         self.overlay.schemas = Some(schemas.collect::<SqlResult<_>>()?);
         if txn.isolation() != Isolation::ReadCommitted {
-            txn.rely_on(&keys::never_written());
+            txn.require(Condition::Unchanged(&keys::never_written()));
         }
         Ok(())
     }
@@ -235,8 +238,12 @@ impl TxnCatalog {
                 wanted.push(keys::descriptor(self.database, object.table));
             }
         }
-        let stored = txn.look_at_many(&wanted, RowLock::UPDATE).await.or_sql()?;
-        stored.iter().flatten().map(|bytes| codec::read_table(bytes, txn.version())).collect()
+        let stored = txn.read_many(&wanted, Access::Peek).await.or_sql()?;
+        stored
+            .iter()
+            .flatten()
+            .map(|bytes| codec::read_table(bytes, txn.gateway().version()))
+            .collect()
     }
 
     async fn load_whole(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
@@ -309,7 +316,7 @@ impl TxnCatalog {
         }
         // No list tells which comments the transaction has written.
         let needs_comments = derived.is_none()
-            || records.comments().into_iter().any(|span| txn.may_have_written(span));
+            || records.comments().into_iter().any(|span| written::may_have_written(txn, span));
         let mut snapshot = match derived {
             Some(snapshot) => snapshot,
             None => {
@@ -343,9 +350,9 @@ impl TxnCatalog {
         differing.extend(own.map(|id| keys::descriptor(self.database, *id)));
         let (differing, mut snapshot) = (Vec::from_iter(differing), version.snapshot.clone());
         if !differing.is_empty() {
-            let values = txn.look_at_many(&differing, RowLock::UPDATE).await.or_sql()?;
+            let values = txn.read_many(&differing, Access::Peek).await.or_sql()?;
             for (key, value) in differing.iter().zip(values) {
-                snapshot.apply(records, key, value.as_deref(), txn.version())?;
+                snapshot.apply(records, key, value.as_deref(), txn.gateway().version())?;
             }
         }
         // An uncertain commit may have moved the transaction beyond the version.

@@ -116,7 +116,7 @@ impl TxnCatalog {
                 let options = TxnOptions { as_of: Some(read_ts), ..TxnOptions::default() };
                 let mut beside = self.begin_beside(txn, options);
                 let read = beside.get(keys::descriptor(self.database, table.id)).await;
-                if decoded(read, txn.version())?.is_some_and(|seen| !is_known(&seen)) {
+                if decoded(read, txn.gateway().version())?.is_some_and(|seen| !is_known(&seen)) {
                     return Err(concurrent_change());
                 }
             }

@@ -4,7 +4,7 @@
 use sql_catalog::descriptor::roles::ROLES;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, CommitDeadline, Condition, TxnError, TxnHandle, TxnOptions};
 use txn::{Mutant, Timestamp};
 
 use super::acquire::decoded;
@@ -39,8 +39,12 @@ impl TxnCatalog {
         let (keys, tables): (Vec<_>, Vec<_>) =
             used.map(|(id, used)| (keys::descriptor(self.database, *id), &used.table)).unzip();
         let mut beside = self.leases.db().begin(TxnOptions::default());
-        for (table, now) in tables.into_iter().zip(beside.get_many(&keys).await.or_sql()?) {
-            let now = now.map(|bytes| codec::read_table(&bytes, beside.version())).transpose()?;
+        for (table, now) in
+            tables.into_iter().zip(beside.read_many(&keys, Access::Plain).await.or_sql()?)
+        {
+            let now = now
+                .map(|bytes| codec::read_table(&bytes, beside.gateway().version()))
+                .transpose()?;
             if now.is_none_or(|now| !Level::Structure.agrees(&now, table)) {
                 let text =
                     format!("could not serialize access: \"{}\" has been changed", table.name);
@@ -113,7 +117,7 @@ impl TxnCatalog {
             if now.is_none_or(|now| !Level::Writes.agrees(&then, &now)) {
                 return Err(concurrent_change());
             }
-            txn.rely_on(&key);
+            txn.require(Condition::Unchanged(&key));
         }
         self.leave_shares();
         while let Some((table, _)) = self.entered.pop_first() {
@@ -144,7 +148,7 @@ impl TxnCatalog {
                     continue;
                 }
                 if !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
-                    txn.commit_before(CommitDeadline::clone(&lease.deadline));
+                    txn.require(Condition::Before(CommitDeadline::clone(&lease.deadline)));
                 }
             }
         }

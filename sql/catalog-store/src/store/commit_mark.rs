@@ -29,7 +29,7 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{OwnWrites, TxnHandle};
+use txn::db::{Access, OwnWrites, TxnHandle};
 
 use crate::{codec, keys};
 
@@ -204,12 +204,16 @@ struct Replaced {
 impl Mark {
     /// Returns the transaction's own mark, or an empty one.
     async fn own(txn: &mut TxnHandle, table: QualifiedTableId) -> SqlResult<Mark> {
-        let stored = txn.with(OwnWrites::ALL).peek(key(table)).await;
+        let stored = txn.with(OwnWrites::ALL).read(key(table), Access::Peek).await;
         let stored = stored.or_sql()?.map(|bytes| codec::decode::<Mark>(&bytes)).transpose()?;
-        let own = stored.filter(|mark| mark.writer == *txn.id());
+        let own = stored.filter(|mark| mark.writer == txn.meta().id);
         // A transaction that records one step records all later ones too (NOTES-2).
-        let is_recorded = txn.last_change() > 0;
-        Ok(own.unwrap_or_else(|| Mark { writer: txn.id().clone(), is_recorded, ..Mark::default() }))
+        let is_recorded = txn.writes().last_change > 0;
+        Ok(own.unwrap_or_else(|| Mark {
+            writer: txn.meta().id.clone(),
+            is_recorded,
+            ..Mark::default()
+        }))
     }
 
     fn descriptors(&self) -> SqlResult<Vec<Descriptor>> {

@@ -8,7 +8,7 @@ use sql_catalog::descriptor::unscoped::{FeatureFlag, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, Object, ObjectDefinition, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{LockStrength, TxnHandle, TxnOptions};
+use txn::db::{Flush, LockStrength, TxnHandle, TxnOptions};
 
 use super::role_scope::Scope;
 use super::{TxnCatalog, Used, find_name};
@@ -83,7 +83,7 @@ impl TxnCatalog {
         draft: &Descriptor,
     ) -> SqlResult<Option<Object>> {
         // With its other writes stored, the holder waits for no client.
-        txn.write_through([]).await.or_sql()?;
+        txn.flush(Flush::Complete).await.or_sql()?;
         self.lock_scopes(txn, vec![(Scope::Drafts(self.database), LockStrength::Update)]).await?;
         self.committed_unscoped(txn, &draft.name).await
     }

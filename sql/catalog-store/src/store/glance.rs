@@ -91,8 +91,9 @@ impl TxnCatalog {
         let found = match cached.filter(|(start, _)| *start <= txn.read_ts()) {
             Some((_, table)) => Some(table),
             None => {
-                let read = txn.peek(keys::descriptor(self.database, id)).await;
-                decoded(read, txn.version())?
+                let read =
+                    txn.read(keys::descriptor(self.database, id), txn::db::Access::Peek).await;
+                decoded(read, txn.gateway().version())?
             }
         };
         // A table that is younger than the snapshot can be used only under a lease.

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Txn, TxnError, TxnHandle, TxnOptions, WaitLink};
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change};
 use crate::deadlock::{Detector, Holder, Waiter};
@@ -194,7 +194,7 @@ impl TxnCatalog {
                 .await?,
             ),
         };
-        txn.observe_lock_waits(self.holder.clone());
+        txn.link_waits(WaitLink::Observer(self.holder.clone()));
         txn.catch_up().await.or_sql()?;
         schema_lock.enter(txn).await?;
         self.entered.insert(id, Entered { level: schema_lock.level(), since, share: None });

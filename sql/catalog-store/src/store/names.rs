@@ -7,7 +7,7 @@
 use sql_catalog::descriptor::{Descriptor, Object, ObjectKind, publication, unscoped};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Isolation, RowLock, TxnHandle, TxnOptions, WaitPolicy};
+use txn::db::{Access, Isolation, RowLock, TxnHandle, TxnOptions, WaitPolicy};
 
 use super::acquire::{Found, FoundTable};
 use super::{TxnCatalog, find_name};
@@ -146,17 +146,17 @@ impl TxnCatalog {
         self.lock_free_name(txn, schema, name).await?;
         self.catch_up_with_name(txn, schema, name).await?;
         let wanted = [keys::name(self.database, schema, name), keys::recording(self.database)];
-        let found = txn.look_at_many(&wanted, RowLock::UPDATE).await.or_sql()?;
+        let found = txn.read_many(&wanted, Access::Peek).await.or_sql()?;
         // The commit depends only on the name, so a new slot aborts no schema change.
         txn.track_read((wanted[0].clone(), sql_rows::row::after(&wanted[0])));
-        Ok((found[0].is_some(), found[1].is_some() || txn.last_change() > 0))
+        Ok((found[0].is_some(), found[1].is_some() || txn.writes().last_change > 0))
     }
 
     async fn lock_free_name(&self, txn: &mut TxnHandle, schema: &str, name: &str) -> SqlResult<()> {
         if txn.isolation() == Isolation::ReadCommitted
             && self.peek_name(txn, schema, name).await?.is_none()
         {
-            txn.get_for_update(keys::name(self.database, schema, name)).await.or_sql()?;
+            txn.read(keys::name(self.database, schema, name), Access::FOR_UPDATE).await.or_sql()?;
         }
         Ok(())
     }
@@ -167,7 +167,8 @@ impl TxnCatalog {
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
-        let bytes = txn.peek(keys::name(self.database, schema, name)).await.or_sql()?;
+        let bytes =
+            txn.read(keys::name(self.database, schema, name), Access::Peek).await.or_sql()?;
         bytes.map(|bytes| codec::decode_object(&bytes)).transpose()
     }
 
@@ -192,7 +193,7 @@ impl TxnCatalog {
         }
         let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
         let key = [keys::name(self.database, schema, name)];
-        let bytes = beside.look_at_many(&key, skip).await.or_sql()?.pop().flatten();
+        let bytes = beside.read_many(&key, Access::Look(skip)).await.or_sql()?.pop().flatten();
         let found = bytes.map(|bytes| codec::decode_object(&bytes)).transpose()?;
         Ok(found.filter(|object| !self.overlay.changing.contains(&object.table)))
     }

@@ -18,7 +18,7 @@ use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, TxnError, TxnHandle, TxnOptions};
 
 use super::{Overlay, TxnCatalog, Used};
 use crate::claim::Kind;
@@ -43,7 +43,7 @@ pub(super) async fn is_void(leases: &Leases, lease: &Lease, now: Timestamp) -> S
     }
     let mut beside = leases.db().begin(TxnOptions::default());
     let key = keys::descriptor(lease.table.database, lease.table.id);
-    Ok(Box::pin(beside.peek(key)).await.or_sql()?.is_none())
+    Ok(Box::pin(beside.read(key, Access::Peek)).await.or_sql()?.is_none())
 }
 
 /// Deletes the lease rows of an object if it has been dropped. No later change would do so.

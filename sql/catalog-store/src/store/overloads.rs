@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::publication;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{TxnHandle, TxnOptions};
+use txn::db::{Access, TxnHandle, TxnOptions};
 
 use super::{RoleChanges, TxnCatalog, find_name};
 use crate::absent_overloads::LIFETIME;
@@ -64,7 +64,7 @@ impl TxnCatalog {
         let keys: Vec<_> =
             expired.iter().map(|it| keys::name(self.database, &it.0, &it.1)).collect();
         let mut beside = self.begin_beside(txn, TxnOptions::default());
-        let found = beside.get_many(&keys).await.or_sql()?;
+        let found = beside.read_many(&keys, Access::Plain).await.or_sql()?;
         for ((schema, name), _) in expired.into_iter().zip(found).filter(|it| it.1.is_none()) {
             self.note_absent(schema, name, started);
         }

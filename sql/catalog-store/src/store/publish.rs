@@ -9,7 +9,7 @@ use sql_catalog::descriptor::{Descriptor, Persistence, RelationKind, TableDescri
 use sql_rows::{OrSql, notes, row};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::TxnHandle;
+use txn::db::{TxnHandle, written};
 
 use super::commit_mark::{self, Step};
 use super::schema_notes::SchemaNote;
@@ -93,9 +93,9 @@ impl TxnCatalog {
         self.staged.published.push(staging.clone());
         for (old, new) in staging.replaced.iter().zip(&staging.staged) {
             let prefix = row::index_prefix(table.place(), *old);
-            if let Some(zone) = txn.zone_config(&prefix).await.or_sql()? {
+            if let Some(zone) = txn::zone_config::get(txn, &prefix).await.or_sql()? {
                 let span = row::index_span(table.place(), *new);
-                txn.set_zone_config(span, Some(zone)).await.or_sql()?;
+                txn::zone_config::set(txn, span, Some(zone)).await.or_sql()?;
             }
             self.drop_index(txn, table, *old)?;
         }
@@ -113,7 +113,7 @@ impl TxnCatalog {
         self.statistics.count_write(table.id);
         if notes::is_recorded(txn, table) {
             // The number makes the transaction keep the descriptor that the step replaces.
-            txn.next_change();
+            written::next_change(txn);
             if matches!(step, Step::RewriteInPlace) {
                 SchemaNote::Rewritten(table.id).put(txn, self.database)?;
             }
@@ -167,7 +167,7 @@ impl TxnCatalog {
         for id in self.staged.rehomed.clone() {
             let stored = txn.get(crate::keys::descriptor(self.database, id)).await.or_sql()?;
             let Some(stored) = stored else { continue };
-            let found = crate::codec::read_table(&stored, txn.version())?;
+            let found = crate::codec::read_table(&stored, txn.gateway().version())?;
             if let Some(table) = found.relation() {
                 crate::regions::write_home(txn, table).await?;
             }

@@ -7,7 +7,7 @@
 //!   then. No remaining write depends on it.
 
 use sql_catalog::descriptor::TableId;
-use txn::db::{Isolation, TxnHandle};
+use txn::db::{Condition, Isolation, TxnHandle};
 
 use super::{SchemaLocks, TxnCatalog};
 use crate::keys;
@@ -54,10 +54,10 @@ impl TxnCatalog {
                 self.holder.holdings().leases.insert(id.0, level.into());
                 continue;
             }
-            if txn.isolation() == Isolation::Serializable && txn.has_read() {
+            if txn.isolation() == Isolation::Serializable && txn.reads().has_read {
                 // The client may have seen rows. A change that replaces the table's indexes would
                 // not show in the spans that were read.
-                txn.rely_on(&keys::descriptor(self.database, id));
+                txn.require(Condition::Unchanged(&keys::descriptor(self.database, id)));
             }
             self.holder.holdings().leases.remove(&id.0);
             self.overlay.forget(id);

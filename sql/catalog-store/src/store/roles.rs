@@ -27,7 +27,9 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{LockStrength, LockTimeout, Replicate, RowLock, TxnHandle, WaitPolicy};
+use txn::db::{
+    Access, Condition, Flush, LockStrength, LockTimeout, Replicate, RowLock, TxnHandle, WaitPolicy,
+};
 
 use super::acquire::Found;
 use super::role_scope::{self, Scope};
@@ -197,7 +199,7 @@ impl TxnCatalog {
             let keys: Vec<_> = wanted.map(|(scope, _)| scope.key()).collect();
             if !keys.is_empty() {
                 let lock = RowLock { strength, policy: WaitPolicy::Block, ..RowLock::UPDATE };
-                txn.get_many_locked(&keys, lock).await.or_sql()?;
+                txn.read_many(&keys, Access::Lock(lock)).await.or_sql()?;
             }
         }
         Ok(())
@@ -302,7 +304,7 @@ impl TxnCatalog {
         if let Some(entered) = self.entered.get(&id) {
             return Ok(entered.level);
         }
-        txn.write_through([]).await.or_sql()?;
+        txn.flush(Flush::Complete).await.or_sql()?;
         let options = self.wait_options(txn);
         let lock = SchemaLockGuard::close(
             &self.leases,
@@ -313,8 +315,8 @@ impl TxnCatalog {
         )
         .await?;
         // The transaction keeps its snapshot, so it cannot order itself by reading the lock.
-        txn.commit_after(self.leases.env().clock.now());
-        txn.commit_before(lock.deadline());
+        txn.require(Condition::After(self.leases.env().clock.now()));
+        txn.require(Condition::Before(lock.deadline()));
         schema_lock::release_in(txn, self.place(id).cluster_id())?;
         self.commit_locks.push(lock);
         Ok(level)
@@ -330,7 +332,7 @@ impl TxnCatalog {
         if let Some(old) = &committed {
             table.version = level.next_version(old.version);
         }
-        codec::check_writable(committed.as_ref(), &table, txn.version())?;
+        codec::check_writable(committed.as_ref(), &table, txn.gateway().version())?;
         txn.put(keys::roles(), codec::encode_table(&table)).or_sql()
     }
 }
@@ -349,5 +351,5 @@ async fn peek_descriptors_of(
     database: DatabaseId,
 ) -> SqlResult<Vec<Descriptor>> {
     let rows = txn.peek_span(keys::descriptors(database), ALL_ROWS).await.or_sql()?;
-    rows.iter().map(|(_, value)| codec::read_table(value, txn.version())).collect()
+    rows.iter().map(|(_, value)| codec::read_table(value, txn.gateway().version())).collect()
 }

@@ -20,7 +20,7 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{LockStrength, TxnHandle};
+use txn::db::{Access, Condition, LockStrength, TxnHandle};
 
 use super::acquire::Found;
 use super::role_scope::Scope;
@@ -277,9 +277,10 @@ impl TxnCatalog {
         for id in Vec::from_iter(self.changed()) {
             changed.extend(match self.role_changes.groups.get(&id) {
                 Some(edit) => edit.own().cloned(),
-                None => {
-                    self.decode(id, txn.peek(keys::descriptor(self.database, id)).await.or_sql()?)?
-                }
+                None => self.decode(
+                    id,
+                    txn.read(keys::descriptor(self.database, id), Access::Peek).await.or_sql()?,
+                )?,
             });
         }
         let mut edits = Vec::from_iter(std::mem::take(&mut self.role_changes.groups));
@@ -348,7 +349,7 @@ impl TxnCatalog {
     async fn write_elsewhere(&mut self, txn: &mut TxnHandle, mut new: Descriptor) -> SqlResult<()> {
         txn.try_catch_up().await.or_sql()?;
         let Some(found) = find_name(txn, self.database, &new.schema, &new.name).await? else {
-            txn.rely_on(&keys::name(self.database, &new.schema, &new.name));
+            txn.require(Condition::Unchanged(&keys::name(self.database, &new.schema, &new.name)));
             (new.id, new.version) = (TableId(self.allocate_in(txn, self.database, 1).await?), 1);
             self.created.insert(new.id);
             self.overlay.changing.insert(new.id);

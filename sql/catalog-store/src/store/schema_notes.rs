@@ -100,7 +100,7 @@ pub(super) fn replaced(
     database: DatabaseId,
     old: Option<&Descriptor>,
 ) -> SqlResult<()> {
-    match old.filter(|_| txn.last_change() > 0) {
+    match old.filter(|_| txn.writes().last_change > 0) {
         Some(old) => SchemaNote::Replaced(old.clone()).put(txn, database),
         None => Ok(()),
     }

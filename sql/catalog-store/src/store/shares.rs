@@ -26,7 +26,7 @@ impl TxnCatalog {
             || self.unleased_writes.contains_key(&id)
             || self.entered.contains_key(&id)
             || self.created.contains(&id);
-        let may_share = !writes && txn.version().is_active(Gate::Calls5);
+        let may_share = !writes && txn.gateway().version().is_active(Gate::Calls5);
         // An earlier attempt of the statement may have left a schema lock.
         schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
         if may_share && !schema_locks.0.contains_key(&id) {

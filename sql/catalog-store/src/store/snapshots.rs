@@ -6,7 +6,7 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{TxnHandle, TxnOptions};
+use txn::db::{Access, TxnHandle, TxnOptions};
 
 use super::acquire::{Found, decoded};
 use super::{Overlay, TxnCatalog, commit_mark};
@@ -48,7 +48,10 @@ impl TxnCatalog {
     pub async fn descriptor_at_snapshot(&self, txn: &mut TxnHandle, id: TableId) -> Found {
         match self.cached_lease(id, Level::Privileges).filter(|it| it.start <= txn.read_ts()) {
             Some(lease) => Ok(Some(lease.table)),
-            None => decoded(txn.peek(keys::descriptor(self.database, id)).await, txn.version()),
+            None => decoded(
+                txn.read(keys::descriptor(self.database, id), Access::Peek).await,
+                txn.gateway().version(),
+            ),
         }
     }
 
@@ -77,7 +80,8 @@ impl TxnCatalog {
         }
         let key = commit_mark::key(self.place(id));
         let mut beside = self.begin_beside(txn, TxnOptions::default());
-        Ok(beside.peek(key.clone()).await.or_sql()? != txn.peek(key).await.or_sql()?)
+        Ok(beside.read(key.clone(), Access::Peek).await.or_sql()?
+            != txn.read(key, Access::Peek).await.or_sql()?)
     }
 
     /// Reads whether the transaction's descriptor describes the table's rows at `ts`.

@@ -26,7 +26,7 @@ pub(super) async fn find_name(
 pub async fn roles_now(db: &Db) -> SqlResult<Option<Roles>> {
     let mut txn = crate::nearby::begin_for_login(db);
     match txn.get(keys::descriptor(DatabaseId::FIRST, ROLES)).await.or_sql()? {
-        Some(bytes) => Ok(codec::read_table(&bytes, txn.version())?.roles().cloned()),
+        Some(bytes) => Ok(codec::read_table(&bytes, txn.gateway().version())?.roles().cloned()),
         None => Ok(None),
     }
 }
@@ -39,7 +39,7 @@ pub async fn descriptors_of(
 ) -> SqlResult<Vec<Descriptor>> {
     let (start, end) = keys::descriptors(database);
     let rows = txn.scan(start, end, ALL_ROWS).await.or_sql()?;
-    rows.iter().map(|row| codec::read_table(&row.value, txn.version())).collect()
+    rows.iter().map(|row| codec::read_table(&row.value, txn.gateway().version())).collect()
 }
 
 /// Lists a schema's relations from its name records.

@@ -102,7 +102,7 @@ impl TxnCatalog {
         self.carry_oids(old, &mut table);
         let named = old.map(roles_in).unwrap_or_default();
         roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
-        codec::check_writable(old, &table, txn.version())?;
+        codec::check_writable(old, &table, txn.gateway().version())?;
         self.check_outlives_nothing(&table)?;
         self.note_copied_types(old, &table);
         self.note_write(old, Some(&table));

@@ -8,6 +8,7 @@ use sql_catalog_store::level::Level;
 use sql_catalog_store::store::TxnCatalog;
 use sql_catalog_store::survey::Work;
 use sql_catalog_store::{codec, keys};
+use txn::db::Condition;
 
 use crate::world::World;
 
@@ -185,6 +186,6 @@ async fn renewals_extend_the_deadline_of_a_slow_commit() {
     txn.put(Bytes::from_static(b"\x03row"), Bytes::new()).unwrap();
     catalog.bind_commit(&mut txn).await.unwrap();
     world.sleep(DURATION * 2).await;
-    txn.commit_after(world.env.clock.now());
+    txn.require(Condition::After(world.env.clock.now()));
     txn.commit().await.unwrap();
 }

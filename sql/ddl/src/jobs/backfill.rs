@@ -43,7 +43,7 @@ use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{RowLock, TxnHandle, TxnOptions, WaitPolicy, Writers};
+use txn::db::{Access, Condition, RowLock, TxnHandle, TxnOptions, WaitPolicy, Writers};
 
 use super::transition;
 use crate::catalog::Catalog;
@@ -96,12 +96,12 @@ pub(super) async fn table_of_job(catalog: &mut Catalog<'_>, job: &Job) -> SqlRes
 /// (BACKFILL-2).
 async fn read_beside_locks(txn: &mut TxnHandle, keys: &[Bytes]) -> SqlResult<Vec<Option<Bytes>>> {
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
-    let mut found = txn.get_many_locked(keys, skip).await.or_sql()?;
+    let mut found = txn.read_many(keys, Access::Lock(skip)).await.or_sql()?;
     // Passing a row's writer would only turn the wait into a failed commit.
     let txn = &mut *txn.with(Writers::Wait);
     for (key, value) in keys.iter().zip(&mut found).filter(|(_, value)| value.is_none()) {
         *value = txn.get(key.clone()).await.or_sql()?;
-        txn.rely_on(key);
+        txn.require(Condition::Unchanged(key));
     }
     Ok(found)
 }
@@ -133,7 +133,7 @@ pub async fn write_batch(
     };
     let keys: Vec<Bytes> = found.into_iter().map(|(key, _)| key).collect();
     let found = match waits || transition.is_some() || !columns.is_empty() {
-        true => cx.open.txn.get_many_for_update(&keys).await.or_sql()?,
+        true => cx.open.txn.read_many(&keys, Access::FOR_UPDATE).await.or_sql()?,
         false => read_beside_locks(&mut cx.open.txn, &keys).await?,
     };
     let mut loaded: Vec<Bytes> = found.iter().flatten().cloned().collect();
@@ -248,7 +248,7 @@ async fn put_entries(
         }
     }
     let txn = &mut cx.open.txn;
-    let found = txn.get_many_for_update(&exclusive).await.or_sql()?;
+    let found = txn.read_many(&exclusive, Access::FOR_UPDATE).await.or_sql()?;
     for (key, found) in exclusive.iter().zip(found) {
         if let (Some(found), Some((value, row))) = (found, entries.get(key))
             && found != *value

@@ -42,7 +42,7 @@ use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::api::MAX_VALUE_BYTES;
-use txn::db::{TxnHandle, TxnOptions};
+use txn::db::{Access, Condition, Flush, TxnHandle, TxnOptions};
 use txn::feed::FeedOptions;
 use txn::{Mutant, Timestamp};
 
@@ -232,7 +232,7 @@ impl Build {
         let (staging, writer) = ingestion::stage(cx, &table, recipe.replaced.clone()).await?;
         engine.env.clock.reach(cx.open.txn.read_ts()).await;
         let mut txn = engine.db.begin(TxnOptions::default());
-        let token = txn.id().clone();
+        let token = txn.meta().id.clone();
         txn.put(log.clone(), token.clone()).or_sql()?;
         let ts = engine.env.clock.reach(txn.commit().await.or_sql()?).await;
         let pages = Pages::new(row::index_span(table.place(), table.primary_id()));
@@ -396,7 +396,9 @@ impl Build {
                 if found.is_empty()
                     && let Some(keys) = unread.next()
                 {
-                    found.extend(source.get_many(keys).await.or_sql()?.into_iter().flatten());
+                    found.extend(
+                        source.read_many(keys, Access::Plain).await.or_sql()?.into_iter().flatten(),
+                    );
                 }
                 let loader = Loader::new(&self.table, None);
                 let count = loader.group(found.iter().map(|stored| &stored[..]))?;
@@ -433,17 +435,17 @@ impl Build {
         let old = open.catalog.keep_others_from(&mut open.txn, locks, self.table.id, level).await?;
         let old = change::as_relation(&old)?.clone();
         let token = open.txn.get(self.log.clone()).await.or_sql()?;
-        open.txn.rely_on(&self.log);
+        open.txn.require(Condition::Unchanged(&self.log));
         self.is_intact = self.is_valid(job, &old) && token.as_ref() == Some(&self.token);
         let now = cx.session.engine.env.clock.reach(open.txn.read_ts()).await;
-        if self.is_intact && !open.txn.mutation(Mutant::RebuildSkipsChanges) {
+        if self.is_intact && !open.txn.gateway().mutation(Mutant::RebuildSkipsChanges) {
             self.catch_up(cx, now).await?;
         }
         if !self.is_intact {
             return Ok(());
         }
         let (open, mut table) = (&mut *cx.open, (*old).clone());
-        open.txn.commit_after(self.written);
+        open.txn.require(Condition::After(self.written));
         open.catalog.publish(&mut open.txn, &mut table, &self.staging).await?;
         open.catalog.update(&mut open.txn, &old, table)?;
         if let (Some(Task::Index(id)), Some(staged)) = (&mut job.task, self.staging.staged.last()) {
@@ -552,12 +554,14 @@ async fn write_entries(
         }
     }
     let keys: Vec<Bytes> = exclusive.keys().cloned().collect();
-    if let Some(at) = txn.get_many(&keys).await.or_sql()?.iter().position(Option::is_some) {
+    if let Some(at) =
+        txn.read_many(&keys, Access::Plain).await.or_sql()?.iter().position(Option::is_some)
+    {
         return Err(rows::duplicated(table, index, exclusive[&keys[at]]));
     }
     for entry in entries {
         if adds { txn.put(entry.key, entry.value) } else { txn.delete(entry.key) }.or_sql()?;
-        txn.make_room().await.or_sql()?;
+        txn.flush(Flush::IfFull).await.or_sql()?;
     }
     Ok(())
 }

@@ -169,9 +169,9 @@ async fn keep_zones(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<(
     let span = |id| row::index_span(table.place(), id);
     for index in &table.building {
         if let Some(before) = table.indexes.iter().find(|before| before.oid == index.oid)
-            && let Some(rule) = txn.zone_config(&span(before.id).start).await.or_sql()?
+            && let Some(rule) = txn::zone_config::get(txn, &span(before.id).start).await.or_sql()?
         {
-            txn.set_zone_config(span(index.id), Some(rule)).await.or_sql()?;
+            txn::zone_config::set(txn, span(index.id), Some(rule)).await.or_sql()?;
         }
     }
     Ok(())

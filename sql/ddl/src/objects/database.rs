@@ -327,12 +327,12 @@ async fn wait_until_unused(
 /// extends to the end of the keyspace.
 async fn confine_first_zone(txn: &mut TxnHandle) -> SqlResult<()> {
     let span = row::prefix_span(&row::database_prefix(DatabaseId::FIRST));
-    let rules = txn.zone_configs(span.start.clone()..row::after(&span.start)).await;
+    let rules = txn::zone_config::list(txn, span.start.clone()..row::after(&span.start)).await;
     let too_wide = |(known, _): &(std::ops::Range<bytes::Bytes>, _)| {
         known.start == span.start && known.end > span.end
     };
     match rules.or_sql()?.into_iter().find(too_wide) {
-        Some((_, rule)) => txn.set_zone_config(span, Some(rule)).await.or_sql(),
+        Some((_, rule)) => txn::zone_config::set(txn, span, Some(rule)).await.or_sql(),
         None => Ok(()),
     }
 }

@@ -133,7 +133,7 @@ async fn truncate(cx: &mut QueryEditor<'_>, truncate: &Truncate) -> SqlResult<Do
         ..Truncation::of(tables.iter().map(|table| table.id))
     };
     let txn = &mut cx.open.txn;
-    if txn.last_change() > 0 || tables.iter().any(|table| notes::is_recorded(txn, table)) {
+    if txn.writes().last_change > 0 || tables.iter().any(|table| notes::is_recorded(txn, table)) {
         let ids = tables.iter().map(|table| table.id).collect();
         SchemaNote::Truncated(truncation, ids).put(txn, cx.open.catalog.database())?;
     }

@@ -11,7 +11,7 @@ use sql_parse::{ConstraintSpec, DeferrableInitial, ForeignKeySpec, Name};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Isolation, Validate, WithPolicy};
+use txn::db::{Isolation, OuterReads, Validate, WithPolicy};
 
 use super::online::{self, of_check};
 use super::violation;
@@ -299,11 +299,11 @@ pub(super) async fn validate_constraint(
     // At this level writers continue (`crate::level`). They already obey the constraint, so rows
     // that satisfy it at the snapshot do so at any later time, and the commit need not check them.
     if cx.open.catalog.change_level() == Level::Privileges {
-        let reads = cx.open.txn.reads_so_far();
+        let reads = OuterReads::of(&cx.open.txn);
         let validated = validate(&mut cx.with_policy(Validate::ByLevel), old, name).await;
         // A violation is no lasting fact, and a savepoint lets the client act on it.
         if validated.is_ok() && cx.open.txn.isolation() == Isolation::Serializable {
-            cx.open.txn.end_nested_statement(reads);
+            reads.restore(&mut cx.open.txn);
             // The read set has also lost the descriptors that the validation read without a lease.
             cx.open.catalog.forget_read();
         }

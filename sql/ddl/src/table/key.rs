@@ -150,7 +150,7 @@ pub(crate) fn choose_terms(txn: &TxnHandle, table: &TableDescriptor, index: &mut
     if index.method == IndexMethod::Hash
         && is_plain
         && index.declared().iter().any(is_unbounded)
-        && txn.version().is_active(Gate::Definitions5)
+        && txn.gateway().version().is_active(Gate::Definitions5)
     {
         (index.has_terms, index.predicate_buckets) = (true, false);
     }

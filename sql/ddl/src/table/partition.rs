@@ -397,7 +397,7 @@ async fn begin_change_of_new_partition(
             let old = cx.begin_change(below).await?;
             // A new version stops a direct writer that has given up its lease, and has none on
             // the parent (PRUNED-2).
-            if !cx.open.txn.mutation(Mutant::ParentBoundUnchecked) {
+            if !cx.open.txn.gateway().mutation(Mutant::ParentBoundUnchecked) {
                 Catalog::of(cx).update(&old, (*old).clone())?;
             }
         }

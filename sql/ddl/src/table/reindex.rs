@@ -15,7 +15,7 @@ use sql_statement::context::editor::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Validate, WithPolicy};
+use txn::db::{Access, Validate, WithPolicy};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
@@ -344,7 +344,7 @@ async fn has_its_entries(
                 values.push(Some(entry.value));
             }
             if keys.len() >= BATCH_ENTRIES || at + 1 == page.len() {
-                if txn.get_many(&keys).await.or_sql()? != values {
+                if txn.read_many(&keys, Access::Plain).await.or_sql()? != values {
                     return Ok(false);
                 }
                 expected += keys.len();

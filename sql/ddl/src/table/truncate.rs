@@ -6,7 +6,7 @@ use sql_catalog_store::staging::Staging;
 use sql_rows::{OrSql, row};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlResult, SqlState};
-use txn::db::{RowLock, TxnHandle, WaitPolicy};
+use txn::db::{Access, RowLock, TxnHandle, WaitPolicy};
 use txn::mvcc::Order;
 
 /// A table of this size is large, however few rows it has.
@@ -66,7 +66,8 @@ async fn is_large(
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     loop {
         let rest = (span.start, span.end.clone());
-        let page = txn.look_at_rows(rest, Order::Ascending, PAGE_ROWS, skip).await.or_sql()?;
+        let page =
+            txn.read_span(rest, Order::Ascending, PAGE_ROWS, Access::Look(skip)).await.or_sql()?;
         (rows, bytes) = (rows.saturating_sub(page.len()), bytes + page.bytes());
         for (_, stored) in page.iter() {
             bytes += row::references(stored)?.iter().map(|it| it.bytes).sum::<usize>();

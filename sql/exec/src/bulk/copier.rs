@@ -6,7 +6,7 @@ use sql_rows::pages::Pages;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
-use txn::db::TxnHandle;
+use txn::db::{TxnHandle, bulk};
 
 use super::sorted_writer::mark_reused_keys;
 use super::writer::row_of_entry;
@@ -25,7 +25,7 @@ pub async fn copy_staged(
     let is_checked = staged == index.id && index.unique && !store::is_random(table, index);
     let [from, to] = [staged, target].map(|id| row::index_prefix(table.place(), id));
     let (mut pages, (max_keys, max_bytes)) =
-        (Pages::new(row::prefix_span(&from)), txn.sorted_room());
+        (Pages::new(row::prefix_span(&from)), txn.gateway().config().sorted_room());
     let mut has_ended = false;
     while !has_ended {
         let (mut part, mut bytes) = (Vec::new(), 0);
@@ -42,15 +42,15 @@ pub async fn copy_staged(
             interrupt.give_way().await?;
         }
         if !is_checked {
-            txn.write_sorted(part).await.or_sql()?;
+            bulk::write_sorted(txn, part).await.or_sql()?;
             continue;
         }
         if index.id == table.primary_id() {
             mark_reused_keys(&part, txn).await?;
         }
         let entries = part.into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
-        txn.insert_sorted(entries.collect()).await.or_sql()?;
-        if let Some(taken) = txn.confirm_inserts().await.or_sql()?.first() {
+        bulk::insert_sorted(txn, entries.collect()).await.or_sql()?;
+        if let Some(taken) = bulk::confirm_inserts(txn).await.or_sql()?.first() {
             let key = Bytes::from([&from[..], &taken.key[to.len()..]].concat());
             return row_of_entry(table, index, (&key, &taken.value), source).await.map(Some);
         }

@@ -13,7 +13,7 @@ use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use txn::Timestamp;
 use txn::api::MAX_VALUE_BYTES;
-use txn::db::{Db, TxnError};
+use txn::db::{Access, Db, TxnError};
 use txn::ingest::{Checksum, Existing, IngestError, IngestOptions, Ingested, Ingester, RunSource};
 
 use super::read_back::Cuts;
@@ -191,7 +191,7 @@ impl IndexWriter {
                     || merge.peek().is_none_or(|next| next.key > &self.highest[..]))
             {
                 let keys: Vec<Bytes> = unchecked.iter().map(|entry| entry.key.clone()).collect();
-                let found = txn.get_many(&keys).await.or_sql()?;
+                let found = txn.read_many(&keys, Access::Plain).await.or_sql()?;
                 for (entry, found) in unchecked.drain(..).zip(found) {
                     match found {
                         Some(_) => self.note_duplicate(entry),

@@ -17,7 +17,7 @@ use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
-use txn::db::{TxnError, TxnHandle};
+use txn::db::{TxnError, TxnHandle, bulk, written};
 
 use super::sorter::{EntrySorter, Record};
 use crate::store;
@@ -76,14 +76,14 @@ pub(super) async fn mark_reused_keys(
     txn: &mut TxnHandle,
 ) -> SqlResult<()> {
     let (Some((first, _)), Some((last, _))) = (rows.first(), rows.last()) else { return Ok(()) };
-    if !txn.may_have_deleted(first, last) {
+    if !written::may_have_deleted(txn, first, last) {
         return Ok(());
     }
     let mut tombstones = Vec::with_capacity(rows.len());
     for (key, _) in rows {
         tombstones.extend(store::reuse_tombstone(key).map(|tombstone| (tombstone, None)));
     }
-    txn.write_sorted(tombstones).await.or_sql()
+    bulk::write_sorted(txn, tombstones).await.or_sql()
 }
 
 /// Sorts and sends the entries of some indexes of a table. It is unusable after an error.
@@ -156,7 +156,7 @@ impl SortedWriter {
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         for at in 0..self.indexes.len() {
-            if self.indexes[at].is_due(txn.sorted_room()) {
+            if self.indexes[at].is_due(txn.gateway().config().sorted_room()) {
                 self.send(at, txn, interrupt).await?;
             }
         }
@@ -171,7 +171,7 @@ impl SortedWriter {
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         match self.indexes.first() {
-            Some(rows) if rows.is_primary && rows.is_due(txn.sorted_room()) => {
+            Some(rows) if rows.is_primary && rows.is_due(txn.gateway().config().sorted_room()) => {
                 self.make_room(txn, interrupt).await
             }
             _ => self.limit_memory(txn, interrupt).await,
@@ -210,7 +210,7 @@ impl SortedWriter {
         txn: &mut TxnHandle,
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
-        let (keys, bytes) = txn.sorted_room();
+        let (keys, bytes) = txn.gateway().config().sorted_room();
         let is_checked = self.indexes[position].is_checked;
         let mut left = std::mem::take(&mut self.indexes[position].count);
         // Parts of equal size leave no small rest.
@@ -261,10 +261,10 @@ impl SortedWriter {
                 mark_reused_keys(&writes, txn).await?;
             }
             let entries = writes.into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
-            txn.insert_sorted(entries.collect()).await.or_sql()?;
+            bulk::insert_sorted(txn, entries.collect()).await.or_sql()?;
             self.unconfirmed = Some((position, numbers));
         } else {
-            txn.write_sorted(writes).await.or_sql()?;
+            bulk::write_sorted(txn, writes).await.or_sql()?;
         }
         // Otherwise the sending task may wait on this thread until the next part is ready.
         interrupt.give_way().await
@@ -273,7 +273,7 @@ impl SortedWriter {
     /// Waits for the last inserts, and notes their duplicates.
     pub(crate) async fn confirm(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         let Some((position, numbers)) = self.unconfirmed.take() else { return Ok(()) };
-        for taken in txn.confirm_inserts().await.or_sql()? {
+        for taken in bulk::confirm_inserts(txn).await.or_sql()? {
             let number = numbers[taken.position];
             self.indexes[position].note(Repeat { key: taken.key, value: taken.value, number });
         }
@@ -297,7 +297,11 @@ impl SortedWriter {
         let count: usize = self.indexes.iter().map(|index| index.count).sum();
         let bytes: usize = self.indexes.iter().map(|index| index.sorter.bytes()).sum();
         let is_spilled = self.indexes.iter().any(|index| index.sorter.runs() > 0);
-        if self.has_sent || is_spilled || count > txn.room().0 || bytes > txn.room().1 {
+        if self.has_sent
+            || is_spilled
+            || count > bulk::flush_threshold(txn).0
+            || bytes > bulk::flush_threshold(txn).1
+        {
             for at in 0..self.indexes.len() {
                 self.send(at, txn, interrupt).await?;
             }

@@ -106,7 +106,8 @@ pub(super) async fn row(
     }
     *reruns += 1;
     let is_write = node.sources.iter().any(|source| source.scan_may_lock);
-    let most = run.txn.page_rows(MAX_RERUNS) << (3 * run.txn.failed_attempts().min(8));
+    let most =
+        run.txn.gateway().config().page_rows(MAX_RERUNS) << (3 * run.txn.attempt().failures.min(8));
     if node.is_merge
         || input.contains(&lineage::locks_rows)
         || is_write && *reruns as usize > most && run.can_restart()
@@ -134,7 +135,7 @@ pub(super) async fn row(
             None => return restart(run).await,
         }
     }
-    let last_write = run.txn.last_write();
+    let last_write = run.txn.writes().last_write;
     let is_fixed = |slot: &usize| {
         !origins[*slot].iter().any(|it| is_source(it.scan)) && !lineage::is_recomputed(input, *slot)
     };
@@ -143,7 +144,7 @@ pub(super) async fn row(
     let outer_rows = std::mem::replace(&mut run.shared.kept_rows, kept_rows);
     let found = rerun(input, &row, &fixed, &origins, run).await;
     (run.shared.replaced, run.shared.kept_rows) = (outer, outer_rows);
-    if may_repeat && found.is_ok() && run.txn.last_write() != last_write {
+    if may_repeat && found.is_ok() && run.txn.writes().last_write != last_write {
         return restart(run).await;
     }
     found

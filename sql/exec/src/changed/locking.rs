@@ -12,7 +12,10 @@ use bytes::Bytes;
 use sql_plan::{LockStrength, RowLock};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
-use txn::db::{self, LockBatch, LockCondition, SuspendedWait, TxnError, WaitPolicy};
+use txn::db::{
+    self, Access, LockBatch, LockCondition, StatementSnapshot, SuspendedWait, TxnError, WaitPolicy,
+    written,
+};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -27,7 +30,7 @@ use crate::store;
 pub(crate) fn of_row(lock: RowLock, run: &Run<'_>) -> db::RowLock {
     // A referential action has no snapshot, and must not miss a row that is on its way.
     let condition =
-        if run.txn.has_snapshot() { LockCondition::IfPresent } else { LockCondition::Always };
+        if run.txn.reads().has_snapshot { LockCondition::IfPresent } else { LockCondition::Always };
     db::RowLock { condition, is_query: !run.shared.writes, ..store::txn_lock(lock) }
 }
 
@@ -35,7 +38,7 @@ pub(crate) fn of_row(lock: RowLock, run: &Run<'_>) -> db::RowLock {
 fn without_wait(lock: db::RowLock, run: &Run<'_>) -> Option<db::RowLock> {
     // FOR KEY SHARE must always know whether it waits.
     let may_show = !run.shared.is_single_read || lock.strength == db::LockStrength::KeyShare;
-    let applies = lock.policy == WaitPolicy::Block && run.txn.has_snapshot() && may_show;
+    let applies = lock.policy == WaitPolicy::Block && run.txn.reads().has_snapshot && may_show;
     applies.then_some(db::RowLock { policy: WaitPolicy::Error, ..lock })
 }
 
@@ -85,8 +88,8 @@ pub(super) async fn seen_keys(
 ) -> SqlResult<Vec<Option<Bytes>>> {
     let mut values = lock_batch(seen, (lock, batch), Source::Snapshot, run).await?;
     // Above READ COMMITTED, this read joins the read set, and so must follow the wait.
-    if run.shared.is_paused && !run.txn.has_snapshot() {
-        let written = run.txn.written_since_pin(seen).await.or_sql()?;
+    if run.shared.is_paused && !run.txn.reads().has_snapshot {
+        let written = written::written_since_pin(run.txn, seen).await.or_sql()?;
         let own = seen.iter().zip(&mut values).filter(|(key, _)| written.contains(*key));
         own.for_each(|(_, value)| *value = None);
     }
@@ -101,7 +104,7 @@ async fn lock_batch(
 ) -> SqlResult<Vec<Option<Bytes>>> {
     let mut outcome = lock_wanted(keys, (lock, batch), source, run).await;
     if let Ok(values) = &mut outcome {
-        if run.txn.is_snapshot_behind() {
+        if run.txn.reads().is_snapshot_behind {
             let how = (lock, batch);
             let compared = Box::pin(compare_with_snapshot(keys, values, how, source, run)).await;
             outcome = compared.and(outcome);
@@ -110,7 +113,7 @@ async fn lock_batch(
             let may_change =
                 |value: &Option<Bytes>| value.is_none() || lock.strength == LockStrength::KeyShare;
             for (key, _) in keys.iter().zip(&*values).filter(|(_, value)| may_change(value)) {
-                run.txn.track_snapshot_read((key.clone(), row::after(key)));
+                StatementSnapshot::track_read(run.txn, (key.clone(), row::after(key)));
             }
         }
     }
@@ -128,12 +131,12 @@ async fn compare_with_snapshot(
 ) -> SqlResult<()> {
     // This comes first, because it advances the snapshot over a commit that may have preceded it.
     if outcome::tracks_pages(lock, run) && source.needs_read(lock) {
-        run.txn.get_many(keys).await.or_sql()?;
+        run.txn.read_many(keys, Access::Plain).await.or_sql()?;
     }
     // A cursor locks only rows that it has seen. SKIP LOCKED has not locked the absent keys.
     let frees_absent = (source == Source::Snapshot || run.shared.is_paused)
         && lock.policy != sql_plan::WaitPolicy::Skip;
-    match batch.filter(|_| run.txn.is_snapshot_behind()) {
+    match batch.filter(|_| run.txn.reads().is_snapshot_behind) {
         Some(batch) => moves::skip_replaced(keys, values, (batch, frees_absent), run).await,
         None => Ok(()),
     }
@@ -148,8 +151,8 @@ async fn lock_wanted(
 ) -> SqlResult<Vec<Option<Bytes>>> {
     let (wanted, mut skipped) = (of_row(lock, run), BTreeSet::new());
     // A cursor skips the rows that its transaction has since written.
-    if run.shared.is_paused && run.txn.has_snapshot() {
-        skipped = run.txn.written_since_pin(keys).await.or_sql()?;
+    if run.shared.is_paused && run.txn.reads().has_snapshot {
+        skipped = written::written_since_pin(run.txn, keys).await.or_sql()?;
     }
     let reads = source.needs_read(lock) && without_wait(wanted, run).is_some();
     let may_be_stale = moves::may_be_stale(lock, run);
@@ -163,8 +166,8 @@ async fn lock_wanted(
     }
     let seen = match (reads, outcome::tracks_pages(lock, run)) {
         // The snapshot must not advance over the awaited transaction (RECHECK-6).
-        (true, true) => run.txn.get_many(keys).await.or_sql()?,
-        (true, false) => run.txn.look_at_many(keys, wanted).await.or_sql()?,
+        (true, true) => run.txn.read_many(keys, Access::Plain).await.or_sql()?,
+        (true, false) => run.txn.read_many(keys, Access::Look(wanted)).await.or_sql()?,
         (false, _) => Vec::new(),
     };
     run.shared.has_waited |= reads;
@@ -176,7 +179,7 @@ async fn lock_wanted(
     let values = await_locks(keys, skipped, lock, run).await?;
     if let Some(batch) = batch {
         // The first request may have locked them.
-        run.txn.release_keys(batch, deleted.into_iter().collect()).await;
+        batch.release(run.txn, deleted.into_iter().collect()).await;
     }
     for ((old, key), value) in seen.iter().zip(keys).zip(&values) {
         run.shared.superseded.note(key, old.as_deref(), value.as_deref());
@@ -217,7 +220,7 @@ async fn lock_except(
     lock: db::RowLock,
     run: &mut Run<'_>,
 ) -> Result<Vec<Option<Bytes>>, TxnError> {
-    let values = run.txn.get_many_locked(&except(keys, skipped), lock).await?;
+    let values = run.txn.read_many(&except(keys, skipped), Access::Lock(lock)).await?;
     Ok(with_absent(keys, skipped, values))
 }
 
@@ -259,7 +262,7 @@ pub(crate) async fn lock_page(
         (None, _) => keys,
     };
     if outcome::tracks_pages(lock, run) {
-        run.txn.track_snapshot_read((covered.start.clone(), covered.end.clone()));
+        StatementSnapshot::track_read(run.txn, (covered.start.clone(), covered.end.clone()));
     }
     moves::check_span(covered, lock, run).await.or_sql()?;
     Ok((rows, rest.filter(|rest| !rest.is_empty())))
@@ -276,14 +279,14 @@ async fn span(
     let tracks = outcome::tracks_pages(lock, run);
     // A locking scan reads at the transaction's timestamp. Others could still insert rows between
     // that and a later snapshot.
-    let is_ahead = tracks && run.txn.snapshot_ts() > Some(run.txn.read_ts());
+    let is_ahead = tracks && run.txn.reads().snapshot_ts > Some(run.txn.read_ts());
     if !is_ahead && let Some(page) = lock_span(span.clone(), (order, limit), lock, run).await? {
         return Ok(page);
     }
     // A locking scan would also wait for the rows that others are inserting.
     let seen = match tracks {
-        true => run.txn.scan_rows(span, order, limit, None).await,
-        false => run.txn.look_at_rows(span, order, limit, store::txn_lock(lock)).await,
+        true => run.txn.read_span(span, order, limit, Access::Plain).await,
+        false => run.txn.read_span(span, order, limit, Access::Look(store::txn_lock(lock))).await,
     };
     let (seen, last) = with_last(seen.or_sql()?, limit);
     let keys = outcome::keys_of(&seen);
@@ -305,20 +308,24 @@ async fn lock_span(
     let (wanted, batch) = (of_row(lock, run), moves::begin_batch(lock, run));
     // Open inserts must neither hold up a referential action, which has no snapshot, nor fail NOWAIT.
     let passes = match wanted.policy {
-        WaitPolicy::Block => !run.txn.has_snapshot() && moves::is_watching(run),
-        WaitPolicy::Error => run.txn.has_snapshot(),
+        WaitPolicy::Block => !run.txn.reads().has_snapshot && moves::is_watching(run),
+        WaitPolicy::Error => run.txn.reads().has_snapshot,
         WaitPolicy::Skip => false,
-    } && run.txn.may_pass();
+    } && run.txn.reads().may_pass;
     let at_once = db::RowLock { policy: WaitPolicy::Error, ..wanted };
     let first = if passes { Some(at_once) } else { without_wait(wanted, run) };
-    let (rows, last) = match run.txn.scan_rows(span, order, limit, first.or(Some(wanted))).await {
+    let (rows, last) = match run
+        .txn
+        .read_span(span, order, limit, first.or(Some(wanted)).map_or(Access::Plain, Access::Lock))
+        .await
+    {
         Err(TxnError::Locked) if first.is_some() => {
             run.shared.has_waited |= wanted.policy == WaitPolicy::Block;
             return Ok(None);
         }
         rows => with_last(rows.or_sql()?, limit),
     };
-    if !run.txn.is_snapshot_behind() {
+    if !run.txn.reads().is_snapshot_behind {
         return Ok(Some((rows, last)));
     }
     let keys = outcome::keys_of(&rows);

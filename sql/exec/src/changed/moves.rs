@@ -33,7 +33,7 @@ use sql_plan::{LockStrength, RowLock, WaitPolicy, node};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Isolation, KeyChange, LockBatch, TxnError, TxnHandle};
+use txn::db::{Isolation, KeyChange, LockBatch, TxnError, TxnHandle, changes, written};
 
 use crate::context::Run;
 use crate::store::{self, TOMBSTONES, reuse_tombstone, tombstone};
@@ -52,7 +52,7 @@ pub(crate) fn record_move(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
 
 /// Call when a row takes a primary key (MOVES-6). `is_freed` says that the statement itself frees it.
 pub(crate) fn record_reuse(key: &Bytes, is_freed: bool, run: &mut Run<'_>) -> SqlResult<()> {
-    let is_reused = run.txn.take_own_deletion(key) || is_freed;
+    let is_reused = written::take_own_deletion(run.txn, key) || is_freed;
     match is_reused.then(|| tombstone(key)).flatten() {
         Some(tombstone) => record_move(&tombstone, run),
         None => Ok(()),
@@ -62,7 +62,7 @@ pub(crate) fn record_reuse(key: &Bytes, is_freed: bool, run: &mut Run<'_>) -> Sq
 /// True if MOVES-5 applies. A statement that reads one row and nothing else, or that never waits or
 /// pauses, may as well have begun later. That spares hot rows and queues a further request.
 fn skips_replaced(lock: RowLock, run: &Run<'_>) -> bool {
-    run.txn.has_snapshot()
+    run.txn.reads().has_snapshot
         && !run.shared.is_single_read
         && (lock.policy != WaitPolicy::Skip || run.shared.is_streaming())
 }
@@ -71,17 +71,18 @@ fn skips_replaced(lock: RowLock, run: &Run<'_>) -> bool {
 pub(super) fn begin_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
     // A referential action has no snapshot. A foreign key check needs whichever row has its key.
     let is_action = run.txn.isolation() == Isolation::ReadCommitted
-        && !run.txn.has_snapshot()
+        && !run.txn.reads().has_snapshot
         && lock.strength != LockStrength::KeyShare;
-    (skips_replaced(lock, run) || is_action).then(|| run.txn.begin_lock_batch())
+    (skips_replaced(lock, run) || is_action).then(|| LockBatch::begin(run.txn))
 }
 
 /// Call before a statement that is exempt from MOVES-5 locks the row of a secondary index's entry.
 /// It has not looked up that row's key, so MOVES-7 applies if it finds no row.
 pub(super) fn begin_entry_batch(lock: RowLock, run: &mut Run<'_>) -> Option<LockBatch> {
-    let applies =
-        run.txn.has_snapshot() && run.shared.is_single_read && lock.policy == WaitPolicy::Block;
-    applies.then(|| run.txn.begin_lock_batch())
+    let applies = run.txn.reads().has_snapshot
+        && run.shared.is_single_read
+        && lock.policy == WaitPolicy::Block;
+    applies.then(|| LockBatch::begin(run.txn))
 }
 
 /// The keys that have lost their rows.
@@ -96,13 +97,13 @@ struct Lost {
 /// Returns the keys that have lost their rows after `since`. The answer is complete only for
 /// locked keys with values.
 async fn find_lost(keys: Vec<Bytes>, since: Timestamp, txn: &mut TxnHandle) -> SqlResult<Lost> {
-    let changes = txn.find_changes(keys, since).await.or_sql()?;
+    let changes = changes::find_changes(txn, keys, since).await.or_sql()?;
     // A deletion in the key's versions needs no move tombstone, which an open transaction may be writing.
     let tombstones = changes.iter().flat_map(|(key, change)| {
         [tombstone(key), reuse_tombstone(key).filter(|_| *change != KeyChange::Deleted)]
     });
     let tombstones: Vec<Bytes> = tombstones.flatten().collect();
-    let written = txn.find_written(tombstones, since).await.or_sql()?;
+    let written = changes::find_written(txn, tombstones, since).await.or_sql()?;
     let is_written = |key: Option<Bytes>| key.is_some_and(|it| written.binary_search(&it).is_ok());
     let mut lost = Lost::default();
     for (key, change) in changes {
@@ -124,7 +125,7 @@ pub(super) async fn skip_replaced(
     (batch, frees_absent): (LockBatch, bool),
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
-    let Some(since) = run.txn.snapshot_ts() else { return Ok(()) };
+    let Some(since) = run.txn.reads().snapshot_ts else { return Ok(()) };
     let found = keys.iter().zip(&*values).filter(|it| it.1.is_some()).map(|it| it.0.clone());
     let lost = find_lost(found.collect(), since, run.txn).await?;
     if !lost.moved.is_empty() {
@@ -139,7 +140,7 @@ pub(super) async fn skip_replaced(
         }
     }
     run.shared.has_skipped_replaced |= !freed.is_empty();
-    run.txn.release_keys(batch, freed).await;
+    batch.release(run.txn, freed).await;
     Ok(())
 }
 
@@ -150,19 +151,19 @@ pub(super) async fn free_unused(
     batch: LockBatch,
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
-    let since = match run.txn.has_snapshot() {
-        true => run.txn.snapshot_ts().filter(|_| run.txn.is_snapshot_behind()),
+    let since = match run.txn.reads().has_snapshot {
+        true => run.txn.reads().snapshot_ts.filter(|_| run.txn.reads().is_snapshot_behind),
         false => run.shared.watched_since,
     };
     let Some(since) = since.filter(|_| !keys.is_empty()) else { return Ok(()) };
     let Lost { deleted, moved } = find_lost(keys, since, run.txn).await?;
-    run.txn.release_keys(batch, deleted.into_iter().chain(moved).collect()).await;
+    batch.release(run.txn, deleted.into_iter().chain(moved).collect()).await;
     Ok(())
 }
 
 /// True if an error is a conflict that has left the transaction open.
 fn allows_restart(error: &SqlError, txn: &TxnHandle) -> bool {
-    error.state == SqlState::SERIALIZATION_FAILURE && txn.can_repeat_statement()
+    error.state == SqlState::SERIALIZATION_FAILURE && txn.attempt().can_repeat
 }
 
 /// Enforces MOVES-7 if the `outcome` of a batch restarts the statement. Later attempts keep their
@@ -175,9 +176,9 @@ pub(super) async fn free_for_restart<T: Sync>(
 ) {
     if let (Err(error), Some(batch)) = (outcome, batch)
         && allows_restart(error, run.txn)
-        && run.txn.failed_attempts() < MAX_WATCHED_ATTEMPTS
+        && run.txn.attempt().failures < MAX_WATCHED_ATTEMPTS
     {
-        run.txn.release_keys(batch, keys.to_vec()).await;
+        batch.release(run.txn, keys.to_vec()).await;
     }
 }
 
@@ -186,7 +187,9 @@ pub(super) async fn free_for_restart<T: Sync>(
 pub(super) fn may_be_stale(lock: RowLock, run: &Run<'_>) -> bool {
     lock.policy != WaitPolicy::Skip
         && skips_replaced(lock, run)
-        && (run.shared.is_paused || run.txn.is_snapshot_behind() || run.shared.pace.may_wait())
+        && (run.shared.is_paused
+            || run.txn.reads().is_snapshot_behind
+            || run.shared.pace.may_wait())
 }
 
 /// True if MOVES-9 applies to a batch.
@@ -198,7 +201,7 @@ pub(super) fn may_go_stale(keys: &[Bytes], lock: RowLock, run: &Run<'_>) -> bool
 pub(super) async fn find_deleted(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<BTreeSet<Bytes>> {
     // If the timestamp cannot advance, fewer deletions are found, and the statement waits.
     run.txn.try_catch_up().await.or_sql()?;
-    let since = run.txn.snapshot_ts().filter(|_| run.txn.is_snapshot_behind());
+    let since = run.txn.reads().snapshot_ts.filter(|_| run.txn.reads().is_snapshot_behind);
     let Some(since) = since else { return Ok(BTreeSet::new()) };
     let deleted = match find_lost(keys.to_vec(), since, run.txn).await {
         Ok(lost) => lost.deleted,
@@ -223,7 +226,7 @@ pub(super) fn may_match(scan: &node::Scan) -> bool {
 pub(crate) fn watch(scan: &node::Scan, lock: RowLock, run: &mut Run<'_>) {
     // A foreign key check asks for exact keys, and the entries of a secondary index are plain reads.
     let is_exempt = run.txn.isolation() != Isolation::ReadCommitted
-        || run.txn.has_snapshot()
+        || run.txn.reads().has_snapshot
         || lock.policy == WaitPolicy::Skip
         || lock.strength == LockStrength::KeyShare
         || scan.index != scan.table.primary_id();
@@ -246,19 +249,23 @@ pub(crate) async fn check_watched(run: &mut Run<'_>) -> SqlResult<()> {
     let now = run.txn.read_ts();
     if now <= since
         || run.shared.is_streaming()
-        || run.txn.failed_attempts() >= MAX_WATCHED_ATTEMPTS
+        || run.txn.attempt().failures >= MAX_WATCHED_ATTEMPTS
     {
         return Ok(());
     }
     // The move tombstones of MOVES-6 come first, and move no row.
     let all = run.shared.watched.iter().map(|table| row::index_span(*table, TOMBSTONES));
     let spans = all.filter_map(|span| Some(tombstone(&span.end)?..span.end)).collect();
-    run.txn.ensure_unchanged(spans, since, now).await.or_sql()
+    changes::ensure_unchanged(run.txn, spans, since, now).await.or_sql()
 }
 
 /// Returns when the statement has selected the rows that it has just locked, if that was earlier.
 fn selected_at(lock: RowLock, run: &Run<'_>) -> Option<Timestamp> {
-    let ts = if run.txn.has_snapshot() { run.txn.snapshot_ts() } else { run.shared.watched_since };
+    let ts = if run.txn.reads().has_snapshot {
+        run.txn.reads().snapshot_ts
+    } else {
+        run.shared.watched_since
+    };
     ts.filter(|ts| *ts < run.txn.read_ts() && lock.policy != WaitPolicy::Skip)
 }
 
@@ -279,7 +286,7 @@ pub(super) async fn check_keys(
     };
     let spans = checked.iter().map(|key| key.clone()..row::after(key)).collect();
     let now = run.txn.read_ts();
-    run.txn.ensure_unchanged(spans, since, now).await
+    changes::ensure_unchanged(run.txn, spans, since, now).await
 }
 
 /// Enforces MOVES-2 for a span of a primary index whose rows have just been locked.
@@ -295,5 +302,5 @@ pub(super) async fn check_span(
         return Ok(());
     };
     let now = run.txn.read_ts();
-    run.txn.ensure_unchanged(std::iter::once(start..end).collect(), since, now).await
+    changes::ensure_unchanged(run.txn, std::iter::once(start..end).collect(), since, now).await
 }

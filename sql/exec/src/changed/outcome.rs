@@ -5,6 +5,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
+use txn::db::Access;
 use txn::rows::Rows;
 
 use crate::context::Run;
@@ -37,7 +38,7 @@ impl<'v> Outcome<'v> {
         }
         let admits_updates = lock.is_some_and(|lock| lock.strength == LockStrength::KeyShare)
             && !run.shared.has_waited
-            && run.txn.has_snapshot();
+            && run.txn.reads().has_snapshot;
         let keys = |stored: &[u8]| row::decode_row(table, &row::without_large(stored)?);
         if admits_updates && !store::changes_key(table, &keys(seen)?, &keys(locked)?) {
             return Ok(Outcome::Kept(seen));
@@ -57,12 +58,12 @@ pub(super) fn accept_newer(lock: Option<RowLock>, run: &Run<'_>) -> SqlResult<()
 
 /// Returns the versions of rows that the statement's snapshot has.
 pub(super) async fn seen(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
-    run.txn.look_at_many(keys, txn::db::RowLock::UPDATE).await.or_sql()
+    run.txn.read_many(keys, Access::Peek).await.or_sql()
 }
 
 /// True if RECHECK-6 applies to a scan. SKIP LOCKED promises no consistent view.
 pub(crate) fn tracks_pages(lock: RowLock, run: &Run<'_>) -> bool {
-    run.txn.has_snapshot() && !run.shared.is_single_read && lock.policy != WaitPolicy::Skip
+    run.txn.reads().has_snapshot && !run.shared.is_single_read && lock.policy != WaitPolicy::Skip
 }
 
 /// Returns copies of the keys of rows.

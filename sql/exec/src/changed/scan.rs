@@ -6,6 +6,7 @@ use sql_plan::{WaitPolicy, node};
 use sql_rows::OrSql;
 use sql_rows::row::{self, Row};
 use sql_values::error::SqlResult;
+use txn::db::written;
 use txn::rows::{Rows, RowsBuilder};
 
 use super::outcome::{self, Outcome, keys_of};
@@ -20,7 +21,7 @@ pub(crate) async fn used_rows(
     mut rows: Rows,
     run: &mut Run<'_>,
 ) -> SqlResult<Rows> {
-    if !rows.is_empty() && run.txn.is_snapshot_behind() {
+    if !rows.is_empty() && run.txn.reads().is_snapshot_behind {
         let seen = outcome::seen(&keys_of(&rows), run).await?;
         let mut used = RowsBuilder::default();
         for (locked, seen) in rows.to_vec().into_iter().zip(seen) {
@@ -62,7 +63,7 @@ async fn follows(
     (old, new): (&[u8], &[u8]),
     run: &mut Run<'_>,
 ) -> SqlResult<bool> {
-    if !run.txn.has_snapshot() {
+    if !run.txn.reads().has_snapshot {
         return Ok(true);
     }
     outcome::accept_newer(scan.lock.or(scan.looks), run)?;
@@ -127,6 +128,6 @@ pub(crate) async fn without_own_changes(rows: Rows, run: &mut Run<'_>) -> SqlRes
     if !run.shared.is_paused || rows.is_empty() {
         return Ok(rows);
     }
-    let written = run.txn.written_since_pin(&keys_of(&rows)).await.or_sql()?;
+    let written = written::written_since_pin(run.txn, &keys_of(&rows)).await.or_sql()?;
     Ok(rows.iter().filter(|(key, _)| !written.contains(*key)).collect())
 }

@@ -46,7 +46,7 @@ impl<'n> Selected<'n> {
         for (key, value) in keys.iter().zip(&values) {
             run.shared.superseded.note(key, tested(key).map(|old| &old[..]), value.as_deref());
         }
-        if let Some(batch) = batch.filter(|_| !run.txn.has_snapshot()) {
+        if let Some(batch) = batch.filter(|_| !run.txn.reads().has_snapshot) {
             let unused = self.unmatched(&keys, &values, run).await?;
             Box::pin(moves::free_unused(unused, batch, run)).await?;
         }

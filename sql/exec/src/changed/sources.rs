@@ -64,7 +64,7 @@ impl JoinLocks {
             let locked: Vec<Locked> = parts.iter().map(|parts| parts[at].clone()).collect();
             let row = match locked.iter().all(Locked::is_unchanged) {
                 true => Some(row),
-                false if !run.txn.has_snapshot() => None,
+                false if !run.txn.reads().has_snapshot => None,
                 false => join::row(node, row, &locked, &mut self.reruns, run).await?,
             };
             row.iter().try_for_each(|row| builder.push(row))?;
@@ -90,7 +90,10 @@ async fn lock_source(
     let locked = locked.map_err(|error| of_table(error, &table.name))?;
     let skips = source.lock.policy == WaitPolicy::Skip;
     let mut seen = Vec::new();
-    if !skips && run.txn.is_snapshot_behind() && !run.txn.mutation(Mutant::RecheckSkipped) {
+    if !skips
+        && run.txn.reads().is_snapshot_behind
+        && !run.txn.gateway().mutation(Mutant::RecheckSkipped)
+    {
         seen = outcome::seen(&keys, run).await?;
         if (seen != locked || run.txn.read_ts() != read_ts) && join::may_follow(node, source) {
             moves::check_keys(&keys, &locked, source.lock, run).await.or_sql()?;
@@ -101,7 +104,7 @@ async fn lock_source(
         }
     }
     // Without a snapshot, a row can differ from what the input saw only after a refresh.
-    let compares = skips && (run.txn.has_snapshot() || run.txn.read_ts() != began);
+    let compares = skips && (run.txn.reads().has_snapshot || run.txn.read_ts() != began);
     let mut parts = vec![Locked::default(); rows.len()];
     for (number, (at, stored)) in places.into_iter().zip(locked).enumerate() {
         if let Some(old) = seen.get(number)

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::{KeyBound, KeyRange, KeyValues, Node, node};
 use sql_rows::{OrSql, of_table, row};
 use sql_values::types::{Datum, SqlType, Zone};
-use txn::db::{PageRead, SpanPage};
+use txn::db::{PageRead, SpanEnd, SpanPage};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -155,7 +155,7 @@ impl<'p> IndexRead<'p> {
                 return Err(Stop::Blocked);
             }
         }
-        let value = frame.txn.try_get(key).or_sql()?;
+        let value = frame.txn.try_read(key).or_sql()?;
         let value = value.ok_or_else(|| self.block(PageRead::Key(key.clone()), frame))?;
         if has_waited {
             frame.fetches.keep_value(key, value.as_ref());
@@ -166,7 +166,7 @@ impl<'p> IndexRead<'p> {
     fn get_all(&self, keys: &[Bytes], frame: &mut Frame<'_>) -> Step<Vec<Option<Bytes>>> {
         if keys.len() > 1
             && !frame.fetches.has_waited()
-            && let Some(values) = frame.txn.try_get_many(keys).or_sql()?
+            && let Some(values) = frame.txn.try_read(keys).or_sql()?
         {
             return frame.spend(keys.len()).map(|()| values);
         }
@@ -175,7 +175,7 @@ impl<'p> IndexRead<'p> {
             frame.spend(1)?;
             match self.get(key, frame) {
                 // The round reads the local keys among the rest faster, range by range.
-                Err(Stop::Blocked) if !frame.txn.has_writes() => {
+                Err(Stop::Blocked) if !frame.txn.writes().has_writes => {
                     for other in keys[at + 1..].iter().filter(|other| *other != key) {
                         if frame.fetches.value(other).is_none() {
                             frame.fetches.want(PageRead::Key(other.clone()), &self.scan.table);
@@ -199,7 +199,7 @@ impl<'p> IndexRead<'p> {
             return Ok(page.clone());
         }
         let order = if reverse { Order::Descending } else { Order::Ascending };
-        let page = frame.txn.try_scan(&span, order, limit).or_sql()?;
+        let page = frame.txn.try_read(SpanEnd { span: &span, order, limit }).or_sql()?;
         let page = page.ok_or_else(|| self.block(read(), frame))?;
         if frame.fetches.has_waited() {
             frame.fetches.keep(read(), page.clone());
@@ -348,7 +348,7 @@ impl<'p> IndexRead<'p> {
         let is_costly = is_exact && self.resolved.has_pointers;
         let least = if is_costly { FIRST_PAGE / 4 } else { FIRST_PAGE };
         let first = expected.clamp(least, step).min(expected.max(1).saturating_mul(4));
-        let (mut page, mut read) = (frame.txn.page_rows(first), 0);
+        let (mut page, mut read) = (frame.txn.gateway().config().page_rows(first), 0);
         let (mut waits, mut more) = (Waits::reading(is_whole), true);
         while more && left > 0 && !keys.is_empty() {
             // A later pass finds a page by its size, which a blocked page must not change.

@@ -136,7 +136,7 @@ impl Program {
 
     /// Prepares an execution for rechecks of the rows that the plan's scans lock.
     pub(crate) fn trace_locks(&self, plan: &Plan, run: &mut Run<'_>) {
-        if !run.txn.has_snapshot() || run.shared.is_single_read {
+        if !run.txn.reads().has_snapshot || run.shared.is_single_read {
             return;
         }
         // A scan at the root moves with its plan, but no node above it selects its rows.

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::locality::TableLocality;
 use sql_plan::{Node, Plan};
 use sql_rows::row;
 use sql_values::stack::grow_stack;
-use txn::db::TxnHandle;
+use txn::db::{Expect, TxnHandle};
 
 /// The tables' spans, each with all its indexes.
 pub(crate) struct ReferenceTables(Vec<Range<Bytes>>);
@@ -33,6 +33,6 @@ impl ReferenceTables {
 
     /// Makes a transaction read the tables through read leases.
     pub(crate) fn declare(&self, txn: &mut TxnHandle) {
-        self.0.iter().for_each(|span| txn.use_read_leases(span.clone()));
+        self.0.iter().for_each(|span| txn.expect(Expect::RareWrites(span.clone())));
     }
 }

@@ -19,7 +19,7 @@ use sql_plan::Expr;
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, snapshot_from};
-use txn::db::{At, OwnWrites};
+use txn::db::{At, Condition, OwnWrites, bytes_in};
 
 use super::{Evaluator, Stop, Value};
 use crate::context::{OpenSet, Run};
@@ -110,7 +110,7 @@ impl Run<'_> {
                 vec![row::prefix_span(&row::database_prefix(DatabaseId(id)))]
             }
         };
-        let bytes: u64 = self.txn.bytes_in(&spans).await.or_sql()?.into_iter().sum();
+        let bytes: u64 = bytes_in(self.txn, &spans).await.or_sql()?.into_iter().sum();
         Ok(Datum::Int8(i64::try_from(bytes).unwrap_or(i64::MAX)))
     }
 
@@ -150,13 +150,13 @@ impl Run<'_> {
 
     /// Calls a function for replication slots.
     pub(crate) async fn call_slot(&mut self, call: SlotCall) -> SqlResult<SetRows> {
-        let has_written = !self.txn.has_only_read() || self.shared.pending.has_entries();
-        let writes_since = has_written.then(|| self.txn.began().raw());
+        let has_written = !self.txn.writes().has_only_read || self.shared.pending.has_entries();
+        let writes_since = has_written.then(|| self.txn.meta().began().raw());
         let is_message = call.function == SlotFunction::Emit;
         let rows = self.ctx.eval.session.slot(call, writes_since, self.ctx.eval.memory).await?;
         // The message has committed by itself, and a stream has commits in timestamp order.
         if is_message {
-            self.txn.follow_present();
+            self.txn.require(Condition::AfterPresent);
         }
         Ok(rows)
     }
@@ -193,14 +193,14 @@ impl Run<'_> {
                 Ok(Datum::text(""))
             }
             ExecutorRequest::Transaction { as_xid8, if_assigned } => {
-                let is_assigned = self.txn.is_marked_as_writer()
-                    || !self.txn.has_only_read()
+                let is_assigned = self.txn.writes().is_marked_as_writer
+                    || !self.txn.writes().has_only_read
                     || self.shared.pending.has_entries();
                 if if_assigned && !is_assigned {
                     return Ok(Datum::Null);
                 }
-                self.txn.mark_as_writer();
-                let id = self.ctx.routines.transaction_id(self.txn.began()).await?;
+                self.txn.note(txn::db::Event::Writer);
+                let id = self.ctx.routines.transaction_id(self.txn.meta().began()).await?;
                 Ok(if as_xid8 { Datum::xid8(id) } else { Datum::Int8(id as i64) })
             }
             ExecutorRequest::Size(of) => Box::pin(self.size(of)).await,

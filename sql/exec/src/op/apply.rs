@@ -154,7 +154,7 @@ impl Apply {
                 } else if self.outer_rows >= self.prefetched
                     && !singly
                     && matches!(kind, JoinKind::Inner | JoinKind::Left)
-                    && !run.txn.is_on_single_node()
+                    && !run.txn.gateway().is_only_node()
                     && let Some(outer) = self.input.upcoming(most.max(1))
                 {
                     // This batch takes all these rows, so no lock is needless.

@@ -42,7 +42,7 @@ fn repeatable_scan<'n>(
 ) -> Option<&'n node::Scan> {
     let Node::Scan(scan @ node::Scan { limit: None, .. }) = input else { return None };
     let is_alone = run.ctx.may_repeat
-        && !run.txn.has_writes()
+        && !run.txn.writes().has_writes
         && !run.shared.has_ctes
         && run.shared.profile.is_none()
         && !run.shared.pending.has_written_through();

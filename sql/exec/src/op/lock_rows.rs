@@ -29,7 +29,7 @@ const LOOKS: u32 = 16;
 /// Advances the statement's snapshot before another pass. The old one
 /// would offer the same candidates again.
 pub(super) async fn catch_up(run: &mut Run<'_>) -> SqlResult<()> {
-    if !run.txn.is_snapshot_behind() || run.shared.is_paused {
+    if !run.txn.reads().is_snapshot_behind || run.shared.is_paused {
         return Ok(());
     }
     run.txn.advance_snapshot().await.or_sql()

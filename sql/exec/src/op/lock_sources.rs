@@ -47,7 +47,7 @@ impl LockSources {
     ) -> SqlResult<Option<Batch>> {
         let needs_recheck = node.sources.iter().any(|source| source.needs_recheck);
         let is_write = node.sources.iter().any(|source| source.scan_may_lock);
-        let scans_lock = match (needs_recheck, run.txn.has_snapshot()) {
+        let scans_lock = match (needs_recheck, run.txn.reads().has_snapshot) {
             // INSERT alone gives no right to lock the matched rows.
             _ if node.is_merge && !run.ctx.may_lock_conflicts => Some(false),
             (true, false) => Some(true),

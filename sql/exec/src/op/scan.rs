@@ -20,7 +20,7 @@ use sql_plan::{WaitPolicy, node};
 use sql_rows::of_table;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
-use txn::db::Isolation;
+use txn::db::{Isolation, has_read_ahead};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -260,7 +260,7 @@ impl Scan {
                     // The rest of a merge is examined as single keys, which only READ COMMITTED
                     // need not track.
                     let merges_rows = started.merge.is_some() && table.holds_rows(index);
-                    started.read.is_empty() && (!merges_rows || run.txn.has_snapshot())
+                    started.read.is_empty() && (!merges_rows || run.txn.reads().has_snapshot)
                 }),
             };
             let is_counted = matcher.is_some();
@@ -389,10 +389,10 @@ fn short_spans(
     applies.then_some(())?;
     let spans: Vec<_> = keys.iter().filter_map(Keys::span).collect();
     let pays = match &spans[..] {
-        [only] => run.txn.has_read_ahead(only),
+        [only] => has_read_ahead(run.txn, only),
         [first, _, .., last] => {
             spans.is_sorted_by(|a, b| a.end <= b.start)
-                && run.txn.may_be_remote(&(first.start.clone()..last.end.clone()))
+                && run.txn.gateway().may_be_remote(&(first.start.clone()..last.end.clone()))
         }
         _ => false,
     };
@@ -436,7 +436,7 @@ impl ScanState {
         // Use smaller pages when locking, because unneeded locks block other transactions.
         let most = if matches!(how, ReadMode::Locked(_)) { MAX_ROWS } else { LAST_PAGE };
         let wanted = if exact { usize::try_from(self.left).unwrap_or(usize::MAX) } else { most };
-        let mut page = run.txn.page_rows(self.page.min(wanted).min(most));
+        let mut page = run.txn.gateway().config().page_rows(self.page.min(wanted).min(most));
         if exact && matches!(how, ReadMode::Locked(_)) {
             page = page.min(run.shared.demand.try_into().unwrap_or(usize::MAX));
         }
@@ -500,7 +500,8 @@ impl ScanState {
         index: &IndexDescriptor,
         run: &mut Run<'_>,
     ) -> SqlResult<bool> {
-        let (table, page) = (&node.table, run.txn.page_rows(self.page.min(MAX_ROWS)));
+        let (table, page) =
+            (&node.table, run.txn.gateway().config().page_rows(self.page.min(MAX_ROWS)));
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         if self.candidates.is_none()
             && let Some(pushed) = self.pushed.as_mut().filter(|pushed| pushed.is_due())

@@ -18,6 +18,7 @@ use sql_catalog::function::{MonitorRequest, SetRows};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
+use txn::db::Access;
 use txn::mvcc::Order;
 
 use self::predicate::{Bound, KeyColumns};
@@ -48,7 +49,7 @@ pub(super) async fn rows(args: &[Datum], run: &mut Run<'_>) -> SqlResult<SetRows
         // This covers partitions and children that are added later (TABLE-RANGES-1). Any node can
         // serve it.
         let span = row::table_span(table(*id, run)?.place());
-        let node = run.txn.range_status(span.start).await.or_sql()?.lease_holder;
+        let node = run.txn.gateway().range_status(span.start).await.or_sql()?.lease_holder;
         let rest = format!("(tableoid NOT IN ({}))", oids.join(", "));
         parts.push((if oids.is_empty() { "true".to_owned() } else { rest }, node));
     }
@@ -85,7 +86,7 @@ async fn starts(
     let mut next = span.start.clone();
     while next < span.end && (ranges.is_empty() || !columns.is_empty()) {
         run.step().await?;
-        let range = run.txn.range_status(next.clone()).await.or_sql()?.segment_at(&next);
+        let range = run.txn.gateway().range_status(next.clone()).await.or_sql()?.segment_at(&next);
         let end = range.descriptor.end.min(span.end.clone());
         ranges.push((std::mem::replace(&mut next, end.clone())..end, range.lease_holder));
     }
@@ -118,7 +119,7 @@ async fn edge(
     if span.start >= span.end {
         return Ok(None);
     }
-    let rows = run.txn.scan_rows((span.start, span.end), order, 1, None).await.or_sql()?;
+    let rows = run.txn.read_span((span.start, span.end), order, 1, Access::Plain).await.or_sql()?;
     Ok(rows.to_vec().pop().map(|row| (row.key, row.value)))
 }
 

@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
 use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::Datum;
-use txn::db::{Validate, WithPolicy, Writers};
+use txn::db::{Validate, WithPolicy, WriteView, Writers};
 
 use super::{Input, bulk_change, one_row};
 use crate::batch::{Batch, next_batch};
@@ -56,7 +56,7 @@ pub(crate) async fn complete_write(
     run.begin_write(node).await?;
     if let Some(program) = program.filter(|it| it.is_single_row) {
         let update =
-            matches!(node, Node::Update(it) if it.returning.is_none() || run.txn.is_optimistic())
+            matches!(node, Node::Update(it) if it.returning.is_none() || run.txn.attempt().is_optimistic)
                 .then_some(node);
         if let Some(row) = one_row(update, (input_of(node)?, program.scan.as_ref()), run).await? {
             written.write_all(node, &mut [row], run).await.map_err(|(_, error)| error)?;
@@ -71,14 +71,14 @@ pub(crate) async fn complete_write(
 async fn write_batches(node: &Node, written: &mut WriteResult, run: &mut Run<'_>) -> SqlResult<()> {
     let (mut source, mut may_erase, mut may_defer) = (Input::new(input_of(node)?), true, true);
     let singly = run.shared.pace.writes_singly(node, input_of(node)?);
-    let most = if singly { 1 } else { run.txn.page_rows(batch_rows(node)) };
+    let most = if singly { 1 } else { run.txn.gateway().config().page_rows(batch_rows(node)) };
     loop {
         let more = write_batch(&mut source, node, most, written, run).await?;
         // These read at the transaction's timestamp, and cannot hide their writes from a cursor.
-        may_erase &= !run.txn.is_snapshot_behind() && !run.txn.has_write_views();
+        may_erase &= !run.txn.reads().is_snapshot_behind && !WriteView::exists(run.txn);
         // A change stream needs a note for each deleted row (NOTES-3).
-        may_erase &= run.txn.last_change() == 0 || !matches!(node, Node::Delete(_));
-        let is_large = written.affected >= run.txn.erases_from() as u64;
+        may_erase &= run.txn.writes().last_change == 0 || !matches!(node, Node::Delete(_));
+        let is_large = written.affected >= run.txn.gateway().config().erase_from as u64;
         if may_erase && is_large {
             may_erase = !Box::pin(bulk_change::meets_large_values(node, run)).await?;
         }
@@ -268,7 +268,7 @@ async fn update_again(update: node::Update, run: &mut Run<'_>) -> SqlResult<u64>
     run.shared.pending.defer(writer);
     let node = &Node::Update(update);
     let (mut source, mut written) = (Input::new(input_of(node)?), WriteResult::new(run));
-    let mut validated = run.txn.erases_from() as u64;
+    let mut validated = run.txn.gateway().config().erase_from as u64;
     while write_batch(&mut source, node, batch_rows(node), &mut written, run).await? {
         // On a busy table, the attempt should fail long before its commit.
         if written.affected >= VALIDATION_FACTOR * validated {

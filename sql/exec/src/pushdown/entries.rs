@@ -9,7 +9,7 @@ use prost::Message;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
-use txn::db::ScanStream;
+use txn::db::{Access, ScanStream};
 use txn::mvcc::Order;
 use txn::processor::Output;
 
@@ -55,7 +55,7 @@ impl EntryReader {
     fn open(&self, search: Option<&WireSearch>, run: &Run<'_>) -> Option<Box<Stream>> {
         run.ctx.eval.session.setting("scan_pushdown").filter(|mode| mode != "off")?;
         let span = (self.unread.start.clone(), self.unread.end.clone());
-        let rows = run.txn.scan_chunk_rows();
+        let rows = run.txn.gateway().config().memory.chunk_rows;
         if let Some(search) = search {
             let mut results = ScanStream::new(span, search.encode_to_vec().into(), rows);
             if search.is_of_vectors() {
@@ -115,7 +115,7 @@ impl EntryReader {
             return Ok(None);
         }
         let span = (self.unread.start.clone(), self.unread.end.clone());
-        let page = run.txn.scan_rows(span, Order::Ascending, PAGE, None).await.or_sql()?;
+        let page = run.txn.read_span(span, Order::Ascending, PAGE, Access::Plain).await.or_sql()?;
         for (key, value) in page.iter() {
             visit(suffix(key, self.start)?, value);
         }

@@ -87,7 +87,7 @@ impl PushedScan {
         if !is_possible {
             return None;
         }
-        let rows = run.txn.scan_chunk_rows();
+        let rows = run.txn.gateway().config().memory.chunk_rows;
         let (chunk_rows, wait_rows) = match &*run.ctx.eval.session.setting("scan_pushdown")? {
             "always" => (TINY_CHUNK_ROWS, 0),
             "on" if scan.limit.is_some() => (rows, rows),

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use sql_plan::{Node, WaitPolicy, node};
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
+use txn::db::{Prefetch, lock_ahead};
 use txn::rows::Rows;
 
 use super::matching::Matcher;
@@ -53,8 +54,8 @@ fn is_predictable(inner: &Node) -> bool {
 
 /// True if [`request`] may save round trips for this inner plan.
 pub(crate) fn pays(inner: &Node, run: &Run<'_>) -> bool {
-    let is_remote = |node: &Node| matches!(node, Node::Scan(scan) if run.txn.may_be_remote(&row::table_span(scan.table.place())));
-    !run.txn.is_on_single_node()
+    let is_remote = |node: &Node| matches!(node, Node::Scan(scan) if run.txn.gateway().may_be_remote(&row::table_span(scan.table.place())));
+    !run.txn.gateway().is_only_node()
         && !run.shared.is_paused
         && run.shared.replaced.is_empty()
         && is_predictable(inner)
@@ -100,7 +101,7 @@ pub(crate) async fn request(inner: &Node, outer: Vec<Row>, run: &mut Run<'_>) ->
             ReadMode::Looking(lock) => Some(store::txn_lock(lock)),
             _ => None,
         });
-        let found = run.txn.read_ahead(&spans, look).await.or_sql()?;
+        let found = run.txn.prefetch(&spans, Prefetch::Ahead(look)).await.or_sql()?;
         for (Lookup { scan, outer: at, is_of_rows, .. }, rows) in read.into_iter().zip(found) {
             let Some(rows) = rows else { continue };
             if !is_of_rows && !scan.is_index_only() {
@@ -122,7 +123,7 @@ pub(crate) async fn request(inner: &Node, outer: Vec<Row>, run: &mut Run<'_>) ->
         }
     }
     locks.truncate(MAX_LOOKUPS);
-    run.txn.lock_ahead(locks).await.or_sql()
+    lock_ahead::request_locks(run.txn, locks).await.or_sql()
 }
 
 async fn add_lookups<'n>(
@@ -166,7 +167,7 @@ fn may_go_ahead(scan: &node::Scan, run: &Run<'_>) -> bool {
         ReadMode::Locked(lock) => {
             lock.policy != WaitPolicy::Skip
                 && run.shared.likely_demand == u64::MAX
-                && run.txn.may_lock_ahead()
+                && lock_ahead::pays(run.txn)
         }
     }
 }

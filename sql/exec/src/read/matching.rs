@@ -11,7 +11,7 @@ use bytes::Bytes;
 use sql_plan::{RowLock, WaitPolicy, node};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
-use txn::db::Isolation;
+use txn::db::{Isolation, Prefetch};
 use txn::mvcc::Order;
 use txn::rows::{Rows, RowsBuilder};
 
@@ -48,7 +48,7 @@ impl Candidates {
                 for group in spans.chunks(page.clamp(1, AHEAD_ROWS)) {
                     run.step().await?;
                     if group.len() > 1 {
-                        run.txn.read_ahead(group, None).await.or_sql()?;
+                        run.txn.prefetch(group, Prefetch::Ahead(None)).await.or_sql()?;
                     }
                     for span in group {
                         let (mut read, _) = page_of(span.clone(), false, page, how, run).await?;
@@ -167,8 +167,8 @@ impl<'n> Matcher<'n> {
     /// Under row security, it has no right to lock those rows.
     pub(crate) fn of(scan: &'n node::Scan, run: &Run<'_>) -> Option<Self> {
         // Without a filter, only rows inserted after the snapshot would be locked needlessly.
-        let may_be_behind =
-            run.txn.is_snapshot_behind() || run.shared.is_paused && run.txn.has_snapshot();
+        let may_be_behind = run.txn.reads().is_snapshot_behind
+            || run.shared.is_paused && run.txn.reads().has_snapshot;
         let locks_excess =
             may_be_behind && !run.shared.is_single_read || merges_past_its_end(scan, run);
         if scan.filter.is_none() && !locks_excess {

@@ -9,6 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
+use txn::db::Access;
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
@@ -28,9 +29,9 @@ pub(crate) async fn page_of(
     let order = if reverse { Order::Descending } else { Order::Ascending };
     let keys = (span.start.clone(), span.end.clone());
     let rows = match how {
-        ReadMode::Plain => run.txn.scan_rows(keys, order, page, None).await,
+        ReadMode::Plain => run.txn.read_span(keys, order, page, Access::Plain).await,
         ReadMode::Looking(lock) => {
-            run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await
+            run.txn.read_span(keys, order, page, Access::Look(store::txn_lock(lock))).await
         }
         ReadMode::Locked(lock) => {
             return Box::pin(changed::lock_page(span, (order, page), lock, run)).await;

@@ -45,7 +45,7 @@ fn effort(index: &IndexDescriptor, entries: usize, run: &Run<'_>) -> Effort {
     } else {
         0.0
     };
-    let exact_rows = EXACT_CHUNKS * run.txn.scan_chunk_rows() as usize;
+    let exact_rows = EXACT_CHUNKS * run.txn.gateway().config().memory.chunk_rows as usize;
     Effort { entries: entries.max(breadth), breadth, share, exact_rows }
 }
 

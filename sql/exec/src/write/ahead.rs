@@ -7,7 +7,7 @@ use sql_plan::node;
 use sql_rows::{OrSql, Row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
-use txn::db::{LockStrength, RowLock};
+use txn::db::{LockStrength, RowLock, lock_ahead};
 
 use super::lock::WRITE;
 use crate::context::Run;
@@ -36,7 +36,7 @@ pub(super) async fn begin(
     insert: &node::Insert,
     rows: &[Row],
 ) -> SqlResult<Timing> {
-    if rows.len() > MAX_ROWS || run.txn.mutation(txn::Mutant::UniqueKeyUnlocked) {
+    if rows.len() > MAX_ROWS || run.txn.gateway().mutation(txn::Mutant::UniqueKeyUnlocked) {
         return Ok(Timing::Never);
     }
     let late = |timing| if rows.len() == 1 { timing } else { Timing::Never };
@@ -66,7 +66,7 @@ pub(super) async fn begin(
         }
         wanted.extend(locks_of(run, table, row));
     }
-    run.txn.lock_ahead(wanted).await.or_sql().map(|()| Timing::Early)
+    lock_ahead::request_locks(run.txn, wanted).await.or_sql().map(|()| Timing::Early)
 }
 
 /// Requests the remaining locks of a row that is about to be written.
@@ -76,7 +76,7 @@ pub(super) async fn lock_row(
     row: &[Datum],
 ) -> SqlResult<()> {
     let wanted = locks_of(run, table, row);
-    run.txn.lock_ahead(wanted).await.or_sql()
+    lock_ahead::request_locks(run.txn, wanted).await.or_sql()
 }
 
 fn locks_of(run: &Run<'_>, table: &TableDescriptor, row: &[Datum]) -> Vec<(Bytes, RowLock)> {

@@ -2,7 +2,7 @@
 //!
 //! The DELETE starts row by row. At a threshold, it counts the rows in the span and replaces its
 //! writes with a deletion of the span, and of the secondary indexes if the whole table is deleted
-//! ([`txn::db::TxnHandle::delete_spans`]).
+//! ([`txn::db::bulk::delete_spans`]).
 //!
 //! - DELETE-RANGE-1. This applies only to a retryable single-statement transaction. Nothing else
 //!   can follow in the transaction, and if the commit fails, the statement is retried row by row.
@@ -15,7 +15,7 @@ use sql_plan::node::{Delete, Scan};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::api::MAX_DELETED_KEYS;
-use txn::db::{At, WithPolicy};
+use txn::db::{Access, At, WithPolicy, bulk};
 use txn::mvcc::Order;
 
 use super::WriteResult;
@@ -36,7 +36,7 @@ pub(crate) async fn try_delete_range(
     written: &mut WriteResult,
 ) -> SqlResult<bool> {
     // A referential action follows the writes of its statement.
-    let is_all = run.ctx.may_repeat && !run.txn.has_writes() && !run.shared.has_ctes;
+    let is_all = run.ctx.may_repeat && !run.txn.writes().has_writes && !run.shared.has_ctes;
     if !is_all || run.shared.pending.has_written_through() {
         return Ok(false);
     }
@@ -45,7 +45,7 @@ pub(crate) async fn try_delete_range(
     let count = count_rows(&mut run.with_policy(At::Transaction), rows.clone()).await?;
     let Some(count) = count else { return Ok(false) };
     run.shared.pending.drop_entries();
-    run.txn.delete_spans(std::iter::once(rows).chain(others)).or_sql()?;
+    bulk::delete_spans(run.txn, std::iter::once(rows).chain(others)).or_sql()?;
     if let Node::Delete(Delete { table, .. }) = node {
         let uncounted = count.saturating_sub(written.affected);
         run.ctx.changes.count(table.id, uncounted, -(uncounted as i64));
@@ -89,7 +89,7 @@ async fn count_rows(run: &mut Run<'_>, (mut start, end): KeySpan) -> SqlResult<O
     let mut count = 0;
     loop {
         let span = (start, end.clone());
-        let rows = run.txn.scan_rows(span, Order::Ascending, PAGE, None).await.or_sql()?;
+        let rows = run.txn.read_span(span, Order::Ascending, PAGE, Access::Plain).await.or_sql()?;
         count += rows.len();
         run.ctx.eval.interrupt.spend(rows.len() as u32)?;
         run.step().await?;

@@ -18,7 +18,7 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Mutant;
-use txn::db::{Isolation, OwnWrites, TxnError, TxnHandle, Validate};
+use txn::db::{Access, Isolation, OuterReads, OwnWrites, Prefetch, TxnError, TxnHandle, Validate};
 
 use super::unique::{IfTaken, UniqueKey};
 use crate::context::Run;
@@ -74,7 +74,7 @@ pub(super) async fn lock(
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
     let must_succeed =
-        run.txn.isolation() == Isolation::ReadCommitted || run.txn.failed_attempts() > 0;
+        run.txn.isolation() == Isolation::ReadCommitted || run.txn.attempt().failures > 0;
     if run.ctx.may_repeat || !must_succeed {
         return Ok(());
     }
@@ -101,19 +101,20 @@ pub(super) async fn read(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<(
     if keys.is_empty() {
         return Ok(());
     }
-    let before = run.txn.mutation(Mutant::GlobalKeyUnvalidated).then(|| run.txn.reads_so_far());
+    let before =
+        run.txn.gateway().mutation(Mutant::GlobalKeyUnvalidated).then(|| OuterReads::of(run.txn));
     // The rows that the statement has flushed count too.
     let validate = if before.is_none() { Validate::AtCommit } else { Validate::ByLevel };
     let absent = absent_keys(keys, &mut run.txn.with((OwnWrites::ALL, validate))).await;
     if let Some(before) = before {
-        run.txn.end_nested_statement(before);
+        before.restore(run.txn);
     }
     absent.or_sql()?.iter().try_for_each(|key| run.shared.pending.know(key, None))
 }
 
 async fn absent_keys(keys: Vec<Bytes>, txn: &mut TxnHandle) -> Result<Vec<Bytes>, TxnError> {
     let spans: Vec<_> = keys.iter().map(|key| key.clone()..row::after(key)).collect();
-    let found = txn.try_scan_concurrently(&spans, false).await?;
+    let found = txn.prefetch(&spans, Prefetch::AllSpans).await?;
     let (mut absent, mut unread) = (Vec::new(), Vec::new());
     for (key, rows) in keys.into_iter().zip(found) {
         match rows {
@@ -121,7 +122,7 @@ async fn absent_keys(keys: Vec<Bytes>, txn: &mut TxnHandle) -> Result<Vec<Bytes>
             None => unread.push(key),
         }
     }
-    let values = txn.get_many(&unread).await?;
+    let values = txn.read_many(&unread, Access::Plain).await?;
     absent.extend(unread.into_iter().zip(values).filter(|it| it.1.is_none()).map(|it| it.0));
     Ok(absent)
 }

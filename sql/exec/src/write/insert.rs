@@ -6,6 +6,7 @@ use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{Leaf, Leaves, OnConflict, PolicyStage, WriteRules};
 use sql_rows::{Row, notes, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::Expect;
 
 use super::global_key::{self, Taken};
 use super::ingest::log_change;
@@ -245,7 +246,7 @@ impl Run<'_> {
         if let Some(condition) = &clause.condition
             && !self.holds(condition, &over).await?
         {
-            self.txn.doubt_claims();
+            self.txn.expect(Expect::UnwrittenRows);
             return Ok(None);
         }
         policies.at(PolicyStage::ConflictUpdate).check(&existing, self).await?;
@@ -260,7 +261,7 @@ impl Run<'_> {
             ));
         }
         if !self.before((table, rules), Event::Update, Some(&existing), Some(&mut row)).await? {
-            self.txn.doubt_claims();
+            self.txn.expect(Expect::UnwrittenRows);
             return Ok(None);
         }
         self.generate(table, &mut row, rules).await?;

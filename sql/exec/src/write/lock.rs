@@ -15,7 +15,9 @@ use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Mutant;
-use txn::db::{LockStrength, RowLock, TentativeLocks, TxnError, Validate, WaitPolicy};
+use txn::db::{
+    Access, LockStrength, RowLock, TentativeLocks, TxnError, Validate, WaitPolicy, written,
+};
 use txn::mvcc::Order;
 
 use crate::context::Run;
@@ -118,7 +120,7 @@ impl Run<'_> {
     /// Returns the savepoint to which the statement may release its locks (LOCK-2).
     fn restart_point(&self) -> Option<txn::db::Savepoint> {
         self.shared.start.filter(|_| {
-            !self.shared.has_output && self.txn.failed_attempts() < MAX_YIELDING_ATTEMPTS
+            !self.shared.has_output && self.txn.attempt().failures < MAX_YIELDING_ATTEMPTS
         })
     }
 
@@ -254,7 +256,7 @@ impl Run<'_> {
         index: &IndexDescriptor,
         keys: &[Bytes],
     ) -> SqlResult<Vec<(usize, Bytes)>> {
-        let values = self.txn.look_at_many(keys, WRITE).await.or_sql()?;
+        let values = self.txn.read_many(keys, Access::Look(WRITE)).await.or_sql()?;
         let found: Vec<(usize, Bytes)> =
             values.into_iter().enumerate().filter_map(|(at, it)| Some((at, it?))).collect();
         if table.holds_rows(index) {
@@ -264,7 +266,7 @@ impl Run<'_> {
         for (at, value) in &found {
             owners.push(row::primary_key_of_entry(table, index, &keys[*at], value)?);
         }
-        let rows = self.txn.look_at_many(&owners, WRITE).await.or_sql()?;
+        let rows = self.txn.read_many(&owners, Access::Look(WRITE)).await.or_sql()?;
         Ok(found.iter().zip(rows).filter_map(|((at, _), row)| Some((*at, row?))).collect())
     }
 
@@ -286,24 +288,24 @@ impl Run<'_> {
         }
         let keys = std::mem::take(&mut self.shared.rekeyed);
         let Some(start) = self.restart_point() else {
-            return self.txn.get_many_for_update(&keys).await.or_sql().map(drop);
+            return self.txn.read_many(&keys, Access::FOR_UPDATE).await.or_sql().map(drop);
         };
         let at_once = RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE };
-        match self.txn.get_many_locked(&keys, at_once).await {
+        match self.txn.read_many(&keys, Access::Lock(at_once)).await {
             Err(TxnError::Locked) => {}
             done => return done.or_sql().map(drop),
         }
         self.shared.pending.abandon(self.txn);
         self.txn.rollback_to(start).or_sql()?;
         self.txn.released().await;
-        self.txn.get_many_for_update(&keys).await.or_sql()?;
+        self.txn.read_many(&keys, Access::FOR_UPDATE).await.or_sql()?;
         Err(store::restart_error())
     }
 
     /// Records which of the rows about to be updated or deleted were written by an earlier flush.
     pub(super) async fn find_written(&mut self, keys: &[Bytes]) -> SqlResult<()> {
         if self.shared.pending.has_written_through() && !keys.is_empty() {
-            let written = self.txn.written_since_pin(keys).await.or_sql()?;
+            let written = written::written_since_pin(self.txn, keys).await.or_sql()?;
             self.shared.pending.know_written(written);
         }
         Ok(())
@@ -316,18 +318,19 @@ impl Run<'_> {
         lock: RowLock,
         mut tentative: Option<&mut TentativeLocks>,
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
-        if self.txn.mutation(Mutant::UniqueKeyUnlocked) {
-            return self.txn.get_many(keys).await;
+        if self.txn.gateway().mutation(Mutant::UniqueKeyUnlocked) {
+            return self.txn.read_many(keys, Access::Plain).await;
         }
         // These may be the rows of an upsert (LOCK-3).
         let is_raised = lock.strength == WRITE.strength && !self.shared.strongly_locked.is_empty();
         let lock =
             if is_raised { RowLock { strength: LockStrength::Update, ..lock } } else { lock };
         // The rest of the statement must not see a writer that it has waited for (`changed::locking`).
-        if self.shared.has_ctes && self.txn.has_snapshot() && lock.policy == WaitPolicy::Block {
+        if self.shared.has_ctes && self.txn.reads().has_snapshot && lock.policy == WaitPolicy::Block
+        {
             let at_once = RowLock { policy: WaitPolicy::Error, ..lock };
             match self.request_locks(keys, at_once, tentative.as_deref_mut()).await {
-                Err(TxnError::Locked) => drop(self.txn.look_at_many(keys, lock).await?),
+                Err(TxnError::Locked) => drop(self.txn.read_many(keys, Access::Look(lock)).await?),
                 values => return values,
             }
         }
@@ -342,7 +345,7 @@ impl Run<'_> {
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
         let has_flushed = self.shared.pending.has_written_through();
         if let ([key], None, false) = (keys, &tentative, has_flushed) {
-            return self.txn.get_locked(key.clone(), lock).await.map(|value| vec![value]);
+            return self.txn.read(key.clone(), Access::Lock(lock)).await.map(|value| vec![value]);
         }
         let (values, written) = self.txn.lock_newest(keys, lock, tentative).await?;
         if has_flushed {
@@ -382,8 +385,8 @@ impl Run<'_> {
     /// a serialization failure and takes the locks on retry.
     pub(super) async fn are_absent(&mut self, keys: &[Bytes], must_be: bool) -> SqlResult<bool> {
         let [first, .., last] = keys else { return Ok(false) };
-        let is_enough = keys.len() >= self.txn.page_rows(ABSENT_KEYS)
-            || must_be && keys.len() >= LOCAL_ABSENT_KEYS && self.txn.is_on_single_node();
+        let is_enough = keys.len() >= self.txn.gateway().config().page_rows(ABSENT_KEYS)
+            || must_be && keys.len() >= LOCAL_ABSENT_KEYS && self.txn.gateway().is_only_node();
         if !self.ctx.may_repeat
             || !is_enough
             || self.shared.pending.has_written_through()
@@ -393,8 +396,11 @@ impl Run<'_> {
             return Ok(false);
         }
         let span = (first.clone(), row::after(last));
-        let found =
-            self.txn.with(Validate::AtCommit).scan_rows(span, Order::Ascending, 1, None).await;
+        let found = self
+            .txn
+            .with(Validate::AtCommit)
+            .read_span(span, Order::Ascending, 1, Access::Plain)
+            .await;
         Ok(found.or_sql()?.is_empty())
     }
 }

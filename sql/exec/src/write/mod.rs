@@ -70,6 +70,7 @@ use merge::merge_row;
 use policy::Policies;
 use prefetch::prefetch_rows;
 use row_versions::RowVersions;
+use txn::db::lock_ahead;
 
 /// A write's row count and RETURNING rows.
 pub(crate) struct WriteResult {
@@ -107,7 +108,7 @@ impl WriteResult {
         }
         run.shared.locks_for_removal = lock::locks_for_removal(node);
         let timing = match node {
-            Node::Insert(insert) if run.txn.may_lock_ahead() => {
+            Node::Insert(insert) if lock_ahead::pays(run.txn) => {
                 Box::pin(ahead::begin(run, insert, rows)).await.map_err(|error| (0, error))?
             }
             _ => Timing::Never,
@@ -117,7 +118,7 @@ impl WriteResult {
         if timing != Timing::AfterTriggers {
             prefetch_rows(run, node, rows).await.map_err(|error| (0, error))?;
         }
-        if run.txn.last_change() > 0 && run.txn.has_sent_writes() {
+        if run.txn.writes().last_change > 0 && run.txn.writes().has_sent_writes {
             Box::pin(run.prefetch_own_rows(node, rows)).await.map_err(|error| (0, error))?;
         }
         for (number, row) in rows.iter_mut().enumerate() {

@@ -99,8 +99,8 @@ impl Run<'_> {
             Box::pin(self.record_delete(table, row)).await?;
         }
         self.ctx.changes.count(table.id, 1, -1);
-        let forgets =
-            table.layout.transition.is_some() && self.txn.mutation(Mutant::NextFormKeepsRow);
+        let forgets = table.layout.transition.is_some()
+            && self.txn.gateway().mutation(Mutant::NextFormKeepsRow);
         let mut successor = Successor::default();
         for (position, index) in table.maintained().enumerate() {
             if forgets && position >= table.indexes.len() {
@@ -275,10 +275,13 @@ impl Run<'_> {
                 changed::record_move(&before, self)?;
             }
             if before != after.key || standing == EntryState::Absent {
-                if standing == EntryState::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
+                if standing == EntryState::Entered
+                    && !self.txn.gateway().mutation(Mutant::IndexEntryStays)
+                {
                     self.give_up((table, index), (old, before), &successor)?;
                 }
-                let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
+                let is_open =
+                    after.exclusive && !self.txn.gateway().mutation(Mutant::UniqueKeyTaken);
                 let claimed = UniqueKey { table, index, key: after.key.clone() };
                 if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                     self.record_contest(table);

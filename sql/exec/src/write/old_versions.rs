@@ -19,10 +19,10 @@ use crate::{changed, store};
 /// Call after a write has consumed its input.
 pub(super) async fn check(node: &Node, run: &mut Run<'_>) -> SqlResult<()> {
     if !run.ctx.may_restart
-        || !run.txn.has_snapshot()
+        || !run.txn.reads().has_snapshot
         || run.shared.is_single_read && !run.shared.has_skipped_replaced
         || run.shared.is_streaming()
-        || run.txn.failed_attempts() >= changed::MAX_WATCHED_ATTEMPTS
+        || run.txn.attempt().failures >= changed::MAX_WATCHED_ATTEMPTS
     {
         return Ok(());
     }

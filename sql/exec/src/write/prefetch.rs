@@ -51,7 +51,7 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
             if let Node::Update(update) = node
                 && rows.len() > 1
                 && update.rules.global_keys.is_none()
-                && !run.txn.is_on_single_node()
+                && !run.txn.gateway().is_only_node()
             {
                 Box::pin(prefetch_moved(run, table, leaves, &update.assignments, rows)).await?;
             }

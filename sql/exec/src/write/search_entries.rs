@@ -25,7 +25,7 @@ pub(super) fn replace(
         if indexes.flat_map(|index| &index.key).all(|(id, _)| is_same(*id)) {
             return Ok(());
         }
-        removes = !run.txn.mutation(Mutant::IndexEntryStays);
+        removes = !run.txn.gateway().mutation(Mutant::IndexEntryStays);
     }
     let entries = |row: Option<&[Datum]>| {
         let all = row.map(|row| search::entries(table, index, row)).transpose();

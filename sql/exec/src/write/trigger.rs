@@ -21,6 +21,7 @@ use sql_plan::{BoundTrigger, Node, WriteRules, node};
 use sql_rows::{Row, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
+use txn::db::{Condition, written};
 
 use crate::changes::{ChangeLog, QueuedTrigger, TriggerCall};
 use crate::context::Run;
@@ -184,7 +185,7 @@ impl Run<'_> {
         deferrable.any(|index| index.key.iter().any(differs))
             && (table.primary())
                 .and_then(|primary| row::primary_key(table, primary, old).ok())
-                .is_some_and(|key| self.txn.known_own_write(&key) != Some(None))
+                .is_some_and(|key| written::known_own_write(self.txn, &key) != Some(None))
     }
 
     /// Records a written row for constraint checks and AFTER triggers.
@@ -245,7 +246,7 @@ impl Run<'_> {
 
     /// Fires BEFORE statement triggers, before the statement reads anything.
     pub(crate) async fn begin_write(&mut self, node: &Node) -> SqlResult<()> {
-        self.txn.declare_writes(unlogged_span(node));
+        self.txn.require(Condition::DurableOutside(unlogged_span(node)));
         if self.must_choose_lock(node) {
             Box::pin(self.choose_lock(node)).await?;
         }

@@ -23,8 +23,8 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Mutant;
 use txn::db::{
-    At, Isolation, LockCondition, LockStrength, OnDeadlock, RowLock, TentativeLocks, TxnError,
-    WaitPolicy, WithPolicy,
+    Access, At, Isolation, LockCondition, LockStrength, OnDeadlock, RowLock, TentativeLocks,
+    TxnError, WaitPolicy, WithPolicy,
 };
 
 use super::lock::{PREFETCHED_KEYS, WRITE};
@@ -146,7 +146,7 @@ impl Run<'_> {
         (key.is_primary() || if_taken == IfTaken::Fail)
             && self.stays_locked(key, if_taken)
             && self.shared.rekeyed.is_empty()
-            || self.txn.mutation(Mutant::UniqueKeyUnlocked)
+            || self.txn.gateway().mutation(Mutant::UniqueKeyUnlocked)
     }
 
     /// True if other writers will meet intents for the removed entries, or the commit (UNIQUE-1).
@@ -168,7 +168,7 @@ impl Run<'_> {
                 return claimed;
             }
             // UNIQUE-3. A deadlock over a free key recurs below.
-            let values = self.txn.get_many(&optional).await.or_sql()?;
+            let values = self.txn.read_many(&optional, Access::Plain).await.or_sql()?;
             for (key, value) in optional.iter().zip(values).filter(|it| it.1.is_some()) {
                 self.shared.pending.know(key, value)?;
             }
@@ -223,7 +223,8 @@ impl Run<'_> {
         keys: &[RowKey<'_>],
         if_taken: IfTaken,
     ) -> SqlResult<Vec<Bytes>> {
-        let (most, mut outdated) = (self.txn.page_rows(PREFETCHED_KEYS), Vec::new());
+        let (most, mut outdated) =
+            (self.txn.gateway().config().page_rows(PREFETCHED_KEYS), Vec::new());
         let mut rest = keys;
         // The halves of a page that have been set aside, the next one last.
         let mut later = Vec::new();
@@ -275,7 +276,7 @@ impl Run<'_> {
         keys.extend(self.shared.rekeyed.iter().cloned());
         let lock =
             if keys.len() > count { RowLock::UPDATE } else { self.for_claim(WRITE, if_taken) };
-        let mut locks = self.txn.begin_locks().or_sql()?;
+        let mut locks = TentativeLocks::begin(self.txn).or_sql()?;
         let mut values = self.try_lock(&keys, lock, &mut locks).await?;
         let mut owners = Vec::new();
         for (key, value) in part.iter().zip(values.iter().flatten()) {
@@ -288,7 +289,7 @@ impl Run<'_> {
             }
         }
         let Some(values) = values else {
-            return self.txn.give_up_locks(locks, &[]).await.or_sql().map(|()| false);
+            return locks.give_up(self.txn, &[]).await.or_sql().map(|()| false);
         };
         let (mut skipped, mut rest) = (Vec::new(), values.iter());
         for row in by_row(part) {
@@ -304,7 +305,7 @@ impl Run<'_> {
         if !skipped.is_empty() {
             return self.skip(skipped, locks).await.map(|()| true);
         }
-        self.txn.keep_locks(locks).await.or_sql()?;
+        locks.keep(self.txn).await.or_sql()?;
         self.shared.rekeyed.clear();
         self.know_all(&keys[..count], values).map(|()| true)
     }
@@ -331,7 +332,7 @@ impl Run<'_> {
     ) -> SqlResult<()> {
         let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();
         let read = if self.txn.isolation() == Isolation::ReadCommitted { &[] } else { &keys[..] };
-        self.txn.give_up_locks(locks, read).await.or_sql()?;
+        locks.give_up(self.txn, read).await.or_sql()?;
         self.know_all(&keys, values)
     }
 
@@ -348,10 +349,10 @@ impl Run<'_> {
                     return self.skip(vec![(key.key.clone(), value)], locks).await;
                 }
                 if value.is_none() && *lock == SHARE {
-                    self.txn.give_up_locks(locks, &[]).await.or_sql()?;
+                    locks.give_up(self.txn, &[]).await.or_sql()?;
                     continue;
                 }
-                self.txn.keep_locks(locks).await.or_sql()?;
+                locks.keep(self.txn).await.or_sql()?;
                 self.shared.pending.know(&key.key, value)?;
                 if self.is_taken(key) {
                     return Ok(());
@@ -372,12 +373,12 @@ impl Run<'_> {
         let needs_row = if_taken == IfTaken::Update && !key.is_primary();
         let mut owner = None;
         if needs_row {
-            let value = self.txn.with(At::Transaction).peek(key.key.clone()).await;
+            let value = self.txn.with(At::Transaction).read(key.key.clone(), Access::Peek).await;
             owner = key.row_of(value.or_sql()?.as_ref())?;
         }
         loop {
             self.step().await?;
-            let mut locks = self.txn.begin_locks().or_sql()?;
+            let mut locks = TentativeLocks::begin(self.txn).or_sql()?;
             let row = self.lock_newest(owner.as_slice(), WRITE, Some(&mut locks)).await.or_sql()?;
             let value = self.lock_newest(entry, lock, Some(&mut locks)).await;
             let value = value.or_sql()?.pop().flatten();
@@ -387,7 +388,7 @@ impl Run<'_> {
                 return Ok((locks, value));
             }
             // The key has changed hands during the wait.
-            self.txn.give_up_locks(locks, &[]).await.or_sql()?;
+            locks.give_up(self.txn, &[]).await.or_sql()?;
             owner = found;
         }
     }

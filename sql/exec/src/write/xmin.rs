@@ -12,8 +12,8 @@ use txn::db::TxnHandle;
 /// of its writes gets the next value, so that `ctid` changes too.
 pub(crate) fn of(txn: &TxnHandle) -> Datum {
     let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
-    let hash = txn.id().iter().fold(0x811c_9dc5, step);
-    Datum::Oid((hash.wrapping_add(txn.generation() << 1) >> 1).max(3))
+    let hash = txn.meta().id.iter().fold(0x811c_9dc5, step);
+    Datum::Oid((hash.wrapping_add(txn.writes().generation << 1) >> 1).max(3))
 }
 
 /// Sets the column in a new row, if the descriptor lists it.

@@ -23,7 +23,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{CommitDeadline, Condition, Db, TxnError, TxnHandle, TxnOptions};
 
 pub use owner::{KeepDatabase, Limits, NewSlot, OwnedSlot, check_name};
 use record::Progress;
@@ -96,7 +96,7 @@ async fn tidy(
         return Ok(());
     }
     if slot.loss.is_none() {
-        txn.commit_before(CommitDeadline::new(slot.retained_until));
+        txn.require(Condition::Before(CommitDeadline::new(slot.retained_until)));
     }
     let changed = Progress { retained_until: until.raw(), ..progress };
     rows::put_progress(txn, &name, slot.database, &changed)

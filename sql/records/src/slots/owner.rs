@@ -7,7 +7,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{CommitDeadline, TxnError, TxnHandle, TxnOptions};
+use txn::db::{CommitDeadline, Condition, TxnError, TxnHandle, TxnOptions};
 
 use super::record::{Loss, Position, Progress, Slot};
 use super::rows;
@@ -393,7 +393,7 @@ async fn own_progress(
     let Some(heartbeat) = heartbeat.filter(|own| !own.has_expired(txn.read_ts())) else {
         return Ok(None);
     };
-    txn.commit_before(CommitDeadline::new(heartbeat.expiry()));
+    txn.require(Condition::Before(CommitDeadline::new(heartbeat.expiry())));
     rows::progress(txn, name).await
 }
 
@@ -406,7 +406,9 @@ fn apply(txn: &mut TxnHandle, progress: &mut Progress, to: Option<(Position, Dur
         return false;
     }
     // The protection must have no gap (SLOTS-3).
-    txn.commit_before(CommitDeadline::new(Timestamp::from_raw(progress.retained_until)));
+    txn.require(Condition::Before(CommitDeadline::new(Timestamp::from_raw(
+        progress.retained_until,
+    ))));
     progress.set_position(position);
     // Only the sweep shortens the retention, because this node may not know the setting yet.
     let until = position.oldest_read.saturating_add(retention);

@@ -30,7 +30,8 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, TxnError, TxnHandle, TxnOptions};
+use txn::mvcc::Order;
 use txn::{NodeId, Timestamp};
 
 use super::{
@@ -243,7 +244,7 @@ pub struct Snapshot {
 
 /// Returns the timestamp of the transaction's next plain read.
 pub fn read_time(txn: &TxnHandle) -> Timestamp {
-    txn.snapshot_ts().filter(|_| txn.has_snapshot()).unwrap_or(txn.read_ts())
+    txn.reads().snapshot_ts.filter(|_| txn.reads().has_snapshot).unwrap_or(txn.read_ts())
 }
 
 /// 40003 would say that the caller's own statement may have committed.
@@ -284,14 +285,17 @@ impl TransactionIds {
                 continue;
             };
             let end = outcomes_prefix(database, u32::MAX);
-            let later = txn.scan_reverse(outcome_key(database, xmax), end, 1).await.or_sql()?;
-            if let Some(last) = later.first().and_then(|row| row.key.last_chunk()) {
+            let later = txn
+                .read_span((outcome_key(database, xmax), end), Order::Descending, 1, Access::Plain)
+                .await
+                .or_sql()?;
+            if let Some(last) = later.last_key().and_then(|key| key.last_chunk()) {
                 xmax = (millisecond_of(u64::from_be_bytes(*last)) + 1) << MILLISECOND_SHIFT;
                 continue;
             }
             // A gateway learns of a commit later than a reader can see it.
             let keys = Vec::from_iter(listed.iter().map(|id| outcome_key(database, *id)));
-            let outcomes = txn.get_many(&keys).await.or_sql()?;
+            let outcomes = txn.read_many(&keys, Access::Plain).await.or_sql()?;
             let open = listed.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_none());
             let open = open.map(|(id, _)| id).collect();
             return Ok(Snapshot { at: read_time(txn), xmax, open });
@@ -363,7 +367,7 @@ async fn read_issuers(
 
 /// Seals the slots with these issuer keys, unless another snapshot has done so (ID-SNAPSHOT-3).
 async fn seal(txn: &mut TxnHandle, database: DatabaseId, keys: Vec<Bytes>) -> Result<(), TxnError> {
-    let found = txn.get_many(&keys).await?;
+    let found = txn.read_many(&keys, Access::Plain).await?;
     let keys = Vec::from_iter(keys.into_iter().zip(found).filter(|(_, row)| row.is_some()));
     if keys.is_empty() {
         return Ok(());
@@ -384,7 +388,7 @@ async fn catch_up(txn: &mut TxnHandle) -> SqlResult<()> {
     if !txn.try_catch_up().await.or_sql()? {
         return Err(too_old(SqlState::SERIALIZATION_FAILURE));
     }
-    if txn.has_snapshot() {
+    if txn.reads().has_snapshot {
         txn.advance_snapshot().await.or_sql()?;
     }
     // AS OF SYSTEM TIME does not move, so a retry would not help.

@@ -131,8 +131,9 @@ async fn problems(
     goal: SurvivalGoal,
 ) -> SqlResult<BTreeMap<&'static str, usize>> {
     let db = &cx.session.engine.db;
-    let rules =
-        cx.open.txn.zone_configs(Bytes::new()..Bytes::from_static(&[0xff])).await.or_sql()?;
+    let rules = txn::zone_config::list(&mut cx.open.txn, Bytes::new()..Bytes::from_static(&[0xff]))
+        .await
+        .or_sql()?;
     let rules = ZoneConfigMap::new(db.default_zone_config(), rules);
     let is_live = |node: &NodeInfo| matches!(node.condition, Condition::Live | Condition::Draining);
     let nodes = db.nodes().await.or_sql()?;

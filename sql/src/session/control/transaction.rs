@@ -53,7 +53,7 @@ impl Run for SetSnapshot {
         }
         let cx = session.statement_context()?;
         let (engine, open) = (cx.session.engine, cx.open);
-        if open.statements > 0 || open.txn.has_read() || open.past().is_some() {
+        if open.statements > 0 || open.txn.reads().has_read || open.past().is_some() {
             let text = "SET TRANSACTION SNAPSHOT must be called before any query";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
         }

@@ -42,7 +42,7 @@ impl Run for ShowZone {
             None => {
                 let names = zone_names(&mut cx).await?;
                 let all = Bytes::new()..Bytes::from_static(&[0xff]);
-                for (span, rule) in cx.open.txn.zone_configs(all).await.or_sql()? {
+                for (span, rule) in txn::zone_config::list(&mut cx.open.txn, all).await.or_sql()? {
                     // A dropped object keeps its configuration until its rows are deleted.
                     let Some(name) = names.get(&span.start) else { continue };
                     if rule.explicit() != ZoneConfig::default() {

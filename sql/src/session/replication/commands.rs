@@ -13,7 +13,7 @@ use sql_statement::context::transaction::State;
 use sql_statement::snapshot;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use txn::db::{Isolation, SessionLocks};
+use txn::db::{Condition, Isolation, SessionLocks, shared_snapshot};
 
 use super::holdings::{adopt_publications, check_right, position_of, release};
 use super::sender::{Sender, StandbyStatus, StreamMessage};
@@ -162,7 +162,7 @@ impl Session {
                     "'use') must be called in REPEATABLE READ isolation mode transaction"
                 }
                 _ if open.depth() > 0 => "'use') must not be called in a subtransaction",
-                _ if open.statements > 0 || open.txn.has_read() || open.past().is_some() => {
+                _ if open.statements > 0 || open.txn.reads().has_read || open.past().is_some() => {
                     "'use') must be called before any query"
                 }
                 _ => return Ok(()),
@@ -194,8 +194,8 @@ impl Session {
             }
             SnapshotAction::Use => {
                 let open = self.statement_context()?.open;
-                open.txn.import_snapshot(start.snapshot()).await.or_sql()?;
-                open.txn.rely_on(&keys::never_written());
+                shared_snapshot::import(&mut open.txn, start.snapshot()).await.or_sql()?;
+                open.txn.require(Condition::Unchanged(&keys::never_written()));
                 open.catalog.release_all_leases();
                 open.catalog.forget_read();
                 // A restart would lose the snapshot.

@@ -11,7 +11,7 @@ use sql_statement::context::slots::{SlotCaller, SlotFunctions, wants_messages};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, TextFormat};
-use txn::db::TxnOptions;
+use txn::db::{Condition, TxnOptions};
 
 use super::holdings::{self, Held, SessionSlots, check_right, limits, position_of, stored};
 use super::syntax::{self, OptionList};
@@ -72,7 +72,7 @@ async fn emit(
     let mut txn = engine.db.begin(TxnOptions::default());
     MessageNote::put(&mut txn, engine.database, message, false)?;
     // The message must follow the commits that the session has seen, and precede its next one.
-    txn.commit_after(engine.env.clock.now());
+    txn.require(Condition::After(engine.env.clock.now()));
     let ts = txn.commit().await.or_sql()?;
     engine.env.clock.reach(ts).await;
     Ok(Lsn::anchor_of(ts))

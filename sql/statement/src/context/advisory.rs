@@ -34,7 +34,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
 use txn::db::{
-    Db, LockStrength, Released, RowLock, SessionLocks, TxnError, TxnHandle, TxnMeta, WaitPolicy,
+    Condition, Db, LockStrength, Released, RowLock, SessionLocks, TxnError, TxnHandle, TxnMeta,
+    WaitLink, WaitPolicy,
 };
 
 use self::hosted::Place;
@@ -273,7 +274,7 @@ impl SessionAdvisory {
         let Some(state) = self.used_state() else { return false };
         let owner = state.owner();
         let has_owner = owner.is_some();
-        txn.belongs_to(owner);
+        txn.link_waits(WaitLink::Session(owner));
         let lasts = match state.place.gateway() {
             _ if !commits => None,
             // CALLBACK-2.
@@ -281,7 +282,7 @@ impl SessionAdvisory {
             None => state.cluster.as_ref().and_then(|cluster| cluster.lasts()),
         };
         if let Some(lasts) = lasts {
-            txn.commit_before(lasts);
+            txn.require(Condition::Before(lasts));
         }
         has_owner
     }
@@ -396,7 +397,7 @@ impl StatementAdvisory<'_> {
                     self.waits.during(|| Some(cluster.owner()), request).await
                 }
             };
-            txn.note_turn();
+            txn.note(txn::db::Event::Turn);
             if let Err(error) = &locked {
                 session.state().is_victim = error.state == SqlState::DEADLOCK_DETECTED;
             }
@@ -404,7 +405,7 @@ impl StatementAdvisory<'_> {
                 return Ok(false);
             }
             let owner = session.owner();
-            txn.belongs_to(owner.clone());
+            txn.link_waits(WaitLink::Session(owner.clone()));
             self.waits.set_owner(owner);
             // Advance the snapshot to see the previous holder's writes.
             txn.try_catch_up().await.or_sql()?;

@@ -10,7 +10,7 @@
 //! - CONSTRAINTS-2. Checks are reads of the transaction, so deleting a key and concurrently
 //!   referencing it cannot both serialize. The FOR KEY SHARE lock only turns that conflict into a
 //!   wait. Below SERIALIZABLE, the lock protects the key, and unlocked reads are validated at
-//!   commit (`TxnHandle::rely`).
+//!   commit (`Condition::Unchanged`).
 //! - CONSTRAINTS-3. Only checks are deferred. Referential actions and RESTRICT run at statement
 //!   end.
 //! - CONSTRAINTS-4. Locks can be lost and clocks can differ. At READ COMMITTED, a removed key is
@@ -52,7 +52,7 @@ use sql_rows::{OrSql, Row};
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
-use txn::db::{At, Isolation, Validate, WithPolicy, Writers};
+use txn::db::{At, Flush, Isolation, Validate, WithPolicy, Writers};
 
 use self::actions::{by_partition, conditions, listed, most_listed, pick};
 use super::roles::exemption::{Exemption, exempt};
@@ -410,7 +410,7 @@ impl StatementContext<'_> {
             && self.open.is_read_committed()
             && self.open.alone
             && !self.calls.is_nested()
-            && self.open.txn.failed_attempts() == 0
+            && self.open.txn.attempt().failures == 0
             && self.open.restarts == 0
             && is_easy_to_validate(sides.referring, &key.columns, queued.count());
         let link = Link { is_validated, ..sides.link() };
@@ -480,7 +480,7 @@ impl StatementContext<'_> {
                         || !link.referred.table.is_partitioned());
                 let spans = row_spans(&self.open.catalog, &link.referred.table);
                 if !(may_fence && txn.fence_removals(&spans).await) {
-                    txn.write_through([]).await.or_sql()?;
+                    txn.flush(Flush::Complete).await.or_sql()?;
                 }
                 Ok(txn.try_catch_up().await.or_sql()?
                     && link.uses_locks()
@@ -491,7 +491,7 @@ impl StatementContext<'_> {
 
     /// True if an action may miss a row that changes its primary key meanwhile.
     fn may_miss_moved_rows(&self) -> bool {
-        self.open.txn.failed_attempts() >= sql_exec::MAX_WATCHED_ATTEMPTS
+        self.open.txn.attempt().failures >= sql_exec::MAX_WATCHED_ATTEMPTS
     }
 
     /// Runs the referential action for removed keys.
@@ -538,7 +538,7 @@ impl StatementContext<'_> {
         let may_be_new = error.state == SqlState::FOREIGN_KEY_VIOLATION
             && (!link.uses_locks() || link.is_validated || self.may_miss_moved_rows())
             && self.open.can_repeat_statement()
-            && self.open.txn.failed_attempts() < MAX_ACTION_ATTEMPTS;
+            && self.open.txn.attempt().failures < MAX_ACTION_ATTEMPTS;
         if !may_be_new {
             return Err(error);
         }
@@ -560,8 +560,8 @@ impl StatementContext<'_> {
         let types = link.referred.types();
         let referring = own(&link.referring.table);
         let is_held = link.uses_locks() && !link.is_validated
-            || self.open.txn.mutation(Mutant::ReferenceRemovalUnchecked);
-        for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
+            || self.open.txn.gateway().mutation(Mutant::ReferenceRemovalUnchecked);
+        for keys in gone.chunks(self.open.txn.gateway().config().page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
             {
@@ -668,7 +668,7 @@ impl StatementContext<'_> {
             distinct = Box::pin(self.without_stale(link, (&unlocked, &types), distinct)).await?;
         }
         if distinct.len() > 1 && types.len() > 1 {
-            let most = self.open.txn.page_rows(most_listed(&link.referred));
+            let most = self.open.txn.gateway().config().page_rows(most_listed(&link.referred));
             let mut doubted: Vec<usize> = Vec::new();
             for group in by_partition(&link.referred, &types, &distinct) {
                 for (number, list) in group.chunks(most).enumerate() {
@@ -687,7 +687,7 @@ impl StatementContext<'_> {
             doubted.sort_unstable();
             distinct = pick(&distinct, &doubted);
         }
-        for keys in distinct.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
+        for keys in distinct.chunks(self.open.txn.gateway().config().page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && types.len() == 1
                 && let Some((types, values)) = arrays(&types, keys)

@@ -23,7 +23,7 @@ use sql_settings::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Tenant, UNLIMITED};
 use sql_values::types::Datum;
-use txn::db::{At, OwnWrites, StatementSnapshot, TxnHandle};
+use txn::db::{At, OuterReads, OwnWrites, StatementSnapshot, TxnHandle, lock_ahead};
 
 use super::constraints::moved::order_checks;
 use super::footprint::Footprint;
@@ -49,12 +49,7 @@ impl StatementContext<'_> {
         mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
         let is_all = !matches!(mode, RunMode::Each(..) | RunMode::Load(_));
-        if snapshots::is_first_read(&self.open.txn, plan) {
-            self.open.note_first_read(self.session.engine, plan, params);
-        }
-        if snapshots::needs_early_move(&self.open.txn, plan) {
-            self.open.txn.try_early_move().await.or_sql()?;
-        }
+        snapshots::begin_plan(self.open, self.session.engine, plan, params).await?;
         if plan.looks_up > CatalogPreload::Nothing {
             self.open.catalog.load(&mut self.open.txn, plan.looks_up).await?;
         }
@@ -81,7 +76,7 @@ impl StatementContext<'_> {
     /// Fails with 40001 if the schema leases cannot cover the read timestamp
     /// (SCHEMA-STORE-4).
     pub(super) async fn check_leases(&mut self) -> SqlResult<()> {
-        let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.newest_read_ts());
+        let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.reads().newest_ts);
         match catalog.covers(read_ts) {
             true => Ok(()),
             false => Box::pin(catalog.cover(read_ts)).await,
@@ -256,7 +251,8 @@ impl StatementContext<'_> {
         let may_repeat = open.alone && open.restarts == 0 && !is_copy;
         // Without locks, each batch of a long loop would add a span that the later ones refresh.
         let may_repeat = may_repeat
-            && (!is_repeated || self.calls.triggers > 0 && open.txn.is_cheap_to_refresh());
+            && (!is_repeated
+                || self.calls.triggers > 0 && OuterReads::are_cheap_to_refresh(&open.txn));
         let is_own = source != SnapshotSource::Omitted && !self.calls.is_nested() && !is_copy;
         let may_restart = is_own && (open.alone || open.can_repeat_statement());
         let (txn, notes, outer) = open.lend();
@@ -282,7 +278,7 @@ impl StatementContext<'_> {
         let mut changes = ChangeLog::new(&memory);
         changes.continue_events(outer.constraints.begun());
         changes.set_replica(session.settings.is_replica());
-        if plan.writes && txn.may_lock_ahead() {
+        if plan.writes && lock_ahead::pays(txn) {
             changes.parents = super::constraints::parents::of(
                 engine,
                 |key| outer.constraints.is_deferred(key.oid, key.deferral),

@@ -261,7 +261,7 @@ async fn preserve(
     object: &LargeObject,
     written: Range<u64>,
 ) -> SqlResult<()> {
-    let (oid, size, own) = (object.oid, object.header.size, cx.open.txn.began().raw());
+    let (oid, size, own) = (object.oid, object.header.size, cx.open.txn.meta().began().raw());
     let (offset, end) = (written.start.min(size), written.end.min(size));
     {
         let objects = &mut cx.open.call_state.lock().large_objects;

@@ -31,7 +31,7 @@ use sql_rows::{OrSql, Row, notes, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
-use txn::db::{RowLock, Savepoint, TxnHandle, TxnOptions, Validate, WaitPolicy};
+use txn::db::{Access, RowLock, Savepoint, TxnHandle, TxnOptions, Validate, WaitPolicy, WriteView};
 use txn::mvcc::Order;
 use txn::{Mutant, Timestamp};
 
@@ -43,14 +43,14 @@ use crate::engine::SqlEngine;
 pub fn threshold(cx: &StatementContext<'_>) -> Option<usize> {
     let rows = cx.session.settings.present().ingest_threshold;
     // Ingested rows could not be hidden from a paused cursor.
-    (rows > 0 && !cx.open.txn.has_write_views()).then_some(rows)
+    (rows > 0 && !WriteView::exists(&cx.open.txn)).then_some(rows)
 }
 
 /// Returns whether the table looks empty, without waiting or adding to the read set.
 async fn looks_empty(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<bool> {
     let span = row::index_span(table.place(), table.primary_id());
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
-    let rows = txn.look_at_rows((span.start, span.end), Order::Ascending, 1, skip).await;
+    let rows = txn.read_span((span.start, span.end), Order::Ascending, 1, Access::Look(skip)).await;
     Ok(rows.or_sql()?.is_empty())
 }
 
@@ -234,7 +234,7 @@ impl Loader {
             }
             _ => return Ok(()),
         };
-        let written = match cx.open.txn.mutation(Mutant::LoadPublishedEarly) {
+        let written = match cx.open.txn.gateway().mutation(Mutant::LoadPublishedEarly) {
             true => Ok(Ok(cx.session.engine.env.clock.now())),
             false => writer.finish(&mut cx.open.txn, cx.session.interrupt).await,
         };
@@ -309,7 +309,7 @@ async fn try_publish(cx: &mut StatementContext<'_>, staging: &Arc<Staging>) -> S
     let id = staging.table.id;
     // At READ COMMITTED, the reads of the finished statement need not stay valid.
     txn.begin_statement().await.or_sql()?;
-    let ignores_rows = txn.mutation(Mutant::LoadReplacesRows);
+    let ignores_rows = txn.gateway().mutation(Mutant::LoadReplacesRows);
     let Some(table) = catalog.table_by_id(txn, id).await? else { return Ok(false) };
     // Rows that were committed after the snapshot must show before the table is locked.
     let mut present = cx.session.engine.db.begin(TxnOptions::default());

@@ -152,7 +152,7 @@ pub async fn evaluate(
         if let Some(unwritten) = &mut open.unwritten {
             unwritten.give(&mut open.txn)?;
         }
-        before = Some((open.txn.savepoint().or_sql()?, open.txn.visible_writes()));
+        before = Some((open.txn.savepoint().or_sql()?, open.txn.writes().visible));
     }
     let BoundArguments(exprs, types) = arguments;
     let values = if exprs.is_empty() { Vec::new() } else { cx.row_of(exprs, types).await? };

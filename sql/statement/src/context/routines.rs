@@ -202,7 +202,7 @@ impl<'t> BorrowedTxn<'t> {
     fn new(txn: &'t mut TxnHandle, open: &'t mut OpenTxn) -> Self {
         // The calling statement must not see the function's writes, which the function itself does.
         txn.pin();
-        let pin = txn.visible_writes();
+        let pin = txn.writes().visible;
         let mut txn = txn.with((OwnWrites::ALL, At::Transaction));
         std::mem::swap(&mut *txn, &mut *open.txn);
         BorrowedTxn { txn, open, pin }

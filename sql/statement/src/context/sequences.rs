@@ -172,7 +172,7 @@ struct Taken {
     stamp: Option<u64>,
     /// The next block's size.
     size: u64,
-    /// The [`TxnHandle::turns`] at which nobody had drawn a later value (CONTEXT-SEQUENCES-9).
+    /// The [`txn::db::WriteStatus::turns`] at which nobody had drawn a later value (CONTEXT-SEQUENCES-9).
     turns: u64,
 }
 
@@ -433,7 +433,8 @@ impl<'a> StatementSequences<'a> {
     /// Abandons the reserved values that CONTEXT-SEQUENCES-9 forbids.
     async fn forget_overtaken(&self, txn: &mut TxnHandle, id: TableId) -> SqlResult<()> {
         let unchecked = self.taken().get_mut(&id).and_then(|taken| {
-            let has_locked = std::mem::replace(&mut taken.turns, txn.turns()) != txn.turns();
+            let has_locked =
+                std::mem::replace(&mut taken.turns, txn.writes().turns) != txn.writes().turns;
             let (next, increment, left) = taken.rest.into_parts();
             (has_locked && left > 0)
                 .then(|| next.wrapping_add(increment.wrapping_mul(left as i64 - 1)))
@@ -485,7 +486,7 @@ impl<'a> StatementSequences<'a> {
         let is_own = self.is_changed(id);
         let needed = announced.clamp(1, MAX_BLOCK);
         let stocked = request.known.filter(|it| sequence::may_have_stock(&it.definition));
-        let policy = stocked.map(|it| Policy::new(txn.is_on_single_node(), &it.definition));
+        let policy = stocked.map(|it| Policy::new(txn.gateway().is_only_node(), &it.definition));
         if let Some(policy) = policy.filter(|_| request.size <= MAX_DRAWING_BLOCK)
             && let Some(value) = self.of_stock(txn, &mut request, needed, policy).await?
         {
@@ -593,7 +594,7 @@ impl<'a> StatementSequences<'a> {
         }
         let Some(mut drawn) = draw(txn, *request, needed).await.or_sql()? else { return Ok(None) };
         let is_low = (drawn.left..drawn.left + drawn.values.remaining()).contains(&LOW_STOCK);
-        if is_low && !txn.is_on_single_node() {
+        if is_low && !txn.gateway().is_only_node() {
             reserves.extend(Request { stamp: Some(drawn.stamp), ..*request }, policy);
         }
         let value = drawn.values.next();
@@ -609,7 +610,7 @@ impl<'a> StatementSequences<'a> {
     fn keep(&self, txn: &TxnHandle, id: TableId, last: i64, rest: Block, stamp: Option<u64>) {
         let mut all = self.taken();
         let size = all.get(&id).map_or(1, |before| (before.size * 2).min(MAX_BLOCK));
-        all.insert(id, Taken { rest, last, stamp, size, turns: txn.turns() });
+        all.insert(id, Taken { rest, last, stamp, size, turns: txn.writes().turns });
     }
 
     /// Takes a value from the session's cache.

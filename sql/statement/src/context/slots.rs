@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
 use txn::Timestamp;
-use txn::db::TxnHandle;
+use txn::db::{Flush, TxnHandle};
 
 use super::SessionContext;
 use crate::engine::SqlEngine;
@@ -52,9 +52,9 @@ pub(super) async fn emit_message(
         let text = format!("cannot execute {name}() in a read-only transaction");
         return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text));
     }
-    if txn.last_change() > 0 || wants_messages(engine).await? {
+    if txn.writes().last_change > 0 || wants_messages(engine).await? {
         MessageNote::put(txn, engine.database, message, true)?;
-        txn.make_room().await.or_sql()?;
+        txn.flush(Flush::IfFull).await.or_sql()?;
     }
     let ts = txn.read_ts();
     Ok(Datum::lsn(ts.raw() - ts.counter()))

@@ -3,13 +3,14 @@
 
 use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog_store::store::TxnCatalog;
 use sql_exec::Execution;
 use sql_plan::{Node, Plan};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Timestamp;
-use txn::db::{At, EarlyMove, StatementSnapshot, TxnHandle};
+use txn::db::{At, Expect, PlanReads, StatementSnapshot, TxnHandle};
 
 use super::footprint::pruned::{Selection, scanned_by};
 use super::transaction::OpenTxn;
@@ -41,15 +42,15 @@ pub(super) async fn choose(
     let txn = &mut open.txn;
     let snapshot = match source {
         SnapshotSource::Omitted => None,
-        SnapshotSource::Transaction => txn.take_snapshot(),
-        SnapshotSource::Latest => txn.take_latest_snapshot().await.or_sql()?,
+        SnapshotSource::Transaction => StatementSnapshot::take(txn),
+        SnapshotSource::Latest => StatementSnapshot::take_latest(txn).await.or_sql()?,
         SnapshotSource::Certain => {
-            let mut snapshot = txn.take_latest_snapshot().await.or_sql()?;
-            txn.with((At::Snapshot, &mut snapshot)).resolve_snapshot().await.or_sql()?;
+            let mut snapshot = StatementSnapshot::take_latest(txn).await.or_sql()?;
+            StatementSnapshot::resolve(txn, &mut snapshot).await.or_sql()?;
             snapshot
         }
-        SnapshotSource::Caller => match txn.snapshot_ts() {
-            None => txn.take_snapshot(),
+        SnapshotSource::Caller => match txn.reads().snapshot_ts {
+            None => StatementSnapshot::take(txn),
             Some(ts) if ts == txn.read_ts() => return Ok(None),
             Some(ts) => return Box::pin(check_tables(open, plan, ts)).await.map(|()| None),
         },
@@ -85,22 +86,53 @@ pub async fn resolve_uncertainty(txn: &mut TxnHandle, execution: &mut Execution)
     txn.with((At::Snapshot, snapshot)).resolve_uncertainty().await.or_sql()
 }
 
-/// Returns whether the transaction should try to end its uncertainty before `plan` runs.
-pub(super) fn needs_early_move(txn: &TxnHandle, plan: &Plan) -> bool {
-    match txn.early_move() {
-        EarlyMove::Never => false,
-        EarlyMove::BeforeFullScan => has(plan, is_full_scan),
-        EarlyMove::BeforePlainRead => {
-            txn.has_only_read() && !plan.tables.is_empty() && !has(plan, locks_rows)
-                || has(plan, is_full_scan)
-        }
-        EarlyMove::BeforeAnyPlan => true,
-    }
+/// Lets the transaction end its uncertainty before `plan` runs.
+pub(super) async fn begin_plan(
+    open: &mut OpenTxn,
+    engine: &SqlEngine,
+    plan: &Plan,
+    params: &[Datum],
+) -> SqlResult<()> {
+    let reads = BoundPlan { engine, catalog: &open.catalog, plan, params };
+    open.txn.begin_plan(&reads).await.or_sql()
 }
 
-/// Returns whether `plan` may decide between a poll of the region and one of the cluster.
-pub(super) fn is_first_read(txn: &TxnHandle, plan: &Plan) -> bool {
-    txn.awaits_first_read() && !has(plan, locks_rows)
+/// A plan that is about to run.
+struct BoundPlan<'a> {
+    engine: &'a SqlEngine,
+    catalog: &'a TxnCatalog,
+    plan: &'a Plan,
+    params: &'a [Datum],
+}
+
+impl PlanReads for BoundPlan<'_> {
+    fn locks_rows(&self) -> bool {
+        has(self.plan, locks_rows)
+    }
+
+    fn has_tables(&self) -> bool {
+        !self.plan.tables.is_empty()
+    }
+
+    fn has_full_scan(&self) -> bool {
+        has(self.plan, is_full_scan)
+    }
+
+    fn stays_in_region(&self) -> Option<bool> {
+        let regions = self.engine.regions()?;
+        let own = self.engine.env.regions.own();
+        let scanned = scanned_by(self.plan, Selection::By(self.params)).into_iter();
+        let tables = scanned.filter_map(|id| self.catalog.known_by_id(id)?.relation());
+        let (mut has_local, mut has_remote) = (false, false);
+        for table in tables.filter(|table| !is_quiet(table)) {
+            let is_local = own.as_deref() == Some(regions.home(table.locality().region()));
+            has_local |= is_local;
+            has_remote |= !is_local;
+        }
+        // A lookup that finds its row in the region must not pay for a poll of the cluster.
+        (has_local || has_remote)
+            .then(|| !has_remote || has_local && has(self.plan, may_skip_partitions))
+    }
 }
 
 fn has(plan: &Plan, test: fn(&Node) -> bool) -> bool {
@@ -131,24 +163,6 @@ fn may_skip_partitions(node: &Node) -> bool {
 }
 
 impl OpenTxn {
-    /// Calls [`TxnHandle::note_first_read`] if the plan reads a regional table.
-    pub(super) fn note_first_read(&mut self, engine: &SqlEngine, plan: &Plan, params: &[Datum]) {
-        let Some(regions) = engine.regions() else { return };
-        let (own, catalog) = (engine.env.regions.own(), &self.catalog);
-        let scanned = scanned_by(plan, Selection::By(params)).into_iter();
-        let tables = scanned.filter_map(|id| catalog.known_by_id(id)?.relation());
-        let (mut has_local, mut has_remote) = (false, false);
-        for table in tables.filter(|table| !is_quiet(table)) {
-            let is_local = own.as_deref() == Some(regions.home(table.locality().region()));
-            has_local |= is_local;
-            has_remote |= !is_local;
-        }
-        if has_local || has_remote {
-            // A lookup that finds its row in the region must not pay for a poll of the cluster.
-            self.txn.note_first_read(!has_remote || has_local && has(plan, may_skip_partitions));
-        }
-    }
-
     /// Tells the transaction whether a plan's rows live in the gateway's region. That only decides which
     /// nodes it polls before it sends rows (CERTAINTY-3).
     pub(super) fn note_locality(&mut self, engine: &SqlEngine, tables: &[(TableId, u64)]) {
@@ -164,6 +178,6 @@ impl OpenTxn {
             // A function may read any table.
             _ => !object.is_routine_group(),
         });
-        self.txn.expect_local_reads(are_local);
+        self.txn.expect(if are_local { Expect::LocalReads } else { Expect::RemoteReads });
     }
 }

@@ -46,7 +46,7 @@ pub async fn analyze(
     for (table, columns) in tables_to_analyze(cx, names, &mut warnings).await? {
         let sampler = Sampler { target, columns: &columns, memory, interrupt, compiler: compile };
         let OpenTxn { txn, catalog, .. } = &mut *cx.open;
-        if txn.has_only_read() {
+        if txn.writes().has_only_read {
             match Box::pin(engine.leases.statistics().analyze(table.place(), sampler)).await {
                 Err(error) if error.state == SqlState::LOCK_NOT_AVAILABLE => {
                     warnings.push(skipped(&table, "lock not available"));

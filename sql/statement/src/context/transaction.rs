@@ -31,7 +31,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
 use txn::db::{
-    Isolation, OuterReads, Savepoint, StatementOptions, Txn, TxnError, TxnHandle, TxnOptions,
+    Isolation, Savepoint, SnapshotRule, StatementOptions, Txn, TxnError, TxnHandle, TxnOptions,
+    ValidatedReads, WaitLink,
 };
 use txn::{Mutant, Timestamp};
 
@@ -121,7 +122,7 @@ struct Mark {
     statistics: TxnStatistics,
     constraints: Constraints,
     /// Dropped once [`SAVED_READ_SETS`] later savepoints exist.
-    validated_reads: Option<OuterReads>,
+    validated_reads: Option<ValidatedReads>,
     read_only: bool,
     /// The number of queued notification actions.
     notes: usize,
@@ -256,13 +257,12 @@ impl OpenTxn {
             scope: Some(sql_catalog_store::scope::of_database(engine.database)),
             ..TxnOptions::default()
         };
-        let mut txn = engine.db.begin(options);
-        txn.set_buffer_budget(engine.limits.clone());
+        let mut txn = engine.db.begin_within(options, engine.limits.clone());
         if engine.regions().is_some() {
             sql_catalog_store::nearby::declare_catalog(&mut txn, engine.database);
         }
         if restarts >= STABLE_AFTER_RESTARTS {
-            txn.require_stable_snapshot();
+            txn.set_snapshot(SnapshotRule::Stable);
         }
         Self::new(parts, txn, catalog, explicit, modes, (time, restarts))
     }
@@ -318,8 +318,8 @@ impl OpenTxn {
     pub fn restarted(&self, engine: &Arc<SqlEngine>, attempt: u32) -> Box<OpenTxn> {
         let (modes, time) = (self.modes(), self.started);
         let mut open = Self::begin_again(engine, self.explicit, modes, time, attempt);
-        if self.txn.has_only_read() {
-            open.txn.require_stable_snapshot();
+        if self.txn.writes().has_only_read {
+            open.txn.set_snapshot(SnapshotRule::Stable);
         }
         if let Some(past) = self.past.clone() {
             // This cannot fail on a new transaction.
@@ -461,7 +461,7 @@ impl OpenTxn {
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
         }
         self.isolation = isolation;
-        self.txn.set_isolation(of_txn(isolation));
+        self.txn.set_snapshot(SnapshotRule::Level(of_txn(isolation)));
         Ok(())
     }
 
@@ -525,7 +525,7 @@ impl OpenTxn {
     /// True iff the statement that has failed can run again within the transaction.
     pub fn can_repeat_statement(&self) -> bool {
         self.mark.is_some()
-            && self.txn.can_repeat_statement()
+            && self.txn.attempt().can_repeat
             && !self.call_state.lock().cursors.is_unrepeatable
     }
 
@@ -556,8 +556,9 @@ impl OpenTxn {
     pub async fn commit(&mut self, interrupt: Option<&Interrupt>) -> SqlResult<Timestamp> {
         self.ending = true;
         self.catalog.bind_commit(&mut self.txn).await?;
-        if let Some(interrupt) = interrupt.filter(|_| self.txn.has_writes()).cloned() {
-            self.txn.stop_waiting_when(Box::new(move || interrupt.check().is_err()));
+        if let Some(interrupt) = interrupt.filter(|_| self.txn.writes().has_writes).cloned() {
+            self.txn
+                .link_waits(WaitLink::Cancellation(Box::new(move || interrupt.check().is_err())));
         }
         let sent = pin!(self.send_commit());
         let Some(interrupt) = interrupt else { return sent.await.or_sql() };
@@ -572,7 +573,9 @@ impl OpenTxn {
     async fn send_commit(&mut self) -> Result<Timestamp, TxnError> {
         self.committing = true;
         let mut result = self.txn.commit().await;
-        if result == Err(TxnError::Ambiguous) && self.txn.mutation(Mutant::UnknownSaidRetry) {
+        if result == Err(TxnError::Ambiguous)
+            && self.txn.gateway().mutation(Mutant::UnknownSaidRetry)
+        {
             result = Err(TxnError::Retry {
                 reason: "the outcome is unknown".into(),
                 cause: Box::default(),
@@ -630,7 +633,7 @@ impl OpenTxn {
             roles: self.catalog.role_changes(),
             statistics: self.catalog.statistics.clone(),
             constraints: self.constraints.clone(),
-            validated_reads: Some(self.txn.validated_reads()),
+            validated_reads: Some(ValidatedReads::of(&self.txn)),
             read_only: self.read_only,
             notes: self.notes.len(),
             assignments: self.assignments.so_far(),
@@ -747,7 +750,7 @@ impl OpenTxn {
         // their results do. A later savepoint's reads include those of this one.
         let earlier = self.savepoints[at..].iter_mut().find_map(|mark| mark.validated_reads.take());
         if let Some(earlier) = &earlier {
-            self.txn.undo_validated_reads(earlier, &[DATA_PREFIX]);
+            earlier.restore(&mut self.txn, &[DATA_PREFIX]);
         }
         self.savepoints.truncate(at + 1);
         self.savepoints[at].validated_reads = earlier;

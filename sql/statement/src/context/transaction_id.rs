@@ -72,13 +72,14 @@ impl SessionTransactionId {
         txn: &mut TxnHandle,
     ) -> SqlResult<Vec<u64>> {
         let last = || self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
-        let known =
-            last().clone().filter(|(it, began)| (it.at, *began) == (read_time(txn), txn.began()));
+        let known = last()
+            .clone()
+            .filter(|(it, began)| (it.at, *began) == (read_time(txn), txn.meta().began()));
         let Snapshot { xmax, open, .. } = match known {
             Some((known, _)) => known,
             None => {
                 let taken = engine.leases.transaction_ids().snapshot(engine.database, txn).await?;
-                *last() = Some((taken.clone(), txn.began()));
+                *last() = Some((taken.clone(), txn.meta().began()));
                 taken
             }
         };

@@ -28,7 +28,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
 use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::{Datum, SqlType, Zone};
-use txn::db::{OwnWrites, WithPolicy, WriteView};
+use txn::db::{Expect, OwnWrites, WithPolicy, WriteView};
 
 use super::StatementContext;
 use super::footprint::Footprint;
@@ -185,7 +185,7 @@ impl StatementContext<'_> {
         let mut after = triggers.filter(|trigger| trigger.timing == Timing::After).peekable();
         // The statements of triggers would otherwise have to refresh the rows that this one locks.
         if after.peek().is_some() && self.open.is_read_committed() {
-            self.open.txn.expect_more_statements();
+            self.open.txn.expect(Expect::MoreStatements);
         }
         let may_be_stable = after.any(|trigger| {
             let group = catalog.known_by_id(TableId(trigger.function.group));
@@ -196,7 +196,7 @@ impl StatementContext<'_> {
         let is_needed = may_be_stable
             || Footprint::of(plan).map_or_else(|| may_cascade(&plan.root), |it| it.may_cascade);
         if is_needed && self.open.constraints.triggers.view.is_none() {
-            self.open.constraints.triggers.view = Some(self.open.txn.view_writes());
+            self.open.constraints.triggers.view = Some(WriteView::of(&mut self.open.txn));
         }
     }
 

@@ -11,7 +11,7 @@ use sql_catalog_store::{codec, keys};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use tokio::sync::Notify;
-use txn::db::{CommitDeadline, Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{CommitDeadline, Condition, Db, Flush, TxnError, TxnHandle, TxnOptions};
 use txn::feed::{Change, FeedBatch, FeedOptions};
 use txn::zone_config::ZoneConfig;
 use txn::{Env, Mutant, Timestamp};
@@ -145,7 +145,7 @@ impl Hub {
             bytes += channel.len() + payload.len();
             row.messages.push(StoredMessage { channel: named(channel), payload: payload.clone() });
             if bytes >= ROW_BYTES || queued.peek().is_none() {
-                txn.make_room().await.or_sql()?;
+                txn.flush(Flush::IfFull).await.or_sql()?;
                 let key = keys::notes(bucket, now.wall_ms(), id, part);
                 txn.put(key, codec::encode(&row)).or_sql()?;
                 row.messages.clear();
@@ -155,10 +155,10 @@ impl Hub {
         if part > 0 {
             // The rows are only for listeners, which a power loss of their only node disconnects.
             let (start, end) = keys::all_notes();
-            txn.declare_writes(Some(start..end));
+            txn.require(Condition::DurableOutside(Some(start..end)));
             // Commit after all notifications received so far, however old the transaction is.
-            txn.commit_after(now);
-            txn.commit_before(CommitDeadline::new(now.saturating_add(MAX_COMMIT)));
+            txn.require(Condition::After(now));
+            txn.require(Condition::Before(CommitDeadline::new(now.saturating_add(MAX_COMMIT))));
             self.keep_clean();
         }
         Ok(())
@@ -236,12 +236,12 @@ impl Hub {
             .run(TxnOptions::default(), |txn| {
                 Box::pin(async move {
                     let (start, end) = keys::all_notes();
-                    let rule = txn.zone_config(&start).await?.unwrap_or_default();
+                    let rule = txn::zone_config::get(txn, &start).await?.unwrap_or_default();
                     if rule.garbage_seconds.is_some() {
                         return Ok(());
                     }
                     let rule = ZoneConfig { garbage_seconds: Some(GARBAGE_SECONDS), ..rule };
-                    txn.set_zone_config(start..end, Some(rule)).await
+                    txn::zone_config::set(txn, start..end, Some(rule)).await
                 })
             })
             .await

@@ -58,7 +58,7 @@ impl Interpreter<'_, '_> {
             // The functions see all earlier writes, and none by the functions that they call.
             self.cx.open.show_unwritten(plan)?;
             hidden = Some(self.cx.open.txn.savepoint().or_sql()?);
-            view.0 = Some(self.cx.open.txn.visible_writes());
+            view.0 = Some(self.cx.open.txn.writes().visible);
         }
         let mut evaluation = Evaluation::default();
         let bound = self.instance.bindings.sites[source.site].bound.as_deref();

@@ -326,7 +326,7 @@ pub(super) async fn set_modes(
     modes: &TransactionModes,
 ) -> SqlResult<()> {
     let open = &mut *call.cx.open;
-    let is_new = open.depth() == 0 && !open.txn.has_read() && open.txn.has_only_read();
+    let is_new = open.depth() == 0 && !open.txn.reads().has_read && open.txn.writes().has_only_read;
     if !call.may_end_transaction || !is_new || open.statements > 0 {
         let text = "SET TRANSACTION must be called before any query";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));

@@ -28,14 +28,6 @@ use crate::coordinator::state::new_id;
 const MAX_KEYS: usize = 8;
 
 impl TxnHandle {
-    /// Like [`TxnHandle::put`], for a value that no other transaction ever gives this key. The gateway can
-    /// then tell from it whether a commit without a response has succeeded (EVIDENCE-3).
-    pub fn put_witness(&mut self, key: Bytes, value: Bytes) -> Result<(), TxnError> {
-        self.put(key.clone(), value)?;
-        self.commit.witness = Some(key);
-        Ok(())
-    }
-
     /// Returns the outcome of a commit that meets EVIDENCE-1, or else [`TxnError::Ambiguous`].
     pub(super) async fn outcome_from_versions(&self) -> Result<Timestamp, TxnError> {
         // A caller with a deadline cannot wait.

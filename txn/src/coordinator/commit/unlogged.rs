@@ -12,7 +12,7 @@ use crate::coordinator::spans::SpanSet;
 
 impl TxnHandle {
     /// Declares the span of the next writes as `unlogged`, or with `None` that they must be durable.
-    pub fn declare_writes(&mut self, unlogged: Option<Range<Bytes>>) {
+    pub(in crate::coordinator) fn declare_writes(&mut self, unlogged: Option<Range<Bytes>>) {
         match unlogged {
             Some(span) => self.commit.unlogged.insert(span.start, span.end),
             // The target may have been unlogged when an earlier statement declared it.

@@ -15,13 +15,13 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::{SPANS_BYTES, SpanPage, UNYIELDING_KEYS, covered, rows_of};
-use crate::api::{BatchRequest, Get, LockMode, RequestKind, Response, Scan, Span};
-use crate::coordinator::TxnHandle;
+use crate::api::{BatchRequest, Get, RequestKind, Response, Scan, Span};
 use crate::coordinator::error::TxnError;
 use crate::coordinator::read_ahead::ReadView;
 use crate::coordinator::row_lock::RowLock;
 use crate::coordinator::sender::request;
 use crate::coordinator::wait::LockWait;
+use crate::coordinator::{Access, TxnHandle};
 use crate::mvcc::Order;
 use crate::rows::Rows;
 
@@ -81,62 +81,36 @@ impl PageRead {
     }
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Goal {
+/// What a caller wants from [`TxnHandle::prefetch`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Prefetch {
+    /// A plain read of every span.
     AllSpans,
+    /// Plain reads, until one has a row.
     FirstRow,
-    /// Like `FirstRow`, without the read set and the buffered writes.
+    /// Like `FirstRow`, without the read set and the buffered writes. The rows may be incomplete.
     Hint,
-    /// Like `Hint` for all spans, and keeps the complete responses (`read_ahead`). With a mode, it
-    /// skips locked rows.
-    Ahead(Option<LockMode>),
+    /// Like `Hint` for all spans, and the reads that follow use the responses (READ-AHEAD-1). With a
+    /// lock, they are those of [`Access::Look`].
+    Ahead(Option<RowLock>),
 }
 
 impl TxnHandle {
     /// Reads short spans concurrently. Returns all rows of each span, or `None` if it stays unread.
-    /// With `stops_at_row`, it awaits no further range once it has a row.
     #[kv::boxed]
-    pub async fn try_scan_concurrently(
+    pub async fn prefetch(
         &mut self,
         spans: &[Range<Bytes>],
-        stops_at_row: bool,
-    ) -> Result<Vec<Option<Rows>>, TxnError> {
-        let goal = if stops_at_row { Goal::FirstRow } else { Goal::AllSpans };
-        let pages = self.read_short_spans(spans, goal).await?.into_iter();
-        Ok(pages.map(|page| page.and_then(|(rows, rest)| rest.is_none().then_some(rows))).collect())
-    }
-
-    /// Returns the position of a span that appears to have a row. Adds nothing to the read set.
-    #[kv::boxed]
-    pub async fn locate_row(&mut self, spans: &[Range<Bytes>]) -> Result<Option<usize>, TxnError> {
-        Ok(self.read_short_spans(spans, Goal::Hint).await?.iter().position(has_row))
-    }
-
-    /// Requests short spans together, for the reads that will follow (READ-AHEAD-1). Returns the stored
-    /// rows of those that it has read in full, as a hint. `look` is as for [`TxnHandle::look_at_rows`].
-    #[kv::boxed]
-    pub async fn read_ahead(
-        &mut self,
-        spans: &[Range<Bytes>],
-        look: Option<RowLock>,
+        goal: Prefetch,
     ) -> Result<Vec<Option<Rows>>, TxnError> {
         if spans.is_empty() {
             return Ok(Vec::new());
         }
-        let goal = Goal::Ahead(look.and_then(RowLock::look_mode));
-        let pages = self.read_short_spans(spans, goal).await?;
-        Ok(pages.into_iter().map(|page| Some(page?.0)).collect())
-    }
-
-    /// Returns whether [`TxnHandle::read_ahead`] probably has a span.
-    pub fn has_read_ahead(&self, span: &Range<Bytes>) -> bool {
-        self.locks.reads_ahead.as_ref().is_some_and(|ahead| ahead.has(span))
-    }
-
-    /// Returns false if this node appears to hold all leases of a span.
-    pub fn may_be_remote(&self, span: &Range<Bytes>) -> bool {
-        let own = Leaseholders::One(self.sender.env.node_id);
-        !self.is_on_single_node() && self.sender.routing().leaseholders(span) != own
+        let reads: Vec<_> = spans.iter().map(|span| PageRead::ascending(span, SPAN_ROWS)).collect();
+        self.begin_read(Access::Plain, [])?;
+        let read = self.read_concurrently(&reads, goal).await;
+        let complete = |(rows, rest): SpanPage| rest.is_none().then_some(rows);
+        Ok(self.settle(read)?.into_iter().map(|page| page.and_then(complete)).collect())
     }
 
     pub(super) fn read_view(&self) -> ReadView {
@@ -166,7 +140,7 @@ impl TxnHandle {
         }
         let mut pages = vec![None; reads.len()];
         if reads.len() > 1 {
-            self.begin_plain_read()?;
+            self.begin_read(Access::Plain, [])?;
             let read = self.read_together(reads).await;
             pages = self.settle(read)?;
         }
@@ -182,7 +156,8 @@ impl TxnHandle {
                 }
                 PageRead::Span { start, end, reverse: true, limit } => {
                     let (span, limit) = ((start.clone(), end), limit as usize);
-                    let rows = self.scan_rows(span, Order::Descending, limit, None).await?;
+                    let rows =
+                        self.read_span(span, Order::Descending, limit, Access::Plain).await?;
                     let last = rows.last_key().filter(|_| rows.len() == limit);
                     let rest = last.map(|last| start..Bytes::copy_from_slice(last));
                     pages[at] = Some((rows, rest.filter(|rest| !rest.is_empty())));
@@ -191,7 +166,7 @@ impl TxnHandle {
         }
         if !keys.is_empty() {
             let (places, keys): (Vec<usize>, Vec<Bytes>) = keys.into_iter().unzip();
-            let values = self.get_many(&keys).await?;
+            let values = self.read_many(&keys, Access::Plain).await?;
             for ((at, key), value) in places.into_iter().zip(keys).zip(values) {
                 pages[at] = Some(page_of_key(&key, value));
             }
@@ -210,7 +185,8 @@ impl TxnHandle {
     pub(super) fn is_spread(&self, keys: &[Bytes]) -> bool {
         let [first, .., last] = keys else { return false };
         let range = || self.sender.lookup(first, self.op_deadline()).now_or_never();
-        !self.is_on_single_node() && matches!(range(), Some(Ok(range)) if !range.contains_key(last))
+        !self.sender.is_only_node()
+            && matches!(range(), Some(Ok(range)) if !range.contains_key(last))
     }
 
     /// Makes one attempt at all reads.
@@ -218,31 +194,20 @@ impl TxnHandle {
         &mut self,
         reads: &[PageRead],
     ) -> Result<Vec<Option<SpanPage>>, TxnError> {
-        Box::pin(self.read_concurrently(reads, Goal::AllSpans)).await
-    }
-
-    async fn read_short_spans(
-        &mut self,
-        spans: &[Range<Bytes>],
-        goal: Goal,
-    ) -> Result<Vec<Option<SpanPage>>, TxnError> {
-        let reads: Vec<_> = spans.iter().map(|span| PageRead::ascending(span, SPAN_ROWS)).collect();
-        self.begin_plain_read()?;
-        let read = self.read_concurrently(&reads, goal).await;
-        self.settle(read)
+        Box::pin(self.read_concurrently(reads, Prefetch::AllSpans)).await
     }
 
     async fn read_concurrently(
         &mut self,
         reads: &[PageRead],
-        goal: Goal,
+        goal: Prefetch,
     ) -> Result<Vec<Option<SpanPage>>, TxnError> {
         let spans: Vec<Range<Bytes>> = reads.iter().map(PageRead::span).collect();
         self.confirm_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
         if self.must_end_uncertainty() {
             Box::pin(self.reduce_uncertainty()).await?;
         }
-        if matches!(goal, Goal::Ahead(_)) {
+        if matches!(goal, Prefetch::Ahead(_)) {
             // A cascade follows the first intents at once. Its responses need a heartbeat (TXN-READ-3).
             if !self.has_its_intents() {
                 Box::pin(self.confirm_liveness(self.op_deadline())).await?;
@@ -269,7 +234,7 @@ impl TxnHandle {
             places.retain(|at| spans[*at].end <= range.end || !reads[*at].is_reverse());
             // A leaseholder on this node needs no request for keys.
             let is_elsewhere = places.len() > 1
-                && !self.is_on_single_node()
+                && !self.sender.is_only_node()
                 && matches!(self.sender.routing().leaseholders(&spans[places[0]]),
                     Leaseholders::One(node) if node != self.sender.env.node_id);
             let leading = places.iter().take(if is_elsewhere { 0 } else { UNYIELDING_KEYS });
@@ -283,7 +248,8 @@ impl TxnHandle {
                 continue;
             }
             let scan = |at: &usize| match (reads[*at].request(&range.end), goal) {
-                (RequestKind::Scan(scan), Goal::Ahead(mode)) => {
+                (RequestKind::Scan(scan), Prefetch::Ahead(look)) => {
+                    let mode = look.and_then(RowLock::look_mode);
                     request(RequestKind::Scan(Scan { mode, ..scan }))
                 }
                 (kind, _) => request(kind),
@@ -311,12 +277,15 @@ impl TxnHandle {
             }
             for (at, response) in places.into_iter().zip(answer.response.responses) {
                 let page = match goal {
-                    Goal::Hint => Some((rows_of(response)?, None)),
-                    Goal::Ahead(_) if !response.resume.is_empty() || end < spans[at].end => None,
-                    Goal::Ahead(look) => {
+                    Prefetch::Hint => Some((rows_of(response)?, None)),
+                    Prefetch::Ahead(_) if !response.resume.is_empty() || end < spans[at].end => {
+                        None
+                    }
+                    Prefetch::Ahead(look) => {
                         let rows = rows_of(response.clone())?;
                         if let Some(ahead) = &mut self.locks.reads_ahead {
-                            ahead.keep(spans[at].clone(), look, response, rows.len());
+                            let mode = look.and_then(RowLock::look_mode);
+                            ahead.keep(spans[at].clone(), mode, response, rows.len());
                         }
                         Some((rows, None))
                     }
@@ -326,7 +295,7 @@ impl TxnHandle {
                 found[at] = page;
             }
             if bytes >= SPANS_BYTES
-                || matches!(goal, Goal::FirstRow | Goal::Hint) && found.iter().any(has_row)
+                || matches!(goal, Prefetch::FirstRow | Prefetch::Hint) && found.iter().any(has_row)
             {
                 break;
             }

@@ -12,16 +12,65 @@ use crate::api::{LockOn, MAX_KEY_BYTES, ReadBy, ReadFor, Scan, Scanned, Span, Va
 use crate::coordinator::error::TxnError;
 use crate::coordinator::policy::At;
 use crate::coordinator::row_lock::{Replication, RowLock};
-use crate::coordinator::{Isolation, TxnHandle};
+use crate::coordinator::{Access, Isolation, TxnHandle};
 use crate::mvcc::Order;
 
 /// A longer scan is sent as a batch, whose cost is small beside its rows. A call that must wait would
 /// have read them for nothing.
 const ROWS_HERE: u32 = 512;
 
+/// The keys of a read that a leaseholder on this node can answer at once.
+pub trait LocalRead {
+    /// The values or rows of the keys.
+    type Found;
+
+    /// See [`TxnHandle::try_read`].
+    fn read(self, txn: &mut TxnHandle) -> Result<Option<Self::Found>, TxnError>;
+}
+
+impl LocalRead for &Bytes {
+    type Found = Option<Bytes>;
+
+    fn read(self, txn: &mut TxnHandle) -> Result<Option<Self::Found>, TxnError> {
+        txn.try_get(self)
+    }
+}
+
+impl LocalRead for &[Bytes] {
+    type Found = Vec<Option<Bytes>>;
+
+    fn read(self, txn: &mut TxnHandle) -> Result<Option<Self::Found>, TxnError> {
+        txn.try_get_many(self)
+    }
+}
+
+/// The rows at one end of a span that is not empty.
+pub struct SpanEnd<'s> {
+    /// The span.
+    pub span: &'s Range<Bytes>,
+    /// The order of the rows, which selects the end.
+    pub order: Order,
+    /// About how many rows to read.
+    pub limit: u32,
+}
+
+impl LocalRead for SpanEnd<'_> {
+    type Found = SpanPage;
+
+    fn read(self, txn: &mut TxnHandle) -> Result<Option<Self::Found>, TxnError> {
+        txn.try_scan(self.span, self.order, self.limit)
+    }
+}
+
 impl TxnHandle {
-    /// Like [`TxnHandle::get`]. Returns `None` if the read needs a request.
-    pub fn try_get(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
+    /// Makes a plain read of a key, of keys in any order, or of a [`SpanEnd`]. Returns `None` if the read
+    /// needs a request.
+    #[inline]
+    pub fn try_read<R: LocalRead>(&mut self, keys: R) -> Result<Option<R::Found>, TxnError> {
+        keys.read(self)
+    }
+
+    fn try_get(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
         if key.len() > MAX_KEY_BYTES {
             return Ok(Some(None));
         }
@@ -32,8 +81,8 @@ impl TxnHandle {
         })
     }
 
-    /// Like [`TxnHandle::try_get`] for keys in any order. Returns `None` unless one step reads them all.
-    pub fn try_get_many(&mut self, keys: &[Bytes]) -> Result<Option<Vec<Option<Bytes>>>, TxnError> {
+    /// Returns `None` unless one step reads them all.
+    fn try_get_many(&mut self, keys: &[Bytes]) -> Result<Option<Vec<Option<Bytes>>>, TxnError> {
         let is_stored = |key: &Bytes| key.len() <= MAX_KEY_BYTES && self.buffer.get(key).is_none();
         if keys.len() > UNYIELDING_KEYS
             || !keys.iter().all(is_stored)
@@ -61,7 +110,7 @@ impl TxnHandle {
 
     /// Reads about `limit` rows from one end of a span that is not empty, and returns them with the
     /// unread remainder. Returns `None` if the read needs a request.
-    pub fn try_scan(
+    fn try_scan(
         &mut self,
         span: &Range<Bytes>,
         order: Order,
@@ -81,17 +130,8 @@ impl TxnHandle {
         start.len().max(end.len()) <= MAX_KEY_BYTES && !self.has_in_flight(start, end)
     }
 
-    /// Prepares for a plain read, which must end with `settle`.
-    pub(in crate::coordinator) fn begin_plain_read(&mut self) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.policy.own_writes.until);
-        self.select_snapshot();
-        Ok(())
-    }
-
     fn read_locally<T>(&mut self, read: impl FnOnce(&mut TxnHandle) -> T) -> Result<T, TxnError> {
-        self.begin_plain_read()?;
+        self.begin_read(Access::Plain, [])?;
         let found = read(self);
         self.settle(Ok(found))
     }

@@ -30,45 +30,6 @@ impl Piece for Part {
 }
 
 impl TxnHandle {
-    /// Returns the present bytes of keys and values in each span, uncommitted ones included. A
-    /// segment that a span covers contributes its stored count, which includes uncollected versions.
-    /// The leaseholders keep count of the rest (`server::live_sizes`).
-    #[kv::boxed]
-    pub async fn bytes_in(&mut self, spans: &[Range<Bytes>]) -> Result<Vec<u64>, TxnError> {
-        let mut sizes = vec![0; spans.len()];
-        let mut parts = self.count_segments(spans, &mut sizes).await?;
-        if !self.sender.env.version.is_active(Gate::Calls5) {
-            for Part(span, at) in parts {
-                sizes[at] += self.bytes_read(span.start..span.end).await?;
-            }
-            return Ok(sizes);
-        }
-        let end = self.deadline.unwrap_or(Duration::MAX);
-        let bound = FanOutDeadline { each: self.sender.config.op_timeout, end };
-        while !parts.is_empty() {
-            parts.sort_by(|one, other| one.start().cmp(other.start()));
-            let sent = self.sender.fan_out(std::mem::take(&mut parts), bound, |parts| {
-                let measured = parts.iter().map(|part| part.0.clone()).collect();
-                BatchRequest { measured, ..BatchRequest::default() }
-            });
-            for (asked, answer) in sent.await.map_err(TxnError::from_send)? {
-                if let Some(error) = &answer.response.error {
-                    return Err(TxnError::from_server(error));
-                }
-                let found = answer.response.sizes;
-                asked.iter().zip(&found).for_each(|(part, size)| sizes[part.1] += size);
-                // The leaseholder is still scanning these.
-                parts.extend(asked.into_iter().skip(found.len()));
-            }
-        }
-        for (key, _, value) in self.buffer.iter() {
-            let bytes = value.as_ref().map_or(0, |value| (key.len() + value.len()) as u64);
-            let own = spans.iter().zip(&mut sizes).filter(|(span, _)| span.contains(key));
-            own.for_each(|(_, size)| *size += bytes);
-        }
-        Ok(sizes)
-    }
-
     /// Adds the segments that each span covers to its size. Returns the rest of the spans.
     async fn count_segments(
         &mut self,
@@ -113,4 +74,43 @@ impl TxnHandle {
             }
         }
     }
+}
+
+/// Returns the present bytes of keys and values in each span, uncommitted ones included. A
+/// segment that a span covers contributes its stored count, which includes uncollected versions.
+/// The leaseholders keep count of the rest (`server::live_sizes`).
+#[kv::boxed]
+pub async fn bytes_in(txn: &mut TxnHandle, spans: &[Range<Bytes>]) -> Result<Vec<u64>, TxnError> {
+    let mut sizes = vec![0; spans.len()];
+    let mut parts = txn.count_segments(spans, &mut sizes).await?;
+    if !txn.sender.env.version.is_active(Gate::Calls5) {
+        for Part(span, at) in parts {
+            sizes[at] += txn.bytes_read(span.start..span.end).await?;
+        }
+        return Ok(sizes);
+    }
+    let end = txn.deadline.unwrap_or(Duration::MAX);
+    let bound = FanOutDeadline { each: txn.sender.config.op_timeout, end };
+    while !parts.is_empty() {
+        parts.sort_by(|one, other| one.start().cmp(other.start()));
+        let sent = txn.sender.fan_out(std::mem::take(&mut parts), bound, |parts| {
+            let measured = parts.iter().map(|part| part.0.clone()).collect();
+            BatchRequest { measured, ..BatchRequest::default() }
+        });
+        for (asked, answer) in sent.await.map_err(TxnError::from_send)? {
+            if let Some(error) = &answer.response.error {
+                return Err(TxnError::from_server(error));
+            }
+            let found = answer.response.sizes;
+            asked.iter().zip(&found).for_each(|(part, size)| sizes[part.1] += size);
+            // The leaseholder is still scanning these.
+            parts.extend(asked.into_iter().skip(found.len()));
+        }
+    }
+    for (key, _, value) in txn.buffer.iter() {
+        let bytes = value.as_ref().map_or(0, |value| (key.len() + value.len()) as u64);
+        let own = spans.iter().zip(&mut sizes).filter(|(span, _)| span.contains(key));
+        own.for_each(|(_, size)| *size += bytes);
+    }
+    Ok(sizes)
 }

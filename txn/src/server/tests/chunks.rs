@@ -7,7 +7,7 @@ use kv::env::Rng;
 use kv::mutant::Mutant;
 
 use super::*;
-use crate::db::{Config, Db, Txn, TxnOptions};
+use crate::db::{Config, Db, Txn, TxnOptions, bulk};
 use crate::ingest::IngestOptions;
 use crate::processor::{Column, Run, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use crate::rows::Rows;
@@ -274,7 +274,7 @@ impl Model {
         let savepoint = txn.savepoint().unwrap();
         for number in &locked {
             let value = (self.rng.below(4) > 0).then(|| self.table.value());
-            txn.write_through([(row(*number), value)]).await.unwrap();
+            bulk::write_through(&mut txn, [(row(*number), value)]).await.unwrap();
         }
         if self.rng.below(4) == 0 {
             txn.rollback_to(savepoint).unwrap();
@@ -455,7 +455,7 @@ async fn later_writes_new_columns_and_splits_keep_the_cache() {
     older.meta.global_limit = older.meta.read_ts;
     table.write((1..620).step_by(30).map(|number| (number, true))).await;
     let mut open = table.db.begin(TxnOptions::default());
-    open.write_through([(row(100), None)]).await.unwrap();
+    bulk::write_through(&mut open, [(row(100), None)]).await.unwrap();
     let engine_rows = async |reader: &TestTxn, span, names| {
         let scanned = table.compare(reader, span, names).await.unwrap();
         assert_eq!(scanned.declines, 0);

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::threads::Threads;
 use crate::api::{BatchRequest, RequestKind};
 use crate::concurrency::CacheConfig;
-use crate::db::{Config, Db, Isolation, StatementOptions, TxnOptions};
+use crate::db::{Access, Config, Db, Isolation, StatementOptions, TxnOptions};
 use crate::sync::in_orders;
 use crate::testing::{LocalCluster, START_MS};
 
@@ -53,7 +53,7 @@ async fn race() -> bool {
     let mut txn =
         db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..TxnOptions::default() });
     txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
-    txn.get_for_update("k".into()).await.unwrap();
+    txn.read("k".into(), Access::FOR_UPDATE).await.unwrap();
     txn.put("k".into(), "v".into()).unwrap();
     drop(hold);
     txn.commit().await.unwrap();

@@ -1,4 +1,5 @@
 use super::*;
+use crate::db::Access;
 
 /// Covers several timestamps, old versions, deletions, own writes at several sequence numbers, and
 /// page sizes.
@@ -75,7 +76,7 @@ async fn full_response_leaves_the_rest_for_another_request() {
     let db = crate::db::Db::new(cluster.env.clone(), cluster.clone(), crate::db::Config::default());
     let mut txn = db.begin(crate::db::TxnOptions::default());
     let keys = ["d", "x", "c", "b", "a"].map(key);
-    let found = txn.get_many(&keys).await.unwrap();
+    let found = txn.read_many(&keys, Access::Plain).await.unwrap();
     let lengths: Vec<_> = found.iter().map(|value| value.as_ref().map_or(0, |v| v.len())).collect();
     assert_eq!(lengths, [3 << 20, 0, 3 << 20, 3 << 20, 3 << 20]);
 }

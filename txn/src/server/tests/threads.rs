@@ -14,7 +14,7 @@ use kv::mutant::Mutant;
 use shuttle::future::{JoinHandle, block_on, spawn, yield_now};
 
 use crate::concurrency::CacheConfig;
-use crate::db::{Config, Db, TxnOptions};
+use crate::db::{Config, Db, TxnOptions, bulk};
 use crate::sync::in_orders;
 use crate::testing::{LocalCluster, START_MS};
 
@@ -80,7 +80,7 @@ async fn write(db: Db, here: Db, is_held: bool) -> (Seen, Vec<JoinHandle<Seen>>)
         let mut txn = db.begin(TxnOptions::default());
         let value = Bytes::from(vec![number]);
         match is_held {
-            true => txn.write_through([(KEY, Some(value))]).await,
+            true => bulk::write_through(&mut txn, [(KEY, Some(value))]).await,
             false => txn.put(KEY, value),
         }
         .expect("there is room");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use txn::api::Amend;
-use txn::db::{Db, Isolation, StatementOptions, TxnHandle, TxnOptions};
+use txn::db::{Access, Db, Isolation, StatementOptions, TxnHandle, TxnOptions, bulk};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, get};
@@ -30,7 +30,7 @@ async fn start() -> (Arc<LocalCluster>, Db) {
 /// Amends both keys from `old` to `new`, and returns the refused ones.
 async fn amend(txn: &mut TxnHandle, old: i64, new: i64) -> Vec<Bytes> {
     let both = ["a", "n"].map(|key| Amend::new(key.into(), &bytes(old), bytes(new)));
-    let (_, refused) = txn.amend(both.into()).await.expect("answered");
+    let (_, refused) = bulk::amend(txn, both.into()).await.expect("answered");
     refused.into_iter().map(|amend| amend.key).collect()
 }
 
@@ -42,7 +42,7 @@ async fn an_amendment_passes_locks_and_fails_no_holder() {
             let mut holder = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
             holder.configure(StatementOptions { protects_locks: true, ..holder.options() });
             for key in ["a", "b", "n"] {
-                holder.get_for_update(key.into()).await.unwrap();
+                holder.read(key.into(), Access::FOR_UPDATE).await.unwrap();
             }
             if loses_locks {
                 cluster.change_lease(b"n");
@@ -104,7 +104,7 @@ async fn an_amendment_undoes_no_write() {
 async fn an_amendment_passes_no_intent_and_no_write_of_its_own() {
     let (_cluster, db) = start().await;
     let mut writer = db.begin(TxnOptions::default());
-    writer.write_through([("a".into(), Some(bytes(1)))]).await.unwrap();
+    bulk::write_through(&mut writer, [("a".into(), Some(bytes(1)))]).await.unwrap();
     assert_eq!(amend(&mut db.begin(TxnOptions::default()), 1, 1).await, ["a"]);
     assert!(writer.try_catch_up().await.unwrap());
     writer.put("n".into(), bytes(1)).unwrap();

@@ -9,8 +9,8 @@ use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::api::LOCK_LOST;
 use txn::db::{
-    Config, Db, Isolation, LockStrength, Replicate, RowLock, StatementOptions, Txn, TxnError,
-    TxnOptions, WaitPolicy,
+    Access, Config, Db, Flush, Isolation, LockStrength, Replicate, RowLock, StatementOptions, Txn,
+    TxnError, TxnOptions, WaitPolicy, bulk,
 };
 use txn::mvcc::Order;
 use txn_testing::LocalCluster;
@@ -49,7 +49,7 @@ pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
     txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
     for (key, lock) in locks {
         txn.begin_statement().await.expect("open");
-        txn.get_locked((*key).into(), *lock).await.expect("free");
+        txn.read((*key).into(), Access::Lock(*lock)).await.expect("free");
     }
     txn
 }
@@ -67,7 +67,7 @@ pub(super) async fn commit(mut txn: Txn, written: &[&'static str]) -> Result<(),
 
 pub(super) async fn is_locked(db: &Db, key: impl Into<Bytes>) -> bool {
     let mut txn = db.begin(TxnOptions::default());
-    let is_locked = txn.get_locked(key.into(), NOWAIT).await == Err(TxnError::Locked);
+    let is_locked = txn.read(key.into(), Access::Lock(NOWAIT)).await == Err(TxnError::Locked);
     txn.rollback();
     txn.released().await;
     is_locked
@@ -184,11 +184,11 @@ async fn a_lost_lock_is_taken_again_before_the_next_statement() {
     for lost in ["a", "n"] {
         let (cluster, db) = start(None).await;
         let mut txn = both_rows(&db).await;
-        let first_id = txn.id().clone();
+        let first_id = txn.meta().id.clone();
         cluster.change_lease(lost.as_bytes());
         sleep(ROUND).await;
         txn.begin_statement().await.unwrap();
-        assert_eq!(*txn.id() != first_id, lost == "a");
+        assert_eq!(txn.meta().id != first_id, lost == "a");
         assert!(is_locked(&db, "a").await && is_locked(&db, "n").await);
         sleep(ROUND).await;
         assert_eq!(cluster.count(Space::Held), 2);
@@ -202,7 +202,7 @@ async fn a_lock_that_another_has_taken_fails_the_next_statement_unless_it_is_rol
         let (cluster, db) = start(None).await;
         let mut txn = block(&db, &[("a", RowLock::UPDATE)]).await;
         let savepoint = txn.savepoint().unwrap();
-        txn.get_for_update("n".into()).await.unwrap();
+        txn.read("n".into(), Access::FOR_UPDATE).await.unwrap();
         cluster.change_lease(b"n");
         let _other = block(&db, &[("n", RowLock::UPDATE)]).await;
         sleep(ROUND).await;
@@ -220,9 +220,9 @@ async fn an_abort_is_final_with_an_intent_or_a_lock_of_another_kind() {
         let (cluster, db) = start(None).await;
         let mut txn = block(&db, &[("a", RowLock::UPDATE)]).await;
         if has_intent {
-            txn.write_through([("n".into(), Some(bytes(2)))]).await.unwrap();
+            bulk::write_through(&mut txn, [("n".into(), Some(bytes(2)))]).await.unwrap();
         } else {
-            txn.with(Replicate::Always).get_for_update("n".into()).await.unwrap();
+            txn.with(Replicate::Always).read("n".into(), Access::FOR_UPDATE).await.unwrap();
         }
         cluster.change_lease(b"a");
         assert!(commit(txn, &["a"]).await.unwrap_err().is_retry());
@@ -238,7 +238,7 @@ async fn a_second_grant_does_not_hide_the_loss_of_the_first() {
         cluster.change_lease(b"n");
         set(&db, "n", None).await;
         txn.begin_statement().await.unwrap();
-        assert_eq!(txn.get_locked("n".into(), lock).await, Ok(None));
+        assert_eq!(txn.read("n".into(), Access::Lock(lock)).await, Ok(None));
         assert!(is_lost(&commit(txn, &["a"]).await));
     }
 }
@@ -252,19 +252,19 @@ async fn for_key_share_admits_updates_across_transfers_and_splits() {
         if waits {
             sleep(ROUND).await;
         }
-        txn.get_locked("n".into(), KEY_SHARE).await.unwrap();
+        txn.read("n".into(), Access::Lock(KEY_SHARE)).await.unwrap();
         set(&db, "n", Some(5)).await;
         cluster.split("n");
         for key in [b"a", b"n"] {
             cluster.take_over(key, cluster.prepare_transfer(key).await);
         }
         let mut writer = db.begin(TxnOptions::default());
-        writer.write_through([("n".into(), Some(bytes(6)))]).await.unwrap();
+        bulk::write_through(&mut writer, [("n".into(), Some(bytes(6)))]).await.unwrap();
         assert!(is_locked(&db, "n").await);
-        let id = txn.id().clone();
+        let id = txn.meta().id.clone();
         txn.put("a".into(), bytes(2)).unwrap();
         txn.commit().await.unwrap();
-        assert_eq!(*txn.id(), id);
+        assert_eq!(txn.meta().id, id);
     }
 }
 
@@ -276,7 +276,7 @@ async fn the_removal_of_a_key_waits_for_a_lock_that_was_granted_meanwhile() {
         let mut remover = block(&db, &[("a", RowLock::UPDATE)]).await;
         remover.configure(StatementOptions { protects_locks: is_async, ..remover.options() });
         if has_locked {
-            remover.get_for_update("n".into()).await.unwrap();
+            remover.read("n".into(), Access::FOR_UPDATE).await.unwrap();
             remover.put("n".into(), bytes(9)).unwrap();
             cluster.change_lease(b"n");
         } else {
@@ -287,7 +287,7 @@ async fn the_removal_of_a_key_waits_for_a_lock_that_was_granted_meanwhile() {
             lock_timeout: Some(Duration::from_millis(50)),
             ..remover.options()
         });
-        assert_eq!(remover.write_through([]).await, Err(TxnError::LockTimeout));
+        assert_eq!(remover.flush(Flush::Complete).await, Err(TxnError::LockTimeout));
     }
 }
 
@@ -304,11 +304,11 @@ async fn a_second_update_that_changes_the_key_waits_for_a_referrer() {
             ..writer.options()
         });
         let result = match is_batch {
-            true => writer.get_many_for_update(&["n".into()]).await.map(drop),
-            false => writer.get_for_update("n".into()).await.map(drop),
+            true => writer.read_many(&["n".into()], Access::FOR_UPDATE).await.map(drop),
+            false => writer.read("n".into(), Access::FOR_UPDATE).await.map(drop),
         };
         assert_eq!(result, Err(TxnError::LockTimeout));
-        assert_eq!(writer.get_locked("n".into(), NOWAIT).await, Err(TxnError::Locked));
+        assert_eq!(writer.read("n".into(), Access::Lock(NOWAIT)).await, Err(TxnError::Locked));
     }
 }
 
@@ -319,9 +319,9 @@ async fn an_earlier_span_deletion_is_no_change_of_an_absent_row() {
         let (_cluster, db) = start(None).await;
         let mut txn = block(&db, &[]).await;
         let mut eraser = db.begin(TxnOptions::default());
-        eraser.delete_spans([("a".into(), "c".into())]).unwrap();
+        bulk::delete_spans(&mut eraser, [("a".into(), "c".into())]).unwrap();
         eraser.commit().await.unwrap();
-        assert_eq!(txn.get_for_update("b".into()).await, Ok(None));
+        assert_eq!(txn.read("b".into(), Access::FOR_UPDATE).await, Ok(None));
         commit(txn, written).await.unwrap();
     }
 }
@@ -346,7 +346,7 @@ async fn a_lost_lock_fails_the_commit_exactly_if_a_rival_has_held_it() {
                 commit(both_rows(&db).await, &[]).await.unwrap();
                 let mut txn = db.begin(TxnOptions { isolation, ..Default::default() });
                 txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
-                txn.get_many_locked(&["a".into(), "n".into()], weak).await.unwrap();
+                txn.read_many(&["a".into(), "n".into()], Access::Lock(weak)).await.unwrap();
                 cluster.change_lease(failed.as_bytes());
                 commit(block(&db, &[(taken, lock)]).await, &[]).await.unwrap();
                 assert_eq!(get(&db, taken).await, 1);
@@ -415,7 +415,7 @@ async fn the_setting_replicates_each_lock_at_once() {
     let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
     let mut txn = block(&db, &[]).await;
     txn.configure(StatementOptions { has_synchronous_locks: true, ..txn.options() });
-    txn.get_for_update("a".into()).await.unwrap();
+    txn.read("a".into(), Access::FOR_UPDATE).await.unwrap();
     assert_eq!(cluster.count(Space::Held), 1);
 }
 
@@ -430,9 +430,11 @@ async fn a_first_lock_under_a_lease_that_is_newer_than_the_transaction_excludes_
         let lock = async {
             if scans {
                 let span = ("a".into(), "b".into());
-                txn.scan_rows(span, Order::Ascending, 9, Some(RowLock::UPDATE)).await.unwrap();
+                txn.read_span(span, Order::Ascending, 9, Access::Lock(RowLock::UPDATE))
+                    .await
+                    .unwrap();
             } else {
-                txn.get_for_update("a".into()).await.unwrap();
+                txn.read("a".into(), Access::FOR_UPDATE).await.unwrap();
             }
         };
         let failover = async {
@@ -454,7 +456,7 @@ async fn a_later_lock_on_the_range_of_the_anchor_is_granted_after_a_lease_change
     let mut txn = block(&db, &[("a", RowLock::UPDATE)]).await;
     cluster.change_lease(b"a");
     txn.begin_statement().await.unwrap();
-    txn.get_for_update("b".into()).await.unwrap();
+    txn.read("b".into(), Access::FOR_UPDATE).await.unwrap();
     commit(txn, &["a", "b"]).await.unwrap();
     assert_eq!((get(&db, "a").await, get(&db, "b").await), (2, 2));
 }
@@ -465,7 +467,7 @@ async fn the_lock_on_the_anchor_costs_no_request_and_admits_no_rival() {
         let (cluster, db) = start(None).await;
         let mut txn = db.begin(TxnOptions::default());
         txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
-        txn.get_for_update("a".into()).await.unwrap();
+        txn.read("a".into(), Access::FOR_UPDATE).await.unwrap();
         if fails {
             cluster.change_lease(b"a");
             assert!(!is_locked(&db, "a").await);
@@ -486,11 +488,11 @@ async fn a_write_does_not_hide_the_rival_of_a_lost_key_share_lock() {
         assert!(!has_rival || !is_locked(&db, "n").await);
         txn.begin_statement().await.unwrap();
         if locks_again {
-            txn.get_locked("n".into(), KEY_SHARE).await.unwrap();
+            txn.read("n".into(), Access::Lock(KEY_SHARE)).await.unwrap();
         }
         let savepoint = txn.savepoint().unwrap();
-        txn.get_for_update("n".into()).await.unwrap();
-        txn.write_through([("n".into(), Some(bytes(5)))]).await.unwrap();
+        txn.read("n".into(), Access::FOR_UPDATE).await.unwrap();
+        bulk::write_through(&mut txn, [("n".into(), Some(bytes(5)))]).await.unwrap();
         if rolls_back {
             txn.rollback_to(savepoint).unwrap();
             txn.released().await;

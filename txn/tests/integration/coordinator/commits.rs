@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv::api::SendError;
 use kv::clock::Timestamp;
 use txn::api::{ErrorKind, RequestKind, TxnStatus};
-use txn::db::{CommitDeadline, Config, Db, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Condition, Config, Db, Txn, TxnError, TxnOptions};
 
 use super::fake::{Fate, World, ends_with};
 
@@ -54,7 +54,7 @@ async fn commit_deadline_can_be_extended() {
         let world = World::new(&["m"]);
         let mut txn = writing(&world, keys);
         let deadline = CommitDeadline::new(txn.read_ts().next_millisecond());
-        txn.commit_before(deadline.clone());
+        txn.require(Condition::Before(deadline.clone()));
         let pushed = txn.read_ts().saturating_add(Duration::from_secs(5));
         let mut push = true;
         world.hook(move |_| match std::mem::take(&mut push) {

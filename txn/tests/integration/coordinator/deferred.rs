@@ -10,7 +10,7 @@ use kv::mutant::Mutant;
 use tokio::time::{Instant, sleep};
 use txn::api::{BatchRequest, Request, RequestKind};
 use txn::concurrency::CacheConfig;
-use txn::db::{Config, Db, RowLock, TxnOptions, WaitPolicy};
+use txn::db::{Access, Config, Db, RowLock, TxnOptions, WaitPolicy};
 use txn::feed::FeedOptions;
 use txn_testing::{
     CrashableScope, FaultTrigger, LocalCluster, ProposalFault, SendFault, paused_time,
@@ -126,7 +126,7 @@ async fn no_request_waits_for_deferred_cleanup() {
             }
             let (began, mut txn) = (Instant::now(), db.begin(TxnOptions::default()));
             let found = match locks {
-                true => txn.get_for_update(key.into()).await,
+                true => txn.read(key.into(), Access::FOR_UPDATE).await,
                 false => txn.get(key.into()).await,
             };
             assert_eq!(number(found.expect("read")), 1);
@@ -186,11 +186,11 @@ async fn a_queued_waiter_prevents_the_deferral() {
     warm_up(&db).await;
     let mut holder = db.begin(TxnOptions::default());
     for key in ["a", "z"] {
-        holder.get_for_update(key.into()).await.expect("free");
+        holder.read(key.into(), Access::FOR_UPDATE).await.expect("free");
         holder.put(key.into(), bytes(1)).expect("small");
     }
     let mut waiter = db.begin(TxnOptions::default());
-    let waiter = tokio::spawn(async move { waiter.get_for_update("z".into()).await });
+    let waiter = tokio::spawn(async move { waiter.read("z".into(), Access::FOR_UPDATE).await });
     sleep(MOMENT).await;
     let began = Instant::now();
     holder.commit().await.expect("committed");
@@ -300,5 +300,5 @@ async fn skip_locked_finds_a_committed_row_although_its_push_meets_a_split() {
     cluster.meet(FaultTrigger { request: "other".into(), fate, times: 1 });
     let lock = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     let mut txn = db.begin(TxnOptions::default());
-    assert_eq!(txn.get_locked("z".into(), lock).await, Ok(Some(bytes(1))));
+    assert_eq!(txn.read("z".into(), Access::Lock(lock)).await, Ok(Some(bytes(1))));
 }

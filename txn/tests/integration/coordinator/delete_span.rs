@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::env::Rng;
 use kv::keys::Space;
-use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::db::{Access, Db, Txn, TxnError, TxnOptions, bulk};
 use txn_testing::{LocalCluster, TestRng};
 
 fn b(text: &'static str) -> Bytes {
@@ -54,7 +54,7 @@ async fn step(txn: &mut Txn, rng: &TestRng) -> Result<Done, TxnError> {
         1..4 => {
             for key in [start, key(c)] {
                 if what == 3 {
-                    txn.get_for_update(key.clone()).await?;
+                    txn.read(key.clone(), Access::FOR_UPDATE).await?;
                 }
                 txn.put(key.clone(), b("v"))?;
                 done.set.push(key);
@@ -65,7 +65,7 @@ async fn step(txn: &mut Txn, rng: &TestRng) -> Result<Done, TxnError> {
             done.deleted.push((start.clone(), kv::keys::successor(&start)));
         }
         _ => {
-            txn.delete_spans([(start.clone(), end.clone())])?;
+            bulk::delete_spans(txn, [(start.clone(), end.clone())])?;
             done.deleted.push((start, end));
         }
     }
@@ -134,10 +134,10 @@ async fn span_deletions_queued_at_different_keys_all_commit() {
         let (mut holder, mut deletions) = (db.begin(TxnOptions::default()), Vec::new());
         // A deletion queues at the lowest locked key, so the higher one is locked first.
         for (key, count) in ["d", "c"].into_iter().zip(queued) {
-            holder.get_for_update(b(key)).await.unwrap();
+            holder.read(b(key), Access::FOR_UPDATE).await.unwrap();
             for _ in 0..count {
                 let mut txn = db.begin(TxnOptions::default());
-                txn.delete_spans([(b("b"), b("z"))]).unwrap();
+                bulk::delete_spans(&mut txn, [(b("b"), b("z"))]).unwrap();
                 deletions.push(tokio::spawn(async move { txn.commit().await }));
             }
             tokio::time::sleep(Duration::from_millis(1)).await;

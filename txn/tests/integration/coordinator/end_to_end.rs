@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::keys::Space;
-use txn::db::{Config, Db, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, Config, Db, TxnError, TxnHandle, TxnOptions};
 use txn_testing::LocalCluster;
 
 fn b(text: &'static str) -> Bytes {
@@ -53,7 +53,7 @@ async fn transfer(txn: &mut TxnHandle, from: u64, to: u64, locking: bool) -> Res
     let mut balances = [0; 2];
     for (n, balance) in [from, to].into_iter().zip(&mut balances) {
         let read = match locking {
-            true => txn.get_for_update(account(n)).await?,
+            true => txn.read(account(n), Access::FOR_UPDATE).await?,
             false => txn.get(account(n)).await?,
         };
         *balance = number(read);
@@ -78,7 +78,7 @@ async fn count_up(
     pause: Duration,
 ) -> Result<(), TxnError> {
     for key in keys {
-        let old = number(txn.get_for_update(b(key)).await?);
+        let old = number(txn.read(b(key), Access::FOR_UPDATE).await?);
         txn.put(b(key), bytes(old + 1))?;
         tokio::time::sleep(pause).await;
     }
@@ -203,7 +203,7 @@ async fn markers_forgotten_before_the_first_lock_or_write_abort_no_transaction()
         set(&db, format!("busy/{n}").into(), n).await;
     }
     cluster.take_over(b"a", cluster.prepare_transfer(b"a").await);
-    locker.get_for_update(b("c")).await.unwrap();
+    locker.read(b("c"), Access::FOR_UPDATE).await.unwrap();
     locker.put(b("c"), bytes(1)).unwrap();
     locker.commit().await.unwrap();
     writer.put(b("d"), bytes(2)).unwrap();

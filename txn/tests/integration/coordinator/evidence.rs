@@ -1,6 +1,6 @@
 //! Commits without a response, whose outcome only the versions of their keys tell.
 
-use txn::db::{TxnError, TxnOptions};
+use txn::db::{KeyRole, TxnError, TxnOptions};
 use txn_testing::ProposalFault::{UnknownApplied, UnknownLost};
 use txn_testing::{FaultTrigger, SendFault};
 
@@ -34,7 +34,10 @@ async fn a_missing_version_proves_failure_and_only_a_witness_success() {
         let mut txn = db.begin(TxnOptions::default());
         match write {
             Write::Put => txn.put("k".into(), bytes(7)),
-            Write::Witness => txn.put_witness("k".into(), bytes(7)),
+            Write::Witness => {
+                txn.mark_key(&"k".into(), KeyRole::Witness);
+                txn.put("k".into(), bytes(7))
+            }
             Write::Delete | Write::DeleteAbsent => txn.delete("k".into()),
         }
         .unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use txn::Mutant;
 use txn::api::{Draw, Drawn, Restock};
-use txn::db::{Db, Isolation, TxnHandle, TxnOptions};
+use txn::db::{Access, Db, Flush, Isolation, TxnHandle, TxnOptions, Unlocked, stock};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -73,21 +73,25 @@ async fn uncontended_read_for_update_takes_no_lock() {
     let gateway = beside(&cluster);
     let begin = || gateway.begin(TxnOptions::default());
     // The first regular request loads the range's replicated locks.
-    assert_eq!(begin().get_unlocked(&KEY), Ok(None));
+    assert_eq!(begin().get_unlocked(&KEY, Unlocked::Read), Ok(None));
     assert_eq!(read(&mut begin()).await, 0);
     let mut first = begin();
-    assert_eq!(first.get_unlocked(&KEY), Ok(Some(None)));
+    assert_eq!(first.get_unlocked(&KEY, Unlocked::Read), Ok(Some(None)));
     let mut second = begin();
-    assert_eq!(second.get_unlocked(&KEY), Ok(Some(None)));
+    assert_eq!(second.get_unlocked(&KEY, Unlocked::Read), Ok(Some(None)));
     write(&mut first, 1).await;
     first.commit().await.expect("the first to commit");
     write(&mut second, 2).await;
     let lost = second.commit().await.expect_err("it has not seen the first's");
     assert!(lost.is_retry());
     let mut holder = begin();
-    holder.get_for_update(KEY).await.expect("locked");
-    assert_eq!(begin().get_unlocked(&KEY), Ok(None), "somebody has it");
-    assert_eq!(holder.get_unlocked(&KEY), Ok(None), "with its own lock there is a way already");
+    holder.read(KEY, Access::FOR_UPDATE).await.expect("locked");
+    assert_eq!(begin().get_unlocked(&KEY, Unlocked::Read), Ok(None), "somebody has it");
+    assert_eq!(
+        holder.get_unlocked(&KEY, Unlocked::Read),
+        Ok(None),
+        "with its own lock there is a way already"
+    );
 }
 
 /// Reads must confirm that the transaction is live (TXN-READ-3).
@@ -97,11 +101,11 @@ async fn possibly_aborted_transaction_distrusts_fast_reads() {
     let gateway = beside(&cluster);
     let mut lost = gateway.begin(TxnOptions::default());
     write(&mut lost, 1).await;
-    lost.write_through([]).await.expect("laid");
+    lost.flush(Flush::Complete).await.expect("laid");
     // It has no record yet, so the next leaseholder treats it as aborted and removes its intent.
     cluster.change_lease(&KEY);
     let mut other = gateway.begin(TxnOptions::default());
-    other.get_for_update(KEY).await.expect("locked");
+    other.read(KEY, Access::FOR_UPDATE).await.expect("locked");
     other.commit().await.expect("committed");
     assert!(lost.get(KEY).await.expect_err("it has been given up").is_retry());
 }
@@ -114,18 +118,18 @@ async fn fast_lock_blocks_other_writers_and_loses_no_update() {
     assert_eq!(read(&mut begin()).await, 0);
     let (mut stale, mut waiter, mut holder) = (begin(), begin(), begin());
     let sent = cluster.sent().len();
-    assert_eq!(holder.get_for_update(KEY).await, Ok(None));
+    assert_eq!(holder.read(KEY, Access::FOR_UPDATE).await, Ok(None));
     assert_eq!(cluster.sent().len(), sent);
     let commit = async {
         tokio::time::sleep(Duration::from_millis(10)).await;
         write(&mut holder, 1).await;
         holder.commit().await.expect("committed");
     };
-    let (seen, ()) = futures::future::join(waiter.get_for_update(KEY), commit).await;
+    let (seen, ()) = futures::future::join(waiter.read(KEY, Access::FOR_UPDATE), commit).await;
     assert_eq!(number(seen.expect("locked")), 1);
     waiter.commit().await.expect("committed");
     // The key is free, but its version is above the read timestamp.
-    assert_eq!(number(stale.get_for_update(KEY).await.expect("locked")), 1);
+    assert_eq!(number(stale.read(KEY, Access::FOR_UPDATE).await.expect("locked")), 1);
     stale.commit().await.expect("committed");
     assert_eq!(cluster.server().locked_keys(), 0);
 }
@@ -142,7 +146,7 @@ async fn fast_read_of_several_keys_protects_each_of_them() {
         let mut writer = begin();
         tokio::time::sleep(Duration::from_millis(10)).await;
         let (mut reader, sent) = (begin(), cluster.sent().len());
-        assert_eq!(reader.get_many(&keys).await, Ok(vec![None; 4]));
+        assert_eq!(reader.read_many(&keys, Access::Plain).await, Ok(vec![None; 4]));
         assert_eq!(cluster.sent().len(), sent);
 
         // The write is acknowledged before it is applied, so the next read must wait for its latch.
@@ -151,9 +155,9 @@ async fn fast_read_of_several_keys_protects_each_of_them() {
         writer.put(written.clone(), bytes(1)).expect("there is room");
         assert!(writer.commit().await.expect("committed") > reader.read_ts());
         let expected: Vec<_> = keys.iter().map(|key| (key == written).then(|| bytes(1))).collect();
-        assert_eq!(begin().get_many(&keys).await, Ok(expected.clone()));
+        assert_eq!(begin().read_many(&keys, Access::Plain).await, Ok(expected.clone()));
         let sent = cluster.sent().len();
-        assert_eq!(begin().get_many(&keys).await, Ok(expected));
+        assert_eq!(begin().read_many(&keys, Access::Plain).await, Ok(expected));
         assert_eq!(cluster.sent().len(), sent);
         assert!(reader.catch_up().await.expect_err("a key that it read has changed").is_retry());
     }
@@ -175,7 +179,7 @@ async fn fast_read_of_several_ranges_sends_a_request_only_to_one_with_a_writer()
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
         let (mut reader, sent) = (begin(), cluster.sent().len());
-        assert_eq!(reader.get_many(&keys).await, Ok(expected.clone()));
+        assert_eq!(reader.read_many(&keys, Access::Plain).await, Ok(expected.clone()));
         assert_eq!(cluster.sent().len(), sent);
 
         // The write in the middle range is acknowledged before it is applied.
@@ -186,7 +190,7 @@ async fn fast_read_of_several_ranges_sends_a_request_only_to_one_with_a_writer()
         writer.commit().await.expect("committed");
         expected[4] = Some(bytes(9));
         let sent = cluster.sent().len();
-        assert_eq!(begin().get_many(&keys).await, Ok(expected));
+        assert_eq!(begin().read_many(&keys, Access::Plain).await, Ok(expected));
         assert_eq!(cluster.sent().len(), sent + 1);
         assert!(reader.catch_up().await.expect_err("a key that it read has changed").is_retry());
     }
@@ -208,7 +212,7 @@ async fn fast_read_of_ranges_without_intents_agrees_with_requests_at_every_times
         written.expect("there is room");
         writer.commit().await.expect("committed");
         tokio::time::sleep(Duration::from_millis(10)).await;
-        let expected = remote.begin(TxnOptions::default()).get_many(&keys).await;
+        let expected = remote.begin(TxnOptions::default()).read_many(&keys, Access::Plain).await;
         readers.push((local.begin(TxnOptions::default()), expected.expect("read")));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -216,7 +220,7 @@ async fn fast_read_of_ranges_without_intents_agrees_with_requests_at_every_times
     for _ in 0..2 {
         for (reader, expected) in &mut readers {
             let sent = cluster.sent().len();
-            assert_eq!(reader.get_many(&keys).await.as_ref(), Ok(&*expected));
+            assert_eq!(reader.read_many(&keys, Access::Plain).await.as_ref(), Ok(&*expected));
             assert_eq!(cluster.sent().len(), sent);
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -237,11 +241,14 @@ async fn a_draw_passes_only_the_commit_of_its_stock() {
             let mut txn = begin();
             write(&mut txn, value).await;
             if stock > 0 {
-                txn.restock_at_commit(Restock { key: KEY, count: stock, ..Restock::default() });
+                stock::restock_at_commit(
+                    &mut txn,
+                    Restock { key: KEY, count: stock, ..Restock::default() },
+                );
             }
             txn.commit().await.expect("committed");
             let sent = cluster.sent().len();
-            let drawn = begin().draw(Draw { key: KEY, count: 1, label: None }).await;
+            let drawn = stock::draw(&mut begin(), Draw { key: KEY, count: 1, label: None }).await;
             assert_eq!(drawn, Ok(Some(Drawn { value: bytes(value), stock })));
             assert_eq!(cluster.sent().len() > sent, waits, "{mutant:?} at {value}");
         }
@@ -258,13 +265,13 @@ async fn draws_go_on_during_a_refill_that_inherits_the_rest() {
         let fill = async |last: i64, count: u64| {
             let mut txn = gateway.begin(TxnOptions::default());
             write(&mut txn, last).await;
-            txn.restock_at_commit(Restock { key: KEY, count, label: 0, inherits });
+            stock::restock_at_commit(&mut txn, Restock { key: KEY, count, label: 0, inherits });
             txn.commit().await.expect("committed");
         };
         let next = async || {
             cluster.env.clock.sleep(Duration::from_millis(1)).await;
             let (mut txn, sent) = (gateway.begin(TxnOptions::default()), cluster.sent().len());
-            let drawn = txn.draw(Draw { key: KEY, count: 1, label: None }).await;
+            let drawn = stock::draw(&mut txn, Draw { key: KEY, count: 1, label: None }).await;
             let Drawn { value, stock } = drawn.expect("served").expect("a value");
             (number(Some(value)) - stock.cast_signed(), cluster.sent().len() == sent)
         };

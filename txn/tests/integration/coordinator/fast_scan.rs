@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use txn::db::{Db, TxnHandle, TxnOptions};
+use txn::db::{Access, Db, TxnHandle, TxnOptions};
 use txn::mvcc::Order;
 use txn_testing::LocalCluster;
 
@@ -18,7 +18,8 @@ async fn commit(gateway: &Db, keys: &[&'static str]) {
 }
 
 async fn scan(txn: &mut TxnHandle, order: Order, limit: usize) -> String {
-    let rows = txn.scan_rows(("a".into(), "z".into()), order, limit, None).await.expect("read");
+    let rows =
+        txn.read_span(("a".into(), "z".into()), order, limit, Access::Plain).await.expect("read");
     rows.iter().map(|(key, _)| String::from_utf8_lossy(key).into_owned()).collect()
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::mutant::Mutant;
-use txn::db::{Db, RowLock, Txn, TxnOptions};
+use txn::db::{Access, Condition, Db, RowLock, Txn, TxnOptions, Unlocked};
 
 use super::async_locks::{KEY_SHARE, block, commit, start};
 
@@ -24,9 +24,9 @@ async fn a_fence_is_above_a_referrer_with_a_fast_clock() {
         let (_cluster, db) = start(mutant).await;
         let mut referrer = db.begin(TxnOptions::default());
         let later = referrer.read_ts().saturating_add(Duration::from_millis(50));
-        referrer.commit_after(later);
+        referrer.require(Condition::After(later));
         assert_eq!(referrer.try_catch_up().await, Ok(true));
-        referrer.get_locked("a".into(), KEY_SHARE).await.unwrap();
+        referrer.read("a".into(), Access::Lock(KEY_SHARE)).await.unwrap();
         let read = referrer.read_ts();
         referrer.rollback();
         referrer.released().await;
@@ -40,12 +40,12 @@ async fn a_read_without_a_lock_breaks_a_lost_fence() {
         let (cluster, db) = start(mutant).await;
         let (txn, row) = (remover(&db).await, Bytes::from("a"));
         let local = db.clone().beside(cluster.server().local_server());
-        assert_eq!(local.begin(TxnOptions::default()).get_unlocked(&row), Ok(None));
+        assert_eq!(local.begin(TxnOptions::default()).get_unlocked(&row, Unlocked::Read), Ok(None));
         cluster.change_lease(b"a");
         // A locking read makes the new leaseholder load its stored locks.
         let mut referrer = local.begin(TxnOptions::default());
-        referrer.get_for_update("d".into()).await.unwrap();
-        assert!(referrer.get_unlocked(&row).unwrap().is_some());
+        referrer.read("d".into(), Access::FOR_UPDATE).await.unwrap();
+        assert!(referrer.get_unlocked(&row, Unlocked::Read).unwrap().is_some());
         assert_eq!(commit(txn, &[]).await.is_ok(), mutant.is_some());
     }
 }

@@ -12,7 +12,7 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::range::size::SizeScan;
 use tokio::time::{Instant, sleep};
 use txn::api::{LockStrength, TXN_EXPIRY, WaitPolicy};
-use txn::db::{Db, RowLock, Txn, TxnOptions};
+use txn::db::{Access, Db, RowLock, Txn, TxnOptions};
 use txn::feed::FeedOptions;
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
@@ -20,7 +20,7 @@ use super::deferred::{MOMENT, leftovers, warm_up};
 use super::end_to_end::{bytes, db, get, number};
 
 async fn increment(txn: &mut Txn, key: &'static str) {
-    let value = number(txn.get_for_update(key.into()).await.expect("locked"));
+    let value = number(txn.read(key.into(), Access::FOR_UPDATE).await.expect("locked"));
     txn.put(key.into(), bytes(value + 1)).expect("small");
 }
 
@@ -91,7 +91,7 @@ async fn the_intent_survives_a_successor_that_rolls_back() {
     let share =
         RowLock { strength: LockStrength::Share, policy: WaitPolicy::Block, ..RowLock::UPDATE };
     let mut reader = db.begin(TxnOptions::default());
-    assert_eq!(number(reader.get_locked("z".into(), share).await.expect("locked")), 1);
+    assert_eq!(number(reader.read("z".into(), Access::Lock(share)).await.expect("locked")), 1);
     assert_eq!(cluster.count(Space::Lock), 0);
 }
 

@@ -8,7 +8,7 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::api::RequestKind;
-use txn::db::{Config, Db, Replicate, Txn, TxnError, TxnOptions};
+use txn::db::{Access, Config, Db, Replicate, Txn, TxnError, TxnOptions};
 use txn_testing::{FaultTrigger, LocalCluster, ProposalFault, SendFault};
 
 use super::end_to_end::{bytes, get};
@@ -71,7 +71,7 @@ async fn a_joint_commit_waits_for_a_lock_on_another_range() {
     for (millis, writes_intents) in [(500, false), (3_000, true)] {
         let (cluster, db) = start();
         let mut holder = db.begin(TxnOptions::default());
-        holder.get_for_update("z".into()).await.expect("free");
+        holder.read("z".into(), Access::FOR_UPDATE).await.expect("free");
         let mut txn = writing(&db);
         let commit = tokio::spawn(async move { txn.commit().await });
         sleep(Duration::from_millis(millis)).await;
@@ -86,7 +86,7 @@ async fn a_joint_commit_waits_for_a_lock_on_another_range() {
 async fn a_joint_commit_releases_locks_on_ranges_that_it_does_not_write() {
     let (cluster, db) = start();
     let mut txn = db.begin(TxnOptions::default());
-    txn.with(Replicate::Always).get_for_update("z".into()).await.expect("free");
+    txn.with(Replicate::Always).read("z".into(), Access::FOR_UPDATE).await.expect("free");
     txn.put("a".into(), bytes(1)).expect("small");
     assert_eq!(cluster.count(Space::Held), 1);
     txn.commit().await.expect("committed");

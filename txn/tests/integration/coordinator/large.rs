@@ -9,7 +9,7 @@ use kv::env::Rng;
 use kv::keys::Space;
 use txn::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, RequestKind};
 use txn::coordinator::Savepoint;
-use txn::db::{Config, Db, RowLock, TxnError, TxnHandle, TxnOptions};
+use txn::db::{Access, Config, Db, Flush, RowLock, TxnError, TxnHandle, TxnOptions, bulk, written};
 use txn_testing::{LocalCluster, TestRng};
 
 fn db(cluster: &Arc<LocalCluster>, flush_keys: usize) -> Db {
@@ -46,9 +46,9 @@ async fn commit_is_atomic_after_flushes() {
     let db = db(&cluster, 3);
     let mut txn = db.begin(TxnOptions::default());
     for n in 0..60 {
-        txn.get_for_update(key(n)).await.unwrap();
+        txn.read(key(n), Access::FOR_UPDATE).await.unwrap();
         txn.put(key(n), "new".into()).unwrap();
-        txn.make_room().await.unwrap();
+        txn.flush(Flush::IfFull).await.unwrap();
         assert_eq!(txn.get(key(n / 2)).await.unwrap(), Some("new".into()));
     }
     assert!(cluster.count(Space::Lock) > 50, "sent before the commit");
@@ -79,9 +79,9 @@ async fn the_next_writes_are_made_while_the_last_are_replicated() {
     let begun = cluster.env.clock.monotonic();
     for n in 0..10 {
         tokio::time::sleep(STEP).await;
-        txn.get_for_update(key(n)).await.unwrap();
+        txn.read(key(n), Access::FOR_UPDATE).await.unwrap();
         txn.put(key(n), "new".into()).unwrap();
-        txn.make_room().await.unwrap();
+        txn.flush(Flush::IfFull).await.unwrap();
     }
     assert_eq!(all(&mut txn).await.len(), 10);
     // Ten batches, the replication of the last, and the liveness heartbeat
@@ -99,7 +99,7 @@ async fn acknowledged_unapplied_intents_are_resolved() {
     let mut txn = db.begin(TxnOptions::default());
     for n in 0..60 {
         txn.put(key(n), "new".into()).unwrap();
-        txn.make_room().await.unwrap();
+        txn.flush(Flush::IfFull).await.unwrap();
     }
     txn.commit().await.unwrap();
     // Check before reading, since a reader could resolve leftover intents.
@@ -115,7 +115,7 @@ async fn rollback_removes_flushed_intents() {
         let mut txn = db.begin(TxnOptions::default());
         for n in 0..40 {
             txn.put(key(n), "new".into()).unwrap();
-            txn.make_room().await.unwrap();
+            txn.flush(Flush::IfFull).await.unwrap();
         }
         if dropped {
             drop(txn)
@@ -137,8 +137,8 @@ async fn pinned_reads_ignore_later_writes() {
     let statement = txn.savepoint().unwrap();
     txn.pin();
     let writes = (1..4).map(|n| (key(n), Some(Bytes::from("within"))));
-    txn.write_through(writes).await.unwrap();
-    txn.write_through([(key(9), None)]).await.unwrap();
+    bulk::write_through(&mut txn, writes).await.unwrap();
+    bulk::write_through(&mut txn, [(key(9), None)]).await.unwrap();
     let seen = |value: &'static str| Some(Bytes::from(value));
     assert_eq!(txn.get(key(1)).await.unwrap(), seen("before"));
     assert_eq!(all(&mut txn).await.len(), 1);
@@ -146,11 +146,12 @@ async fn pinned_reads_ignore_later_writes() {
     let (newest, written) = txn.lock_newest(&keys, RowLock::UPDATE, None).await.unwrap();
     assert_eq!(newest, [seen("within"), seen("within"), None]);
     assert_eq!(written.into_iter().collect::<Vec<_>>(), [key(1), key(3)]);
-    let written = txn.written_since_pin(&[key(0), key(1), key(2), key(9)]).await.unwrap();
+    let written =
+        written::written_since_pin(&mut txn, &[key(0), key(1), key(2), key(9)]).await.unwrap();
     assert_eq!(written.into_iter().collect::<Vec<_>>(), [key(1), key(2), key(9)]);
     txn.rollback_to(statement).unwrap();
     assert_eq!(txn.get(key(1)).await.unwrap(), seen("before"));
-    assert_eq!(txn.get_many(&[key(2), key(9)]).await.unwrap(), [None, None]);
+    assert_eq!(txn.read_many(&[key(2), key(9)], Access::Plain).await.unwrap(), [None, None]);
     txn.release(statement).unwrap();
     txn.commit().await.unwrap();
     assert_eq!(all(&mut db.begin(TxnOptions::default())).await.len(), 1);
@@ -182,7 +183,7 @@ async fn savepoints_survive_flushes() {
                     txn.delete(at.clone()).unwrap();
                     model.remove(&at);
                 }
-                4 | 5 => txn.make_room().await.unwrap(),
+                4 | 5 => txn.flush(Flush::IfFull).await.unwrap(),
                 6 => marks.push((txn.savepoint().unwrap(), model.clone())),
                 7 if !marks.is_empty() => {
                     marks.truncate(rng.below(marks.len() as u64) as usize + 1);
@@ -246,11 +247,11 @@ async fn the_largest_value_is_written_and_changed_and_a_larger_one_is_refused_at
     let long = value(MAX_KEY_BYTES + 1);
     let refused = TxnError::KeyTooLarge { bytes: long.len() };
     assert_eq!(txn.put(long.clone(), value(1)), Err(refused.clone()));
-    assert_eq!(txn.get_for_update(long.clone()).await, Err(refused));
+    assert_eq!(txn.read(long.clone(), Access::FOR_UPDATE).await, Err(refused));
     assert_eq!(cluster.sent().len(), sent);
     // An overlong key is never found, but works as a scan bound.
     assert_eq!(txn.get(long.clone()).await, Ok(None));
-    assert_eq!(txn.get_many(&[long.clone(), key(1)]).await.unwrap()[0], None);
+    assert_eq!(txn.read_many(&[long.clone(), key(1)], Access::Plain).await.unwrap()[0], None);
     assert_eq!(txn.scan("a".into(), long.clone(), 9).await.unwrap().len(), 5);
     assert!(txn.scan(long, "z".into(), 9).await.unwrap().is_empty());
     txn.put(value(MAX_KEY_BYTES), value(1)).unwrap();

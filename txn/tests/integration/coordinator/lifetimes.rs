@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::api::SendError;
 use txn::api::TxnStatus;
-use txn::db::{Config, Db, RetryCause, TxnError, TxnOptions};
+use txn::db::{Access, Config, Db, RetryCause, TxnError, TxnOptions};
 
 use super::fake::{Fate, World, ends_with};
 
@@ -21,7 +21,7 @@ async fn seconds(count: u64) {
 async fn an_abort_by_others_reaches_the_next_operation_and_one_that_waits() {
     let world = World::new(&[]);
     let mut txn = world.db().begin(TxnOptions::default());
-    txn.get_for_update(b("a")).await.expect("fine");
+    txn.read(b("a"), Access::FOR_UPDATE).await.expect("fine");
     seconds(1).await;
     for record in world.state.lock().expect("no panic").records.values_mut() {
         record.status = TxnStatus::Aborted as i32;
@@ -30,7 +30,7 @@ async fn an_abort_by_others_reaches_the_next_operation_and_one_that_waits() {
     assert!(txn.put(b("a"), b("1")).expect_err("aborted").is_retry());
 
     let mut txn = world.db().begin(TxnOptions::default());
-    txn.get_for_update(b("a")).await.expect("fine");
+    txn.read(b("a"), Access::FOR_UPDATE).await.expect("fine");
     let aborter = world.clone();
     world.hook(move |batch| {
         if ends_with(batch, "lock") {
@@ -42,7 +42,9 @@ async fn an_abort_by_others_reaches_the_next_operation_and_one_that_waits() {
         Fate::Normal
     });
     let begun = world.env.clock.monotonic();
-    assert!(txn.get_for_update(b("b")).await.expect_err("a deadlock's victim").is_retry());
+    assert!(
+        txn.read(b("b"), Access::FOR_UPDATE).await.expect_err("a deadlock's victim").is_retry()
+    );
     assert!(world.env.clock.monotonic() - begun < Duration::from_secs(3));
 }
 

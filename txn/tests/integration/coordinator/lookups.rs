@@ -8,7 +8,9 @@ use bytes::Bytes;
 use kv::keys::Space;
 use txn::api::{LockStrength, RequestKind};
 use txn::coordinator::RowLock;
-use txn::db::{Db, Isolation, StatementOptions, Txn, TxnOptions};
+use txn::db::{
+    Access, Condition, Db, Isolation, StatementOptions, Txn, TxnOptions, Unlocked, bulk,
+};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -45,9 +47,9 @@ async fn reference(db: &Db, child: &'static str) -> Txn {
     let mut txn =
         db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
     txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
-    assert_eq!(txn.get_for_update(child.into()).await, Ok(None));
+    assert_eq!(txn.read(child.into(), Access::FOR_UPDATE).await, Ok(None));
     let shared = RowLock { strength: LockStrength::KeyShare, ..RowLock::UPDATE };
-    assert!(txn.get_locked(PARENT, shared).await.unwrap().is_some());
+    assert!(txn.read(PARENT, Access::Lock(shared)).await.unwrap().is_some());
     txn.put(child.into(), bytes(1)).unwrap();
     txn
 }
@@ -60,8 +62,8 @@ async fn an_update_takes_one_lookup_with_or_without_a_lock_and_from_any_node() {
     {
         let (mut txn, sent) = (gateway.begin(TxnOptions::default()), cluster.sent().len());
         let value = match locks {
-            true => txn.get_for_update(ROW).await.unwrap(),
-            false => txn.get_unlocked(&ROW).unwrap().expect("the row is free"),
+            true => txn.read(ROW, Access::FOR_UPDATE).await.unwrap(),
+            false => txn.get_unlocked(&ROW, Unlocked::Read).unwrap().expect("the row is free"),
         };
         txn.put(ROW, bytes(number(value) + 1)).unwrap();
         txn.commit().await.unwrap();
@@ -93,7 +95,7 @@ async fn many_rows_are_locked_written_and_read_without_a_request_or_a_second_loo
     for round in 0..2 {
         let mut txn = here.begin(TxnOptions::default());
         cluster.take_work();
-        let values = txn.get_many_for_update(&keys).await.unwrap();
+        let values = txn.read_many(&keys, Access::FOR_UPDATE).await.unwrap();
         assert_eq!(values, vec![(round > 0).then(|| bytes(0)); keys.len()]);
         assert_eq!(cluster.server().locked_keys(), keys.len());
         keys.iter().for_each(|key| txn.put(key.clone(), bytes(round)).unwrap());
@@ -101,7 +103,7 @@ async fn many_rows_are_locked_written_and_read_without_a_request_or_a_second_loo
         let work = cluster.take_work();
         assert_eq!((work.lookups, work.scanned), (keys.len(), 0));
     }
-    let values = here.begin(TxnOptions::default()).get_many(&keys).await.unwrap();
+    let values = here.begin(TxnOptions::default()).read_many(&keys, Access::Plain).await.unwrap();
     assert_eq!(values, vec![Some(bytes(1)); keys.len()]);
     assert_eq!((cluster.sent().len(), cluster.server().locked_keys()), (sent, 0));
 }
@@ -111,8 +113,8 @@ async fn a_lock_of_many_rows_keeps_the_free_ones_and_waits_for_the_holder_of_the
     let ((cluster, here), keys) = (node().await, numbered(40));
     let (mut holder, mut txn) =
         (here.begin(TxnOptions::default()), here.begin(TxnOptions::default()));
-    holder.get_for_update(keys[25].clone()).await.unwrap();
-    let (values, ()) = tokio::join!(txn.get_many_for_update(&keys), async {
+    holder.read(keys[25].clone(), Access::FOR_UPDATE).await.unwrap();
+    let (values, ()) = tokio::join!(txn.read_many(&keys, Access::FOR_UPDATE), async {
         tokio::time::sleep(Duration::from_millis(10)).await;
         assert_eq!(cluster.server().locked_keys(), 26);
         holder.rollback();
@@ -130,7 +132,7 @@ async fn a_removal_of_the_parent_commits_above_a_reference_that_kept_its_lock() 
     let mut remover = here.begin(TxnOptions::default());
     let mut referrer = reference(&here, "a").await;
     tokio::time::sleep(Duration::from_millis(10)).await;
-    referrer.commit_after(here.begin(TxnOptions::default()).read_ts());
+    referrer.require(Condition::After(here.begin(TxnOptions::default()).read_ts()));
     let referenced = referrer.commit().await.unwrap();
     remover.delete(PARENT).unwrap();
     assert!(remover.commit().await.unwrap() > referenced);
@@ -152,7 +154,9 @@ async fn a_reference_fails_if_its_lock_was_lost_and_the_parent_removed() {
 #[tokio::test(start_paused = true)]
 async fn a_record_forgets_its_version_at_a_write_and_with_the_lease() {
     let (cluster, here) = node().await;
-    let peek = || here.begin(TxnOptions::default()).get_unlocked(&ROW).unwrap().map(number);
+    let peek = || {
+        here.begin(TxnOptions::default()).get_unlocked(&ROW, Unlocked::Read).unwrap().map(number)
+    };
     assert_eq!((peek(), peek(), lookups(&cluster)), (Some(1), Some(1), 1));
     set(&db(&cluster), ROW, 2).await;
     assert_eq!(peek(), Some(2));
@@ -165,7 +169,7 @@ async fn a_record_forgets_its_version_at_a_write_and_with_the_lease() {
     assert_eq!((peek(), lookups(&cluster)), (Some(2), 1));
     // The version goes with the resolution of an intent, too.
     let mut large = here.begin(TxnOptions::default());
-    large.write_through([(ROW, Some(bytes(3)))]).await.unwrap();
+    bulk::write_through(&mut large, [(ROW, Some(bytes(3)))]).await.unwrap();
     large.commit().await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(peek(), Some(3));
@@ -176,7 +180,9 @@ async fn a_record_forgets_its_version_at_a_write_and_with_the_lease() {
 async fn an_ascending_key_needs_no_lookup_and_no_stored_key_counts_as_vacant() {
     let (cluster, here) = node().await;
     let id = |n: u16| Bytes::from([&b"id"[..], &n.to_be_bytes()].concat());
-    let peek = |n| here.begin(TxnOptions::default()).get_unlocked(&id(n)).unwrap().unwrap();
+    let peek = |n| {
+        here.begin(TxnOptions::default()).get_unlocked(&id(n), Unlocked::Read).unwrap().unwrap()
+    };
     set(&here, id(300), 1).await;
     for n in 0..100 {
         set(&here, id(n), 1).await;
@@ -187,7 +193,7 @@ async fn an_ascending_key_needs_no_lookup_and_no_stored_key_counts_as_vacant() {
     // Another gateway's commit, and the resolution of an intent.
     set(&db(&cluster), id(150), 2).await;
     let mut large = here.begin(TxnOptions::default());
-    large.write_through([(id(200), Some(bytes(3)))]).await.unwrap();
+    bulk::write_through(&mut large, [(id(200), Some(bytes(3)))]).await.unwrap();
     large.commit().await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!([150, 200, 201].map(peek), [Some(bytes(2)), Some(bytes(3)), None]);

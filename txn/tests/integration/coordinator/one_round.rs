@@ -8,7 +8,10 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::api::{ErrorKind, Request, RequestKind};
-use txn::db::{Db, Isolation, RowLock, StatementOptions, Txn, TxnError, TxnOptions};
+use txn::db::{
+    Access, Db, Isolation, Prefetch, RowLock, StatementOptions, Txn, TxnError, TxnOptions,
+    lock_ahead,
+};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::async_locks::{KEY_SHARE, block, commit, is_locked, set, start};
@@ -19,7 +22,7 @@ async fn pushed(db: &Db, isolation: Isolation, changes_read: bool) -> Txn {
     let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
     txn.configure(StatementOptions { protects_locks: true, ..txn.options() });
     txn.get("a".into()).await.unwrap();
-    txn.get_locked("b".into(), KEY_SHARE).await.unwrap();
+    txn.read("b".into(), Access::Lock(KEY_SHARE)).await.unwrap();
     if changes_read {
         set(db, "a", Some(7)).await;
     }
@@ -91,14 +94,14 @@ async fn locks_ahead_answer_their_reads_or_are_all_released() {
     let wanted = || vec![("b".into(), RowLock::UPDATE), ("n".into(), KEY_SHARE)];
     let holder = block(&db, &[("b", RowLock::UPDATE)]).await;
     let mut txn = block(&db, &[]).await;
-    txn.lock_ahead(wanted()).await.unwrap();
+    lock_ahead::request_locks(&mut txn, wanted()).await.unwrap();
     assert!(!is_locked(&db, "n").await);
     commit(holder, &[]).await.unwrap();
 
-    txn.lock_ahead(wanted()).await.unwrap();
+    lock_ahead::request_locks(&mut txn, wanted()).await.unwrap();
     let before = cluster.sent().len();
-    assert_eq!(txn.get_for_update("b".into()).await, Ok(None));
-    assert_eq!(txn.get_locked("n".into(), KEY_SHARE).await, Ok(Some(bytes(1))));
+    assert_eq!(txn.read("b".into(), Access::FOR_UPDATE).await, Ok(None));
+    assert_eq!(txn.read("n".into(), Access::Lock(KEY_SHARE)).await, Ok(Some(bytes(1))));
     assert_eq!(cluster.sent().len(), before);
     assert!(is_locked(&db, "n").await);
     // The commit checks such a lock like any other.
@@ -138,16 +141,21 @@ async fn reads_ahead_answer_only_at_their_timestamp() {
     for mutant in [None, Some(Mutant::ReadAheadOutlivesView)] {
         let (cluster, db) = start(mutant).await;
         let mut txn = db.begin(TxnOptions::default());
-        txn.read_ahead(&["a".into().."c".into(), "n".into().."n\0".into()], None).await.unwrap();
-        assert!(!txn.has_read());
+        txn.prefetch(&["a".into().."c".into(), "n".into().."n\0".into()], Prefetch::Ahead(None))
+            .await
+            .unwrap();
+        assert!(!txn.reads().has_read);
         txn.put("b".into(), bytes(5)).unwrap();
         let before = cluster.sent().len();
         assert_eq!(txn.scan("a".into(), "c".into(), 9).await.unwrap().len(), 2);
-        assert_eq!(txn.peek("n".into()).await, Ok(Some(bytes(1))));
-        assert!(txn.has_read() && cluster.sent().len() == before);
+        assert_eq!(txn.read("n".into(), Access::Peek).await, Ok(Some(bytes(1))));
+        assert!(txn.reads().has_read && cluster.sent().len() == before);
         set(&db, "n", Some(2)).await;
         txn.catch_up().await.unwrap();
-        assert_eq!(txn.peek("n".into()).await == Ok(Some(bytes(2))), mutant.is_none());
+        assert_eq!(
+            txn.read("n".into(), Access::Peek).await == Ok(Some(bytes(2))),
+            mutant.is_none()
+        );
     }
 }
 
@@ -159,7 +167,7 @@ async fn a_one_phase_commit_removes_the_record_of_its_heartbeats_even_after_a_sp
         let (cluster, db) = start(mutant).await;
         sleep(Duration::from_secs(3)).await;
         let mut txn = db.begin(TxnOptions::default());
-        txn.get_for_update("c".into()).await.unwrap();
+        txn.read("c".into(), Access::FOR_UPDATE).await.unwrap();
         sleep(Duration::from_millis(1_500)).await;
         assert_eq!(cluster.count(Space::RangeLocal), 1);
         if splits {

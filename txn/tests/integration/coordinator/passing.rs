@@ -8,7 +8,8 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use txn::api::RequestKind;
 use txn::db::{
-    Db, Isolation, StatementOptions, Txn, TxnError, TxnHandle, TxnOptions, Validate, Writers,
+    Access, Db, Isolation, StatementOptions, Txn, TxnError, TxnHandle, TxnOptions, Validate,
+    Writers, bulk,
 };
 use txn::feed::{FeedOptions, History};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
@@ -29,7 +30,7 @@ async fn set(db: &Db, key: &'static str, value: i64) {
 async fn writer(db: &Db, key: &'static str, isolation: Isolation) -> Txn {
     set(db, key, 1).await;
     let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
-    txn.write_through([(key.into(), Some(bytes(2)))]).await.unwrap();
+    bulk::write_through(&mut txn, [(key.into(), Some(bytes(2)))]).await.unwrap();
     txn
 }
 
@@ -105,7 +106,7 @@ async fn scans_refreshes_and_history_pass_many_writers() {
     for n in 0..40 {
         let mut txn = db.begin(TxnOptions::default());
         let rows = (0..20).map(|row| (Bytes::from(format!("l{row:02}/{n}")), Some(bytes(2))));
-        txn.write_through(rows.chain([(format!("x{n}").into(), None)])).await.unwrap();
+        bulk::write_through(&mut txn, rows.chain([(format!("x{n}").into(), None)])).await.unwrap();
         writers.push(txn);
     }
     let mut reader = reader(&db);
@@ -146,7 +147,7 @@ async fn locks_and_checks_still_wait() {
     let cluster = LocalCluster::new();
     let _writer = writer(&db(&cluster), "a", Isolation::Serializable).await;
     let [mut locks, mut relies, mut checks] = [(); 3].map(|()| reader(&db(&cluster)));
-    assert_eq!(locks.get_for_update("a".into()).await, Err(TxnError::LockTimeout));
+    assert_eq!(locks.read("a".into(), Access::FOR_UPDATE).await, Err(TxnError::LockTimeout));
     for txn in [&mut *relies.with(Validate::AtCommit), &mut *checks.with(Writers::Wait)] {
         assert_eq!(read(txn, "a").await, Err(TxnError::LockTimeout));
     }
@@ -183,8 +184,8 @@ async fn a_reader_that_will_pass_a_writer_is_in_no_deadlock_with_it() {
     let db = db(&LocalCluster::new());
     let mut writer = writer(&db, "a", Isolation::ReadCommitted).await;
     let mut holder = reader(&db);
-    holder.get_for_update("b".into()).await.unwrap();
-    let waiting = tokio::spawn(async move { writer.get_for_update("b".into()).await });
+    holder.read("b".into(), Access::FOR_UPDATE).await.unwrap();
+    let waiting = tokio::spawn(async move { writer.read("b".into(), Access::FOR_UPDATE).await });
     pause(1).await;
     assert_eq!(read(&mut holder, "a").await, Ok(1));
     holder.rollback();

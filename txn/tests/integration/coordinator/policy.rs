@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use txn::db::{At, Db, Isolation, OwnWrites, Txn, TxnOptions, Validate, Writers};
+use txn::db::{
+    At, Db, Isolation, OwnWrites, StatementSnapshot, Txn, TxnOptions, Validate, Writers, bulk,
+};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -22,7 +24,7 @@ async fn a_dropped_read_leaves_no_policy_behind() {
     let db = db(&LocalCluster::new());
     set(&db, "a", 1).await;
     let mut writer = db.begin(TxnOptions::default());
-    writer.write_through([("a".into(), Some(bytes(2)))]).await.unwrap();
+    bulk::write_through(&mut writer, [("a".into(), Some(bytes(2)))]).await.unwrap();
     let mut reader = db.begin(TxnOptions::default());
     let waiting = async { reader.with(Writers::Wait).get("a".into()).await };
     assert!(tokio::time::timeout(Duration::from_secs(1), waiting).await.is_err());
@@ -54,7 +56,7 @@ async fn a_nested_statement_enters_no_snapshot_if_its_caller_reads_the_latest_ro
     let db = db(&LocalCluster::new());
     set(&db, "a", 1).await;
     let mut txn = read_committed(&db);
-    let mut snapshot = txn.take_snapshot();
+    let mut snapshot = StatementSnapshot::take(&mut txn);
     set(&db, "a", 2).await;
     txn.catch_up().await.unwrap();
     for (outer, expected) in [(At::Latest, 2), (At::Transaction, 1)] {

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use kv::api::SendError;
 use kv::mutant::Mutant;
 use txn::api::{ErrorKind, RequestKind};
-use txn::db::{Config, TxnError, TxnOptions};
+use txn::db::{Access, Config, TxnError, TxnOptions};
+use txn::mvcc::Order;
 
 use super::fake::{Fate, World};
 
@@ -23,7 +24,11 @@ async fn a_reverse_scan_finds_the_range_that_ends_it() {
     let ends = ["c", "c\0", "c\0\0", "c\0\0\0", "ca", "cz", "cz\0", "d", "d\0", "d\u{1}", "e"];
     for end in ends {
         let mut txn = world.db().begin(TxnOptions::default());
-        let rows = txn.scan_reverse(b("a"), b(end), 99).await.expect("fine");
+        let rows = txn
+            .read_span((b("a"), b(end)), Order::Descending, 99, Access::Plain)
+            .await
+            .expect("fine")
+            .to_vec();
         let keys: Vec<Bytes> = rows.into_iter().map(|row| row.key).collect();
         let below: Vec<Bytes> =
             splits.iter().rev().filter(|key| **key < end).map(|k| b(k)).collect();
@@ -174,7 +179,10 @@ async fn a_resume_key_outside_of_the_span_is_refused() {
     let db = txn::db::Db::new(world.env.clone(), routing, Config::default());
     let scanned = db.begin(TxnOptions::default()).scan(b("a"), b("c"), 5).await;
     assert!(matches!(scanned, Err(TxnError::Invalid(_))));
-    let scanned = db.begin(TxnOptions::default()).scan_reverse(b("a"), b("c"), 5).await;
+    let scanned = db
+        .begin(TxnOptions::default())
+        .read_span((b("a"), b("c")), Order::Descending, 5, Access::Plain)
+        .await;
     assert!(matches!(scanned, Err(TxnError::Invalid(_))));
 }
 
@@ -193,7 +201,7 @@ async fn many_keys_follow_ranges_that_move_and_keep_the_bounds_of_a_batch() {
         Fate::Normal
     });
     let keys: Vec<Bytes> = ["a", "b", "c", "d", "e", "f", "g"].map(b).into();
-    assert_eq!(txn.get_many(&keys).await, Ok(vec![None; 7]));
+    assert_eq!(txn.read_many(&keys, Access::Plain).await, Ok(vec![None; 7]));
     let expected = ["get get get@1", "get get get@1", "get@1", "get get get@2"];
     assert_eq!(world.take_batches(), expected, "the second one was refused");
 }

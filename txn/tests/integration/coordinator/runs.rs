@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kv::keys::Space;
 use kv::mutant::Mutant;
 use txn::db::{
-    Config, Db, Isolation, LockStrength, RowLock, StatementOptions, Txn, TxnError, TxnHandle,
-    TxnOptions,
+    Access, Config, Db, Isolation, LockStrength, RowLock, StatementOptions, Txn, TxnError,
+    TxnHandle, TxnOptions, bulk,
 };
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
@@ -64,7 +64,7 @@ async fn a_deleted_key_costs_a_few_log_bytes_and_no_lookup() {
     set(&cluster, 0..3 * KEYS, "a value of twenty-four b").await;
     cluster.take_work();
     let mut txn = begin(&cluster);
-    txn.write_sorted(writes(3, None)).await.unwrap();
+    bulk::write_sorted(&mut txn, writes(3, None)).await.unwrap();
     txn.commit().await.unwrap();
     let written = cluster.take_work();
     assert_clean(&cluster).await;
@@ -90,7 +90,7 @@ async fn sparse_keys_are_looked_up_instead_of_scanned() {
     let mut txn = begin(&cluster);
     set(&cluster, 0..8 * KEYS, "old").await;
     cluster.take_work();
-    txn.write_sorted(writes(8, Some("new"))).await.unwrap();
+    bulk::write_sorted(&mut txn, writes(8, Some("new"))).await.unwrap();
     pause(1).await;
     let work = cluster.take_work();
     assert!(work.lookups <= KEYS && work.scanned < KEYS, "{work:?}");
@@ -102,7 +102,7 @@ async fn sparse_keys_are_looked_up_instead_of_scanned() {
 async fn a_write_between_the_keys_of_a_run_does_not_wait() {
     let cluster = LocalCluster::new();
     let mut large = begin(&cluster);
-    large.write_sorted(writes(2, Some("large"))).await.unwrap();
+    bulk::write_sorted(&mut large, writes(2, Some("large"))).await.unwrap();
     pause(1).await;
     assert_eq!(cluster.count(Space::Lock), KEYS);
     let began = cluster.env.clock.monotonic();
@@ -116,9 +116,9 @@ async fn a_write_between_the_keys_of_a_run_does_not_wait() {
 async fn after_contention(cluster: &Arc<LocalCluster>) -> usize {
     set(cluster, [9].into_iter(), "old").await;
     let (mut large, mut small) = (begin(cluster), begin(cluster));
-    small.write_through([(key(5), Some("small".into()))]).await.unwrap();
-    small.get_for_update(key(9)).await.unwrap();
-    large.write_sorted(writes(1, Some("large"))).await.unwrap();
+    bulk::write_through(&mut small, [(key(5), Some("small".into()))]).await.unwrap();
+    small.read(key(9), Access::FOR_UPDATE).await.unwrap();
+    bulk::write_sorted(&mut large, writes(1, Some("large"))).await.unwrap();
     pause(1).await;
     assert_eq!(cluster.count(Space::Lock), KEYS - 1);
     let small = async {
@@ -144,8 +144,8 @@ async fn a_deletion_in_a_run_waits_for_a_key_share_lock_and_an_update_does_not()
         set(&cluster, [3].into_iter(), "old").await;
         let (mut large, mut holder) = (begin(&cluster), begin(&cluster));
         let lock = RowLock { strength: LockStrength::KeyShare, ..RowLock::UPDATE };
-        holder.get_locked(key(3), lock).await.unwrap();
-        large.write_sorted(writes(1, value)).await.unwrap();
+        holder.read(key(3), Access::Lock(lock)).await.unwrap();
+        bulk::write_sorted(&mut large, writes(1, value)).await.unwrap();
         pause(1).await;
         assert_eq!(cluster.count(Space::Lock), intents);
     }
@@ -164,7 +164,7 @@ async fn a_run_lands_above_newer_versions_and_reads_also_after_a_split() {
         }
         let other = other.commit().await.unwrap();
         cluster.split("k001000");
-        large.write_sorted(writes(1, Some("large"))).await.unwrap();
+        bulk::write_sorted(&mut large, writes(1, Some("large"))).await.unwrap();
         assert!(large.commit().await.unwrap() > other, "read: {is_read}");
     }
 }
@@ -176,10 +176,10 @@ async fn a_run_does_not_write_a_row_that_changed_after_its_lock_was_lost() {
     let options = TxnOptions { isolation: Isolation::ReadCommitted, ..TxnOptions::default() };
     let mut large = db(&cluster).begin(options);
     large.configure(StatementOptions { protects_locks: true, ..large.options() });
-    large.get_for_update(key(3)).await.unwrap();
+    large.read(key(3), Access::FOR_UPDATE).await.unwrap();
     cluster.change_lease(b"k");
     set(&cluster, [3].into_iter(), "other").await;
-    large.write_sorted(writes(1, Some("large"))).await.unwrap();
+    bulk::write_sorted(&mut large, writes(1, Some("large"))).await.unwrap();
     assert!(large.commit().await.unwrap_err().is_retry());
     assert_eq!(count(&mut begin(&cluster), "other").await, 1);
 }
@@ -189,9 +189,9 @@ async fn a_savepoint_restores_an_earlier_run() {
     let cluster = LocalCluster::with_splits(&["k000700"]);
     let mut txn = begin(&cluster);
     txn.put(key(1), "buffered".into()).unwrap();
-    txn.write_sorted(writes(1, Some("first"))).await.unwrap();
+    bulk::write_sorted(&mut txn, writes(1, Some("first"))).await.unwrap();
     let savepoint = txn.savepoint().unwrap();
-    txn.write_sorted(writes(2, Some("second"))).await.unwrap();
+    bulk::write_sorted(&mut txn, writes(2, Some("second"))).await.unwrap();
     assert_eq!(count(&mut txn, "second").await, KEYS);
     txn.rollback_to(savepoint).unwrap();
     assert_eq!(count(&mut txn, "first").await, KEYS);
@@ -217,8 +217,8 @@ async fn inserts_report_exactly_their_duplicates_however_they_are_delivered() {
             Some(fate) => cluster.meet(FaultTrigger { request: "put run".into(), fate, times: 1 }),
             None => cluster.deliver_twice(),
         }
-        txn.insert_sorted(entries("new")).await.unwrap();
-        let taken = txn.confirm_inserts().await.unwrap();
+        bulk::insert_sorted(&mut txn, entries("new")).await.unwrap();
+        let taken = bulk::confirm_inserts(&mut txn).await.unwrap();
         let positions: Vec<_> = taken.iter().map(|taken| taken.position).collect();
         assert_eq!(positions, [4, 8, 900], "{fault:?}");
         txn.commit().await.unwrap();
@@ -232,8 +232,8 @@ async fn an_insert_waits_for_an_open_insert_of_its_key() {
     for commits in [true, false] {
         let cluster = LocalCluster::new();
         let (mut large, mut small) = (begin(&cluster), begin(&cluster));
-        small.write_through([(key(5), Some("small".into()))]).await.unwrap();
-        large.insert_sorted(entries("large")).await.unwrap();
+        bulk::write_through(&mut small, [(key(5), Some("small".into()))]).await.unwrap();
+        bulk::insert_sorted(&mut large, entries("large")).await.unwrap();
         let end = async {
             pause(100).await;
             if commits {
@@ -241,7 +241,7 @@ async fn an_insert_waits_for_an_open_insert_of_its_key() {
             }
             small.rollback();
         };
-        let (taken, ()) = tokio::join!(large.confirm_inserts(), end);
+        let (taken, ()) = tokio::join!(bulk::confirm_inserts(&mut large), end);
         assert_eq!(taken.unwrap().len(), usize::from(commits));
     }
 }
@@ -250,9 +250,9 @@ async fn an_insert_waits_for_an_open_insert_of_its_key() {
 async fn unconfirmed_inserts_and_unsorted_writes_are_refused() {
     let cluster = LocalCluster::new();
     let mut txn = begin(&cluster);
-    let unsorted = txn.write_sorted(vec![(key(1), None), (key(1), None)]).await;
+    let unsorted = bulk::write_sorted(&mut txn, vec![(key(1), None), (key(1), None)]).await;
     assert!(matches!(unsorted, Err(TxnError::Invalid(_))));
-    txn.insert_sorted(entries("new")).await.unwrap();
+    bulk::insert_sorted(&mut txn, entries("new")).await.unwrap();
     assert!(matches!(txn.commit().await, Err(TxnError::Invalid(_))));
     assert_clean(&cluster).await;
     assert_eq!(cluster.count(Space::Data), 0);
@@ -264,17 +264,20 @@ async fn a_transaction_with_intents_locks_other_local_keys_without_requests() {
     set(&cluster, [1, 3].into_iter(), "old").await;
     let gateway = db(&cluster).beside(cluster.server().local_server());
     let mut large = gateway.begin(TxnOptions::default());
-    large.write_sorted(writes(2, Some("large"))).await.unwrap();
+    bulk::write_sorted(&mut large, writes(2, Some("large"))).await.unwrap();
     // The first read of its own intent confirms the record.
-    assert_eq!(large.get_for_update(key(0)).await.unwrap().unwrap(), "large");
+    assert_eq!(large.read(key(0), Access::FOR_UPDATE).await.unwrap().unwrap(), "large");
     let before = cluster.sent().len();
-    assert_eq!(large.get_for_update(key(1)).await.unwrap().unwrap(), "old");
+    assert_eq!(large.read(key(1), Access::FOR_UPDATE).await.unwrap().unwrap(), "old");
     assert_eq!(cluster.sent().len(), before);
-    let values = large.get_many_for_update(&[2, 3, 4].map(key)).await.unwrap();
+    let values = large.read_many(&[2, 3, 4].map(key), Access::FOR_UPDATE).await.unwrap();
     assert_eq!(values, ["large", "old", "large"].map(|value| Some(Bytes::from(value))));
     let at_once = RowLock { policy: txn::db::WaitPolicy::Error, ..RowLock::UPDATE };
     for n in [1, 3] {
-        assert_eq!(begin(&cluster).get_locked(key(n), at_once).await, Err(TxnError::Locked));
+        assert_eq!(
+            begin(&cluster).read(key(n), Access::Lock(at_once)).await,
+            Err(TxnError::Locked)
+        );
     }
     large.commit().await.unwrap();
     assert_clean(&cluster).await;

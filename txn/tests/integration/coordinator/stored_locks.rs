@@ -11,8 +11,8 @@ use kv::mutant::Mutant;
 use tokio::time::sleep;
 use txn::db::LockStrength::{KeyShare, NoKeyUpdate, Share, Update};
 use txn::db::{
-    Config, Db, Isolation, LockStrength, RowLock, StatementOptions, Txn, TxnError, TxnHandle,
-    TxnOptions, WaitPolicy,
+    Access, Config, Db, Flush, Isolation, LockStrength, RowLock, StatementOptions, Txn, TxnError,
+    TxnHandle, TxnOptions, WaitPolicy, bulk,
 };
 use txn::mvcc::Order;
 use txn_testing::{CrashableScope, LocalCluster, TestRng, paused_time};
@@ -63,7 +63,8 @@ fn begin(db: &Db, isolation: Isolation) -> Txn {
 }
 
 async fn lock_all(txn: &mut TxnHandle, lock: RowLock) -> Result<Vec<Bytes>, TxnError> {
-    let rows = txn.scan_rows(("k".into(), "l".into()), Order::Ascending, usize::MAX, Some(lock));
+    let rows =
+        txn.read_span(("k".into(), "l".into()), Order::Ascending, usize::MAX, Access::Lock(lock));
     Ok(rows.await?.to_vec().into_iter().map(|row| row.key).collect())
 }
 
@@ -88,7 +89,7 @@ async fn locks_beyond_the_table_exclude_others_from_exactly_their_rows() {
     for (isolation, max_locks) in LEVELS.into_iter().flat_map(|it| [(it, 5), (it, 1_000)]) {
         let (cluster, db) = start(config(TABLE_KEYS, max_locks), 200).await;
         let mut large = begin(&db, isolation);
-        large.get_many_for_update(&keys((0..200).step_by(2))).await.unwrap();
+        large.read_many(&keys((0..200).step_by(2)), Access::FOR_UPDATE).await.unwrap();
         let events: [&dyn Fn(); 4] =
             [&|| {}, &|| cluster.split("k0100"), &|| cluster.change_lease(&key(0)), &|| {
                 cluster.merge(&key(100))
@@ -100,9 +101,12 @@ async fn locks_beyond_the_table_exclude_others_from_exactly_their_rows() {
             assert_eq!(free_rows(&db, KeyShare).await, keys((1..200).step_by(2)));
             assert!(cluster.server().locked_keys() <= 2 * TABLE_KEYS);
             let (mut first, mut second) = (begin(&db, isolation), begin(&db, isolation));
-            first.get_for_update(key(1)).await.unwrap();
+            first.read(key(1), Access::FOR_UPDATE).await.unwrap();
             for n in [1, 198] {
-                assert_eq!(second.get_for_update(key(n)).await, Err(TxnError::LockTimeout));
+                assert_eq!(
+                    second.read(key(n), Access::FOR_UPDATE).await,
+                    Err(TxnError::LockTimeout)
+                );
             }
             first.put(key(1), "new".into()).unwrap();
             first.commit().await.unwrap();
@@ -117,14 +121,16 @@ async fn every_kind_of_write_waits_for_a_spilled_lock() {
     for kind in ["commit", "window", "run", "span"] {
         let (cluster, db) = start(config(0, 0), 40).await;
         let mut holder = begin(&db, Isolation::Serializable);
-        holder.get_locked(key(0), waiting(Share)).await.unwrap();
+        holder.read(key(0), Access::Lock(waiting(Share))).await.unwrap();
         assert_eq!(cluster.server().locked_keys(), 0);
         let mut writer = begin(&db, Isolation::Serializable);
         match kind {
             "commit" => writer.put(key(0), "new".into()).unwrap(),
             "window" => (0..40).for_each(|n| writer.delete(key(n)).unwrap()),
-            "run" => writer.write_sorted(vec![(key(0), None), (key(1), None)]).await.unwrap(),
-            _ => writer.delete_spans([(key(0), key(40))]).unwrap(),
+            "run" => {
+                bulk::write_sorted(&mut writer, vec![(key(0), None), (key(1), None)]).await.unwrap()
+            }
+            _ => bulk::delete_spans(&mut writer, [(key(0), key(40))]).unwrap(),
         }
         assert!(writer.commit().await.is_err(), "{kind}");
         holder.commit().await.unwrap();
@@ -136,9 +142,10 @@ async fn every_kind_of_write_waits_for_a_spilled_lock() {
 async fn a_deadlock_over_spilled_locks_has_one_victim() {
     let (cluster, db) = start(config(0, 0), 2).await;
     let [mut a, mut b] = [(); 2].map(|()| begin(&db, Isolation::Serializable));
-    a.get_for_update(key(0)).await.unwrap();
-    b.get_for_update(key(1)).await.unwrap();
-    let results = tokio::join!(a.get_for_update(key(1)), b.get_for_update(key(0)));
+    a.read(key(0), Access::FOR_UPDATE).await.unwrap();
+    b.read(key(1), Access::FOR_UPDATE).await.unwrap();
+    let results =
+        tokio::join!(a.read(key(1), Access::FOR_UPDATE), b.read(key(0), Access::FOR_UPDATE));
     assert!(matches!(results, (Ok(_), Err(TxnError::Deadlock { .. }))), "{results:?}");
     a.commit().await.unwrap();
     assert_clean(&cluster).await;
@@ -155,7 +162,7 @@ async fn rollbacks_and_commits_release_several_batches_of_locks() {
             (cluster.count(Space::Held), cluster.server().locked_keys() <= TABLE_KEYS),
             (2_100, true)
         );
-        txn.write_through([5, 1_500, 2_099].map(|n| (key(n), None))).await.unwrap();
+        bulk::write_through(&mut txn, [5, 1_500, 2_099].map(|n| (key(n), None))).await.unwrap();
         if rolls_back {
             txn.rollback_to(savepoint).unwrap();
             txn.released().await;
@@ -178,7 +185,7 @@ async fn a_range_removes_the_spilled_locks_of_a_failed_gateway_and_then_stops_lo
     for _ in 0..4 {
         sleep(Duration::from_secs(6)).await;
         cluster.take_work();
-        db.begin(TxnOptions::default()).get_for_update("k0050x".into()).await.unwrap();
+        db.begin(TxnOptions::default()).read("k0050x".into(), Access::FOR_UPDATE).await.unwrap();
         lookups.push(cluster.take_work().lookups);
     }
     assert_eq!(cluster.count(Space::Held), 0);
@@ -190,15 +197,24 @@ async fn for_key_share_passes_a_flushed_update_and_then_holds_off_a_deletion() {
     for isolation in LEVELS {
         let (_cluster, db) = start(Config::default(), 1).await;
         let (mut writer, mut referrer) = (begin(&db, isolation), begin(&db, isolation));
-        writer.get_locked(key(0), waiting(NoKeyUpdate)).await.unwrap();
-        writer.write_through([(key(0), Some("new".into()))]).await.unwrap();
-        assert_eq!(referrer.get_locked(key(0), waiting(KeyShare)).await, Ok(Some("old".into())));
+        writer.read(key(0), Access::Lock(waiting(NoKeyUpdate))).await.unwrap();
+        bulk::write_through(&mut writer, [(key(0), Some("new".into()))]).await.unwrap();
+        assert_eq!(
+            referrer.read(key(0), Access::Lock(waiting(KeyShare))).await,
+            Ok(Some("old".into()))
+        );
         let savepoint = writer.savepoint().unwrap();
-        assert_eq!(writer.write_through([(key(0), None)]).await, Err(TxnError::LockTimeout));
+        assert_eq!(
+            bulk::write_through(&mut writer, [(key(0), None)]).await,
+            Err(TxnError::LockTimeout)
+        );
         writer.rollback_to(savepoint).unwrap();
         writer.commit().await.unwrap();
         let mut later = begin(&db, isolation);
-        assert_eq!(later.get_locked(key(0), waiting(KeyShare)).await, Ok(Some("new".into())));
+        assert_eq!(
+            later.read(key(0), Access::Lock(waiting(KeyShare))).await,
+            Ok(Some("new".into()))
+        );
         referrer.put("child".into(), "row".into()).unwrap();
         referrer.commit().await.unwrap();
     }
@@ -209,12 +225,15 @@ async fn a_rollback_wakes_the_waiter_of_an_undone_intent() {
     let (_cluster, db) = start(Config::default(), 1).await;
     let [mut writer, mut waiter] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
     let savepoint = writer.savepoint().unwrap();
-    writer.write_through([(key(0), None)]).await.unwrap();
+    bulk::write_through(&mut writer, [(key(0), None)]).await.unwrap();
     let roll_back = async {
         sleep(Duration::from_millis(100)).await;
         writer.rollback_to(savepoint).unwrap();
     };
-    assert_eq!(tokio::join!(waiter.get_for_update(key(0)), roll_back).0, Ok(Some("old".into())));
+    assert_eq!(
+        tokio::join!(waiter.read(key(0), Access::FOR_UPDATE), roll_back).0,
+        Ok(Some("old".into()))
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,13 +241,13 @@ async fn a_lock_that_the_holders_admit_passes_a_waiter() {
     for strength in [KeyShare, Share, NoKeyUpdate] {
         let (_cluster, db) = start(Config::default(), 1).await;
         let [mut holder, mut waiter] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
-        holder.get_locked(key(0), waiting(KeyShare)).await.unwrap();
+        holder.read(key(0), Access::Lock(waiting(KeyShare))).await.unwrap();
         let pass = Box::pin(async {
             sleep(Duration::from_millis(50)).await;
             assert_eq!(free_rows(&db, strength).await, [key(0)]);
             holder.rollback();
         });
-        tokio::join!(waiter.get_for_update(key(0)), pass).0.unwrap();
+        tokio::join!(waiter.read(key(0), Access::FOR_UPDATE), pass).0.unwrap();
     }
 }
 
@@ -237,8 +256,8 @@ async fn a_drain_keeps_the_locks_that_do_not_fit_in_a_transfer() {
     let (cluster, db) = start(Config::default(), 1).await;
     let long: Vec<Bytes> = (0..100).map(|n| format!("k{n:04000}").into()).collect();
     let mut txn = begin(&db, Isolation::Serializable);
-    txn.get_for_update(key(0)).await.unwrap();
-    txn.get_many_for_update(&long).await.unwrap();
+    txn.read(key(0), Access::FOR_UPDATE).await.unwrap();
+    txn.read_many(&long, Access::FOR_UPDATE).await.unwrap();
     cluster.server().persist_for_transfer(&cluster.range_of(b"k")).await;
     cluster.take_over(b"k", cluster.prepare_transfer(b"k").await);
     assert_eq!((free_rows(&db, KeyShare).await.len(), cluster.count(Space::Held)), (0, 101));
@@ -254,7 +273,7 @@ async fn a_rollback_removes_the_writes_that_were_in_flight() {
     let mut txn = begin(&db, Isolation::ReadCommitted);
     let savepoint = txn.savepoint().unwrap();
     (0..100).for_each(|n| txn.put(key(n), "new".into()).unwrap());
-    txn.send_buffered().await.unwrap();
+    txn.flush(Flush::Begin).await.unwrap();
     txn.rollback_to(savepoint).unwrap();
     sleep(Duration::from_secs(3)).await;
     assert_eq!(cluster.count(Space::Lock), 0);
@@ -264,16 +283,16 @@ async fn a_rollback_removes_the_writes_that_were_in_flight() {
 async fn skip_locked_leaves_out_an_own_update_of_a_referenced_row() {
     let (_cluster, db) = start(Config::default(), 2).await;
     let [mut referrer, mut writer] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
-    referrer.get_locked(key(0), waiting(KeyShare)).await.unwrap();
-    writer.get_many_locked(&keys(0..3), waiting(NoKeyUpdate)).await.unwrap();
+    referrer.read(key(0), Access::Lock(waiting(KeyShare))).await.unwrap();
+    writer.read_many(&keys(0..3), Access::Lock(waiting(NoKeyUpdate))).await.unwrap();
     (0..3).for_each(|n| writer.put(key(n), "new".into()).unwrap());
     let skip = RowLock { strength: Update, policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     for _ in 0..2 {
         assert_eq!(lock_all(&mut writer, skip).await, Ok(keys(1..3)));
-        assert_eq!(writer.get_locked(key(0), skip).await, Ok(None));
-        let values = writer.get_many_locked(&keys(0..2), skip).await;
+        assert_eq!(writer.read(key(0), Access::Lock(skip)).await, Ok(None));
+        let values = writer.read_many(&keys(0..2), Access::Lock(skip)).await;
         assert_eq!(values, Ok(vec![None, Some("new".into())]));
-        writer.write_through([]).await.unwrap();
+        writer.flush(Flush::Complete).await.unwrap();
     }
 }
 
@@ -296,7 +315,10 @@ async fn flushes_and_spills_change_nothing_that_others_see() {
             txn.begin_statement().await.unwrap();
             match action {
                 0..=4 => {
-                    assert_eq!(txn.get_locked(key(n), waiting(strength)).await.unwrap(), rows[n].1);
+                    assert_eq!(
+                        txn.read(key(n), Access::Lock(waiting(strength))).await.unwrap(),
+                        rows[n].1
+                    );
                     rows[n].0 = rows[n].0.into_iter().chain([strength]).min();
                     if action == 0 && strength == Update {
                         txn.delete(key(n)).unwrap();
@@ -306,8 +328,8 @@ async fn flushes_and_spills_change_nothing_that_others_see() {
                         rows[n].1 = Some(key(step));
                     }
                 }
-                5 => txn.write_through([]).await.unwrap(),
-                6 => txn.send_buffered().await.unwrap(),
+                5 => txn.flush(Flush::Complete).await.unwrap(),
+                6 => txn.flush(Flush::Begin).await.unwrap(),
                 7 => cluster.take_over(&key(n), cluster.prepare_transfer(&key(n)).await),
                 8 | 9 if !savepoints.is_empty() => {
                     savepoints.truncate(1 + n % savepoints.len());
@@ -328,7 +350,8 @@ async fn flushes_and_spills_change_nothing_that_others_see() {
         }
         txn.commit().await.unwrap();
         assert_clean(&cluster).await;
-        let values = db.begin(TxnOptions::default()).get_many(&keys(0..ROWS)).await.unwrap();
+        let values =
+            db.begin(TxnOptions::default()).read_many(&keys(0..ROWS), Access::Plain).await.unwrap();
         assert_eq!(values, Vec::from_iter(rows.into_iter().map(|row| row.1)), "{seed}");
     }
 }
@@ -346,9 +369,9 @@ async fn each_rule_of_stored_locks_is_needed() {
         let cluster = LocalCluster::within((paused_time(), tasks, mutant), &[], config.memory);
         let (cluster, db) = fill(cluster, config, 1).await;
         let mut txn = begin(&db, Isolation::ReadCommitted);
-        txn.get_for_update(key(0)).await.unwrap();
+        txn.read(key(0), Access::FOR_UPDATE).await.unwrap();
         let savepoint = txn.savepoint().unwrap();
-        txn.write_through([(key(0), None)]).await.unwrap();
+        bulk::write_through(&mut txn, [(key(0), None)]).await.unwrap();
         txn.rollback_to(savepoint).unwrap();
         txn.released().await;
         cluster.change_lease(&key(0));
@@ -362,12 +385,13 @@ async fn each_rule_of_stored_locks_is_needed() {
 async fn the_stored_locks_of_a_page_are_looked_up_together() {
     let (cluster, db) = start(config(0, 0), 400).await;
     let mut txn = begin(&db, Isolation::ReadCommitted);
-    txn.get_for_update("a".into()).await.unwrap();
+    txn.read("a".into(), Access::FOR_UPDATE).await.unwrap();
     cluster.take_work();
-    txn.get_many_for_update(&keys(200..400)).await.unwrap();
+    txn.read_many(&keys(200..400), Access::FOR_UPDATE).await.unwrap();
     let lookups = cluster.take_work().lookups;
     assert!(lookups < 20, "{lookups}");
-    let page = txn.scan_rows((key(0), key(200)), Order::Descending, 200, Some(RowLock::UPDATE));
+    let page =
+        txn.read_span((key(0), key(200)), Order::Descending, 200, Access::Lock(RowLock::UPDATE));
     assert_eq!(page.await.unwrap().len(), 200);
     assert!(cluster.take_work().lookups < 20);
     txn.commit().await.unwrap();
@@ -385,7 +409,7 @@ async fn spilled_locks_cost_the_other_keys_of_their_range_nothing() {
         for (count, other) in counts.iter_mut().zip(["a", "x"].map(|it| format!("{it}{round}"))) {
             let mut txn = db.begin(TxnOptions::default());
             cluster.take_work();
-            txn.get_for_update(other.into()).await.unwrap();
+            txn.read(other.into(), Access::FOR_UPDATE).await.unwrap();
             *count = cluster.take_work().lookups;
             txn.rollback();
             txn.released().await;
@@ -395,7 +419,7 @@ async fn spilled_locks_cost_the_other_keys_of_their_range_nothing() {
     let (cluster, db) = start(config(128, 5), 400).await;
     let alone = lookups(&cluster, &db, 1).await;
     let mut large = begin(&db, Isolation::Serializable);
-    large.get_many_for_update(&keys(0..400)).await.unwrap();
+    large.read_many(&keys(0..400), Access::FOR_UPDATE).await.unwrap();
     assert!(cluster.server().locked_keys() <= 128);
     assert_eq!(lookups(&cluster, &db, 2).await, alone);
     // The new leaseholder marks all that follows the loaded locks, until its first check.
@@ -410,10 +434,10 @@ async fn a_drain_catches_up_with_a_transaction_that_keeps_locking() {
     let (cluster, db) = start(Config::default(), 1).await;
     let long: Vec<Bytes> = (0..200).map(|n| format!("k{n:04000}").into()).collect();
     let (mut txn, range) = (begin(&db, Isolation::Serializable), cluster.range_of(b"k"));
-    txn.get_many_for_update(&long[..100]).await.unwrap();
+    txn.read_many(&long[..100], Access::FOR_UPDATE).await.unwrap();
     assert!(!cluster.server().prepare_transfer(&range).await.is_whole);
     cluster.server().persist_for_transfer(&range).await;
-    txn.get_many_for_update(&long[100..]).await.unwrap();
+    txn.read_many(&long[100..], Access::FOR_UPDATE).await.unwrap();
     assert!(cluster.server().prepare_transfer(&range).await.is_whole);
 }
 
@@ -421,16 +445,16 @@ async fn a_drain_catches_up_with_a_transaction_that_keeps_locking() {
 async fn a_rollback_frees_the_keys_of_writes_that_have_waited() {
     let (cluster, db) = start(Config::default(), 4).await;
     let [mut holder, mut writer] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
-    holder.get_for_update(key(3)).await.unwrap();
-    writer.get_for_update(key(0)).await.unwrap();
+    holder.read(key(3), Access::FOR_UPDATE).await.unwrap();
+    writer.read(key(0), Access::FOR_UPDATE).await.unwrap();
     let savepoint = writer.savepoint().unwrap();
-    writer.get_for_update(key(1)).await.unwrap();
+    writer.read(key(1), Access::FOR_UPDATE).await.unwrap();
     let release = async {
         sleep(Duration::from_millis(20)).await;
         holder.rollback();
     };
     let writes = [0, 1, 2, 3].map(|n| (key(n), None));
-    tokio::join!(Box::pin(writer.write_through(writes)), release).0.unwrap();
+    tokio::join!(Box::pin(bulk::write_through(&mut writer, writes)), release).0.unwrap();
     writer.rollback_to(savepoint).unwrap();
     writer.released().await;
     assert_eq!(free_rows(&db, Update).await, keys(1..4));
@@ -444,7 +468,7 @@ async fn skip_locked_passes_more_intents_than_the_table_holds() {
     let mut writers = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
     for (writer, rows) in writers.iter_mut().zip([0..49, 49..98]) {
         let writes: Vec<_> = rows.map(|n| (key(n), None)).collect();
-        writer.write_through(writes).await.unwrap();
+        bulk::write_through(writer, writes).await.unwrap();
     }
     assert_eq!(free_rows(&db, Update).await, keys(98..100));
 }

@@ -6,7 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, ready};
 use tokio::time::sleep;
-use txn::db::{Db, Isolation, Replay, Settled, TxnOptions, Warrant, WarrantSource};
+use txn::db::{
+    Access, Checkpoint, Db, Isolation, Replay, Settled, SnapshotRule, TxnOptions, Warrant,
+    WarrantSource,
+};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::deferred::MOMENT;
@@ -37,22 +40,22 @@ async fn the_rollback_of_a_host_leaves_the_commit_of_its_successor() {
             let cluster = LocalCluster::with_splits(&["m"]);
             let (db, keys) = (db(&cluster), ["a", "z"]);
             let [mut host, mut successor] = [(); 2].map(|()| db.begin(TxnOptions::default()));
-            host.set_isolation(isolation);
+            host.set_snapshot(SnapshotRule::Level(isolation));
             for key in keys {
-                host.get_for_update(key.into()).await.unwrap();
+                host.read(key.into(), Access::FOR_UPDATE).await.unwrap();
             }
-            host.commit_through(Arc::new(CutOff), &mut None);
-            let checkpoint = host.checkpoint();
+            Warrant::require(&mut host, Arc::new(CutOff), &mut None);
+            let checkpoint = Checkpoint::of(&host);
             for step in [
                 Replay::Begin(&checkpoint),
                 Replay::Exchange(checkpoint.read_ts),
                 Replay::End(&checkpoint),
             ] {
-                successor.replay(step).await.unwrap();
+                step.apply(&mut successor).await.unwrap();
             }
-            assert_eq!(successor.id(), host.id());
+            assert_eq!(&successor.meta().id, &host.meta().id);
             for key in keys {
-                successor.get_for_update(key.into()).await.unwrap();
+                successor.read(key.into(), Access::FOR_UPDATE).await.unwrap();
                 successor.put(key.into(), bytes(1)).unwrap();
             }
             let fate = SendFault::Late(500);
@@ -93,7 +96,7 @@ async fn commit_as_host(db: &Db, keys: &[&'static str]) -> Warrant {
     let gateway = Arc::new(Granting(db.clone(), Mutex::default()));
     let mut host = db.begin(TxnOptions::default());
     keys.iter().for_each(|key| host.put((*key).into(), bytes(1)).unwrap());
-    host.commit_through(gateway.clone(), &mut None);
+    Warrant::require(&mut host, gateway.clone(), &mut None);
     host.commit().await.unwrap();
     sleep(Duration::from_secs(5)).await;
     let [warrant] = std::mem::take(&mut *gateway.1.lock().unwrap()).try_into().unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use txn::db::{Config, Db, StatementOptions, Txn, TxnError, TxnOptions};
+use txn::db::{Access, Config, Db, StatementOptions, Txn, TxnError, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, get, number};
@@ -28,7 +28,7 @@ async fn pause(millis: u64) {
 async fn holding(db: &Db, keys: &[&'static str]) -> Txn {
     let mut txn = begin(db);
     for key in keys {
-        txn.get_for_update(b(key)).await.expect("free");
+        txn.read(b(key), Access::FOR_UPDATE).await.expect("free");
     }
     txn
 }
@@ -40,7 +40,7 @@ async fn a_lock_is_waited_for_as_long_as_it_is_held() {
     let holder = holding(&db, &["a", "b", "c", "z"]).await;
     let (one, two, three) = (db.clone(), db.clone(), db.clone());
     let mut waiters = vec![
-        tokio::spawn(async move { begin(&one).get_for_update(b("a")).await.map(drop) }),
+        tokio::spawn(async move { begin(&one).read(b("a"), Access::FOR_UPDATE).await.map(drop) }),
         // Commits of writes without locks: in one phase, and as intents.
         tokio::spawn(async move {
             let mut txn = begin(&two);
@@ -85,7 +85,8 @@ async fn deadlocks_do_not_stop_the_others() {
                         Box::pin(async move {
                             for key in keys {
                                 let key = Bytes::from(format!("k{key}"));
-                                let value = number(txn.get_for_update(key.clone()).await?);
+                                let value =
+                                    number(txn.read(key.clone(), Access::FOR_UPDATE).await?);
                                 pause(1).await;
                                 txn.put(key, bytes(value + 1))?;
                             }
@@ -130,13 +131,13 @@ async fn a_lock_is_exclusive_until_it_is_given_back() {
                         let key = Bytes::from(format!("k{}", below(3)));
                         let mut txn = begin(&db);
                         let savepoint = txn.savepoint().expect("few");
-                        if let Err(error) = txn.get_for_update(key.clone()).await {
+                        if let Err(error) = txn.read(key.clone(), Access::FOR_UPDATE).await {
                             assert!(error.is_retry(), "{error}");
                             continue;
                         }
                         assert!(inside.lock().unwrap().insert(key.clone()), "not alone");
                         pause(below(500)).await;
-                        let again = txn.get_for_update(key.clone()).await;
+                        let again = txn.read(key.clone(), Access::FOR_UPDATE).await;
                         inside.lock().unwrap().remove(&key);
                         match below(4) {
                             0 => drop(txn),
@@ -174,10 +175,10 @@ async fn a_wait_that_has_ended_closes_no_cycle() {
             let mut pair = [begin(&db), begin(&db)];
             pair.rotate_left(usize::from(is_older));
             let [mut first, mut second] = pair;
-            first.get_for_update(b("a")).await.expect("free");
-            second.get_for_update(b(own)).await.expect("free");
+            first.read(b("a"), Access::FOR_UPDATE).await.expect("free");
+            second.read(b(own), Access::FOR_UPDATE).await.expect("free");
             let savepoint = first.savepoint().expect("few");
-            first.get_for_update(b(contended)).await.expect("free");
+            first.read(b(contended), Access::FOR_UPDATE).await.expect("free");
             // This one gets the lock next, so the second stays in the queue.
             let ahead = is_queued.then(|| {
                 let db = db.clone();
@@ -188,7 +189,7 @@ async fn a_wait_that_has_ended_closes_no_cycle() {
             });
             pause(1).await;
             let second = tokio::spawn(async move {
-                second.get_for_update(b(contended)).await?;
+                second.read(b(contended), Access::FOR_UPDATE).await?;
                 pause(500).await;
                 second.commit().await
             });
@@ -196,7 +197,7 @@ async fn a_wait_that_has_ended_closes_no_cycle() {
             first.rollback_to(savepoint).expect("live");
             pause(1).await;
             let case = format!("{own} {contended} {is_queued} {is_older}");
-            first.get_for_update(b(own)).await.expect(&case);
+            first.read(b(own), Access::FOR_UPDATE).await.expect(&case);
             second.await.expect("no panic").expect(&case);
             if let Some(ahead) = ahead {
                 ahead.await.expect("no panic");

@@ -21,8 +21,8 @@ use tokio::task::JoinHandle;
 use txn::api::{BatchRequest, Change, RequestKind};
 use txn::coordinator::{CommitDeadline, RowLock, Savepoint, TxnError};
 use txn::db::{
-    Config, Db, Isolation, LockStrength, Replicate, SessionLocks, StatementOptions, Txn,
-    TxnOptions, WaitPolicy,
+    Access, Condition, Config, Db, Flush, Isolation, LockStrength, Replicate, SessionLocks,
+    StatementOptions, Txn, TxnOptions, WaitLink, WaitPolicy, bulk,
 };
 use txn::feed::{Feed, FeedBatch, FeedOptions};
 use txn::garbage::{Collector, GarbageConfig};
@@ -137,16 +137,18 @@ impl Open {
             Step::Get { keys, lock } if keys.len() == 1 => {
                 let key = keys[0].clone();
                 value(match lock {
-                    Some(lock) => self.txn.with(self.replicate).get_locked(key, lock).await?,
+                    Some(lock) => {
+                        self.txn.with(self.replicate).read(key, Access::Lock(lock)).await?
+                    }
                     None => self.txn.get(key).await?,
                 })
             }
             Step::Get { keys, lock } => {
                 let values = match lock {
                     Some(lock) => {
-                        self.txn.with(self.replicate).get_many_locked(&keys, lock).await?
+                        self.txn.with(self.replicate).read_many(&keys, Access::Lock(lock)).await?
                     }
-                    None => self.txn.get_many(&keys).await?,
+                    None => self.txn.read_many(&keys, Access::Plain).await?,
                 };
                 values.into_iter().map(value).collect::<Vec<_>>().join(", ")
             }
@@ -154,7 +156,7 @@ impl Open {
                 let rows = self
                     .txn
                     .with(self.replicate)
-                    .scan_rows(span, order, limit, lock)
+                    .read_span(span, order, limit, lock.map_or(Access::Plain, Access::Lock))
                     .await?
                     .to_vec();
                 let rows =
@@ -169,7 +171,7 @@ impl Open {
                 "buffered".into()
             }
             Step::Erase(spans) => {
-                self.txn.delete_spans(spans)?;
+                bulk::delete_spans(&mut self.txn, spans)?;
                 "noted".into()
             }
             Step::Timeout(limit) => {
@@ -180,15 +182,15 @@ impl Open {
                 "from now on".into()
             }
             Step::Deadline(at) => {
-                self.txn.commit_before(CommitDeadline::new(at));
+                self.txn.require(Condition::Before(CommitDeadline::new(at)));
                 format!("before {}", since(begin, at))
             }
             Step::Flush => {
-                self.txn.write_through([]).await?;
+                self.txn.flush(Flush::Complete).await?;
                 "written".into()
             }
             Step::Send => {
-                self.txn.send_buffered().await?;
+                self.txn.flush(Flush::Begin).await?;
                 "in flight".into()
             }
             Step::Statement => {
@@ -207,9 +209,9 @@ impl Open {
                 let timeout = Some(Duration::from_secs(60));
                 let Held { locks, numbers } = &mut self.session;
                 let locks = locks.get_or_insert_with(|| self.db.session_locks(0));
-                self.txn.belongs_to(Some(locks.owner()));
+                self.txn.link_waits(WaitLink::Session(Some(locks.owner())));
                 let number = locks.lock(&key, lock, timeout, Some(self.txn.meta())).await?;
-                self.txn.belongs_to(Some(locks.owner()));
+                self.txn.link_waits(WaitLink::Session(Some(locks.owner())));
                 numbers.insert(key, number);
                 "held".into()
             }
@@ -487,7 +489,7 @@ impl World {
             let options = TxnOptions { isolation, as_of, commit_wait, ..TxnOptions::default() };
             let txn = db.begin(options);
             let at = self.shown.ts(txn.read_ts().raw());
-            self.shown.call(txn.id(), name);
+            self.shown.call(&txn.meta().id, name);
             // Transactions with the same name share a session.
             let before = self.txns.remove(name).and_then(Arc::into_inner).map(Mutex::into_inner);
             let session = before.map(|before| before.session).unwrap_or_default();

@@ -9,6 +9,7 @@ use sql_plan::{Node, node};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
+use txn::db::Prefetch;
 use txn::rows::Rows;
 
 use crate::batch::Batch;
@@ -98,7 +99,8 @@ impl Remote {
         }
         let mut hit = None;
         if !locks {
-            let found = run.txn.try_scan_concurrently(&spans, missing == Some(1)).await.or_sql()?;
+            let goal = if missing == Some(1) { Prefetch::FirstRow } else { Prefetch::AllSpans };
+            let found = run.txn.prefetch(&spans, goal).await.or_sql()?;
             for ((at, span), rows) in inputs.into_iter().zip(spans).zip(found) {
                 let mut held = run.shared.pool.reserve();
                 let Some(rows) = rows.filter(|rows| held.grow(rows.bytes()).is_ok()) else {
@@ -110,7 +112,11 @@ impl Remote {
             }
         } else if missing == Some(1) {
             // Only the locking read may decide, because it sees newer versions.
-            hit = run.txn.locate_row(&spans).await.or_sql()?.map(|at| inputs[at]);
+            let found = run.txn.prefetch(&spans, Prefetch::Hint).await.or_sql()?;
+            hit = found
+                .iter()
+                .position(|rows| rows.as_ref().is_some_and(|it| !it.is_empty()))
+                .map(|at| inputs[at]);
         }
         left.sort_by_key(|at| Some(*at) == hit);
         Ok(())

@@ -112,7 +112,7 @@ impl StatementContext<'_> {
         // serial order.
         let watches = nulled.is_some()
             && self.open.can_repeat_statement()
-            && self.open.txn.failed_attempts() < sql_exec::MAX_WATCHED_ATTEMPTS;
+            && self.open.txn.attempt().failures < sql_exec::MAX_WATCHED_ATTEMPTS;
         // A later block would move the rows again that an earlier one has given a contested key.
         let needs_all =
             !is_deleted && action == ReferentialAction::Cascade && part.has_contested_keys;
@@ -305,11 +305,16 @@ impl StatementContext<'_> {
         let mut rest = gone;
         while let Some(first) = rest.first() {
             let array = types[last].array_of();
-            let most = if array.is_some() { self.open.txn.page_rows(BATCH_ROWS) } else { 1 };
+            let most = if array.is_some() {
+                self.open.txn.gateway().config().page_rows(BATCH_ROWS)
+            } else {
+                1
+            };
             let others = rest[1..].iter().take(most - 1);
             let count = 1 + others.take_while(|key| key[..last] == first[..last]).count();
-            let next =
-                &rest[..rest.len().min(self.open.txn.page_rows(most_listed(&link.referring)))];
+            let next = &rest[..rest
+                .len()
+                .min(self.open.txn.gateway().config().page_rows(most_listed(&link.referring)))];
             if count < next.len() {
                 let tests = conditions(&link.referring, next);
                 let text = format!("{what} where {}", tests.join(" or "));

@@ -14,7 +14,7 @@ use sql_plan::{Effects, Node, Plan};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Mutant;
-use txn::db::{LockStrength, RowLock, TxnError, WaitPolicy};
+use txn::db::{LockStrength, RowLock, TxnError, Unlocked, WaitPolicy};
 
 use super::constraint_keys::Key;
 use crate::context::StatementContext;
@@ -64,12 +64,20 @@ pub(in crate::context) async fn lock(
     let may_repeat = open.alone && open.restarts == 0;
     let lock = if waits { KEY_SHARE } else { RowLock { policy: WaitPolicy::Error, ..KEY_SHARE } };
     let found = match &keys[..] {
-        [only] if may_repeat && open.txn.get_unlocked(only).or_sql()?.flatten().is_some() => {
-            open.txn.keep_unlocked(only.clone());
+        [only]
+            if may_repeat
+                && open.txn.get_unlocked(only, Unlocked::Kept).or_sql()?.flatten().is_some() =>
+        {
             Ok(true)
         }
-        [only] => open.txn.get_locked(only.clone(), lock).await.map(|row| row.is_some()),
-        all => open.txn.get_many_locked(all, lock).await.map(|it| it.iter().all(Option::is_some)),
+        [only] => {
+            open.txn.read(only.clone(), txn::db::Access::Lock(lock)).await.map(|row| row.is_some())
+        }
+        all => open
+            .txn
+            .read_many(all, txn::db::Access::Lock(lock))
+            .await
+            .map(|it| it.iter().all(Option::is_some)),
     };
     let are_found = !matches!(found, Err(TxnError::Locked)) && found.or_sql()?;
     if are_found {

@@ -17,7 +17,7 @@ use sql_exec::store::reuse_tombstone;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, tid};
-use txn::db::{OwnWrites, RowLock, WithPolicy};
+use txn::db::{Access, OwnWrites, RowLock, WithPolicy, written};
 
 use super::{Columns, Key, Link, encoded, own};
 use crate::context::StatementContext;
@@ -140,7 +140,7 @@ impl StatementContext<'_> {
         let Some(keys) = row_keys(table, &rows).filter(|keys| keys.len() <= most) else {
             return Ok(OwnRows::MayBeNew);
         };
-        let written = self.open.txn.with(OwnWrites::ALL).own_writes(&keys).await;
+        let written = written::own_writes(&mut self.open.txn.with(OwnWrites::ALL), &keys).await;
         let own = keys.iter().zip(written.or_sql()?).filter(|(_, value)| value.is_some());
         let own: Vec<Bytes> = own.map(|(key, _)| key.clone()).collect();
         if !own.is_empty() {
@@ -150,7 +150,7 @@ impl StatementContext<'_> {
             }
         }
         // A key without a row says nothing about who wrote the row that the query has found.
-        if self.open.txn.look_at_many(&keys, RowLock::UPDATE).await.or_sql()?.contains(&None) {
+        if self.open.txn.read_many(&keys, Access::Peek).await.or_sql()?.contains(&None) {
             return Ok(OwnRows::MayBeNew);
         }
         Ok(if own.is_empty() { OwnRows::None } else { OwnRows::KeptKey })
@@ -170,6 +170,6 @@ impl StatementContext<'_> {
             return Ok(false);
         }
         let tombstones: Vec<Bytes> = own.iter().filter_map(|row| reuse_tombstone(row)).collect();
-        Ok(self.open.txn.written_since_pin(&tombstones).await.or_sql()?.is_empty())
+        Ok(written::written_since_pin(&mut self.open.txn, &tombstones).await.or_sql()?.is_empty())
     }
 }

@@ -19,7 +19,9 @@ use sql_rows::OrSql;
 use sql_rows::row::index_prefix;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{AwaitWritesUntil, OnDeadlock, WithPolicy};
+use txn::db::{
+    Access, AwaitWritesUntil, OnDeadlock, OuterReads, TentativeLocks, ValidatedReads, WithPolicy,
+};
 
 use super::{BATCH_ROWS, Columns, Key, arrays, encoded, object, own};
 use crate::context::{StatementContext, quote};
@@ -53,13 +55,13 @@ impl StatementContext<'_> {
         let prefix = index_prefix(table.place(), index.id);
         let name = |key: &&Key| Ok([prefix.clone(), encoded(key, &types)?].concat().into());
         let names = keys.iter().filter(|_| locks).map(name).collect::<SqlResult<Vec<Bytes>>>()?;
-        let validated = self.open.is_read_committed().then(|| self.open.txn.validated_reads());
+        let validated = self.open.is_read_committed().then(|| ValidatedReads::of(&self.open.txn));
         let began = self.session.engine.env.clock.monotonic();
         if let Some(key) = self.find_duplicate(&columns, keys, &names).await? {
             self.await_removal(&columns, &types, key, "limit 2 for share").await?;
             // The transaction may continue from a savepoint, without the duplicate.
             if let Some(validated) = validated {
-                self.open.txn.undo_validated_reads(&validated, &[]);
+                validated.restore(&mut self.open.txn, &[]);
             }
             let name = &index.name;
             let text = format!("duplicate key value violates unique constraint \"{name}\"");
@@ -91,7 +93,7 @@ impl StatementContext<'_> {
         let mut is_locking = true;
         for _ in (0..MAX_SEARCHES).filter(|_| may_yield) {
             let (validated, reads) =
-                (self.open.txn.validated_reads(), self.open.txn.reads_so_far());
+                (ValidatedReads::of(&self.open.txn), OuterReads::of(&self.open.txn));
             let locked = if is_locking { names } else { &[] };
             let found = Box::pin(self.search_or_yield(columns, keys, locked)).await?;
             let must_pass = match found {
@@ -102,8 +104,8 @@ impl StatementContext<'_> {
             };
             // The other writer may commit above these reads, which would keep the next search from
             // advancing to see its rows.
-            self.open.txn.undo_validated_reads(&validated, &[]);
-            self.open.txn.end_nested_statement(reads);
+            validated.restore(&mut self.open.txn, &[]);
+            reads.restore(&mut self.open.txn);
             if must_pass {
                 break;
             }
@@ -117,7 +119,7 @@ impl StatementContext<'_> {
 
     async fn lock_names(&mut self, names: &[Bytes]) -> SqlResult<()> {
         if !names.is_empty() {
-            self.open.txn.get_many_for_update(names).await.or_sql()?;
+            self.open.txn.read_many(names, Access::FOR_UPDATE).await.or_sql()?;
         }
         Ok(())
     }
@@ -129,7 +131,7 @@ impl StatementContext<'_> {
         keys: &[&'k Key],
         names: &[Bytes],
     ) -> SqlResult<Search<'k>> {
-        let locks = self.open.txn.begin_locks().or_sql()?;
+        let locks = TentativeLocks::begin(&mut self.open.txn).or_sql()?;
         let found = match self.lock_names(names).await {
             Ok(()) => {
                 // DUPLICATES-3.
@@ -138,14 +140,14 @@ impl StatementContext<'_> {
                 let found = self.with_policy(policy).search(columns, keys, until.is_some()).await;
                 let txn = &mut self.open.txn;
                 if found.is_err() && txn.take_survived_deadlock() {
-                    txn.give_up_locks(locks, &[]).await.or_sql()?;
+                    locks.give_up(txn, &[]).await.or_sql()?;
                     return Ok(Search::Yielded);
                 }
                 found
             }
             Err(error) => Err(error),
         };
-        let kept = self.open.txn.keep_locks(locks).await.or_sql();
+        let kept = locks.keep(&mut self.open.txn).await.or_sql();
         let found = found?;
         kept.map(|()| found.map_or(Search::Unique, Search::Duplicate))
     }
@@ -158,7 +160,7 @@ impl StatementContext<'_> {
         passes: bool,
     ) -> SqlResult<Option<&'k Key>> {
         let (table, types) = (own(&columns.table), columns.types());
-        for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
+        for keys in keys.chunks(self.open.txn.gateway().config().page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && !keys.iter().any(|key| key.iter().any(Datum::is_null))
                 && let Some((types, values)) = arrays(&types, keys)

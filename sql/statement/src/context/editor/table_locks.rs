@@ -203,7 +203,7 @@ impl StatementContext<'_> {
     async fn lock_table(&mut self, table: &TableDescriptor, lock: &LockTable) -> SqlResult<()> {
         let (id, open) = (table.id, &mut *self.open);
         let is_strong = lock.mode >= TableLockMode::Share;
-        let has_something = open.catalog.known().next().is_some() || open.txn.has_read();
+        let has_something = open.catalog.known().next().is_some() || open.txn.reads().has_read;
         let timeout = self.session.settings.present().lock_timeout;
         let locks = open.advisory(&self.session, timeout);
         let wanted = [

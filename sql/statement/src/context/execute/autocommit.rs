@@ -16,7 +16,7 @@ use sql_plan::Plan;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
-use txn::db::{At, Isolation, StatementOptions, TxnHandle, TxnOptions};
+use txn::db::{At, Isolation, StatementOptions, StatementSnapshot, TxnHandle, TxnOptions};
 
 use super::short::{self, Caller};
 use crate::boxed::pin_in_place;
@@ -146,14 +146,15 @@ impl LoneQuery {
         session.resources.advisory.bind(&mut txn, true);
         let rows = {
             let needs_snapshot = isolation == Isolation::ReadCommitted && !query.is_point();
-            let mut snapshot = if needs_snapshot { txn.take_snapshot() } else { None };
+            let mut snapshot =
+                if needs_snapshot { StatementSnapshot::take(&mut txn) } else { None };
             let txn = &mut *txn.with((At::Snapshot, &mut snapshot));
             match query.calls_functions() {
                 true => pin_in_place(|| self.call(session, blank, txn, query, params)).await?,
                 false => short::run_plainly(session, txn, query, (params, None)).await?,
             }
         };
-        if rows.is_none() || !self.catalog.confirm(txn.newest_read_ts()) {
+        if rows.is_none() || !self.catalog.confirm(txn.reads().newest_ts) {
             return Ok(None);
         }
         if let Some(presence) = &engine.presence {

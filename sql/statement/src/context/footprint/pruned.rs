@@ -119,7 +119,7 @@ impl<'p> Acquisition<'p> {
         (id, version): (TableId, u64),
     ) -> SqlResult<Option<Descriptor>> {
         if let Some((_, child)) = self.above.filter(|(parent, _)| *parent == id) {
-            let found = match txn.mutation(Mutant::ParentBoundUnchecked) {
+            let found = match txn.gateway().mutation(Mutant::ParentBoundUnchecked) {
                 true => catalog.glance(txn, id).await?,
                 false => catalog.committed_descriptor(txn, id).await?,
             };

@@ -10,6 +10,7 @@ use sql_settings::settings::Modes;
 use sql_values::error::SqlResult;
 use sql_values::types::DatabaseLocale;
 use txn::Timestamp;
+use txn::db::Checkpoint;
 
 use crate::clock_literals::MovedRun;
 use crate::context::callback::{Callback, Callbacks, Effect, MovedLock};
@@ -199,8 +200,8 @@ impl Block {
         let (defers_all, defers) = open.constraints.modes();
         let is_blank = open.explicit
             && (open.statements == 0 || open.is_read_committed())
-            && open.txn.has_only_read()
-            && !(open.txn.has_writes() || open.txn.checkpoint().is_shared)
+            && open.txn.writes().has_only_read
+            && !(open.txn.writes().has_writes || Checkpoint::of(&open.txn).is_shared)
             && open.depth() == 0
             && open.past().is_none()
             && !open.has_pending_work()

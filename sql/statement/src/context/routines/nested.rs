@@ -19,7 +19,7 @@ use sql_settings::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
-use txn::db::{LockTimeout, WithPolicy};
+use txn::db::{Expect, LockTimeout, OuterReads, WithPolicy};
 
 use super::{paused, schema_change};
 use crate::boxed::pin_in_place;
@@ -274,22 +274,26 @@ pub(crate) async fn run_allowed(
         && !plan.tables.is_empty();
     let mut outer_reads = None;
     if needs_snapshot {
-        let is_certain = cx.open.txn.failed_attempts() >= MAX_UNCERTAIN_ATTEMPTS
+        let is_certain = cx.open.txn.attempt().failures >= MAX_UNCERTAIN_ATTEMPTS
             || must_keep_snapshot(&cx, &plan);
         cx.calls.snapshot =
             if is_certain { SnapshotSource::Certain } else { SnapshotSource::Latest };
-        cx.open.txn.expect_more_statements();
+        cx.open.txn.expect(Expect::MoreStatements);
         // The catalog and large objects are read at the transaction's timestamp. Advancing that
         // rechecks the caller's rows, which a row trigger would do once for each of them.
-        let is_cheap = cx.open.txn.is_cheap_to_refresh();
-        if is_cheap && cx.calls.triggers > 0 && cx.open.txn.has_read() && uses_only_its_row(&plan) {
-            outer_reads = Some(cx.open.txn.reads_so_far());
+        let is_cheap = OuterReads::are_cheap_to_refresh(&cx.open.txn);
+        if is_cheap
+            && cx.calls.triggers > 0
+            && cx.open.txn.reads().has_read
+            && uses_only_its_row(&plan)
+        {
+            outer_reads = Some(OuterReads::of(&cx.open.txn));
         } else if is_cheap {
             let before = cx.open.txn.read_ts();
-            outer_reads = Some(cx.open.txn.begin_nested_statement().await.or_sql()?);
+            outer_reads = Some(OuterReads::begin_nested(&mut cx.open.txn).await.or_sql()?);
             // Like a client's statement, this one then begins at the present, and no earlier read
             // keeps its timestamp from advancing.
-            if !is_certain && cx.open.txn.read_ts() > before && !cx.open.txn.has_read() {
+            if !is_certain && cx.open.txn.read_ts() > before && !cx.open.txn.reads().has_read {
                 cx.calls.snapshot = SnapshotSource::Transaction;
             }
         }
@@ -299,7 +303,7 @@ pub(crate) async fn run_allowed(
     // A query that met an uncertain row can run again without restarting its callers.
     if needs_snapshot
         && outcome.as_ref().is_err_and(SqlError::is_retryable)
-        && cx.open.txn.can_repeat_statement()
+        && cx.open.txn.attempt().can_repeat
         && !plan.writes
         && !has(&plan, |node| node.effects() > Effects::None)
     {
@@ -307,7 +311,7 @@ pub(crate) async fn run_allowed(
         outcome = Box::pin(collect(&mut cx, plan, params, wanted)).await;
     }
     if let Some(reads) = outer_reads {
-        cx.open.txn.end_nested_statement(reads);
+        reads.restore(&mut cx.open.txn);
     }
     outcome
 }

@@ -14,7 +14,7 @@ use sql_plan::Plan;
 use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{At, LockTimeout, WithPolicy};
+use txn::db::{LockTimeout, StatementSnapshot, WithPolicy};
 
 use crate::context::{StatementContext, loads, set_config, snapshots};
 use crate::cursors::{PausedQuery, Rest};
@@ -41,7 +41,7 @@ pub async fn pause(
 /// Ends the uncertainty of a paused query, whose later fetches cannot be restarted.
 #[txn::boxed]
 pub async fn resolve(cx: &mut StatementContext<'_>, execution: &mut Execution) -> SqlResult<()> {
-    cx.open.txn.with((At::Snapshot, &mut execution.snapshot)).resolve_snapshot().await.or_sql()
+    StatementSnapshot::resolve(&mut cx.open.txn, &mut execution.snapshot).await.or_sql()
 }
 
 /// Like [`resolve`], for a cursor that may outlive the running statement.

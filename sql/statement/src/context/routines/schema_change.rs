@@ -14,7 +14,7 @@ use sql_plan::{Node, Plan, node};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use txn::db::{LockTimeout, Validate, WithPolicy};
+use txn::db::{LockTimeout, OuterReads, Validate, WithPolicy};
 
 use crate::context::{StatementContext, loads, set_config};
 
@@ -92,7 +92,7 @@ pub(in crate::context) async fn run(
     open.change = None;
     let mut outer_reads = None;
     if open.is_read_committed() {
-        outer_reads = Some(open.txn.begin_nested_statement().await.or_sql()?);
+        outer_reads = Some(OuterReads::begin_nested(&mut open.txn).await.or_sql()?);
         open.catalog.advance_statement();
     }
     let active = active_tables(cx).await?;
@@ -108,7 +108,7 @@ pub(in crate::context) async fn run(
     cx.open.catalog.set_lock_timeout(session.settings.present().lock_timeout);
     cx.open.catalog.set_nested_change(was_ddl);
     if let Some(reads) = outer_reads {
-        cx.open.txn.end_nested_statement(reads);
+        reads.restore(&mut cx.open.txn);
     }
 
     // No plan is cached while the catalog is changing, so the session may reuse these counts.

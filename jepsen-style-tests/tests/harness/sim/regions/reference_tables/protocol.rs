@@ -18,7 +18,7 @@ use kv::version::ClusterVersion;
 use kv_sim::disk::SyncLatency;
 use node::node::Node;
 use tokio::time::{Instant, sleep};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{Expect, Flush, Txn, TxnOptions};
 use txn::feed::FeedOptions;
 
 use crate::sim::costs::plain_seed;
@@ -70,7 +70,7 @@ impl World {
 
     fn begin(&self, gateway: NodeId) -> Txn {
         let mut txn = self.node(gateway).db().begin(TxnOptions::default());
-        txn.use_read_leases(START..END);
+        txn.expect(Expect::RareWrites(START..END));
         txn
     }
 
@@ -224,7 +224,7 @@ async fn a_transaction_reads_its_intent_although_the_holder_missed_it() {
         let mut txn = world.begin(world.holder);
         world.separate();
         txn.put(KEY, "own".into()).unwrap();
-        txn.send_buffered().await.unwrap();
+        txn.flush(Flush::Begin).await.unwrap();
         txn.get(KEY).await.unwrap().unwrap() == "own"
     })
     .await;
@@ -236,7 +236,7 @@ async fn a_holder_leaves_intents_to_the_grantor() {
         world.slow_down();
         let mut txn = world.begin(world.grantor);
         txn.put(KEY, "new".into()).unwrap();
-        txn.send_buffered().await.unwrap();
+        txn.flush(Flush::Begin).await.unwrap();
         sleep(ms(100)).await;
         assert!(world.reads("old").await);
         sleep(ms(1_000)).await;
