@@ -242,7 +242,9 @@ impl PgSession for NodeSession {
     }
 
     fn bind_at_once(&mut self, bind: &Bind, is_last: bool) -> Option<SqlResult<()>> {
-        bind.portal.is_empty().then_some(())?;
+        if !bind.portal.is_empty() {
+            return None;
+        }
         self.0.bind_at_once(&bind.statement, &values(bind), is_last)
     }
 

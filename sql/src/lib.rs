@@ -24,7 +24,8 @@
 //! | `sql-planner` | syntax trees to plans: binder, rules, EXPLAIN |
 //! | `sql-rows` | the row and key codec |
 //! | `sql-exec` | plan execution in a transaction |
-//! | `sql-catalog-store` | the stored catalog, schema leases and locks, job records |
+//! | `sql-records` | jobs, replication slots, credentials, transaction IDs and claims |
+//! | `sql-catalog-store` | the stored catalog, schema leases and locks |
 //! | `sql-monitoring` | activity, statement statistics and the event log |
 //! | `sql-settings` | settings and a statement's view of the catalog |
 //! | `sql-statement` | the statement context: privileges, constraints, triggers, PL/pgSQL |
@@ -44,9 +45,10 @@ pub mod session;
 pub mod catalog {
     pub use sql_catalog::descriptor;
     pub use sql_catalog_store::databases::all as all_databases;
-    pub use sql_catalog_store::keys::roles as roles_key;
     pub use sql_catalog_store::store::{descriptors_of, roles_now};
-    pub use sql_catalog_store::{damaged_catalog, decode_table, is_readable, restart, salvage};
+    pub use sql_catalog_store::{damaged_catalog, decode_table, is_readable, salvage};
+    pub use sql_records::keys::roles as roles_key;
+    pub use sql_records::restart;
 }
 
 /// The interface to backup locations, and its simulated implementation.
@@ -57,11 +59,11 @@ pub mod object_store {
 }
 
 pub use sql_auth as auth;
-pub use sql_catalog_store::credentials;
 pub use sql_exec::bulk::entries as index_entries;
 pub use sql_monitoring as monitoring;
 pub use sql_monitoring::events;
 pub use sql_plan as plan;
+pub use sql_records::credentials;
 pub use sql_rows::row;
 pub use sql_settings::settings::cluster as cluster_settings;
 pub use sql_settings::settings::fixed as fixed_settings;

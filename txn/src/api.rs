@@ -107,7 +107,7 @@ pub struct TxnMeta {
     /// The key that the record lives under: the first key locked or written. Empty before that.
     #[prost(bytes = "bytes", tag = "2")]
     pub anchor: Bytes,
-    /// When the anchor was chosen, which may be after `write_ts`. A marker at or above it prevents
+    /// When the anchor was chosen, which may be after `write_ts`. A remnant at or above it prevents
     /// the creation of the record.
     #[prost(fixed64, tag = "3")]
     pub min_ts: u64,

@@ -141,7 +141,7 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
     for txn in model.given_up.iter().filter(|txn| is_inside(&txn.anchor)) {
         require!(
             !memory.may_create_record(txn),
-            "MARKERS-1",
+            "REMNANTS-1",
             "the holder of {id} would create the record of an ended transaction"
         );
     }

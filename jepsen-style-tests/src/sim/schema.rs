@@ -21,7 +21,7 @@ const SECOND_INDEX: IndexId = IndexId(FIRST_INDEX.0 + 1);
 const SPLIT: [&str; 6] = ["register", "account", "pair", "sweep_0", "list", "item"];
 
 /// Keys that separate advisory locks from descriptors, schema locks from their heartbeats, and
-/// leases from names (`sql_catalog_store::keys`).
+/// leases from names (`sql_records::keys`).
 const SYSTEM_SPLITS: [&[u8]; 3] = [b"\x02b", b"\x02h", b"\x02m"];
 
 /// Workloads whose tables are split, and changed, whether they run or not.

@@ -700,12 +700,16 @@ impl Ranges for StoreHandle {
         let (PausedRead { lease, snapshot, descriptor }, (start, end)) = (read, access.span);
         let (index, ts) = snapshot.admitted?;
         // The lease has covered this timestamp, so a takeover starts above it.
-        (ts == access.ts && descriptor.contains_span(start, end)).then_some(())?;
+        if ts != access.ts || !descriptor.contains_span(start, end) {
+            return None;
+        }
         let published = self.shared.published(descriptor.id())?;
         let is_current =
             published.applied_index == index || self.env.mutation(Mutant::ResumedReadIsStale);
         let gc_threshold = published.tracker.gc_threshold();
-        (is_current && ts > gc_threshold && self.shared.failure.get().is_none()).then_some(())?;
+        if !is_current || ts <= gc_threshold || self.shared.failure.get().is_some() {
+            return None;
+        }
         // A transfer may have summarized the reads meanwhile. It has then revoked the lease.
         let slot = published.tracker.enter(lease.sequence, None)?;
         published.load.note(start, end);

@@ -23,20 +23,20 @@ pub(super) struct Dial {
     /// The token from which `config` was derived, if any.
     pub(super) token: Option<Token>,
     /// Identifies this process as the one user of a single-use token.
-    claim: Option<String>,
+    nonce: Option<String>,
 }
 
 impl Dial {
     pub(super) fn new(config: Arc<ClientConfig>) -> Dial {
-        Dial { config, token: None, claim: None }
+        Dial { config, token: None, nonce: None }
     }
 
     pub(super) fn with_token(token: &Token) -> Result<Dial, PkiError> {
         let own = Credential::of_token(token)?;
         let config = config::client(Some(&own), Trust::new(&own.chain)?)?;
         let is_single_use = token.issued_id().is_some_and(|id| id.is_single_use);
-        let claim = is_single_use.then(|| random_secret(16)).transpose()?;
-        Ok(Dial { config, token: Some(token.clone()), claim })
+        let nonce = is_single_use.then(|| random_secret(16)).transpose()?;
+        Ok(Dial { config, token: Some(token.clone()), nonce })
     }
 
     fn explain(&self, error: io::Error) -> io::Error {
@@ -113,9 +113,9 @@ impl Connector {
         self.login.as_deref()
     }
 
-    /// The claim that each request with a single-use token must carry.
-    pub fn claim(&self) -> Option<String> {
-        (self.current)()?.claim
+    /// The nonce that each request with a single-use token must carry.
+    pub fn nonce(&self) -> Option<String> {
+        (self.current)()?.nonce
     }
 
     /// Runs the handshake with the node at `host`. The caller bounds the time.

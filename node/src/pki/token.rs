@@ -9,7 +9,7 @@
 //! a token without stored state or a quorum, and the holder cannot change the expiry.
 //!
 //! The nonce of a single-use token is longer. The ID thus tells every node that it must consult the
-//! cluster's record, in which the first process to use the token leaves a random claim.
+//! cluster's record, in which the first process to use the token leaves a random nonce.
 
 use std::fmt;
 use std::str::FromStr;

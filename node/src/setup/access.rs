@@ -19,8 +19,8 @@ use crate::rpc::Caller;
 /// The metadata keys of an operator's login.
 const USER: &str = "meridian-user-bin";
 const PASSWORD: &str = "meridian-password-bin";
-/// The metadata key of the claim to a single-use token.
-const CLAIM: &str = "meridian-claim-bin";
+/// The metadata key of the nonce of a single-use token.
+const NONCE: &str = "meridian-claim-bin";
 /// A longer user name is ignored.
 const MAX_NAME_BYTES: usize = 1_024;
 
@@ -143,8 +143,8 @@ impl Access {
         }
         let event = Some(event.with("client", caller.address));
         let mut entry = Entry { log: &self.audit, event };
-        let claim = text_in(request.metadata(), CLAIM, MAX_NAME_BYTES);
-        let result = match Box::pin(self.authorize(&action, &caller, login, claim)).await {
+        let nonce = text_in(request.metadata(), NONCE, MAX_NAME_BYTES);
+        let result = match Box::pin(self.authorize(&action, &caller, login, nonce)).await {
             Ok(()) => {
                 entry.event.take_if(|_| matches!(action.right, Right::Probe | Right::Inspect));
                 serve(request).await
@@ -168,7 +168,7 @@ impl Access {
         action: &Action,
         caller: &Caller,
         login: Option<(String, String)>,
-        claim: Option<String>,
+        nonce: Option<String>,
     ) -> Result<(), Status> {
         let Some(mut peer) = caller.peer.clone() else { return Ok(()) };
         if let Some(revocations) = &self.revocations {
@@ -203,7 +203,7 @@ impl Access {
         match (&peer, &self.revocations) {
             (Peer::Token(Some(id)), known) if id.is_single_use && action.right != Right::Probe => {
                 let waiting = || Status::unavailable("the node is not a member of a cluster yet");
-                use_token(known.as_ref().ok_or_else(waiting)?, id, claim).await
+                use_token(known.as_ref().ok_or_else(waiting)?, id, nonce).await
             }
             _ => Ok(()),
         }
@@ -234,12 +234,12 @@ impl Drop for Entry<'_> {
     }
 }
 
-/// Wraps a message with the connector's login or claim, if it has one.
+/// Wraps a message with the connector's login or nonce, if it has one.
 pub(super) fn with_login<T>(message: T, tls: Option<&Connector>) -> Request<T> {
     let mut request = Request::new(message);
     let login = tls.and_then(Connector::login).cloned().into_iter();
     let login = login.flat_map(|(user, password)| [(USER, user), (PASSWORD, password)]);
-    for (key, text) in login.chain(tls.and_then(Connector::claim).map(|claim| (CLAIM, claim))) {
+    for (key, text) in login.chain(tls.and_then(Connector::nonce).map(|nonce| (NONCE, nonce))) {
         let mut value = MetadataValue::from_bytes(text.as_bytes());
         value.set_sensitive(true);
         request.metadata_mut().insert_bin(key, value);

@@ -49,17 +49,17 @@ pub(super) fn check_token(revocations: Option<&Revocations>, id: &TokenId) -> Re
     }
 }
 
-/// Gives a single-use token to the process that presents `claim`, unless another has it. That
+/// Gives a single-use token to the process that presents `nonce`, unless another has it. That
 /// process may repeat its requests, because it must both join and fetch the CA.
 pub(super) async fn use_token(
     revocations: &Revocations,
     id: &TokenId,
-    claim: Option<String>,
+    nonce: Option<String>,
 ) -> Result<(), Status> {
-    let claim = claim.ok_or_else(|| Status::permission_denied("the request carries no claim"))?;
+    let nonce = nonce.ok_or_else(|| Status::permission_denied("the request carries no claim"))?;
     // The record must not let its readers repeat the requests.
-    let claim = digest(&SHA256, claim.as_bytes()).as_ref().to_vec();
-    apply(revocations, Change::UseToken(TokenRecord { claim, ..record_of(id) })).await
+    let nonce = digest(&SHA256, nonce.as_bytes()).as_ref().to_vec();
+    apply(revocations, Change::UseToken(TokenRecord { nonce, ..record_of(id) })).await
 }
 
 /// Lists a new token.
@@ -105,10 +105,10 @@ pub(super) async fn serve(
         apply(revocations, change).await?;
     }
     let tokens = list_tokens().await?.into_iter().filter(|token| token.expires >= unix_now());
-    let tokens = tokens.map(|TokenRecord { id, is_revoked, claim, .. }| ListedToken {
+    let tokens = tokens.map(|TokenRecord { id, is_revoked, nonce, .. }| ListedToken {
         id,
         revoked: is_revoked,
-        used: !claim.is_empty(),
+        used: !nonce.is_empty(),
     });
     let tokens = tokens.collect();
     with_quorum(revocations.read()).await?;

@@ -112,7 +112,7 @@ impl Security {
     async fn fetch_ca(&self, peers: &Peers) -> Result<Option<EnrollReply>, SetupError> {
         let options = self.tls.options();
         let token = match options.token.as_ref().zip(self.tls.token_connector()) {
-            // The connector has the claim with which this process joined.
+            // The connector has the nonce with which this process joined.
             Some((token, connector)) if !self.convert || token.expires().is_some() => {
                 return peers.wait_for_ca(&connector).await.map(Some);
             }

@@ -8,7 +8,7 @@ use sql_catalog::descriptor::{
     ColumnId, Deferral, Descriptor, ObjectDefinition, TableDescriptor, TableId,
 };
 use sql_catalog::partition::bound_text;
-use sql_catalog_store::jobs::RestoredKey;
+use sql_records::jobs::RestoredKey;
 use sql_statement::context::roles::authority::{name_in_errors, noun};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult};

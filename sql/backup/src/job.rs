@@ -1,7 +1,7 @@
 //! The interface to a job's runner, which retries failed steps and records the outcome.
 
-use sql_catalog_store::division::Helper;
-use sql_catalog_store::jobs::{self, Job, JobKey, Status, Task};
+use sql_records::division::Helper;
+use sql_records::jobs::{self, Job, JobKey, Status, Task};
 use sql_rows::OrSql;
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;

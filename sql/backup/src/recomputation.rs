@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, map_oid_constants};
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId};
-use sql_catalog_store::jobs::{self, Job, JobKey, Progress, Recomputation, Task};
 use sql_parse::mentions_column;
+use sql_records::jobs::{self, Job, JobKey, Progress, Recomputation, Task};
 use sql_rows::OrSql;
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;

@@ -1,4 +1,4 @@
-//! Ingests the rows of a restore or a copy, on one node or on several (`sql_catalog_store::division`).
+//! Ingests the rows of a restore or a copy, on one node or on several (`sql_records::division`).
 //!
 //! A repeated part writes equal rows, which the leaseholders accept. A late one is checked for deletions.
 
@@ -6,13 +6,14 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::system::LARGE_OBJECT_HEADERS;
-use sql_catalog_store::division::{self, Cut, Helper, Part, Team, Totals, Work, Worker};
+use sql_catalog_store::codec;
 use sql_catalog_store::image::Image;
-use sql_catalog_store::jobs::Job;
-use sql_catalog_store::jobs::progress::{Counter, Total};
 use sql_catalog_store::store::roles_now;
-use sql_catalog_store::{codec, jobs};
 use sql_exec::large_object;
+use sql_records::division::{self, Cut, Helper, Part, Team, Totals, Work, Worker};
+use sql_records::jobs;
+use sql_records::jobs::Job;
+use sql_records::jobs::progress::{Counter, Total};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;

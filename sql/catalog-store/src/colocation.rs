@@ -10,12 +10,12 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::colocation::{BLOCK, PARAMETER, block_of};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::ttl::parameter;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Access, Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, NextId, invalid};
-use crate::keys;
 
 /// Names that agree in this many characters are one group.
 const NAME_CHARS: usize = 256;

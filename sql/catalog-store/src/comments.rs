@@ -2,11 +2,12 @@
 
 use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Access, TxnHandle};
 
-use crate::{ALL_ROWS, codec, keys};
+use crate::{ALL_ROWS, codec};
 
 /// The catalog of relations.
 pub const PG_CLASS: u32 = 1_259;

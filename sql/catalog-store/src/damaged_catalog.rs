@@ -17,6 +17,7 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Object, ObjectKind, RelationKind, TableId};
 use sql_catalog::system::PUBLIC;
+use sql_records::keys;
 use sql_rows::row::{self, prefix_span};
 use sql_values::error::SqlResult;
 
@@ -24,7 +25,7 @@ use crate::codec::{self, NextId};
 use crate::image::Image;
 use crate::salvage::descriptor_of;
 use crate::store::{DROPPED, names_of, roles_in};
-use crate::{databases, keys, links};
+use crate::{databases, links};
 
 /// IDs that are skipped for those that no surviving record shows, such as a dropped object's.
 const ID_GAP: u32 = 100_000;

@@ -6,12 +6,13 @@
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME, MAINTENANCE, TEMPLATES};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::DatabaseLocale;
 use txn::db::{TxnError, TxnHandle};
 
-use crate::{codec, keys};
+use crate::codec;
 
 /// Maximum number of databases. Concurrent creation can exceed it slightly.
 pub const MAX_DATABASES: usize = 10_000;

@@ -21,11 +21,11 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
+use sql_records::claim::{self, Claim, Kind, Record};
+use sql_records::keys;
 use txn::Timestamp;
 use txn::db::{LockWaitObserver, TxnError, TxnMeta};
 
-use crate::claim::{self, Claim, Kind, Record};
-use crate::keys;
 use crate::lease::Leases;
 use crate::level::Level;
 use crate::table_lock::{TableLock, TableLocks};

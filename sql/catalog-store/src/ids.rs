@@ -19,12 +19,12 @@ use sql_catalog::descriptor::colocation::REGION;
 use sql_catalog::descriptor::database::{COPY_IDS, DatabaseId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::subobject::{Subobject, possible_owners};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Access, Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, NextId, invalid};
-use crate::keys;
 
 /// IDs per block, enough for all but the largest schema changes.
 const BLOCK: u32 = 250;

@@ -15,6 +15,7 @@ use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::subobject::Subobject;
 use sql_catalog::descriptor::{Descriptor, Format, Object, ObjectKind, TableId};
 use sql_catalog::system::{PUBLIC, is_temporary_schema};
+use sql_records::keys::{self, PER_DATABASE, RestoredAs};
 use sql_rows::OrSql;
 use sql_rows::row::{prefix_span, table_of_key};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -22,7 +23,6 @@ use txn::db::{Access, Flush, TxnHandle};
 use txn::rows::Row;
 
 use crate::comments::{self, Comment, Place, SHARED};
-use crate::keys::{self, PER_DATABASE, RestoredAs};
 use crate::schedules::Schedule;
 use crate::sequence;
 use crate::store::{DROPPED, TxnCatalog, names_of};

@@ -58,6 +58,10 @@ use sql_catalog::descriptor::database::{ClusterId, DatabaseId, QualifiedTableId}
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::Registry;
+use sql_records::claim::{Claims, Kind, Record};
+use sql_records::keys;
+use sql_records::survey::Survey;
+use sql_records::transaction_ids::TransactionIds;
 use tokio::sync::Notify;
 use txn::db::{Condition, Db, TxnError, TxnHandle, TxnOptions};
 use txn::leaseholder_call::LeaseholderCall;
@@ -65,10 +69,8 @@ use txn::trips::Meter;
 use txn::{Env, Timestamp};
 
 use crate::absent_overloads::AbsentOverloads;
-use crate::claim::{Claims, Kind, Record};
 use crate::codec::{self, invalid};
 use crate::ids::Ids;
-use crate::keys;
 use crate::lease_state::{Held, LeaseRecord, Period, epoch_of};
 pub use crate::lease_state::{Lease, Taken};
 pub use crate::lease_writer::Request;
@@ -82,8 +84,6 @@ use crate::schema_lock_state::{HeldLock, held_schema_locks};
 use crate::schema_notices::{SchemaNotices, SchemaWatch};
 use crate::snapshot::Snapshot;
 use crate::statistics::Statistics;
-use crate::survey::Survey;
-use crate::transaction_ids::TransactionIds;
 use crate::warm_leases::WarmLeases;
 
 /// A lease in use is renewed when less is left.

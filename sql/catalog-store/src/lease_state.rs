@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Header};
+use sql_records::claim::Record;
 use txn::Timestamp;
 use txn::db::CommitDeadline;
 
-use crate::claim::Record;
 use crate::lease_use::Use;
 use crate::level::Level;
 

@@ -15,11 +15,11 @@ use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, references};
 use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_records::keys;
 use txn::Timestamp;
 use txn::db::{Access, Db, TxnError, TxnHandle, TxnOptions};
 
 use crate::codec::{self, invalid};
-use crate::keys;
 use crate::lease_state::LeaseRecord;
 use crate::level::Level;
 use crate::schema_lock_state::held_lock;

@@ -98,9 +98,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use sql_records::ALL_ROWS;
 use sql_records::survey::Work;
-pub use sql_records::{
-    claim, credentials, division, jobs, keys, restart, share, slots, survey, transaction_ids,
-};
+use sql_records::transaction_ids;
 use txn::db::{TxnError, TxnOptions};
 
 use lease::Leases;
@@ -145,10 +143,11 @@ async fn drop_expired_outcomes(leases: &Arc<Leases>) -> Result<(), TxnError> {
 mod tests {
     use sql_catalog::descriptor::database::DatabaseId;
     use sql_catalog::descriptor::{Object, ObjectKind, TableId};
+    use sql_records::keys;
     use txn::db::{Config, Db, TxnOptions};
     use txn_testing::LocalCluster;
 
-    use super::{MAX_TABLES, codec, keys, store};
+    use super::{MAX_TABLES, codec, store};
 
     #[tokio::test(start_paused = true)]
     async fn a_schema_lists_a_table_behind_the_names_of_many_indexes() {

@@ -11,11 +11,12 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system::table_of_row_type;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Access, TxnHandle};
 
-use crate::{MAX_TABLES, codec, keys};
+use crate::{MAX_TABLES, codec};
 
 /// Returns the link keys implied by a descriptor.
 pub(crate) fn links_of(table: &Descriptor) -> BTreeSet<Bytes> {

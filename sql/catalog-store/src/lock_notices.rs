@@ -13,11 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use sql_records::survey::{Survey, Work};
 use tokio::sync::Notify;
 use txn::report::Reports;
 use txn::{Env, Mutant, NodeId};
-
-use crate::survey::{Survey, Work};
 
 /// How often a node reads the schema locks while a change waits for it, or if it gets no notices.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(150);

@@ -30,6 +30,7 @@ use sql_catalog::descriptor::subobject::{Subobject, with_shared_oids};
 use sql_catalog::descriptor::{Descriptor, Format, IndexDescriptor, TableDescriptor, TableId};
 use sql_catalog::function::Registry;
 use sql_catalog::system::is_temporary_schema;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, UserType};
@@ -37,7 +38,7 @@ use txn::db::TxnHandle;
 use txn::version::{Gate, NodeVersion};
 
 use crate::codec::earlier::Words;
-use crate::{ALL_ROWS, codec, keys, links};
+use crate::{ALL_ROWS, codec, links};
 pub use forms::respellings;
 pub use names::Names;
 pub use records::{cancel_builds, move_comments};

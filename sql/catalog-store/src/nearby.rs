@@ -12,12 +12,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_records::keys;
 use sql_rows::row;
 use txn::Env;
 use txn::db::{Db, Expect, Txn, TxnHandle, TxnOptions};
 use txn::zone_config::RegionConfig;
 
-use crate::{comments, keys, regions};
+use crate::{comments, regions};
 
 /// How long after its last use a node maintains a schema lease, a presence or a block of sequence
 /// values in a database with regions.

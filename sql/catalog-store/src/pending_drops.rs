@@ -18,14 +18,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_records::claim::{self, Kind, Record};
+use sql_records::keys;
 use sql_rows::row::{after, prefix_span};
 use txn::Timestamp;
 use txn::db::{Db, Flush, TxnError, TxnHandle, TxnOptions};
 use txn::zone_config::MAX_ZONE_CONFIGS;
 
-use crate::claim::{self, Kind, Record};
 use crate::codec;
-use crate::keys;
 use crate::lease::Leases;
 
 /// Fewer keys and bytes than these are deleted individually, since a range holds only a limited

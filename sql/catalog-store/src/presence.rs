@@ -28,18 +28,19 @@ use futures::future::{Either, select};
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
+use sql_records::claim::{self, Claim, Kind, Record};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::Notify;
 use txn::Timestamp;
 use txn::db::{Condition, Db, TxnError, TxnHandle, TxnOptions};
 
-use crate::claim::{self, Claim, Kind, Record};
 use crate::codec;
+use crate::databases;
 use crate::lease::Leases;
 use crate::nearby::{self, KEEP_WARM};
 use crate::node_snapshot::NodeSnapshot;
-use crate::{databases, keys};
 
 /// Interval between checks for remaining sessions, and ticks between checks for a notice.
 const TICK: Duration = Duration::from_millis(100);

@@ -21,6 +21,7 @@ use futures::future::join_all;
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_records::{keys, slots};
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::{OrSql, notes, row};
 use sql_values::error::{SqlResult, SqlState};
@@ -30,7 +31,7 @@ use txn::db::{Db, TxnError, TxnHandle, TxnOptions};
 use crate::lease::Leases;
 use crate::level::Level;
 use crate::store::{self, SchemaLocks, TxnCatalog, schema_notes};
-use crate::{ALL_ROWS, codec, keys, slots};
+use crate::{ALL_ROWS, codec};
 
 /// How long a database keeps recording after the creation of a slot has begun (RECORDING-3).
 const GRACE: Duration = Duration::from_secs(60);

@@ -16,11 +16,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
+use sql_records::claim::{Claims, Record};
 use txn::db::{Access, CommitDeadline, Condition, TxnError};
 use txn::report::SharedCall;
 use txn::{Mutant, Timestamp};
 
-use crate::claim::{Claims, Record};
 use crate::codec;
 
 /// The time between a delegate's transactions.

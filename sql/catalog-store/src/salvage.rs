@@ -11,12 +11,12 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::{Descriptor, RelationKind};
+use sql_records::{keys, slots};
 use sql_rows::row;
 use sql_values::error::SqlResult;
 
 use crate::codec::{self, NextId};
 use crate::sequence::Place;
-use crate::{keys, slots};
 
 /// Object IDs skipped for allocations that no survivor has seen.
 const ID_GAP: u32 = 1_000;

@@ -38,15 +38,15 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::ClusterId;
+use sql_records::claim::{self, Claim, Kind};
+use sql_records::keys;
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Access, CommitDeadline, Condition, TxnError, TxnHandle, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use crate::claim::{self, Claim, Kind};
 use crate::codec::{self, Cutoff};
 use crate::deadlock::{Detector, Holder, Verdict, Waiter};
-use crate::keys;
 use crate::lease::{Leases, MAX_LEASES, Release};
 use crate::lease_state::{Lease, LeaseRecord};
 use crate::level::Level;

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::ClusterId;
+use sql_records::claim::{Heartbeat, Record};
+use sql_records::keys;
 use txn::Timestamp;
 use txn::db::{TxnError, TxnHandle};
 use txn::rows::Row;
 
-use crate::claim::{Heartbeat, Record};
 use crate::codec::{self, invalid};
-use crate::keys;
 use crate::level::Level;
 
 /// Maximum number of schema locks scanned, including abandoned ones.

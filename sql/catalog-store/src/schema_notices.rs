@@ -85,7 +85,9 @@ impl SchemaNotices {
 
     /// Returns the call to all nodes that must follow a commit, unless `names` is empty.
     pub(crate) fn send(&self, names: SchemaNames) -> Option<BoxFuture<'static, ()>> {
-        (names.0 != 0).then_some(())?;
+        if names.0 == 0 {
+            return None;
+        }
         let (reports, env) = (self.reports.clone(), self.env.clone());
         Some(Box::pin(async move {
             let mut silent = call(&reports, reports.nodes(), names).await;

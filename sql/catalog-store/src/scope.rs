@@ -4,10 +4,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_records::keys;
 use sql_rows::row;
 use txn::db::KeyScope;
 
-use crate::{comments, keys};
+use crate::comments;
 
 /// Returns the scope of a transaction in a database.
 pub fn of_database(database: DatabaseId) -> KeyScope {

@@ -22,12 +22,13 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::{Descriptor, Header, IndexId, TableId};
+use sql_records::keys;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::api::{Draw, Drawn};
 use txn::db::{Access, RowLock, TxnError, TxnHandle, WaitPolicy, stock};
 
-use crate::{ALL_ROWS, codec, keys};
+use crate::{ALL_ROWS, codec};
 
 /// See SEQUENCE-5. No descriptor has this version.
 const UNUSED: Mark = Mark { version: 0, since: 0 };

@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor};
+use sql_records::claim::{self, Claim, Heartbeat, Kind};
+use sql_records::keys::{self, StagingRow};
 use sql_rows::{OrSql, pages, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Condition, Db, KeyRole, OwnWrites, TxnError, TxnHandle, TxnOptions};
 
-use crate::claim::{self, Claim, Heartbeat, Kind};
 use crate::codec;
-use crate::keys::{self, StagingRow};
 use crate::lease::Leases;
 use crate::pending_drops;
 

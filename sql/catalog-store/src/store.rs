@@ -62,6 +62,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_records::keys;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
 use sql_values::types::DatabaseLocale;
@@ -69,7 +70,6 @@ use txn::db::TxnHandle;
 
 use crate::deadlock::Holder;
 pub use crate::deadlock::SessionWaits;
-use crate::keys;
 use crate::lease::Leases;
 use crate::level::Level;
 use crate::presence::Presence;

@@ -18,17 +18,18 @@ use std::time::Duration;
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
 use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::system::TEMPORARY_PREFIX;
+use sql_records::claim::{self, Claim, Heartbeat, Kind, Record};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Holding, Share};
 use txn::Timestamp;
 use txn::db::{Access, CommitDeadline, Condition, TxnError, TxnHandle, TxnOptions};
 
-use crate::claim::{self, Claim, Heartbeat, Kind, Record};
 use crate::codec::{self, invalid};
+use crate::comments;
 use crate::lease::Leases;
 use crate::store::{SchemaLocks, TxnCatalog, relations};
-use crate::{comments, keys};
 
 /// Retry delay and attempt limit for removal.
 const AGAIN: Duration = Duration::from_millis(200);

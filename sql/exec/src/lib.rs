@@ -629,7 +629,7 @@ impl Execution {
             State::New => {
                 run.shared.is_single_read =
                     run.txn.reads().has_snapshot && !run.shared.is_paused && program.is_single_read;
-                program.trace_locks(plan, &mut run);
+                program.follow_locks(plan, &mut run);
                 if is_write {
                     let measurement = run.begin_measuring();
                     let done = op::complete_write(&plan.root, Some(program), &mut run).await?;
@@ -653,7 +653,7 @@ impl Execution {
             }
             State::Operators(mut op) => {
                 if !self.started {
-                    program.trace_locks(plan, &mut run);
+                    program.follow_locks(plan, &mut run);
                     if !run.shared.writes {
                         run.shared.column_uses = Some(program.column_uses(plan).clone());
                     }

@@ -1,4 +1,4 @@
-//! Traces the columns of locked tables through a plan. When a locked row turns out to have changed,
+//! Follows the columns of locked tables through a plan. When a locked row turns out to have changed,
 //! this tells whether the new version can simply take the place of the old one.
 
 use sql_catalog::descriptor::ColumnId;
@@ -17,7 +17,7 @@ pub(crate) struct Selection {
     pub(crate) columns: Vec<ColumnId>,
     /// Those among them that an inner join equates with a value of the other side.
     pub(crate) equated: Vec<ColumnId>,
-    /// The scan reads the rows of an Apply below the traced node.
+    /// The scan reads the rows of an Apply below the followed node.
     pub(crate) is_correlated: bool,
 }
 

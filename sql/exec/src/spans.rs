@@ -96,7 +96,9 @@ fn simple_point_key(
             KeyValues::One(Expr::Param(number, _)) => params.get(*number)?,
             _ => return None,
         };
-        is_key_as_given(row::key_column(table, index, at).ok()?.0, value).then_some(())?;
+        if !is_key_as_given(row::key_column(table, index, at).ok()?.0, value) {
+            return None;
+        }
         values.push(value.clone());
     }
     row::point_key(table, index, &values).ok()

@@ -67,7 +67,9 @@ pub fn parent_key<'v>(
     mut values: impl Iterator<Item = &'v Datum>,
 ) -> Option<Bytes> {
     let primary = parent.primary().filter(|index| index.oid == key.target_index)?;
-    primary.key.iter().all(|(id, _)| key.target_columns.contains(id)).then_some(())?;
+    if !primary.key.iter().all(|(id, _)| key.target_columns.contains(id)) {
+        return None;
+    }
     // The encoder reads no column after the last one of the key.
     let width = key.target_columns.iter().filter_map(|id| parent.position(*id)).max()? + 1;
     let mut referenced: SmallVec<[Datum; 8]> = smallvec![Datum::Null; width];

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use prost::Message;
 pub use sql_auth::audit::AuditLog;
-use sql_catalog_store::{codec, keys, share};
+use sql_catalog_store::codec;
+use sql_records::{keys, share};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Env;

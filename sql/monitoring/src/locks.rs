@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
-use sql_catalog_store::keys;
 use sql_catalog_store::table_lock::TableLock;
+use sql_records::keys;
 use sql_rows::row;
 use txn::db::{ContendedLock, LockStrength};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog_store::jobs::progress::JobTally;
+use sql_records::jobs::progress::JobTally;
 use txn::report::ReportError;
 
 use crate::activity::{Activity, SenderInfo};

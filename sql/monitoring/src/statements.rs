@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use sql_catalog_store::share;
 use sql_plan::Plan;
+use sql_records::share;
 
 use crate::history::{History, MINUTES, Period, SeenPlan};
 use crate::lock;

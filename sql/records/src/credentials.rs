@@ -36,7 +36,7 @@ pub struct TokenRecord {
     pub is_revoked: bool,
     /// Identifies the process that has used a single-use token. Empty until then.
     #[prost(bytes = "vec", tag = "4")]
-    pub claim: Vec<u8>,
+    pub nonce: Vec<u8>,
 }
 
 /// The revoked credentials as of one value of the counter.
@@ -56,7 +56,7 @@ pub enum Change {
     AddToken(TokenRecord),
     /// Revokes a token, and lists it if necessary.
     RevokeToken(TokenRecord),
-    /// Gives a single-use token to the record's claim. Fails if another claim has it.
+    /// Gives a single-use token to the record's nonce. Fails if another nonce has it.
     UseToken(TokenRecord),
     /// Revokes the certificate with this serial number.
     RevokeCertificate(String),
@@ -153,15 +153,15 @@ async fn merge(
         }
     }
     let refused = |why| Ok(Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, why)));
-    let is_use = !new.claim.is_empty();
+    let is_use = !new.nonce.is_empty();
     match old {
         Some(old) if is_use && old.is_revoked => return refused("the join token has been revoked"),
-        Some(old) if is_use && !old.claim.is_empty() && old.claim != new.claim => {
+        Some(old) if is_use && !old.nonce.is_empty() && old.nonce != new.nonce => {
             return refused("the single-use join token has been used");
         }
         Some(old) => {
             new.is_revoked |= old.is_revoked;
-            new.claim = if is_use { new.claim } else { old.claim };
+            new.nonce = if is_use { new.nonce } else { old.nonce };
         }
         // Revocations have room of their own, so that a full list cannot prevent one.
         None if others >= MAX_RECORDS * (1 + usize::from(new.is_revoked)) => {

@@ -165,7 +165,9 @@ impl Catalog {
     pub(crate) fn list_like(&self, other: &Descriptor) -> Option<TableId> {
         let is_list =
             |it: &Descriptor| matches!(it.definition(), Some(ObjectDefinition::Publications(_)));
-        is_list(other).then_some(())?;
+        if !is_list(other) {
+            return None;
+        }
         self.descriptors.iter().find(|(_, own)| is_list(own)).map(|(id, _)| *id)
     }
 

@@ -99,8 +99,8 @@ impl Decoder {
         if start <= position.start {
             return Ok(Position { confirmed: position.start, ..position });
         }
-        let (from, to) = (position.oldest_read(), start.last_anchored());
-        // A member lies below its timestamp's anchor, but within its millisecond (POSITION-2).
+        let (from, to) = (position.oldest_read(), start.last_with_waypoint());
+        // A member lies below its timestamp's waypoint, but within its millisecond (POSITION-2).
         let last = Timestamp::from_raw(start.0).next_millisecond().prev().unwrap_or(to);
         engine.env.clock.reach(last.max(from)).await;
         // A stream that ends where it begins only counts, and its one event is the end.

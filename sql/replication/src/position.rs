@@ -4,13 +4,13 @@
 //! are the timestamp's millisecond, and its lower 22 bits number the messages of that millisecond.
 //!
 //! ```text
-//!  boundary                       anchor of counter 0       anchor of counter 1       boundary
+//!  boundary                       waypoint of counter 0       waypoint of counter 1       boundary
 //!     ├──── ··· ──── Begin row row commit end ──── ··· ──── Begin row commit end ── ··· ──┤
 //! ```
 //!
 //! - POSITION-1. A transaction has consecutive LSNs: Begin, each change, the commit, and its end.
 //!   They lie above the end of the previous transaction and above the boundary of its millisecond.
-//! - POSITION-2. A transaction ends at the *anchor* of its timestamp if it fits below, and
+//! - POSITION-2. A transaction ends at the *waypoint* of its timestamp if it fits below, and
 //!   otherwise as early as POSITION-1 allows. Streams of different publications or plugins
 //!   therefore agree on the end of every transaction that fits. Of several with one timestamp, that
 //!   holds for the last, and the others lie just below it.
@@ -34,10 +34,10 @@ use txn::db::{TxnOptions, shared_snapshot};
 
 /// The number of LSNs in a millisecond.
 const PER_MILLISECOND: u64 = 1 << 22;
-/// The distance between the anchors of consecutive timestamps.
-const ANCHOR_SPACING: u64 = 1 << 10;
-/// Timestamps with a higher counter share the last anchor, which leaves them a million LSNs.
-const LAST_ANCHOR: u64 = 1 << 10;
+/// The distance between the waypoints of consecutive timestamps.
+const WAYPOINT_SPACING: u64 = 1 << 10;
+/// Timestamps with a higher counter share the last waypoint, which leaves them a million LSNs.
+const LAST_WAYPOINT: u64 = 1 << 10;
 /// Bounds the carry (POSITION-3) to about 400 million messages.
 const LOOK_BACK: Duration = Duration::from_millis(100);
 
@@ -52,8 +52,8 @@ impl Lsn {
     }
 
     /// Returns the end of a transaction that commits at this timestamp, if it fits (POSITION-2).
-    pub fn anchor_of(ts: Timestamp) -> Lsn {
-        let offset = PER_MILLISECOND / 2 + ts.counter().min(LAST_ANCHOR) * ANCHOR_SPACING;
+    pub fn waypoint_of(ts: Timestamp) -> Lsn {
+        let offset = PER_MILLISECOND / 2 + ts.counter().min(LAST_WAYPOINT) * WAYPOINT_SPACING;
         Lsn(Lsn::boundary_of(ts).0 + offset)
     }
 
@@ -63,13 +63,13 @@ impl Lsn {
         Timestamp::from_raw((self.0 - self.0 % PER_MILLISECOND).saturating_sub(1))
     }
 
-    /// Returns the last timestamp whose anchor is at most this LSN. Whatever the publications, no
+    /// Returns the last timestamp whose waypoint is at most this LSN. Whatever the publications, no
     /// later commit lies below it.
-    pub(crate) fn last_anchored(self) -> Timestamp {
+    pub(crate) fn last_with_waypoint(self) -> Timestamp {
         let boundary = self.0 - self.0 % PER_MILLISECOND;
-        match (self.0 - boundary).checked_sub(PER_MILLISECOND / 2).map(|it| it / ANCHOR_SPACING) {
+        match (self.0 - boundary).checked_sub(PER_MILLISECOND / 2).map(|it| it / WAYPOINT_SPACING) {
             None => self.snapshot(),
-            Some(counter) if counter < LAST_ANCHOR => Timestamp::from_raw(boundary + counter),
+            Some(counter) if counter < LAST_WAYPOINT => Timestamp::from_raw(boundary + counter),
             Some(_) => Timestamp::from_raw(boundary + (PER_MILLISECOND - 1)),
         }
     }
@@ -151,10 +151,10 @@ impl Numbering {
         const FRAME: u64 = 3;
         let Some(first) = changes.first() else { return Ok(Vec::new()) };
         let all: u64 = changes.iter().map(|count| count + FRAME).sum();
-        let (boundary, anchor) = (Lsn::boundary_of(ts).0, Lsn::anchor_of(ts).0);
+        let (boundary, waypoint) = (Lsn::boundary_of(ts).0, Lsn::waypoint_of(ts).0);
         // Not even the first commit may lie below the start (POSITION-5).
         let least = self.start.0 + 1 + all - (first + FRAME);
-        let last_end = anchor.max(self.last_end.0.max(boundary) + all).max(least);
+        let last_end = waypoint.max(self.last_end.0.max(boundary) + all).max(least);
         if last_end >= Lsn::boundary_of(ts.saturating_add(LOOK_BACK)).0 {
             let changes: u64 = changes.iter().sum();
             let text = format!("a transaction of {changes} changes is too large to be decoded");

@@ -5,7 +5,7 @@
 //! halves wait in a sort by their places, where those of one change meet.
 //!
 //! - TIMELINE-1. At most one change removes the version that a key had before the commit. If a note
-//!   names it, the note *claims* that version. Otherwise the key's new version does, or else the
+//!   names it, the note *takes* that version. Otherwise the key's new version does, or else the
 //!   change has no number.
 
 use std::collections::BTreeSet;
@@ -49,11 +49,11 @@ pub(crate) struct SortedChange {
 pub(crate) struct Timeline {
     /// Each key is a place, a row's key and a kind of half.
     halves: Sorter,
-    /// For each claimed row key, the key of the old half. It is empty for a truncated row.
-    claims: Sorter,
-    has_new_claims: bool,
-    /// The claims of the table whose versions are arriving.
-    open_claims: Option<Merge>,
+    /// For each taken row key, the key of the old half. It is empty for a truncated row.
+    takers: Sorter,
+    has_new_takers: bool,
+    /// The takers of the table whose versions are arriving.
+    open_takers: Option<Merge>,
     /// The transactions that have written row notes.
     pub(crate) writers: BTreeSet<Writer>,
 }
@@ -66,9 +66,9 @@ impl Timeline {
     pub(crate) fn new(pool: &Pool) -> Self {
         Timeline {
             halves: Sorter::new(pool),
-            claims: Sorter::new(pool),
-            has_new_claims: false,
-            open_claims: None,
+            takers: Sorter::new(pool),
+            has_new_takers: false,
+            open_takers: None,
             writers: BTreeSet::new(),
         }
     }
@@ -87,7 +87,7 @@ impl Timeline {
             let kind = if is_update { OLD } else { DELETED };
             let old_half = place.map(|at| half(Place(at), moved_to.as_ref().unwrap_or(&key), kind));
             let Some(version) = own_version else {
-                self.claim(&key, &old_half.unwrap_or_default())?;
+                self.add_taker(&key, &old_half.unwrap_or_default())?;
                 continue;
             };
             if let Some(old_half) = old_half {
@@ -98,30 +98,30 @@ impl Timeline {
             let Stamp { place, origin } = Stamp::of(&version)?.unwrap_or(unnumbered);
             self.halves.push(&half(place, &key, NEW), &version, 0)?;
             if origin == Origin::Committed {
-                self.claim(&key, &half(place, &key, OLD))?;
+                self.add_taker(&key, &half(place, &key, OLD))?;
             }
         }
         Ok(())
     }
 
-    fn claim(&mut self, key: &[u8], old_half: &[u8]) -> SqlResult<()> {
-        self.has_new_claims = true;
-        self.claims.push(key, old_half, 0)
+    fn add_taker(&mut self, key: &[u8], old_half: &[u8]) -> SqlResult<()> {
+        self.has_new_takers = true;
+        self.takers.push(key, old_half, 0)
     }
 
-    /// Gives a key's old version to the note that claims it. Returns false if there is none.
-    fn is_claimed(&mut self, key: &[u8], old: &[u8]) -> SqlResult<bool> {
-        if std::mem::take(&mut self.has_new_claims) {
-            self.open_claims = Some(self.claims.take_sorted()?);
+    /// Gives a key's old version to the note that takes it. Returns false if there is none.
+    fn is_taken(&mut self, key: &[u8], old: &[u8]) -> SqlResult<bool> {
+        if std::mem::take(&mut self.has_new_takers) {
+            self.open_takers = Some(self.takers.take_sorted()?);
         }
-        let Some(claims) = &mut self.open_claims else { return Ok(false) };
-        // An unnumbered insert claims a version that does not exist.
-        while claims.peek().is_some_and(|claim| claim.key < key) {
-            claims.advance()?;
+        let Some(takers) = &mut self.open_takers else { return Ok(false) };
+        // An unnumbered insert takes a version that does not exist.
+        while takers.peek().is_some_and(|taker| taker.key < key) {
+            takers.advance()?;
         }
-        let Some(claim) = claims.peek().filter(|claim| claim.key == key) else { return Ok(false) };
-        if !claim.value.is_empty() {
-            self.halves.push(claim.value, old, 0)?;
+        let Some(taker) = takers.peek().filter(|taker| taker.key == key) else { return Ok(false) };
+        if !taker.value.is_empty() {
+            self.halves.push(taker.value, old, 0)?;
         }
         Ok(true)
     }
@@ -135,7 +135,7 @@ impl Timeline {
     ) -> SqlResult<[Option<StoredChange<'c>>; 2]> {
         let (key, new) = (&version.key[..], version.value.as_deref());
         let old = match version.old.as_deref() {
-            Some(old) if is_cleared || self.is_claimed(key, old)? => None,
+            Some(old) if is_cleared || self.is_taken(key, old)? => None,
             old => old,
         };
         let change = |place: Place, old: Option<&'c [u8]>, new: Option<&'c [u8]>| {
@@ -166,7 +166,7 @@ impl Timeline {
 
     /// Removes the waiting changes, in the order of their places.
     pub(crate) fn take_sorted(&mut self) -> SqlResult<SortedChanges> {
-        self.open_claims = None;
+        self.open_takers = None;
         self.halves.take_sorted().map(SortedChanges)
     }
 }

@@ -40,7 +40,7 @@ impl Session {
     /// Call before the session waits for its client, so that an idle block holds up nothing needlessly.
     pub(super) async fn become_idle(&mut self) {
         if let State::Open(open) = &mut self.state {
-            open.txn.withdraw_claims().await;
+            open.txn.withdraw_announcements().await;
         }
         self.rest();
     }

@@ -1,4 +1,4 @@
-//! Job runners (`sql_catalog_store::jobs`): internal sessions that run a job one transaction at a time.
+//! Job runners (`sql_records::jobs`): internal sessions that run a job one transaction at a time.
 //!
 //! The statement that creates a job runs it, or waits for it if another runner takes over. Every
 //! node periodically adopts jobs whose runners died and resumes from their checkpoints.
@@ -23,9 +23,9 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog_store::databases;
-use sql_catalog_store::jobs::{self, Job, JobKey, Progress, Status};
-use sql_catalog_store::survey::Work;
 use sql_ddl::Rebuild;
+use sql_records::jobs::{self, Job, JobKey, Progress, Status};
+use sql_records::survey::Work;
 use sql_rows::OrSql;
 use sql_settings::settings::MAINTENANCE_PATH;
 use sql_statement::sinks::Collected;

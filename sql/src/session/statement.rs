@@ -113,7 +113,7 @@ impl Session {
             let error = match self.attempt(parsed, mode, sink).await {
                 Ok(step) => {
                     if let State::Open(open) = &mut self.state
-                        && !leaves_no_trace(&parsed.statement)
+                        && !leaves_no_state(&parsed.statement)
                     {
                         open.statements += 1;
                         open.end_statement();
@@ -560,6 +560,6 @@ fn streams_rows(statement: &Statement) -> bool {
 }
 
 /// Returns whether a transaction that ran only this statement can restart.
-fn leaves_no_trace(statement: &Statement) -> bool {
-    matches!(statement, Statement::Control(control) if control::leaves_no_trace(control))
+fn leaves_no_state(statement: &Statement) -> bool {
+    matches!(statement, Statement::Control(control) if control::leaves_no_state(control))
 }

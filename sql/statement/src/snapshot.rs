@@ -6,7 +6,7 @@
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::function::AdvisoryKey;
-use sql_catalog_store::keys;
+use sql_records::keys;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::function::AdvisoryKey;
-use sql_catalog_store::keys;
+use sql_records::keys;
 use sql_values::types::Datum;
 use txn::db::{LockInfo, LockStrength};
 

@@ -94,7 +94,7 @@ async fn a_new_start_keeps_its_meaning_under_other_publications() {
         lines.retain(|line| line.starts_with("I t"));
         lines
     };
-    // Timestamps with high counters share an anchor, so their transactions pass it.
+    // Timestamps with high counters share a waypoint, so their transactions pass it.
     for (ticks, rows) in [(0, 1), (2_000, 30)] {
         let mut world = World::new(TABLES).await;
         (0..ticks).for_each(|_| _ = world.engine.env.clock.now());

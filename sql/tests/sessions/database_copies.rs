@@ -72,7 +72,7 @@ async fn a_dropped_database_leaves_no_lease_rows_or_plans() {
         plans.push(node.cached_plans());
     }
     let leases = async |table| {
-        let (start, end) = sql_catalog_store::keys::leases(table);
+        let (start, end) = sql_records::keys::leases(table);
         node.db.begin(TxnOptions::default()).scan(start, end, 10).await.unwrap().len()
     };
     pause(10).await;

@@ -1,7 +1,7 @@
 //! Which finished jobs are retained.
 
 use sql::session::overview::JobHistory;
-use sql_catalog_store::jobs::{self, Job, Status, Task};
+use sql_records::jobs::{self, Job, Status, Task};
 use txn::db::TxnOptions;
 use txn_testing::LocalCluster;
 

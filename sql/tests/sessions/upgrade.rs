@@ -459,7 +459,7 @@ async fn an_index_build_without_a_job_is_undone() {
     .await;
     let node = engine(&cluster);
     let mut txn = node.db.begin(TxnOptions::default());
-    let prefix = [sql_catalog_store::keys::never_written()[0], b'b'];
+    let prefix = [sql_records::keys::never_written()[0], b'b'];
     let key = prefix.into_iter().chain(build.get().into_iter().flat_map(u32::to_be_bytes));
     txn.put(key.collect::<Bytes>(), Bytes::from_static(&[0])).unwrap();
     txn.commit().await.unwrap();

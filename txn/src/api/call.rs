@@ -36,9 +36,9 @@ pub struct Receipt {
     pub(crate) issued: u64,
 }
 
-/// Whether a lock announces a write of its row (`coordinator::claims`).
+/// Whether a lock announces a write of its row (`coordinator::announcements`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Claim {
+pub(crate) enum Announcement {
     None = 0,
     /// It does, and the transaction leaves it so.
     Certain = 1,

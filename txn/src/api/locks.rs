@@ -85,7 +85,7 @@ pub struct LockMode {
     pub is_query: bool,
     /// A `Get` without a lock reads nothing, and makes the key's lock that of a query.
     #[prost(bool, tag = "1302")]
-    pub withdraws_claim: bool,
+    pub withdraws_announcement: bool,
 }
 
 /// An asynchronous lock that a write relies on.

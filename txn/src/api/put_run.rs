@@ -67,7 +67,9 @@ impl<'r> RunWrite<'r> {
     /// Decodes the value of a pair. Returns `None` if it is malformed.
     pub fn decode(mut write: &'r [u8]) -> Option<Self> {
         let flags = write.try_get_u8().ok()?;
-        [0, HAS_LOCK, HAS_LOCK | HAS_FENCE].contains(&(flags & !HAS_VALUE)).then_some(())?;
+        if ![0, HAS_LOCK, HAS_LOCK | HAS_FENCE].contains(&(flags & !HAS_VALUE)) {
+            return None;
+        }
         let sequence = u32::try_from(decode_varint(&mut write).ok()?).ok().filter(|it| *it > 0)?;
         let mut lock = None;
         if flags & HAS_LOCK != 0 {

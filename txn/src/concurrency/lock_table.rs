@@ -422,7 +422,7 @@ impl LockTable {
 
     /// Records that a holder has no write of the key in its buffer. Its waiters find that out in their
     /// next round.
-    pub fn withdraw_claim(&self, key: &[u8], txn_id: &[u8]) {
+    pub fn withdraw_announcement(&self, key: &[u8], txn_id: &[u8]) {
         self.with(key, |state| {
             state.holder(key, txn_id).into_iter().for_each(|it| it.is_query = true)
         });

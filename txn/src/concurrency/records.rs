@@ -36,7 +36,7 @@ const MAX_VERSION_BYTES: usize = 4 << 10;
 /// The unused lock states that a shard keeps for its next locks.
 const SPARE_LOCKS: usize = 64;
 
-/// A copy of a key. Most need no allocation, not even with the transaction ID of a marker.
+/// A copy of a key. Most need no allocation, not even with the transaction ID of a remnant.
 type InlineKey = SmallVec<[u8; 40]>;
 
 /// A read timestamp, with the reader's ID if there was only one reader.

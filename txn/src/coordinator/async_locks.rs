@@ -443,7 +443,9 @@ impl TxnHandle {
         self.locks.note_new(key, is_new);
         self.locks.turns += u64::from(has_row && strength != LockStrength::KeyShare);
         self.note_locked_row(key, lock.filter(|_| has_row));
-        lock.into_iter().filter(|_| has_row).for_each(|(lock, _)| self.note_claim(key, lock));
+        lock.into_iter()
+            .filter(|_| has_row)
+            .for_each(|(lock, _)| self.note_announcement(key, lock));
         // The refresh checks FOR KEY SHARE (ISOLATION-5), and a single node loses no lock.
         if has_row
             && replication == Replication::Never

@@ -500,7 +500,7 @@ impl TxnHandle {
                 None => Box::pin(self.settle_one_phase(receipt, None)).await,
             };
         }
-        // This answer covers all deliveries. Another query would meet its marker, and learn nothing.
+        // This answer covers all deliveries. Another query would meet its remnant, and learn nothing.
         if found == Some(TxnStatus::Aborted) && asked.response.error.is_none() {
             self.commit.has_sent_checks = false;
         }
@@ -531,7 +531,9 @@ impl TxnHandle {
         let deadline = self.op_deadline();
         let range = self.sender.lookup(&self.state.meta.anchor, deadline).await.ok()?;
         let answer = self.sender.commit(&range, commit, deadline).await.ok()?;
-        answer.response.error.is_none().then_some(())?;
+        if answer.response.error.is_some() {
+            return None;
+        }
         self.state.learn(&answer);
         Some(self.recorded_ts(&answer))
     }

@@ -49,7 +49,7 @@ pub enum Expect {
     /// and refreshes under a read lease, which each write must revoke. Always name a span by the same
     /// bounds.
     RareWrites(Range<Bytes>),
-    /// The transaction may not write some of the rows that it has locked for that (`claims`).
+    /// The transaction may not write some of the rows that it has locked for that (`announcements`).
     UnwrittenRows,
 }
 
@@ -83,7 +83,7 @@ impl TxnHandle {
             Expect::RareWrites(span) => {
                 self.state.leased.insert(bound(span.start), bound(span.end))
             }
-            Expect::UnwrittenRows => self.doubt_claims(),
+            Expect::UnwrittenRows => self.doubt_announcements(),
         }
     }
 }

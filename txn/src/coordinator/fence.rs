@@ -52,14 +52,18 @@ impl TxnHandle {
         let range = self.sender.lookup(&self.state.meta.anchor, deadline).await.ok()?;
         // Locks on another range would not survive a failover (FENCE-4).
         let (first, last) = (self.locks.keys.keys().next()?, self.locks.keys.keys().next_back()?);
-        (range.contains_key(first) && range.contains_key(last)).then_some(())?;
+        if !range.contains_key(first) || !range.contains_key(last) {
+            return None;
+        }
         let fence = |grant: &Grant| {
             request(RequestKind::Refresh(Refresh { sets_fence: true, ..grant.check(false) }))
         };
         let batch = Arc::new(self.state.fixed_batch(grants.iter().map(fence).collect()));
         // The intents will meet any error again.
         let answer = self.sender.send(range, batch, true, deadline).await.ok()?;
-        answer.response.error.is_none().then_some(())?;
+        if answer.response.error.is_some() {
+            return None;
+        }
         self.state.learn(&answer);
         for (grant, response) in grants.into_iter().zip(answer.response.responses) {
             if !response.skipped {
@@ -72,7 +76,9 @@ impl TxnHandle {
 
     /// Returns the locks to fence, unless they cannot replace the intents.
     fn locks_of_removals(&self, spans: &[Range<Bytes>]) -> Option<Vec<Grant>> {
-        self.may_fence().then_some(())?;
+        if !self.may_fence() {
+            return None;
+        }
         let (since, strength, mut grants) = (self.read_ts(), LockStrength::Update, Vec::new());
         let rows =
             spans.iter().flat_map(|span| self.buffer.range(&span.start, &span.end, u32::MAX));

@@ -19,7 +19,7 @@ use super::read_ahead::ReadsAhead;
 use super::sender::Sender;
 use super::spans::SpanSet;
 use crate::api::{
-    BatchResponse, Claim, HeldLock, LockMode, LockNumbers, LockStrength, Put, Resolve,
+    Announcement, BatchResponse, HeldLock, LockMode, LockNumbers, LockStrength, Put, Resolve,
     SequenceRange, Span, TxnMeta,
 };
 
@@ -41,12 +41,12 @@ pub(super) struct KeyNumbers {
     granted: [u32; 4],
     /// The key had no row at its last locking read.
     is_new: bool,
-    pub(super) claim: Claim,
+    pub(super) announcement: Announcement,
 }
 
 impl KeyNumbers {
     fn new(requested: LockNumbers, granted: [u32; 4]) -> Self {
-        KeyNumbers { requested, granted, is_new: false, claim: Claim::None }
+        KeyNumbers { requested, granted, is_new: false, announcement: Announcement::None }
     }
 
     /// Returns the number of the first grant that has at least this strength.

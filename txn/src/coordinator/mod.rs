@@ -55,13 +55,13 @@
 
 mod access;
 mod amend;
+mod announcements;
 mod async_locks;
 mod budget;
 mod buffer;
 pub mod bulk;
 mod certainty;
 pub mod changes;
-mod claims;
 pub(crate) mod cleanup;
 mod commit;
 mod commit_wait;
@@ -433,7 +433,7 @@ impl TxnHandle {
         }
         self.locks.release_since(savepoint, undone, &self.sender, &self.state.meta);
         if undone.is_some() {
-            self.doubt_claims();
+            self.doubt_announcements();
         }
         // The hidden versions of writes have gone with their savepoint.
         self.unpin();

@@ -54,7 +54,7 @@ impl RowLock {
             is_async,
             condition,
             is_query,
-            withdraws_claim: false,
+            withdraws_announcement: false,
         }
     }
 }

@@ -159,8 +159,8 @@ impl TxnState {
         }
     }
 
-    /// Chooses the anchor, unless there is one. No server can have left a marker for the
-    /// transaction before this, so markers that were forgotten earlier must not count against it.
+    /// Chooses the anchor, unless there is one. No server can have left a remnant for the
+    /// transaction before this, so remnants that were forgotten earlier must not count against it.
     pub(crate) fn anchor_at(&mut self, key: &Bytes, env: &Env) {
         if self.meta.anchor.is_empty() {
             (self.meta.anchor, self.meta.min_ts) = (key.clone(), env.clock.now().raw());

@@ -8,8 +8,8 @@
 //!
 //! - ONE-PHASE-1. A commit has one timestamp, above every read and every version of its keys
 //!   (PUT-1). It is the read timestamp too, unless the transaction has no reads (RECORDS-3).
-//! - ONE-PHASE-2. A commit takes effect once. Its marker answers every later delivery, and a
-//!   failure that the gateway may report leaves a marker too (SERVER-3).
+//! - ONE-PHASE-2. A commit takes effect once. Its remnant answers every later delivery, and a
+//!   failure that the gateway may report leaves a remnant too (SERVER-3).
 //! - ONE-PHASE-3. Each lock is released once: that of a written key when the commit is appended
 //!   ([`super::provisional`]), and any other when it is certain.
 
@@ -28,9 +28,9 @@ use super::checked_commit::Checks;
 use super::evaluate::Proposal;
 use super::evaluation::{Effect, Evaluation, Stop, Terms, error};
 use super::joint::{Part, declined};
-use super::markers::Creation;
 use super::plan::{Plan, Times};
 use super::records::{aborted, is_finished};
+use super::remnants::Creation;
 use super::view::Leased;
 use super::{Attempt, ServerState, backpressure, command, invalid, prefetch, provisional, refused};
 use crate::api::{
@@ -187,17 +187,17 @@ impl ServerState {
         plan: &Plan,
         error: BatchError,
     ) -> Result<Committed, RangeError> {
-        // A delivery that is committing holds this latch, so its marker is visible below.
+        // A delivery that is committing holds this latch, so its remnant is visible below.
         let _guard = self.latch_in_time(&self.record_latches, &plan.records).await?;
-        // Check the lease: a marker on a node that no longer serves would block nothing.
+        // Check the lease: a remnant on a node that no longer serves would block nothing.
         let ts = self.env.clock.now().max(Timestamp::from_raw(txn.min_ts));
         let end = successor(&txn.anchor);
         let access = Access { oldest_read: None, ..Access::read((&txn.anchor, &end), ts) };
         let _eval = self.ranges.begin(range, &access)?;
-        match self.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
+        match self.remnants.creation(&txn.anchor, &txn.id, txn.min_ts) {
             Creation::Committed(ts) => return Ok(Ok(ts)),
             Creation::Refused => {}
-            Creation::Allowed => self.markers.fail(&txn.anchor, &txn.id, ts),
+            Creation::Allowed => self.remnants.fail(&txn.anchor, &txn.id, ts),
         }
         Ok(Err(error))
     }
@@ -231,7 +231,7 @@ async fn decide(
 ) -> Result<Decision, Stop> {
     let (commit, anchor) = (checks.commit, shares.len() - 1);
     let (server, txn) = (shares[anchor].evaluation.server, &commit.txn);
-    match server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
+    match server.remnants.creation(&txn.anchor, &txn.id, txn.min_ts) {
         Creation::Allowed => {}
         Creation::Committed(ts) => return Ok(Decision::Repeated(ts)),
         Creation::Refused => {
@@ -405,7 +405,7 @@ impl Evaluation<'_> {
         Ok(record::get(&self.eval.snapshot, &txn.anchor, &txn.id)?)
     }
 
-    /// Adds what the anchor's range keeps of a commit: its receipt and its marker.
+    /// Adds what the anchor's range keeps of a commit: its receipt and its remnant.
     fn conclude(&mut self, commit: &Commit, has_record: bool) -> Result<(), Stop> {
         let (anchor, id) = (commit.txn.anchor.clone(), commit.txn.id.clone());
         debug_assert_eq!(self.read_ts, self.write_ts, "a commit has one timestamp (ONE-PHASE-1)");
@@ -413,13 +413,13 @@ impl Evaluation<'_> {
             self.put_receipt(receipt, &id)?;
         }
         if has_record {
-            // RECORDS-4. The marker stops later heartbeats from recreating it.
+            // RECORDS-4. The remnant stops later heartbeats from recreating it.
             record::remove(&mut self.batch, anchor.clone(), id.clone());
             self.batch_ts = self.batch_ts.max(self.now);
         }
         if !self.server.env.mutation(Mutant::OnePhaseForgotten) {
             let (ts, min_ts) = (self.write_ts, Timestamp::from_raw(commit.txn.min_ts));
-            // The marker precedes the release of the locks.
+            // The remnant precedes the release of the locks.
             self.effects.insert(0, Effect::Committed { anchor, id, ts, min_ts });
         }
         self.fits()

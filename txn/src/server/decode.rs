@@ -102,7 +102,7 @@ fn key_of(request: &Request) -> Option<&Bytes> {
 fn lock(server: &ServerState, txn: &TxnMeta, get: &Get) -> Option<Rows> {
     let mode = get.mode.unwrap_or_default();
     // Only a request can arrive after the rollback of its savepoint.
-    if mode.withdraws_claim || server.ended.has_number(&txn.id, mode.number) {
+    if mode.withdraws_announcement || server.ended.has_number(&txn.id, mode.number) {
         return None;
     }
     let (keys, mut found) = (std::slice::from_ref(&get.key), Values::new());

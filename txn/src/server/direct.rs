@@ -32,9 +32,9 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
 use smallvec::SmallVec;
 
-use super::markers::Creation;
 use super::plan::after;
 use super::read::{FEW_LOCKS, answer};
+use super::remnants::Creation;
 use super::view::{Leased, View};
 use super::wait::alone;
 use super::{ServerState, scan_load};
@@ -183,7 +183,7 @@ impl Leaseholder for ServerState {
             // The batch decides whether the transaction needs a new ID (ASYNC-LOCKS-7).
             let is_refused = mode.is_async
                 && *key == txn.anchor
-                && self.markers.creation(key, &txn.id, txn.min_ts) == Creation::Refused;
+                && self.remnants.creation(key, &txn.id, txn.min_ts) == Creation::Refused;
             require(!is_refused && !self.locks.may_be_spilled(key))?;
             let is_bulk = found.len() >= FEW_LOCKS;
             let newest = self.locks.prepare_lock(key, epoch, &txn.id, strength, is_bulk);

@@ -65,7 +65,6 @@ mod joint;
 mod key_version;
 mod live_sizes;
 mod lost_locks;
-mod markers;
 mod newest;
 mod node_feed;
 mod observed;
@@ -82,6 +81,7 @@ mod receipts;
 mod recent_writes;
 mod records;
 mod recovery;
+mod remnants;
 mod replicated;
 mod resolve;
 mod roll_back;
@@ -122,13 +122,13 @@ use self::deferred::DeferredCleanup;
 use self::evaluation::Stop;
 use self::finished::FinishedTxns;
 use self::intents::Intents;
-use self::markers::Markers;
 use self::newest::NewestVersions;
 use self::plan::{Plan, Times};
 use self::quarantine::Quarantine;
 use self::read_lease::{Grants, HeldLeases};
 use self::receipts::Receipts;
 use self::recent_writes::RecentWrites;
+use self::remnants::Remnants;
 use self::replicated::UnloadedRanges;
 use self::wait::MAX_WAIT;
 use crate::api::{
@@ -198,7 +198,7 @@ struct ServerState {
     recorded: NewestVersions,
     last_run: backpressure::LastRun,
     recent: RecentWrites,
-    markers: Markers,
+    remnants: Remnants,
     stocks: stock::Stocks,
     quarantine: Quarantine,
     receipts: Receipts,
@@ -329,7 +329,7 @@ impl Server {
             recorded: NewestVersions::default(),
             last_run: backpressure::LastRun::default(),
             recent,
-            markers: Markers::new(),
+            remnants: Remnants::new(),
             stocks: stock::Stocks::default(),
             quarantine: Quarantine::default(),
             receipts: Receipts::default(),
@@ -442,7 +442,7 @@ impl RangeObserver for Server {
             let (summary, is_whole) = summary::of_range(
                 &range,
                 &inner.reads,
-                &inner.markers,
+                &inner.remnants,
                 &inner.stocks,
                 &inner.locks,
             );
@@ -488,7 +488,7 @@ impl RangeObserver for Server {
                 if !inner.env.mutation(Mutant::StockSurvivesLease) {
                     inner.stocks.clear(start, end);
                 }
-                inner.markers.end_exemptions(start, end);
+                inner.remnants.end_exemptions(start, end);
                 let (mut locks, mut history) = (Vec::new(), None);
                 if let Some(summary) = summary {
                     if !inner.env.mutation(Mutant::ReadSummaryLost) {
@@ -496,7 +496,7 @@ impl RangeObserver for Server {
                             summary,
                             descriptor,
                             &inner.reads,
-                            &inner.markers,
+                            &inner.remnants,
                             &inner.stocks,
                         ) {
                             Ok(handed_over) => (locks, history) = handed_over,
@@ -508,10 +508,10 @@ impl RangeObserver for Server {
                     // this lease's start, so treat every key as read then
                     // (TIMESTAMP-CACHE-3).
                     inner.reads.add(start, end, began, None);
-                    // Markers are a timestamp cache too, so the mutant skips them, or they would
-                    // mask it. No markers precede a range's first lease, but a transaction may.
+                    // Remnants are a timestamp cache too, so the mutant skips them, or they would
+                    // mask it. No remnants precede a range's first lease, but a transaction may.
                     if lease.sequence > FIRST_LEASE {
-                        inner.markers.lease_began(start, end, began);
+                        inner.remnants.lease_began(start, end, began);
                     }
                 }
                 // Another leaseholder may have changed the range since this node last served it, so
@@ -536,7 +536,7 @@ impl RangeObserver for Server {
             }
             RangeEvent::LeaseLost { descriptor } | RangeEvent::Installed { descriptor } => {
                 inner.dead.forget(&descriptor.start, &descriptor.end);
-                inner.markers.end_exemptions(&descriptor.start, &descriptor.end);
+                inner.remnants.end_exemptions(&descriptor.start, &descriptor.end);
                 inner.unloaded.lost(descriptor);
                 inner.intents.forget(descriptor.id());
                 inner.locks.clear(&descriptor.start, &descriptor.end);
@@ -553,10 +553,10 @@ impl RangeObserver for Server {
                 // key.
                 if let Some(until) = *served_until {
                     inner.stocks.clear(start, end);
-                    inner.markers.end_exemptions(start, end);
+                    inner.remnants.end_exemptions(start, end);
                     if !inner.env.mutation(Mutant::MergedReadsForgotten) {
                         inner.reads.add(start, end, until, None);
-                        inner.markers.lease_began(start, end, until);
+                        inner.remnants.lease_began(start, end, until);
                     }
                     inner.dead.forget(start, end);
                     inner.locks.clear(start, end);

@@ -8,7 +8,7 @@ use kv::clock::Timestamp;
 
 use super::ServerState;
 use super::evaluation::{Conflict, Stop};
-use super::markers::Creation;
+use super::remnants::Creation;
 use crate::api::{BatchRequest, Response, TxnMeta};
 use crate::observer::{self, Evaluated, Outcome, ServerMemory, TxnEvent};
 
@@ -61,6 +61,6 @@ impl ServerMemory for ServerState {
     }
 
     fn may_create_record(&self, txn: &TxnMeta) -> bool {
-        self.markers.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed
+        self.remnants.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed
     }
 }

@@ -1,7 +1,7 @@
 //! Proposes an evaluated batch and applies its in-memory effects.
 //!
 //! ```text
-//!  evaluated ─▶ proposed with latches ─▶ committed ─▶ locks released, markers set ─▶ response
+//!  evaluated ─▶ proposed with latches ─▶ committed ─▶ locks released, remnants set ─▶ response
 //!                                            └──────▶ applied ─▶ latches released
 //! ```
 //!
@@ -229,9 +229,9 @@ impl ServerState {
     pub(super) fn apply(&self, effects: Effects) {
         for effect in effects {
             match effect {
-                Effect::Refuse { anchor, id, ts } => self.markers.refuse(&anchor, &id, ts),
+                Effect::Refuse { anchor, id, ts } => self.remnants.refuse(&anchor, &id, ts),
                 Effect::Committed { anchor, id, ts, min_ts } => {
-                    self.markers.committed(&anchor, &id, ts, min_ts);
+                    self.remnants.committed(&anchor, &id, ts, min_ts);
                 }
                 Effect::Restock(stock, refill) => self.stocks.insert(stock, refill),
                 Effect::Finished { id, finished } => self.finished.learn(&id, &finished),
@@ -260,11 +260,11 @@ impl ServerState {
     fn assume_applied(&self, effects: Effects) {
         for effect in effects {
             match effect {
-                Effect::Refuse { anchor, id, ts } => self.markers.refuse(&anchor, &id, ts),
+                Effect::Refuse { anchor, id, ts } => self.remnants.refuse(&anchor, &id, ts),
                 Effect::Committed { anchor, id, ts, min_ts } => {
-                    // The commit is unconfirmed, so the marker must not claim it. It only keeps a
+                    // The commit is unconfirmed, so the remnant must not claim it. It only keeps a
                     // second delivery from committing again.
-                    self.markers.refuse(&anchor, &id, ts.max(min_ts));
+                    self.remnants.refuse(&anchor, &id, ts.max(min_ts));
                 }
                 Effect::Replicated { id, key } => self.locks.replicated(&key, &id),
                 // These effects lift restrictions, which is unsafe if the batch never applies.

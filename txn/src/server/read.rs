@@ -17,7 +17,7 @@ use kv::mutant::Mutant;
 
 use super::ServerState;
 use super::evaluation::{Conflict, Evaluation, Mode, Stop, error};
-use super::markers::Creation;
+use super::remnants::Creation;
 use super::view::View;
 use crate::api::{ErrorKind, LockStrength, Response, Span, TXN_EXPIRY, TxnMeta, WaitPolicy};
 use crate::concurrency::{DeadSpan, Holder, Predecessor, owned, without};
@@ -105,13 +105,13 @@ impl Evaluation<'_> {
     }
 
     /// True if a push has found the holder open, or this range shows that one would: it has no record
-    /// (RECORDS-6), no marker, and has not expired. A push would wait for its commit.
+    /// (RECORDS-6), no remnant, and has not expired. A push would wait for its commit.
     fn is_alive(&self, Holder { txn, last_active, .. }: &Holder) -> bool {
         self.alive.contains(&txn.id)
             || self.eval.descriptor.contains_key(&txn.anchor)
                 && txn.began.min(txn.min_ts) > self.server.recorded.bound(self.eval).raw()
                 && self.now <= last_active.saturating_add(TXN_EXPIRY)
-                && self.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts)
+                && self.server.remnants.creation(&txn.anchor, &txn.id, txn.min_ts)
                     == Creation::Allowed
     }
 

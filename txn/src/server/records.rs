@@ -1,6 +1,6 @@
 //! Logic shared by the commands on transaction records.
 //!
-//! - RECORDS-1. A record is created only while the markers allow it: by its coordinator, or as a
+//! - RECORDS-1. A record is created only while the remnants allow it: by its coordinator, or as a
 //!   pending record by a reader's push.
 //! - RECORDS-2. A finalized record never changes.
 //! - RECORDS-3. A commit has one timestamp for reads and writes, below its deadline.
@@ -20,7 +20,7 @@ use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
 use super::evaluation::{Effect, Evaluation, Mode, Stop, error};
-use super::markers::Creation;
+use super::remnants::Creation;
 use crate::api::{ErrorKind, Response, TxnMeta, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 
@@ -60,7 +60,7 @@ impl Evaluation<'_> {
     /// Refuses an asynchronous lock to a transaction that can never have a record, if one that began
     /// now could. Any waiter would take the lock from it (ASYNC-LOCKS-7).
     pub(super) fn may_have_record(&self, txn: &TxnMeta, mode: Option<Mode>) -> Result<(), Stop> {
-        let creation = |min_ts| self.server.markers.creation(&txn.anchor, &txn.id, min_ts);
+        let creation = |min_ts| self.server.remnants.creation(&txn.anchor, &txn.id, min_ts);
         let is_refused = mode.is_some_and(|mode| mode.is_async)
             // The batch's first lock has passed this check.
             && self.owner.is_none()
@@ -74,7 +74,7 @@ impl Evaluation<'_> {
 
     /// Prevents the record's creation once this batch is applied.
     pub(super) fn refuse_record(&mut self, anchor: Bytes, id: Bytes, min_ts: u64) {
-        // A marker blocks only at or above `min_ts`, which may be ahead of this node's clock.
+        // A remnant blocks only at or above `min_ts`, which may be ahead of this node's clock.
         let ts = self.now.max(Timestamp::from_raw(min_ts));
         self.effects.push(Effect::Refuse { anchor, id, ts });
     }

@@ -1,7 +1,7 @@
-//! The [`ReadSummary`] of a lease transfer: the outgoing leaseholder's reads, markers and locks.
+//! The [`ReadSummary`] of a lease transfer: the outgoing leaseholder's reads, remnants and locks.
 //!
 //! - SUMMARY-1. The new leaseholder enforces every restriction from the old one's timestamp cache
-//!   and markers.
+//!   and remnants.
 //! - SUMMARY-2. The summary is bounded. A low-water mark covers the entries that do not fit.
 //! - SUMMARY-3. An undecodable summary stops the store before the lease is used. No fallback is
 //!   safe: treating all keys as read until the lease's end would put writes ahead of every clock
@@ -20,13 +20,13 @@ use kv::keys::{self, Space};
 use kv::range::descriptor::RangeDescriptor;
 use prost::Message;
 
-use super::markers::{Creation, Markers};
 use super::plan::record_key;
+use super::remnants::{Creation, Remnants};
 use super::stock::{Stock, Stocks};
 use crate::concurrency::{GrantHistory, LockTable, Marked, TimestampCache, TxnLocks};
 
 const VERSION: u8 = 1;
-/// Size limit for reads, and separately for markers.
+/// Size limit for reads, and separately for remnants.
 const BYTES_MAX: usize = 64 << 10;
 /// Size limit for locks: about 5,000 rows.
 pub(super) const LOCK_BYTES_MAX: usize = 256 << 10;
@@ -36,12 +36,12 @@ struct Summary {
     #[prost(message, required, tag = "1")]
     reads: CacheSummary,
     #[prost(message, required, tag = "2")]
-    markers: CacheSummary,
+    remnants: CacheSummary,
     /// The unreplicated locks.
     #[prost(message, repeated, tag = "3")]
     locks: Vec<TxnLocks>,
-    /// Record keys of lock holders that only the low-water mark of `markers` would block
-    /// (MARKERS-3).
+    /// Record keys of lock holders that only the low-water mark of `remnants` would block
+    /// (REMNANTS-3).
     #[prost(bytes = "bytes", repeated, tag = "4")]
     exempt: Vec<Bytes>,
     /// Without it, a transfer may lose locks like a failover.
@@ -78,7 +78,7 @@ struct MarkedSpan {
 pub(super) fn of_range(
     range: &RangeDescriptor,
     reads: &TimestampCache,
-    markers: &Markers,
+    remnants: &Remnants,
     stocks: &Stocks,
     table: &LockTable,
 ) -> (ReadSummary, bool) {
@@ -87,7 +87,7 @@ pub(super) fn of_range(
     let is_whole = locks.is_some();
     let mut summary = Summary {
         reads: memory(reads, &range.start, &range.end),
-        markers: memory(markers.cache(), &records.start, &records.end),
+        remnants: memory(remnants.cache(), &records.start, &records.end),
         locks: locks.unwrap_or_default(),
         exempt: Vec::new(),
         stocks: stocks.within(&range.start, &range.end),
@@ -95,10 +95,10 @@ pub(super) fn of_range(
     };
     for TxnLocks { txn, .. } in &summary.locks {
         // The low-water mark would abort this transaction although its locks are transferred
-        // (MARKERS-3).
-        if txn.min_ts <= summary.markers.low_water
+        // (REMNANTS-3).
+        if txn.min_ts <= summary.remnants.low_water
             && range.contains_key(&txn.anchor)
-            && markers.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed
+            && remnants.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed
         {
             summary.exempt.push(Bytes::copy_from_slice(&record_key(&txn.anchor, &txn.id)));
         }
@@ -108,12 +108,12 @@ pub(super) fn of_range(
     (ReadSummary(out.into()), is_whole)
 }
 
-/// Merges a summary into the timestamp cache and markers, and returns its locks and grants.
+/// Merges a summary into the timestamp cache and remnants, and returns its locks and grants.
 pub(super) fn learn(
     summary: &ReadSummary,
     range: &RangeDescriptor,
     reads: &TimestampCache,
-    markers: &Markers,
+    remnants: &Remnants,
     stocks: &Stocks,
 ) -> Result<(Vec<TxnLocks>, Option<GrantHistory>), EngineError> {
     let understood = match summary.0.split_first() {
@@ -125,8 +125,8 @@ pub(super) fn learn(
     })?;
     let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
     remember(reads, summary.reads, &range.start, &range.end);
-    remember(markers.cache(), summary.markers, &records.start, &records.end);
-    markers.exempt(summary.exempt);
+    remember(remnants.cache(), summary.remnants, &records.start, &records.end);
+    remnants.exempt(summary.exempt);
     summary.stocks.into_iter().for_each(|stock| stocks.insert(stock, None));
     Ok((summary.locks, summary.history))
 }
@@ -163,18 +163,18 @@ mod tests {
         let range =
             RangeDescriptor { start: key("a"), end: key("z"), ..RangeDescriptor::default() };
         let ts = Timestamp::from_raw(10);
-        let memory = || (TimestampCache::new(100), Markers::new(), LockTable::default());
-        let (reads, markers, locks) = memory();
+        let memory = || (TimestampCache::new(100), Remnants::new(), LockTable::default());
+        let (reads, remnants, locks) = memory();
         let txn = TxnMeta { id: key("sixteen bytes id"), anchor: key("k"), ..TxnMeta::default() };
         reads.add(&key("c"), &key("f"), ts, Some(&txn.id));
-        markers.refuse(&txn.anchor, &txn.id, ts);
+        remnants.refuse(&txn.anchor, &txn.id, ts);
         locks.acquire(&key("k"), &txn, (1, LockStrength::Update), ts);
-        let (whole, _) = of_range(&range, &reads, &markers, &Stocks::default(), &locks);
+        let (whole, _) = of_range(&range, &reads, &remnants, &Stocks::default(), &locks);
         // Returns the resulting read timestamp of a key that was never read.
         let learned = |bytes: Bytes| {
-            let (reads, markers, locks) = memory();
+            let (reads, remnants, locks) = memory();
             locks.take_over(
-                &learn(&ReadSummary(bytes), &range, &reads, &markers, &Stocks::default()).ok()?.0,
+                &learn(&ReadSummary(bytes), &range, &reads, &remnants, &Stocks::default()).ok()?.0,
             );
             Some(reads.max(b"x").0)
         };

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use sql_catalog_store::jobs::{self, Job};
 use sql_parse::{BackupAction, BackupCommand, BackupTargets, Name};
+use sql_records::jobs::{self, Job};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;

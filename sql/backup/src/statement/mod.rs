@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, FIRST_NAME};
-use sql_catalog_store::jobs::{self, Job, JobKey, Task};
 use sql_parse::{BackupAction, BackupCommand, Name};
+use sql_records::jobs::{self, Job, JobKey, Task};
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult};

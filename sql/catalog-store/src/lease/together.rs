@@ -8,15 +8,16 @@ use futures::future::BoxFuture;
 use prost::Message;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
+use sql_records::claim::Kind;
+use sql_records::keys;
 use txn::db::Leaseholders;
 use txn::{NodeId, Timestamp};
 
 use super::{Leases, RENEW_BELOW, State, Taken};
-use crate::claim::Kind;
 use crate::lease_state::MAX_KEPT;
 use crate::lease_writer::{self, Granted, MAX_REQUESTED, Order};
 use crate::level::Level;
-use crate::{codec, keys, nearby};
+use crate::{codec, nearby};
 
 const ANNOUNCE: &str = "sql.want-leases";
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -153,7 +154,9 @@ impl Leases {
         database: DatabaseId,
         names: &dyn Fn() -> Vec<(String, String)>,
     ) -> Option<BoxFuture<'static, ()>> {
-        nearby::lacks_regions(self.db(), self.env(), database).then_some(())?;
+        if !nearby::lacks_regions(self.db(), self.env(), database) {
+            return None;
+        }
         let (names, now) = (names(), self.env().clock.now());
         let leased = names.iter().filter(|it| self.id_of(database, &it.0, &it.1, now).is_some());
         let leased: Vec<&String> = leased.map(|(_, name)| name).collect();

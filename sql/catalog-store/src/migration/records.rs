@@ -5,14 +5,15 @@ use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::BOOTSTRAP_NAME;
 use sql_catalog::descriptor::{Descriptor, Format};
 use sql_catalog::system::KEY_COMMENT;
+use sql_records::jobs::{self, Job, Task};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Access, Db, TxnOptions};
 
 use crate::comments::{Comment, PG_CONSTRAINT};
-use crate::jobs::{self, Job, Task};
 use crate::lease::Leases;
-use crate::{ALL_ROWS, codec, keys};
+use crate::{ALL_ROWS, codec};
 
 /// Moves the comments of key constraints away from the place of their indexes' comments.
 #[txn::boxed]

@@ -14,14 +14,15 @@ use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::ttl::Ttl;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_records::jobs::{self, Job, JobKey, ScheduledRun, Task};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use txn::db::{Access, KeyRole, TxnHandle};
 
 use crate::codec::{self, NextId};
-use crate::jobs::{self, Job, JobKey, ScheduledRun, Task};
-use crate::{databases, keys};
+use crate::databases;
 
 pub use cron::next_time;
 
@@ -83,7 +84,7 @@ pub async fn all(txn: &mut TxnHandle) -> SqlResult<Vec<Schedule>> {
 }
 
 /// Returns all schedules as a survey has just found them, unless it has failed or they are many.
-pub fn surveyed(survey: &crate::survey::Survey) -> Option<Vec<Schedule>> {
+pub fn surveyed(survey: &sql_records::survey::Survey) -> Option<Vec<Schedule>> {
     survey.schedules()?.iter().map(|value| codec::decode(value).ok()).collect()
 }
 

@@ -13,16 +13,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::ClusterId;
+use sql_records::claim::{self, Claim, Heartbeat, Kind, Record};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{TxnError, TxnHandle, TxnOptions};
 
 use super::{SchemaLockGuard, Wait, WaitOptions, lost};
-use crate::claim::{self, Claim, Heartbeat, Kind, Record};
+use crate::codec;
 use crate::lease::Leases;
 use crate::level::Level;
 use crate::schema_lock_state::{SchemaLock, held_lock, members};
-use crate::{codec, keys};
 
 /// A member of a schema lock.
 #[derive(Clone, Copy)]

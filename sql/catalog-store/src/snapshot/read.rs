@@ -7,6 +7,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_rows::row::{FIRST_USER_TABLE, after};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -14,8 +15,8 @@ use txn::db::TxnHandle;
 use txn::version::NodeVersion;
 
 use super::{CommentKey, Snapshot};
+use crate::codec;
 use crate::comments::SHARED;
-use crate::{codec, keys};
 
 /// The records that a scan decodes before it lets other tasks run.
 const PAGE_ROWS: usize = 1_000;

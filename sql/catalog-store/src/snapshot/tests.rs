@@ -77,6 +77,6 @@ fn the_spans_of_a_feed_ascend_and_omit_the_roles() {
     for database in [DatabaseId::FIRST, DatabaseId(20_000)] {
         let spans = Records::of(database).spans();
         assert!(spans.is_sorted_by(|a, b| a.end <= b.start), "{spans:?}");
-        assert!(!spans.iter().any(|span| span.contains(&crate::keys::roles())));
+        assert!(!spans.iter().any(|span| span.contains(&sql_records::keys::roles())));
     }
 }

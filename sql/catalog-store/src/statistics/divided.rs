@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 use sql_catalog::descriptor::TableDescriptor;
+use sql_records::division::{Helper, Part, Round, Team, Work, Worker};
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::row;
 use sql_values::error::SqlResult;
@@ -20,7 +21,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::sample::Sample;
 use super::storage;
 use crate::codec;
-use crate::division::{Helper, Part, Round, Team, Work, Worker};
 
 /// A larger sample is read by one node, because its keys would burden the catalog's range.
 const MAX_CAPACITY: usize = 300_000;

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::statistics_object::StatisticsObject;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Access, TxnHandle};
 
-use crate::{codec, keys, links};
+use crate::{codec, links};
 
 /// The most expressions of one table that an analysis computes.
 pub(super) const MAX_EXPRESSIONS: usize = 64;

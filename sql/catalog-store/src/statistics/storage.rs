@@ -5,13 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::QualifiedTableId;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Access, Db, LockStrength, RowLock, TxnError, TxnHandle, TxnOptions, WaitPolicy};
 
 use super::record::{Record, Summary};
 use super::sample::has_rows;
-use crate::{codec, keys};
+use crate::codec;
 
 /// A missing or unreadable summary is the default, which the next analysis replaces.
 fn decode_summary(stored: Option<Bytes>) -> Summary {

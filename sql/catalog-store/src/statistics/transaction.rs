@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::statistics::{RowChanges, StatisticsStamp, TableStatistics};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
@@ -17,7 +18,6 @@ use super::record::{MIN_ROWS, Record, Summary};
 use super::sample::{Sampler, has_rows};
 use super::service::Statistics;
 use super::storage;
-use crate::keys;
 
 #[derive(Clone, Default)]
 struct Uncommitted {

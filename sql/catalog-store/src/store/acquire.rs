@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{
@@ -30,7 +31,7 @@ use crate::level::{Level, differ_in_domains, generation, keeps_interfaces, reads
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
 use crate::table_lock::TableLocks;
-use crate::{codec, keys, nearby, staging};
+use crate::{codec, nearby, staging};
 
 /// How often a transaction at READ COMMITTED asks for a lease.
 const LEASE_ATTEMPTS: u32 = 5;

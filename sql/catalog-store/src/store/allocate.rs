@@ -4,12 +4,13 @@ use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::colocation::{blocks_at, reserved_for};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::subobject::{self, Subobject};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnHandle;
 
 use super::{TxnCatalog, Used};
-use crate::{codec, comments, ids, keys};
+use crate::{codec, comments, ids};
 
 impl TxnCatalog {
     /// Allocates the ID of a table in a colocation group. Also returns whether the group was full, and

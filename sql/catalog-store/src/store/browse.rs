@@ -20,6 +20,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::system::is_temporary_schema;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
@@ -30,7 +31,7 @@ use super::{TxnCatalog, Used};
 use crate::level::Level;
 use crate::node_snapshot::{Need, NodeSnapshot, Source, Version};
 use crate::snapshot::{Admit, Key, Records, Snapshot};
-use crate::{ALL_ROWS, codec, databases, keys, nearby};
+use crate::{ALL_ROWS, codec, databases, nearby};
 
 /// The memory that a catalog query needs for each descriptor.
 const BROWSED_BYTES: usize = 5_000;

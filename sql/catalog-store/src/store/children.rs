@@ -26,6 +26,7 @@
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Mutant;
@@ -33,7 +34,6 @@ use txn::db::{TxnHandle, TxnOptions};
 
 use super::acquire::decoded;
 use super::{Freshness, TxnCatalog, Used, concurrent_change};
-use crate::keys;
 use crate::level::{Level, generation};
 
 /// Whether the table may have gained a child since the transaction acquired it.

@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Leaseholders, TxnHandle};
 
 use super::TxnCatalog;
-use crate::{keys, nearby};
+use crate::nearby;
 
 impl TxnCatalog {
     /// Returns whether the statement would wait for its leases, and they may involve another node. A

@@ -2,6 +2,7 @@
 //! (SCHEMA-STORE-1, SCHEMA-STORE-4).
 
 use sql_catalog::descriptor::roles::ROLES;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Access, CommitDeadline, Condition, TxnError, TxnHandle, TxnOptions};
@@ -11,7 +12,7 @@ use super::acquire::decoded;
 use super::{Overlay, TxnCatalog, Used, concurrent_change, objects};
 use crate::lease::Leases;
 use crate::level::{Level, is_object, reads_alike};
-use crate::{codec, keys, pending_drops, schema_lock, staging};
+use crate::{codec, pending_drops, schema_lock, staging};
 
 impl Overlay {
     /// Returns whether `read_ts` precedes the known end of every lease.

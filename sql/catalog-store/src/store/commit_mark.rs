@@ -27,11 +27,12 @@ use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Access, OwnWrites, TxnHandle};
 
-use crate::{codec, keys};
+use crate::codec;
 
 /// Marks are stored like the links of a table with this ID, which no table has. Backups omit links.
 const NO_TABLE: TableId = TableId(0);

@@ -1,8 +1,8 @@
 //! The definitions that a statement sees, for code that cannot wait for a read.
 //!
-//! The binder reads the node's snapshot, below the descriptors that the transaction has acquired,
-//! changed or browsed. That snapshot may be outdated, so a [`Binding`] records each lookup with its
-//! answer. Afterwards [`TxnCatalog::confirm`] acquires the objects and compares them.
+//! The binder reads the node's snapshot, below the transaction's [`Overlay`]. That snapshot may be
+//! outdated, so a [`Binding`] records each lookup with its answer. Afterwards
+//! [`TxnCatalog::confirm`] acquires the objects and compares them.
 //!
 //! - DEFINITIONS-1. The result of a binding, be it a plan or an error, counts only if each lookup
 //!   has been confirmed. The node's snapshot therefore affects only the number of attempts.
@@ -22,7 +22,7 @@ use sql_values::interrupt::Interrupt;
 use txn::db::TxnHandle;
 
 use super::glance::relatives_of;
-use super::{QualifiedName, TxnCatalog};
+use super::{Overlay, QualifiedName, TxnCatalog};
 use crate::comments::{Comment, Place};
 use crate::snapshot::{Key, Snapshot};
 
@@ -147,7 +147,7 @@ impl Binding {
     }
 
     /// Returns the IDs and the names that the attempt has used and `catalog` has yet to read.
-    pub fn unconfirmed(&self, catalog: &TxnCatalog) -> (Vec<TableId>, Vec<QualifiedName>) {
+    pub fn unconfirmed(&self, catalog: &Overlay) -> (Vec<TableId>, Vec<QualifiedName>) {
         let (mut ids, mut names) = (BTreeSet::new(), Vec::new());
         for (lookup, answer) in &self.attempt().answers {
             let found = answer.as_ref().map(|object| object.id);
@@ -179,7 +179,7 @@ fn are_alike(one: Option<&Descriptor>, other: Option<&Descriptor>) -> bool {
 
 /// Answers a statement's questions about the catalog.
 pub struct Definitions<'a> {
-    catalog: &'a TxnCatalog,
+    catalog: &'a Overlay,
     /// `None` while a plan runs, which sees only what the transaction knows.
     binding: Option<&'a Binding>,
     /// The searches that have looked at each of the transaction's own descriptors.
@@ -190,7 +190,7 @@ pub struct Definitions<'a> {
 
 impl<'a> Definitions<'a> {
     /// Returns the definitions that `catalog` knows. With a `binding`, they include the node's.
-    pub fn new(catalog: &'a TxnCatalog, binding: Option<&'a Binding>) -> Self {
+    pub fn new(catalog: &'a Overlay, binding: Option<&'a Binding>) -> Self {
         Definitions { catalog, binding, searches: AtomicUsize::new(0), used: OnceLock::new() }
     }
 

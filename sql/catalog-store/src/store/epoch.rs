@@ -56,13 +56,17 @@ impl TxnCatalog {
         tables: &[(TableId, u64)],
         absent: &[QualifiedName],
     ) -> Option<CatalogEpoch> {
-        self.is_plain().then_some(())?;
+        if !self.is_plain() {
+            return None;
+        }
         let (withdrawals, now) = (self.leases.withdrawals(), self.statement_time());
         let mut period = Period { withdrawals, start: Timestamp::ZERO, until: Timestamp::MAX };
         for (id, version) in tables {
             let (table, own) = self.leases.shared(self.place(*id), now)?;
             // A table that gains or loses a child gets a new version, which ends the period.
-            (table.version == *version).then_some(())?;
+            if table.version != *version {
+                return None;
+            }
             period = period.and(own)?;
         }
         let mut absent_until: Option<Duration> = None;

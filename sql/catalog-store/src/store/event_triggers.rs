@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::unscoped::{FeatureFlag, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::TxnHandle;
 
 use super::TxnCatalog;
 use crate::ALL_ROWS;
-use crate::{codec, keys};
+use crate::codec;
 
 /// An object as `pg_depend` identifies it: its catalog, its OID and a column number.
 pub type Address = (u32, u32, i32);

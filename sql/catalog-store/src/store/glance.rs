@@ -13,12 +13,12 @@ use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_records::keys;
 use sql_values::error::SqlResult;
 use txn::db::TxnHandle;
 
 use super::acquire::{Found, decoded};
 use super::{Access, Overlay, TxnCatalog, Used};
-use crate::keys;
 use crate::level::Level;
 
 /// Returns a table's partitions and its partitioned parent.

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, Header, TableId};
+use sql_records::keys;
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError, TxnHandle, TxnOptions, WaitLink};
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change};
 use crate::deadlock::{Detector, Holder, Waiter};
-use crate::keys;
 use crate::lease::Leases;
 use crate::lease_state::Lease;
 use crate::level::{Level, generation};

@@ -5,13 +5,14 @@
 //! if the name has been taken or freed meanwhile.
 
 use sql_catalog::descriptor::{Descriptor, Object, ObjectKind, publication, unscoped};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Access, Isolation, RowLock, TxnHandle, TxnOptions, WaitPolicy};
 
 use super::acquire::{Found, FoundTable};
 use super::{TxnCatalog, find_name};
-use crate::{codec, keys};
+use crate::codec;
 
 /// Maximum lookups of a name whose table changes concurrently.
 const MAX_NAMESAKES: usize = 10;

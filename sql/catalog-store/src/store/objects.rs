@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::QualifiedTableId;
+use sql_records::claim::Kind;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::{Access, TxnError, TxnHandle, TxnOptions};
 
 use super::{Overlay, TxnCatalog, Used};
-use crate::claim::Kind;
-use crate::keys;
 use crate::lease::{Leases, MAX_LEASES};
 use crate::lease_state::Lease;
 use crate::level::{Level, is_object};

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::publication;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Access, TxnHandle, TxnOptions};
 
 use super::{RoleChanges, TxnCatalog, find_name};
 use crate::absent_overloads::LIFETIME;
-use crate::keys;
 
 impl TxnCatalog {
     /// Returns whether a descriptor with this name could take the place of a built-in object.

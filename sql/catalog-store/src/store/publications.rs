@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use sql_catalog::descriptor::publication::{DESCRIPTOR_NAME, Publication};
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, Object, ObjectDefinition, TableId};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{LockStrength, TxnHandle};
@@ -18,8 +19,8 @@ use txn::db::{LockStrength, TxnHandle};
 use super::acquire::Found;
 use super::role_scope::Scope;
 use super::{SchemaLocks, TxnCatalog, Used, concurrent_change};
+use crate::codec;
 use crate::level::Level;
-use crate::{codec, keys};
 
 /// Maximum publications per database, which share one descriptor.
 pub const MAX_PUBLICATIONS: usize = 1_000;

@@ -165,7 +165,8 @@ impl TxnCatalog {
     /// Stores the home regions of the tables that still exist.
     pub(super) async fn write_homes(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         for id in self.staged.rehomed.clone() {
-            let stored = txn.get(crate::keys::descriptor(self.database, id)).await.or_sql()?;
+            let stored =
+                txn.get(sql_records::keys::descriptor(self.database, id)).await.or_sql()?;
             let Some(stored) = stored else { continue };
             let found = crate::codec::read_table(&stored, txn.gateway().version())?;
             if let Some(table) = found.relation() {

@@ -7,10 +7,10 @@
 //!   then. No remaining write depends on it.
 
 use sql_catalog::descriptor::TableId;
+use sql_records::keys;
 use txn::db::{Condition, Isolation, TxnHandle};
 
 use super::{SchemaLocks, TxnCatalog};
-use crate::keys;
 use crate::level::Level;
 
 /// A point in a transaction. The default is its start.

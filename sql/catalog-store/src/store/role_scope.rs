@@ -9,9 +9,8 @@ use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{
     DatabaseRights, DefaultRights, Membership, Roles, StoredSetting,
 };
+use sql_records::keys;
 use txn::db::LockStrength;
-
-use crate::keys;
 
 /// A part of the roles descriptor that one transaction at a time may change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

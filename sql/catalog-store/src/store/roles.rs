@@ -24,6 +24,7 @@ use sql_catalog::descriptor::publication::Publication;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -37,7 +38,7 @@ use super::routines::GroupEdit;
 use super::{Freshness, SchemaLocks, TxnCatalog, Used, concurrent_change};
 use crate::level::Level;
 use crate::schema_lock::{self, SchemaLockGuard};
-use crate::{ALL_ROWS, codec, databases, keys};
+use crate::{ALL_ROWS, codec, databases};
 
 /// Maximum number of roles. Every session subject to privilege checks loads them all.
 pub const MAX_ROLES: usize = 10_000;

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::definition::references;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Access, Condition, LockStrength, TxnHandle};
@@ -25,9 +26,9 @@ use txn::db::{Access, Condition, LockStrength, TxnHandle};
 use super::acquire::Found;
 use super::role_scope::Scope;
 use super::{SchemaLocks, TxnCatalog, Used, concurrent_change, find_name};
+use crate::codec;
 use crate::level::Level;
 use crate::links::links_of;
-use crate::{codec, keys};
 
 /// A transaction's changes of one descriptor, as the difference between two versions.
 #[derive(Clone)]

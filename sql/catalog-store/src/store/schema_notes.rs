@@ -8,12 +8,13 @@ use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableId};
+use sql_records::keys;
 use sql_rows::{OrSql, notes};
 use sql_values::error::SqlResult;
 use txn::db::TxnHandle;
 
 use super::commit_mark::Truncation;
-use crate::{codec, keys};
+use crate::codec;
 
 /// The notes are stored like the links of a table with this ID, which no table has.
 const NO_TABLE: TableId = TableId(1);

@@ -4,12 +4,13 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Object, ObjectKind, TableId};
 use sql_catalog::system;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Db, TxnHandle, TxnOptions};
 
 use super::{DROPPED, TxnCatalog, find_name};
-use crate::{codec, keys};
+use crate::codec;
 
 impl TxnCatalog {
     /// The oid of a schema, if it exists.

@@ -89,14 +89,18 @@ impl TxnCatalog {
             let withdrawals = self.leases.withdrawals();
             if used.is_stale() && !used.period.is_some_and(|it| it.lasts(withdrawals, now)) {
                 let (committed, period) = self.leases.shared(place, now)?;
-                is_wanted(&committed).then_some(())?;
+                if !is_wanted(&committed) {
+                    return None;
+                }
                 (used.period, used.stays_childless) = (Some(period), true);
             }
             used.freshness = Freshness::Current;
             return Some(());
         }
         let (lease, wider, period) = self.leases.use_shared(place, level, now)?;
-        (is_wanted(&lease.table) && lease.start <= txn.read_ts()).then_some(())?;
+        if !is_wanted(&lease.table) || lease.start > txn.read_ts() {
+            return None;
+        }
         self.note_held(txn, wider.as_ref().unwrap_or(&lease));
         lease.table.types.hold();
         let mut used = Used::of(lease.table.clone());

@@ -3,6 +3,7 @@
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::roles::ROLES;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
@@ -11,7 +12,7 @@ use txn::db::{Access, TxnHandle, TxnOptions};
 use super::acquire::{Found, decoded};
 use super::{Overlay, TxnCatalog, commit_mark};
 use crate::level::{Level, reads_alike};
-use crate::{keys, staging};
+use crate::staging;
 
 impl Overlay {
     /// True if the transaction's descriptor is known to describe the table's rows at `ts`.

@@ -3,11 +3,12 @@
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{Descriptor, Object, TableId};
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Db, TxnHandle};
 
-use crate::{ALL_ROWS, codec, keys};
+use crate::{ALL_ROWS, codec};
 
 pub(super) async fn find_name(
     txn: &mut TxnHandle,

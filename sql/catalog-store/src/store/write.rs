@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::rights::{Rights, Securable};
 use sql_catalog::descriptor::{Descriptor, IndexId, Object, ObjectKind, TableDescriptor};
+use sql_records::keys;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult};
 use txn::db::TxnHandle;
 
 use super::{QualifiedName, TxnCatalog, Used, children, roles_in, schema_notes};
 use crate::level::{Level, is_object};
-use crate::{codec, comments, databases, keys, links, pending_drops};
+use crate::{codec, comments, databases, links, pending_drops};
 
 /// Returns the name records of a table and its indexes. An implicit primary key has none.
 pub(crate) fn names_of(table: &Descriptor) -> BTreeMap<QualifiedName, Object> {

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
-use sql_catalog_store::jobs::{self, Job, Task};
 use sql_catalog_store::presence::{Presences, is_unused_now};
 use sql_catalog_store::staging::{self, Staging};
 use sql_catalog_store::store::{SchemaLocks, TxnCatalog};
 use sql_catalog_store::{databases, sweep};
+use sql_records::jobs::{self, Job, Task};
 use sql_rows::row;
 
 use crate::presence::NoSessions;

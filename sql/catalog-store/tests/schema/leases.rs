@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::FutureExt;
+use sql_catalog_store::codec;
 use sql_catalog_store::level::Level;
 use sql_catalog_store::store::TxnCatalog;
-use sql_catalog_store::survey::Work;
-use sql_catalog_store::{codec, keys};
+use sql_records::keys;
+use sql_records::survey::Work;
 use txn::db::Condition;
 
 use crate::world::World;

@@ -5,12 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog_store::codec;
 use sql_catalog_store::level::Level;
 use sql_catalog_store::schema_lock::{
     SchemaLockGuard, WaitOptions, WaitOutcome, is_cut_off, pass, release_in,
 };
 use sql_catalog_store::store::{SchemaLocks, TxnCatalog};
-use sql_catalog_store::{codec, keys};
+use sql_records::keys;
 use sql_values::error::SqlState;
 
 use crate::world::World;

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{RelationKind, TableDescriptor, TableId};
 use sql_catalog_store::store::TxnCatalog;
+use sql_catalog_store::sweep;
 use sql_catalog_store::temporary::TemporarySchema;
-use sql_catalog_store::{keys, sweep};
+use sql_records::keys;
 
 use crate::world::World;
 

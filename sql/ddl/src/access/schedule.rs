@@ -137,7 +137,7 @@ async fn check_statement(cx: &mut CatalogEditor<'_>, text: &str) -> SqlResult<()
             | Control::Listen(_),
         ) => Err(SqlError::unsupported("scheduling a statement that needs a client session")),
         // A failed run of a backup raises the operator's alert.
-        _ if sql_catalog_store::jobs::is_backup_statement(text) => {
+        _ if sql_records::jobs::is_backup_statement(text) => {
             cx.current_role.check_superuser("schedule a backup")
         }
         _ => Ok(()),

@@ -31,12 +31,12 @@ use sql_catalog::descriptor::layout::{MARK, Transition};
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, TableDescriptor,
 };
-use sql_catalog_store::jobs::progress::Phase;
-use sql_catalog_store::jobs::{Job, NamedCheck, Progress, Task};
 use sql_catalog_store::level::Level;
 use sql_catalog_store::staging::change_log_of;
 use sql_exec::store;
 use sql_plan::Expr;
+use sql_records::jobs::progress::Phase;
+use sql_records::jobs::{Job, NamedCheck, Progress, Task};
 use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};

@@ -1,7 +1,7 @@
 //! PAUSE JOB, RESUME JOB and CANCEL JOB.
 
-use sql_catalog_store::jobs::{self, Job, Status};
 use sql_parse::{CancelJob, PauseJob, ResumeJob};
+use sql_records::jobs::{self, Job, Status};
 use sql_rows::OrSql;
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::roles::authority::denied;

@@ -1,4 +1,4 @@
-//! Divides the scan of an online index build among nodes (`sql_catalog_store::division`).
+//! Divides the scan of an online index build among nodes (`sql_records::division`).
 //!
 //! Each part sorts and ingests the entries of its own rows, so the runs of different parts overlap.
 //! Further rounds read the index back.
@@ -21,13 +21,11 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, IndexId};
 use sql_catalog_store::codec;
-use sql_catalog_store::division::{
-    Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker,
-};
-use sql_catalog_store::jobs::Job;
-use sql_catalog_store::jobs::progress::Phase;
 use sql_catalog_store::staging::Staging;
 use sql_exec::bulk::{self, BulkWriter, KeyColumns};
+use sql_records::division::{Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker};
+use sql_records::jobs::Job;
+use sql_records::jobs::progress::Phase;
 use sql_rows::large::Loader;
 use sql_rows::pages::{self, Pages};
 use sql_rows::row;

@@ -7,8 +7,8 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::ttl::Ttl;
-use sql_catalog_store::jobs::Progress;
 use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RowLock, WaitPolicy, node};
+use sql_records::jobs::Progress;
 use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_statement::context::editor::{QueryEditor, WithRows};

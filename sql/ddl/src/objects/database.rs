@@ -211,7 +211,7 @@ impl Run for DropDatabase {
             forgotten.await?;
         }
         crate::access::schedule::drop_all_in(cx, database.id.0).await?;
-        sql_catalog_store::slots::drop_all_in(&mut cx.open.txn, database.id).await?;
+        sql_records::slots::drop_all_in(&mut cx.open.txn, database.id).await?;
         cx.open.catalog.drop_database(&mut cx.open.txn, &database)?;
         Box::pin(regions::forget(cx, database.id)).await?;
         cx.session.engine.forget_database(database.id);

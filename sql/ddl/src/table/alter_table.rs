@@ -5,11 +5,11 @@ use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor,
 };
-use sql_catalog_store::jobs::{NamedCheck, Task};
 use sql_catalog_store::store::commit_mark::Step;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
 use sql_planner::bind::bind_default;
+use sql_records::jobs::{NamedCheck, Task};
 use sql_rows::row::encode_datum;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::quote;

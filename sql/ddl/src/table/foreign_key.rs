@@ -5,9 +5,9 @@ use sql_catalog::descriptor::foreign_key::{
 };
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, Deferral, ObjectKind, TableDescriptor, TableId};
-use sql_catalog_store::jobs::Task;
 use sql_catalog_store::level::Level;
 use sql_parse::{ConstraintSpec, DeferrableInitial, ForeignKeySpec, Name};
+use sql_records::jobs::Task;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -6,9 +6,9 @@ use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, ObjectKind, TableDescriptor,
     TableId,
 };
-use sql_catalog_store::jobs::Task;
 use sql_parse::{CreateIndex, Drop, DropIndex, Name};
 use sql_planner::bind::{self, Environment, Usage};
+use sql_records::jobs::Task;
 use sql_settings::operator_classes;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::undefined;

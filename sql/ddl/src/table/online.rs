@@ -1,8 +1,8 @@
-//! Decides whether row work runs online, and creates the job (`sql_catalog_store::jobs`) for it.
+//! Decides whether row work runs online, and creates the job (`sql_records::jobs`) for it.
 
 use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
-use sql_catalog_store::jobs::{self, Job, NamedCheck, Task};
 use sql_catalog_store::staging::change_log_of;
+use sql_records::jobs::{self, Job, NamedCheck, Task};
 use sql_rows::OrSql;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};

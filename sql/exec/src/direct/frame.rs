@@ -129,7 +129,7 @@ pub(super) struct Frame<'a> {
     /// The same for the further scans of partitions.
     more_counts: Vec<(u32, u32)>,
     /// For EXPLAIN ANALYZE, the address and the row count of each run of a node.
-    pub(super) trace: Option<Vec<(usize, usize)>>,
+    pub(super) row_counts: Option<Vec<(usize, usize)>>,
     /// The statement's hashed system tables, if the query is a part of one.
     pub(super) row_indexes: Option<&'a LookupCache<RowIndex>>,
     pub(super) bytes_left: usize,
@@ -159,7 +159,7 @@ impl<'a> Frame<'a> {
             kept: BTreeMap::new(),
             counts: Default::default(),
             more_counts: vec![(0, 0); query.accesses.len().saturating_sub(MAX_SCANS)],
-            trace: None,
+            row_counts: None,
             row_indexes: None,
             // Batches would not help a query on one row, so that row may have any size.
             bytes_left: if query.is_point { usize::MAX } else { MAX_SHORT_BYTES },

@@ -56,7 +56,9 @@ impl<'p> IndexRead<'p> {
     fn point_key(&self, frame: &mut Frame<'_>) -> Option<Bytes> {
         let params = frame.inputs.params;
         let resolved = &self.resolved;
-        resolved.is_point.then_some(())?;
+        if !resolved.is_point {
+            return None;
+        }
         resolved.encoder.key(self.index, |key| {
             resolved.push_key(key, self.scan, params, &mut |it| frame.value(it, &[]).ok())
         })
@@ -69,10 +71,14 @@ impl<'p> IndexRead<'p> {
         else {
             return None;
         };
-        (index.bucket_count() == 0 && !self.resolved.needs_zone).then_some(())?;
+        if index.bucket_count() != 0 || self.resolved.needs_zone {
+            return None;
+        }
         let next = self.resolved.encoder.types().get(span.prefix.len());
         // A whole unique key is a point.
-        (next.is_some() || !index.unique).then_some(())?;
+        if next.is_none() && index.unique {
+            return None;
+        }
         let (mut equal, mut bounds) = (Vec::with_capacity(span.prefix.len()), [None, None]);
         for (given, ty) in span.prefix.iter().zip(self.resolved.encoder.types()) {
             let KeyValues::One(expr) = given else { return None };
@@ -93,7 +99,9 @@ impl<'p> IndexRead<'p> {
                     | (SqlType::Text, Datum::Text(_))
                     | (SqlType::Uuid, Datum::Uuid(_))
             );
-            (is_exact && place.replace((value, is_inclusive)).is_none()).then_some(())?;
+            if !is_exact || place.replace((value, is_inclusive)).is_some() {
+                return None;
+            }
         }
         let [lower, upper] = bounds.each_ref().map(|it| it.as_ref().map(|it| (&it.0, it.1)));
         let found = row::bounded_span(table, index, &equal, lower, upper).ok()?;

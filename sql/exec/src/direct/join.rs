@@ -87,7 +87,7 @@ impl Frame<'_> {
         sink: Sink<'_>,
     ) -> Step<bool> {
         let pairs = Pairs { kind: apply.kind, condition: apply.condition.as_ref() };
-        let read = IndexRead::of(&apply.inner, self).filter(|_| self.trace.is_none());
+        let read = IndexRead::of(&apply.inner, self).filter(|_| self.row_counts.is_none());
         self.rows(&apply.input, pairs.left_demand(demand), &mut |left, frame| {
             let mut out = frame.join_output(node, left.len())?;
             let mut found = read.as_ref().map_or(Ok(None), |read| read.look_up(&left, frame))?;

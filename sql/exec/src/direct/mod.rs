@@ -135,14 +135,14 @@ impl Program {
     }
 
     /// Prepares an execution for rechecks of the rows that the plan's scans lock.
-    pub(crate) fn trace_locks(&self, plan: &Plan, run: &mut Run<'_>) {
+    pub(crate) fn follow_locks(&self, plan: &Plan, run: &mut Run<'_>) {
         if !run.txn.reads().has_snapshot || run.shared.is_single_read {
             return;
         }
         // A scan at the root moves with its plan, but no node above it selects its rows.
-        let trace = |root| lineage::selections(root, Vec::new(), &|scan| scan.is_locking());
+        let of_root = |root| lineage::selections(root, Vec::new(), &|scan| scan.is_locking());
         let roots = [&plan.root].into_iter().chain(self.ctes.iter().map(|cte| &**cte));
-        let selections = self.selections.get_or_init(|| roots.flat_map(trace).collect());
+        let selections = self.selections.get_or_init(|| roots.flat_map(of_root).collect());
         run.shared.selections = Some(selections.clone());
     }
 

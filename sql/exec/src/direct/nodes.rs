@@ -51,10 +51,10 @@ impl Frame<'_> {
             Some(read) => read.rows(demand, self, sink),
             None => grow_stack(|| self.compute_rows(node, demand, sink)),
         };
-        if let Some(trace) = &mut self.trace {
-            trace.push((address(node), count));
+        if let Some(row_counts) = &mut self.row_counts {
+            row_counts.push((address(node), count));
             if let (Node::Project(project), Some(_)) = (node, read) {
-                trace.push((address(&project.input), count));
+                row_counts.push((address(&project.input), count));
             }
         }
         more

@@ -154,7 +154,7 @@ impl Parts {
             && let Some(computed) = part.key(&run.outer).and_then(|key| known.get(&key))
         {
             if let Some(profile) = &mut run.shared.profile {
-                computed.trace.iter().for_each(|(node, rows)| profile.count(*node, *rows));
+                computed.row_counts.iter().for_each(|(node, rows)| profile.count(*node, *rows));
             }
             return Ok(computed.rows.clone());
         }
@@ -240,20 +240,20 @@ impl Part {
         let mut frame = Frame::new(&self.query, node, run.txn, inputs, fetches);
         frame.outer = std::mem::take(&mut run.outer);
         frame.row_indexes = Some(&run.shared.row_indexes);
-        frame.trace = run.shared.profile.as_ref().map(|_| Vec::new());
+        frame.row_counts = run.shared.profile.as_ref().map(|_| Vec::new());
         let rows = frame.pass(self.demand, &|key, access| ctx.changes.count_access(key, access));
         run.outer = std::mem::take(&mut frame.outer);
-        let (rows, trace) = match rows {
+        let (rows, row_counts) = match rows {
             // An operator returns them as one batch.
             Ok(rows) if rows.len() <= MAX_ROWS => {
-                (Some(rows.iter().map(<[_]>::to_vec).collect()), frame.trace.take())
+                (Some(rows.iter().map(<[_]>::to_vec).collect()), frame.row_counts.take())
             }
             Ok(_) | Err(Stop::Many | Stop::Unevaluated) => (None, None),
             Err(Stop::Blocked) => return Ok(None),
             Err(Stop::Error(error)) => return Err(*error),
         };
-        let (trace, held) = (trace.unwrap_or_default(), run.shared.pool.reserve());
-        Ok(Some(Computed { rows, trace, held }))
+        let (row_counts, held) = (row_counts.unwrap_or_default(), run.shared.pool.reserve());
+        Ok(Some(Computed { rows, row_counts, held }))
     }
 }
 

@@ -386,7 +386,9 @@ fn short_spans(
         && !(scan.reverse || scan.limit.is_some() || run.shared.is_paused)
         && run.shared.demand == u64::MAX
         && keys.iter().all(|keys| matches!(keys, Keys::Span(..)));
-    applies.then_some(())?;
+    if !applies {
+        return None;
+    }
     let spans: Vec<_> = keys.iter().filter_map(Keys::span).collect();
     let pays = match &spans[..] {
         [only] => has_read_ahead(run.txn, only),

@@ -104,7 +104,9 @@ fn input_row(
 fn succeeds(update: &node::Update, stored: &[u8], value: Evaluate<'_>) -> Option<bool> {
     let node::Update { table, input, rules, assignments, returning, .. } = update;
     // Large values have keys of their own.
-    (!row::is_partial(stored)).then_some(())?;
+    if row::is_partial(stored) {
+        return None;
+    }
     let old =
         input_row(input, table, stored, value).filter(|it| it.len() == table.columns.len())?;
     let mut new = old.clone();

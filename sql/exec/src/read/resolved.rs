@@ -34,7 +34,9 @@ impl ResolvedScan {
             Expr::Slot(slot, _) => scan.columns.get(*slot).copied(),
             _ => None,
         };
-        scan.filter.is_none().then_some(())?;
+        if scan.filter.is_some() {
+            return None;
+        }
         Self::yielding(scan, &exprs.iter().map(column).collect::<Option<Vec<_>>>()?)
     }
 
@@ -78,7 +80,9 @@ impl ResolvedScan {
                 KeyValues::One(expr) => &compute(expr)?,
                 _ => return None,
             };
-            is_key_as_given(*ty, value).then_some(())?;
+            if !is_key_as_given(*ty, value) {
+                return None;
+            }
             self.encoder.push(key, at, value).ok()?;
         }
         Some(())

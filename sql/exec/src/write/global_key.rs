@@ -26,19 +26,19 @@ use crate::search::key_values;
 use crate::store;
 
 /// A row's new value of a global key.
-pub(super) struct Claim<'k> {
+pub(super) struct GlobalValue<'k> {
     own: UniqueKey<'k>,
     others: Vec<UniqueKey<'k>>,
 }
 
 /// Returns the values that a row of a partition has, and its `old` version had not.
-pub(super) fn claims<'k>(
+pub(super) fn values_of<'k>(
     keys: &'k GlobalKeys,
     table: &'k TableDescriptor,
     old: Option<&[Datum]>,
     new: &[Datum],
-) -> SqlResult<Vec<Claim<'k>>> {
-    let mut claims = Vec::new();
+) -> SqlResult<Vec<GlobalValue<'k>>> {
+    let mut global_values = Vec::new();
     for whole in keys.parent.global_keys() {
         let Some(index) = table.part_of(whole) else { continue };
         let Some(key) = store::is_exclusive(table, index, new)
@@ -62,14 +62,14 @@ pub(super) fn claims<'k>(
                 });
             }
         }
-        claims.push(Claim { own: UniqueKey { table, index, key }, others });
+        global_values.push(GlobalValue { own: UniqueKey { table, index, key }, others });
     }
-    Ok(claims)
+    Ok(global_values)
 }
 
 /// Locks the values in all parts, at READ COMMITTED or after a failed attempt (GLOBAL-KEY-2).
 pub(super) async fn lock(
-    claims: &[Claim<'_>],
+    global_values: &[GlobalValue<'_>],
     if_taken: IfTaken,
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
@@ -79,22 +79,22 @@ pub(super) async fn lock(
         return Ok(());
     }
     let mut values = Vec::new();
-    for (row, claim) in claims.iter().enumerate() {
+    for (row, global) in global_values.iter().enumerate() {
         let start = values.len();
-        values.extend(claim.others.iter().chain([&claim.own]).map(|key| key.clone().of_row(row)));
+        values.extend(global.others.iter().chain([&global.own]).map(|key| key.clone().of_row(row)));
         values[start..].sort_by(|a, b| a.unique.key.cmp(&b.unique.key));
     }
     run.prefetch(values, if_taken).await
 }
 
 /// Reads the values in the other parts, unless the batch has done so (GLOBAL-KEY-1).
-pub(super) async fn read(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<()> {
+pub(super) async fn read(global_values: &[GlobalValue<'_>], run: &mut Run<'_>) -> SqlResult<()> {
     // A value that is taken is not written, and its row may be unlocked (UNIQUE-3).
-    let is_free = |it: &&Claim<'_>| !it.others.iter().any(|key| run.is_taken(key));
-    let mut keys: Vec<Bytes> = claims
+    let is_free = |it: &&GlobalValue<'_>| !it.others.iter().any(|key| run.is_taken(key));
+    let mut keys: Vec<Bytes> = global_values
         .iter()
         .filter(is_free)
-        .flat_map(|claim| &claim.others)
+        .flat_map(|global| &global.others)
         .map(|place| place.key.clone())
         .collect();
     keys.retain(|key| run.shared.pending.validated.insert(key.clone()));
@@ -137,13 +137,13 @@ pub(super) struct Taken<'c> {
 
 /// Locks and returns the first entry that conflicts in the `arbiter`, or without one in any key.
 pub(super) async fn find<'c>(
-    claims: &'c [Claim<'c>],
+    global_values: &'c [GlobalValue<'c>],
     arbiter: Option<IndexId>,
     if_taken: IfTaken,
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Taken<'c>>> {
-    read(claims, run).await?;
-    for Claim { own, others } in claims {
+    read(global_values, run).await?;
+    for GlobalValue { own, others } in global_values {
         if arbiter.is_some_and(|id| id != own.index.id) {
             continue;
         }
@@ -159,12 +159,12 @@ pub(super) async fn find<'c>(
 
 /// Fails with 23505 if another partition has one of the values of a row of `table`.
 pub(super) async fn check(
-    claims: &[Claim<'_>],
+    global_values: &[GlobalValue<'_>],
     table: &TableDescriptor,
     row: &[Datum],
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
-    match find(claims, None, IfTaken::Fail, run).await? {
+    match find(global_values, None, IfTaken::Fail, run).await? {
         Some(taken) => Err(run.duplicate(table, taken.index, row)),
         None => Ok(()),
     }

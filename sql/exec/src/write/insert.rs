@@ -64,10 +64,10 @@ impl Run<'_> {
             None => None,
         };
         let if_taken = IfTaken::of(on_conflict.map(|conflict| conflict.clause));
-        let mut claims = Vec::new();
+        let mut global_values = Vec::new();
         if let Some(keys) = &rules.global_keys {
-            claims = global_key::claims(keys, table, None, &row)?;
-            Box::pin(global_key::lock(&claims, if_taken, self)).await?;
+            global_values = global_key::values_of(keys, table, None, &row)?;
+            Box::pin(global_key::lock(&global_values, if_taken, self)).await?;
         }
         if let Some(conflict) = on_conflict
             && let Some((index, key, value)) = self.conflict(table, &row, arbiter, if_taken).await?
@@ -77,9 +77,9 @@ impl Run<'_> {
                 .await;
         }
         if let Some(conflict) = on_conflict
-            && !claims.is_empty()
+            && !global_values.is_empty()
             && let Some(taken) =
-                Box::pin(global_key::find(&claims, arbiter, if_taken, self)).await?
+                Box::pin(global_key::find(&global_values, arbiter, if_taken, self)).await?
         {
             return Box::pin(self.resolve_elsewhere(table, taken, &row, policies, conflict)).await;
         }
@@ -139,8 +139,8 @@ impl Run<'_> {
             self.write_copy((table, index), None, &row)?;
             self.shared.pending.set(claimed.key, Some(entry.value))?;
         }
-        if !claims.is_empty() {
-            Box::pin(global_key::check(&claims, table, &row, self)).await?;
+        if !global_values.is_empty() {
+            Box::pin(global_key::check(&global_values, table, &row, self)).await?;
         }
         log_change(self, table, &row)?;
         self.ctx.changes.count(table.id, 1, 1);

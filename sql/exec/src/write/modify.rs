@@ -238,9 +238,9 @@ impl Run<'_> {
             self.shared.rekeyed.push(row_key(table, old)?);
         }
         if let Some(keys) = &rules.global_keys {
-            let claims = global_key::claims(keys, table, Some(old), new)?;
-            Box::pin(global_key::lock(&claims, IfTaken::Fail, self)).await?;
-            Box::pin(global_key::check(&claims, table, new, self)).await?;
+            let global_values = global_key::values_of(keys, table, Some(old), new)?;
+            Box::pin(global_key::lock(&global_values, IfTaken::Fail, self)).await?;
+            Box::pin(global_key::check(&global_values, table, new, self)).await?;
         }
         let (mut successor, mut unrecorded) = (Successor::default(), None);
         for (position, index) in table.maintained().enumerate() {

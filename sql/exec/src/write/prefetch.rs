@@ -97,18 +97,18 @@ async fn prefetch_global_keys(
     keys: &GlobalKeys,
     rows: &[Row],
 ) -> SqlResult<()> {
-    let mut claims = Vec::new();
+    let mut global_values = Vec::new();
     for row in rows {
         let own = match leaves {
             Some(leaves) => (run.placed(table, leaves, row).await)
-                .and_then(|(leaf, row)| global_key::claims(keys, &leaf.table, None, &row)),
-            None => global_key::claims(keys, table, None, row),
+                .and_then(|(leaf, row)| global_key::values_of(keys, &leaf.table, None, &row)),
+            None => global_key::values_of(keys, table, None, row),
         };
-        claims.extend(own.unwrap_or_default());
+        global_values.extend(own.unwrap_or_default());
     }
-    global_key::lock(&claims, IfTaken::of(on_conflict.as_ref()), run).await?;
+    global_key::lock(&global_values, IfTaken::of(on_conflict.as_ref()), run).await?;
     // A single row that conflicts in its own partition needs no other.
-    if rows.len() > 1 { global_key::read(&claims, run).await } else { Ok(()) }
+    if rows.len() > 1 { global_key::read(&global_values, run).await } else { Ok(()) }
 }
 
 /// True if the input scans each table once, and nothing else in the statement writes.

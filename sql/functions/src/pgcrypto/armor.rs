@@ -74,7 +74,9 @@ fn parts(text: &str) -> Option<(&str, &str)> {
         found.find(|at| *at == 0 || text[..*at].ends_with('\n'))
     };
     let (first, rest) = text[line_at(text, "-----BEGIN")?..].split_once('\n')?;
-    first.trim_end().ends_with("-----").then_some(())?;
+    if !first.trim_end().ends_with("-----") {
+        return None;
+    }
     let within = &rest[..line_at(rest, "-----END")?];
     let empty = line_at(within, "\n").into_iter().chain(line_at(within, "\r")).min();
     Some(within.split_at(empty.unwrap_or(within.len())))

@@ -73,7 +73,9 @@ impl Mode<'_> {
             let missing = size - data.len() % size;
             data.resize(data.len() + missing, missing as u8);
         }
-        data.len().is_multiple_of(size).then_some(())?;
+        if !data.len().is_multiple_of(size) {
+            return None;
+        }
         let mut before = filled(self.vector, size);
         let chain = |block: &mut [u8], before: &[u8]| {
             let pairs = block.iter_mut().zip(before).filter(|_| self.is_chained);
@@ -94,7 +96,9 @@ impl Mode<'_> {
             let count =
                 data.last().copied().filter(|count| (1..=size).contains(&(*count).into()))?;
             let padding = data.split_off(data.len() - usize::from(count));
-            padding.iter().all(|byte| *byte == count).then_some(())?;
+            if !padding.iter().all(|byte| *byte == count) {
+                return None;
+            }
         }
         Some(data)
     }

@@ -84,7 +84,9 @@ impl Binder<'_> {
             }
             uses.iter_mut().for_each(|uses| *uses += 1);
         }
-        may_replace(args, &uses).then_some(())?;
+        if !may_replace(args, &uses) {
+            return None;
+        }
         self.budget.repeat(expr.size()).ok()?;
         expr.change(0, &mut |part, depth| replace(part, depth, args));
         Some(expr)
@@ -112,7 +114,9 @@ impl Binder<'_> {
         });
         // Each use may be evaluated for many rows.
         uses.iter_mut().for_each(|uses| *uses *= 2);
-        may_replace(args, &uses).then_some(())?;
+        if !may_replace(args, &uses) {
+            return None;
+        }
         self.budget.repeat(root.size()).ok()?;
         root.change(0, &mut |part, depth| replace(part, depth, args));
         Some(root)

@@ -173,9 +173,9 @@ fn paths(scan: &node::Scan, parts: &[Expr], demand: Demand<'_>, facts: &Facts<'_
         };
         let predicate = index.key.last().filter(|_| index.predicate_buckets).map(|(id, _)| *id);
         let proof = proofs.iter().find(|proof| Some(columns[proof.slot]) == predicate);
-        // A predicate alone may match most rows, so only cost or a queue's claim selects its index.
-        let is_claim = scan.is_locking() && demand.rows.is_some();
-        let is_useful = !found.spans.is_empty() || score.sorted || is_claim;
+        // A predicate alone may match most rows, so only cost or a dequeue selects its index.
+        let is_dequeue = scan.is_locking() && demand.rows.is_some();
+        let is_useful = !found.spans.is_empty() || score.sorted || is_dequeue;
         score.predicate = match proof {
             _ if predicate.is_none() || !is_useful => PredicateFit::Irrelevant,
             Some(proof) if proof.column().is_some() => PredicateFit::Always,
@@ -324,7 +324,9 @@ fn for_locked_page(
     let best = paths.first().filter(|_| scan.is_locking() && demand.rows.is_some())?.score;
     let sorted = paths.iter().position(|path| path.score.sorted).filter(|_| !best.unique)?;
     let table = facts.table(&scan.table);
-    (table.is_analyzed && table.is_large()).then_some(())?;
+    if !table.is_analyzed || !table.is_large() {
+        return None;
+    }
     if !best.sorted {
         let share = selectivity::filter(parts, &mut scan_cost::columns(scan, facts), facts);
         return (share > 0.5).then_some(sorted);

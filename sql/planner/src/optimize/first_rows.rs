@@ -73,14 +73,18 @@ pub(super) fn nulls_apart(
         && !facts.never_null(&first.expr, &whole)
         && !scan.filter.iter().flat_map(conjuncts_of).any(decides_nulls)
         && is_reorderable(&whole, facts);
-    applies.then_some(())?;
+    if !applies {
+        return None;
+    }
     let plan = |test: Expr| planner(push(whole.clone(), vec![test], facts), demand, facts);
     let mut values = plan(Expr::Not(Box::new(is_null.clone())));
     let has_column =
         |index: &IndexDescriptor| index.key.iter().any(|(id, _)| *id == scan.columns[slot]);
     let is_indexed =
         matches!(&values, Node::Scan(it) if it.table.index(it.index).is_some_and(has_column));
-    (is_indexed && provide_order(&mut values, keys, facts)).then_some(())?;
+    if !is_indexed || !provide_order(&mut values, keys, facts) {
+        return None;
+    }
     let mut nulls = plan(is_null);
     if !provide_order(&mut nulls, keys, facts) {
         nulls = node::Sort::of(nulls, keys.to_vec());
@@ -113,7 +117,9 @@ pub(super) fn extreme_of_group(node: &Node, planner: Planner, facts: &Facts<'_>)
         && all.keys.iter().all(|key| is_constant(key, &all.input, facts))
         && facts.never_null(column, &all.input)
         && is_reorderable(node, facts);
-    applies.then_some(())?;
+    if !applies {
+        return None;
+    }
     let (order, [slots, _]) = (std::slice::from_ref(&key), SlotSet::ALL.below(node));
     let mut input = planner((*all.input).clone(), Demand { order, rows: Some(1.0), slots }, facts);
     // An index of the column alone could be read to its end for each group.
@@ -188,7 +194,9 @@ pub(super) fn improve(
         // The input's own sort decides which row of each group is kept.
         Node::Distinct(node::Distinct { input, on }) if !on.is_empty() => {
             let Node::Sort(sort) = source else { return None };
-            sort.keys.starts_with(demand.order).then_some(())?;
+            if !sort.keys.starts_with(demand.order) {
+                return None;
+            }
             let rows = Some(wanted * trial(input).group_size(on.iter()));
             **input = planner(source.clone(), Demand { order: &[], rows, slots }, facts);
         }

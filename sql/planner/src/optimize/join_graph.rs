@@ -174,7 +174,7 @@ fn is_claimed(node: &Node, facts: &Facts<'_>) -> bool {
 }
 
 /// Returns the surcharge for reading a locking relation whole, which locks rows without a partner.
-fn locking_surcharge(relation: &Relation, is_first: bool, joins_claim: bool) -> f64 {
+fn locking_surcharge(relation: &Relation, is_first: bool, joins_dequeue: bool) -> f64 {
     let skips = |scan: &node::Scan| scan.lock.is_some_and(|lock| lock.policy == WaitPolicy::Skip);
     match &relation.node {
         node if few(node).is_some() => 0.0,
@@ -182,7 +182,7 @@ fn locking_surcharge(relation: &Relation, is_first: bool, joins_claim: bool) -> 
         _ if relation.kind != JoinKind::Inner => cost::LOCKING_SCAN,
         // `lock_sources` locks only the joined rows of the tables beside a queue.
         Node::Scan(scan) if skips(scan) && !is_first => 0.0,
-        node if joins_claim || is_open_ended(node) => cost::OPEN_LOCKING_SCAN,
+        node if joins_dequeue || is_open_ended(node) => cost::OPEN_LOCKING_SCAN,
         _ => cost::LOCKING_SCAN,
     }
 }
@@ -202,7 +202,7 @@ impl Graph {
         let mut read: Vec<usize> = output.map(|(_, slot)| *slot).collect();
         read.extend(graph.predicates.iter().flat_map(|predicate| predicate.expr.slots()));
         let mut columns = Vec::with_capacity(graph.types.len());
-        let joins_claim =
+        let joins_dequeue =
             facts.writes && graph.relations.iter().any(|one| is_claimed(&one.node, facts));
         for (at, relation) in graph.relations.iter_mut().enumerate() {
             for slot in read.iter().filter(|slot| relation.slots.contains(slot)) {
@@ -218,7 +218,7 @@ impl Graph {
             columns.extend(found.columns);
             if locks {
                 graph.locking |= 1 << at;
-                relation.surcharge = locking_surcharge(relation, at == 0, joins_claim);
+                relation.surcharge = locking_surcharge(relation, at == 0, joins_dequeue);
                 relation.cost.startup += relation.surcharge;
             }
         }

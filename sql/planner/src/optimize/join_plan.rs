@@ -21,10 +21,10 @@ use super::unmapped;
 
 /// Plans a tree of joins. The result has the same rows and slots.
 pub(super) fn best(root: Node, demand: Demand<'_>, planner: Planner, facts: &Facts<'_>) -> Node {
-    let is_claim = demand.rows.is_some() && reads_queue(&root, facts);
+    let is_dequeue = demand.rows.is_some() && reads_queue(&root, facts);
     let is_page = demand.rows.is_some() && !demand.order.is_empty() && may_stop_early(&root, facts);
     let mut graph = Graph::new(root, demand.slots, planner, facts);
-    let chosen = choose(&mut graph, demand, is_claim, is_page, planner, facts);
+    let chosen = choose(&mut graph, demand, is_dequeue, is_page, planner, facts);
     let Built { node, slots } = build(&mut graph, &chosen, facts);
     let node = filtered(node, graph.constants);
     if slots == graph.output {
@@ -35,12 +35,12 @@ pub(super) fn best(root: Node, demand: Demand<'_>, planner: Planner, facts: &Fac
     Node::Project(node::Project { input: Box::new(node), exprs: exprs.collect() })
 }
 
-/// With `is_claim`, the first relation is a queue from which SKIP LOCKED takes the first rows.
+/// With `is_dequeue`, the first relation is a queue from which SKIP LOCKED takes the first rows.
 /// With `is_page`, only the first rows of an order need their locks.
 fn choose(
     graph: &mut Graph,
     demand: Demand<'_>,
-    is_claim: bool,
+    is_dequeue: bool,
     is_page: bool,
     planner: Planner,
     facts: &Facts<'_>,
@@ -49,36 +49,36 @@ fn choose(
     let mut search = Search { graph, facts, lookups, fraction: 1.0, driver: None };
     let whole = search.best();
     let fraction = cost::fraction(demand.rows, whole.cost.rows);
-    // Stopping early changes which rows a pinned relation locks or evaluates. Only a claim or a
+    // Stopping early changes which rows a pinned relation locks or evaluates. Only a dequeue or a
     // page asks for that.
-    if !is_claim && (fraction >= 1.0 || graph.pinned != 0 && !is_page) {
+    if !is_dequeue && (fraction >= 1.0 || graph.pinned != 0 && !is_page) {
         return whole;
     }
-    // In the order of the whole table, a claim from one named queue would read the others' backlog.
-    if is_claim && looks_up_queue_by_key(graph, &whole) {
+    // In the order of the whole table, a dequeue from one named queue would read the others' backlog.
+    if is_dequeue && looks_up_queue_by_key(graph, &whole) {
         return whole;
     }
     search.fraction = fraction;
-    if demand.order.is_empty() && !is_claim {
+    if demand.order.is_empty() && !is_dequeue {
         let early = search.best();
         return if early.cost.up_to(fraction) < whole.cost.up_to(fraction) { early } else { whole };
     }
     let Some((at, node, cost)) = driver(graph, demand.order, fraction, planner, facts) else {
         return whole;
     };
-    if is_claim && (at != 0 || matches!(node, Node::Sort(_))) {
+    if is_dequeue && (at != 0 || matches!(node, Node::Sort(_))) {
         return whole;
     }
     // Above READ COMMITTED, the driver also locks the rows without a partner that it passes.
     let locks_more = cost.rows * fraction > whole.cost.rows
         || matches!(&node, Node::Sort(sort) if sort.is_whole());
-    if !is_claim && graph.locking != 0 && locks_more {
+    if !is_dequeue && graph.locking != 0 && locks_more {
         return whole;
     }
     search.driver = Some((at, cost));
     let early = search.best();
-    // A claim must not slow down as the backlog grows, however small that is now.
-    if !is_claim && early.cost.up_to(fraction) >= whole.cost.sorted(demand.rows).total() {
+    // A dequeue must not slow down as the backlog grows, however small that is now.
+    if !is_dequeue && early.cost.up_to(fraction) >= whole.cost.sorted(demand.rows).total() {
         return whole;
     }
     graph.relations[at].node = node;

@@ -132,7 +132,7 @@ fn lift_and_adjust(
     facts: &Facts<'_>,
     adjust: &dyn Fn(&mut LockSources),
 ) {
-    if trace(node, consumer).is_empty() {
+    if locked_scans(node, consumer).is_empty() {
         return;
     }
     let types = node.types();
@@ -215,7 +215,7 @@ fn acts_on_target(clauses: &[MergeClause]) -> Option<Expr> {
 }
 
 fn lift_above_sort(node: &mut Node, facts: &Facts<'_>) {
-    if trace(node, Consumer::Query).is_empty() {
+    if locked_scans(node, Consumer::Query).is_empty() {
         return;
     }
     let Some((mut found, exprs)) = below_projections(node, &Node::clone) else { return };
@@ -227,7 +227,7 @@ fn lift_above_sort(node: &mut Node, facts: &Facts<'_>) {
 }
 
 fn lift_to_limit(limit: &mut node::Limit, facts: &Facts<'_>) {
-    if !limit.ties.is_empty() || trace(&mut limit.input, Consumer::Limit).is_empty() {
+    if !limit.ties.is_empty() || locked_scans(&mut limit.input, Consumer::Limit).is_empty() {
         return;
     }
     let Some((mut found, exprs)) = below_projections(&limit.input, &Node::clone) else { return };
@@ -248,7 +248,7 @@ fn lift_to_limit(limit: &mut node::Limit, facts: &Facts<'_>) {
 }
 
 /// A locking scan below a node.
-struct Traced<'n> {
+struct LockedScan<'n> {
     scan: &'n mut node::Scan,
     /// For each column of the scan, the slot in which the node yields it.
     slots: Vec<Option<usize>>,
@@ -270,7 +270,7 @@ fn needed_slots(scan: &node::Scan) -> Vec<usize> {
     }
 }
 
-impl Traced<'_> {
+impl LockedScan<'_> {
     /// True if a projection omits something that the lock needs.
     fn is_hidden(&self) -> bool {
         self.is_appended && self.oid_slot.is_none()
@@ -287,38 +287,39 @@ impl Traced<'_> {
 /// Removes the locks from the scans that would lock unwanted rows, and describes them over the
 /// node's slots. The node may get further slots for that.
 fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<LockSource> {
-    if trace(node, consumer).is_empty() {
+    if locked_scans(node, consumer).is_empty() {
         return Vec::new();
     }
     let is_sorted = matches!(node, Node::Sort(_));
     let is_reordered = matches!(&*node, Node::Sort(sort) if !consumer.writes()
         && few(&sort.input) != Some(1)
         && needs_reversal(&sort.input, &sort.keys, facts).is_none());
-    let is_lifted = |traced: &Traced<'_>| {
+    let is_lifted = |reached: &LockedScan<'_>| {
         // `late_locking` handles single tables, except those with a volatile filter.
-        let is_volatile = is_sorted && traced.scan.filter.iter().any(Expr::is_volatile);
+        let is_volatile = is_sorted && reached.scan.filter.iter().any(Expr::is_volatile);
         let is_required = match consumer {
-            Consumer::Limit => traced.is_appended || is_volatile,
+            Consumer::Limit => reached.is_appended || is_volatile,
             Consumer::Subquery => true,
             Consumer::Merge { is_selective, .. } => is_selective,
             _ => false,
         };
         let is_target = matches!(consumer, Consumer::Write(width) | Consumer::Merge { width, .. }
-            if traced.slots.iter().flatten().any(|slot| *slot < width));
-        (traced.is_filtered || is_reordered || is_required) && (!traced.is_keyed || is_target)
+            if reached.slots.iter().flatten().any(|slot| *slot < width));
+        (reached.is_filtered || is_reordered || is_required) && (!reached.is_keyed || is_target)
     };
-    if trace(node, consumer).iter().any(|traced| is_lifted(traced) && traced.is_hidden()) {
+    if locked_scans(node, consumer).iter().any(|reached| is_lifted(reached) && reached.is_hidden())
+    {
         expose(node, &|scan, _| match scan.lock {
             Some(lock) if consumer.takes(lock.policy) => needed_slots(scan),
             _ => Vec::new(),
         });
     }
     let types = node.types();
-    let take_lock = |traced: Traced<'_>| {
-        if !is_lifted(&traced) {
+    let take_lock = |reached: LockedScan<'_>| {
+        if !is_lifted(&reached) {
             return None;
         }
-        let Traced { scan, slots, oid_slot, is_appended, is_keyed, .. } = traced;
+        let LockedScan { scan, slots, oid_slot, is_appended, is_keyed, .. } = reached;
         let lock = scan.lock?;
         let skips = lock.policy == WaitPolicy::Skip;
         let slot = |slot: Option<usize>| slot.map(|slot| Expr::Slot(slot, types[slot]));
@@ -337,79 +338,79 @@ fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<Loc
         scan.looks = scan.lock.take().filter(|_| is_keyed || !consumer.is_merge());
         Some(source)
     };
-    trace(node, consumer).into_iter().filter_map(take_lock).collect()
+    locked_scans(node, consumer).into_iter().filter_map(take_lock).collect()
 }
 
 /// The locking scans whose rows become part of the node's rows.
-fn trace(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
-    grow_stack(move || trace_here(node, consumer))
+fn locked_scans(node: &mut Node, consumer: Consumer) -> Vec<LockedScan<'_>> {
+    grow_stack(move || locked_scans_here(node, consumer))
 }
 
-fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
+fn locked_scans_here(node: &mut Node, consumer: Consumer) -> Vec<LockedScan<'_>> {
     let writes = consumer.writes();
     let is_keyed = writes && matches!(node, Node::Scan(_)) && few(node).is_some();
     match node {
         Node::Scan(scan) if scan.lock.is_some_and(|lock| consumer.takes(lock.policy)) => {
             let slots = (0..scan.columns.len()).map(Some).collect();
             let (is_appended, is_filtered) = (false, false);
-            vec![Traced { scan, slots, oid_slot: None, is_appended, is_filtered, is_keyed }]
+            vec![LockedScan { scan, slots, oid_slot: None, is_appended, is_filtered, is_keyed }]
         }
-        Node::Sort(node::Sort { input, limit: None, .. }) => trace(input, consumer),
-        Node::Project(project) => trace_project(project, consumer),
+        Node::Sort(node::Sort { input, limit: None, .. }) => locked_scans(input, consumer),
+        Node::Project(project) => scans_of_project(project, consumer),
         Node::Append(append) => {
-            let all = append.inputs.iter_mut().flat_map(|input| trace(input, consumer));
-            all.map(|traced| Traced { is_appended: true, ..traced }).collect()
+            let all = append.inputs.iter_mut().flat_map(|input| locked_scans(input, consumer));
+            all.map(|reached| LockedScan { is_appended: true, ..reached }).collect()
         }
-        Node::Filter(filter) => trace_joined(&mut filter.input, None, consumer),
+        Node::Filter(filter) => scans_of_join(&mut filter.input, None, consumer),
         Node::Join(node::Join { kind, left, right, .. }) => {
             let is_outer = matches!(kind, JoinKind::Left | JoinKind::Full);
             let has_right = *kind == JoinKind::Inner || writes && is_outer;
-            trace_joined(left, has_right.then_some(&mut **right), consumer)
+            scans_of_join(left, has_right.then_some(&mut **right), consumer)
         }
-        Node::Apply(apply) => trace_apply(apply, consumer),
+        Node::Apply(apply) => scans_of_apply(apply, consumer),
         _ => Vec::new(),
     }
 }
 
-fn trace_apply(apply: &mut node::Apply, consumer: Consumer) -> Vec<Traced<'_>> {
+fn scans_of_apply(apply: &mut node::Apply, consumer: Consumer) -> Vec<LockedScan<'_>> {
     let node::Apply { kind, input, inner, condition } = apply;
     let has_inner = *kind == JoinKind::Inner || *kind == JoinKind::Left && consumer.is_merge();
     if !(has_inner && condition.is_none() && consumer.writes()) {
-        return trace_joined(input, has_inner.then_some(&mut **inner), consumer);
+        return scans_of_join(input, has_inner.then_some(&mut **inner), consumer);
     }
     // This join drops no row that its lookup finds. Unless another node does, the scan keeps its
     // lock, which saves a read.
     let width = input.types().len();
-    let mut found = trace(inner, consumer);
-    for traced in &mut found {
-        traced.move_slots(|slot| Some(slot + width));
-        traced.is_keyed = true;
+    let mut found = locked_scans(inner, consumer);
+    for reached in &mut found {
+        reached.move_slots(|slot| Some(slot + width));
+        reached.is_keyed = true;
     }
-    trace_joined(input, None, consumer).into_iter().chain(found).collect()
+    scans_of_join(input, None, consumer).into_iter().chain(found).collect()
 }
 
-fn trace_project(project: &mut node::Project, consumer: Consumer) -> Vec<Traced<'_>> {
+fn scans_of_project(project: &mut node::Project, consumer: Consumer) -> Vec<LockedScan<'_>> {
     let node::Project { input, exprs } = project;
-    let mut all = trace(input, consumer);
-    for traced in &mut all {
-        traced.move_slots(|below| copy_of(exprs, below));
-        if traced.oid_slot.is_none() && !traced.is_appended {
-            traced.oid_slot = oid_of(exprs, traced.scan);
+    let mut all = locked_scans(input, consumer);
+    for reached in &mut all {
+        reached.move_slots(|below| copy_of(exprs, below));
+        if reached.oid_slot.is_none() && !reached.is_appended {
+            reached.oid_slot = oid_of(exprs, reached.scan);
         }
     }
     all
 }
 
-fn trace_joined<'n>(
+fn scans_of_join<'n>(
     left: &'n mut Node,
     right: Option<&'n mut Node>,
     consumer: Consumer,
-) -> Vec<Traced<'n>> {
-    let mut of_right = right.map(|right| trace(right, consumer)).unwrap_or_default();
+) -> Vec<LockedScan<'n>> {
+    let mut of_right = right.map(|right| locked_scans(right, consumer)).unwrap_or_default();
     if !of_right.is_empty() {
         let width = left.types().len();
-        of_right.iter_mut().for_each(|traced| traced.move_slots(|slot| Some(slot + width)));
+        of_right.iter_mut().for_each(|reached| reached.move_slots(|slot| Some(slot + width)));
     }
-    let all = trace(left, consumer).into_iter().chain(of_right);
-    all.map(|traced| Traced { is_filtered: true, ..traced }).collect()
+    let all = locked_scans(left, consumer).into_iter().chain(of_right);
+    all.map(|reached| LockedScan { is_filtered: true, ..reached }).collect()
 }

@@ -56,7 +56,9 @@ fn unprojected(mut node: &Node) -> Option<(&Node, Vec<Expr>)> {
             Node::Values(values) if values.rows.len() == 1 => (&values.rows[0], None),
             _ => return Some((node, columns)),
         };
-        exprs.iter().chain(&columns).all(is_movable).then_some(())?;
+        if !exprs.iter().chain(&columns).all(is_movable) {
+            return None;
+        }
         columns = columns.into_iter().map(|column| substitute(column, exprs)).collect();
         let Some(input) = input else { return Some((node, columns)) };
         node = input;
@@ -228,7 +230,9 @@ fn below_join(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
         join.condition = join.condition.take().map(|on| beside(on, width));
         return Some(filtered(take(inner), condition.take().into_iter().collect()));
     }
-    (is_safe_list(inner, facts) && is_reorderable(input, facts)).then_some(())?;
+    if !is_safe_list(inner, facts) || !is_reorderable(input, facts) {
+        return None;
+    }
     let Node::Join(node::Join { kind: JoinKind::Inner, left, right, condition: None, .. }) =
         &mut **input
     else {
@@ -243,7 +247,9 @@ fn below_join(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
     if is_of_left {
         **left = applied(left, inner);
     } else {
-        read.iter().all(|slot| *slot >= middle).then_some(())?;
+        if !read.iter().all(|slot| *slot >= middle) {
+            return None;
+        }
         inner.change(1, &mut |expr, _| {
             if let Expr::Outer { level: 0, slot, .. } = expr {
                 *slot -= middle;

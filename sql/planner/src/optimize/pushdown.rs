@@ -299,7 +299,9 @@ fn on_merged_key(
     facts: &Facts<'_>,
 ) -> Option<(Expr, Expr)> {
     let is_safe = part.is_pure() && is_leakproof(part, facts.functions, facts.catalog);
-    (is_safe && has_one_form(left.ty()) && left.ty() == right.ty()).then_some(())?;
+    if !is_safe || !has_one_form(left.ty()) || left.ty() != right.ty() {
+        return None;
+    }
     let mut keys = [left.clone(), right.clone()];
     keys[1].shift(width);
     let over = |key: &Expr| {

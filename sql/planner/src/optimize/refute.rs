@@ -107,7 +107,9 @@ fn by_checks(scan: &node::Scan, filter: &Expr, facts: &Facts<'_>) -> Vec<Expr> {
     let tests = checks.filter_map(|check| {
         let parsed = sql_parse::parse_expression(&check.expr).ok()?;
         let check = bind::bind_check(&parsed, table, &environment).ok()?;
-        (check.is_immutable() && !check.waits()).then_some(())?;
+        if !check.is_immutable() || check.waits() {
+            return None;
+        }
         let check = simplify(check, &environment).ok()?;
         let proof = bind::refutes(filter, &check, facts.functions, facts.catalog);
         let ty = proof.ty();

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog_store::jobs::progress::{Measure, Phase};
-use sql_catalog_store::jobs::{self, Job, Status, Task};
 use sql_catalog_store::{databases, statistics};
 use sql_exec::sink::ResultSink;
 use sql_monitoring::Request;
 use sql_parse::ShowJobs;
 use sql_plan::OutputColumn;
+use sql_records::jobs::progress::{Measure, Phase};
+use sql_records::jobs::{self, Job, Status, Task};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 use txn::db::TxnOptions;

@@ -43,7 +43,7 @@ trait Run {
     }
 
     /// Returns whether a transaction that ran only this statement can restart.
-    fn leaves_no_trace(&self) -> bool {
+    fn leaves_no_state(&self) -> bool {
         false
     }
 
@@ -73,9 +73,9 @@ macro_rules! dispatch {
             match control { $(Control::$statement(statement) => statement.ends_failed_block(),)* }
         }
 
-        /// See [`Run::leaves_no_trace`].
-        pub(super) fn leaves_no_trace(control: &Control) -> bool {
-            match control { $(Control::$statement(statement) => statement.leaves_no_trace(),)* }
+        /// See [`Run::leaves_no_state`].
+        pub(super) fn leaves_no_state(control: &Control) -> bool {
+            match control { $(Control::$statement(statement) => statement.leaves_no_state(),)* }
         }
 
         /// See [`Run::columns`].

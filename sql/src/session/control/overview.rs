@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor};
-use sql_catalog_store::jobs;
-pub use sql_catalog_store::jobs::{Job, Status};
 use sql_catalog_store::store::descriptors_of;
 use sql_catalog_store::{databases, schedules, statistics};
+use sql_records::jobs;
+pub use sql_records::jobs::{Job, Status};
 use sql_rows::row;
 pub use sql_statement::context::monitoring::{check_may_signal, signal_request};
 use sql_values::error::SqlResult;

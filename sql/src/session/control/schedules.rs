@@ -1,11 +1,11 @@
 //! SHOW SCHEDULES.
 
-use sql_catalog_store::jobs::Job;
 use sql_catalog_store::schedules;
 use sql_catalog_store::store::roles_now;
 use sql_exec::sink::ResultSink;
 use sql_parse::ShowSchedules;
 use sql_plan::OutputColumn;
+use sql_records::jobs::Job;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 

@@ -46,7 +46,7 @@ impl Run for Set {
         Ok("SET".into())
     }
 
-    fn leaves_no_trace(&self) -> bool {
+    fn leaves_no_state(&self) -> bool {
         true
     }
 }
@@ -102,7 +102,7 @@ impl Run for Show {
         Ok("SHOW".into())
     }
 
-    fn leaves_no_trace(&self) -> bool {
+    fn leaves_no_state(&self) -> bool {
         true
     }
 

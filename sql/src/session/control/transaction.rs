@@ -24,7 +24,7 @@ impl Run for Begin {
         Ok(if self.is_start { "START TRANSACTION" } else { "BEGIN" }.into())
     }
 
-    fn leaves_no_trace(&self) -> bool {
+    fn leaves_no_state(&self) -> bool {
         true
     }
 }
@@ -40,7 +40,7 @@ impl Run for SetTransaction {
         Ok("SET".into())
     }
 
-    fn leaves_no_trace(&self) -> bool {
+    fn leaves_no_state(&self) -> bool {
         true
     }
 }
@@ -83,7 +83,7 @@ impl Run for Commit {
     }
 
     /// A transaction started by AND CHAIN has run nothing yet.
-    fn leaves_no_trace(&self) -> bool {
+    fn leaves_no_state(&self) -> bool {
         true
     }
 
@@ -98,7 +98,7 @@ impl Run for Rollback {
     }
 
     /// A transaction started by AND CHAIN has run nothing yet.
-    fn leaves_no_trace(&self) -> bool {
+    fn leaves_no_state(&self) -> bool {
         true
     }
 

@@ -1,12 +1,12 @@
-//! Accepts invitations to the work that other nodes have divided (`sql_catalog_store::division`).
+//! Accepts invitations to the work that other nodes have divided (`sql_records::division`).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
-use sql_catalog_store::division::{Helper, INVITATION, Work};
-use sql_catalog_store::jobs::{self, Job, JobKey, Status};
 use sql_catalog_store::statistics::help_sample;
+use sql_records::division::{Helper, INVITATION, Work};
+use sql_records::jobs::{self, Job, JobKey, Status};
 use sql_rows::OrSql;
 use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog_store::jobs::{self, Job, JobKey, RestoredKey, Status, Task};
+use sql_records::jobs::{self, Job, JobKey, RestoredKey, Status, Task};
 use sql_rows::OrSql;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};

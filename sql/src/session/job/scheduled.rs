@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
-use sql_catalog_store::jobs::{self, Job, JobKey, ScheduledRun, StartedJob, Status, Task};
 use sql_catalog_store::{databases, schedules};
 use sql_exec::sink::ResultSink;
+use sql_records::jobs::{self, Job, JobKey, ScheduledRun, StartedJob, Status, Task};
 use sql_rows::OrSql;
 use sql_statement::context::transaction::State;
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::roles::{BOOTSTRAP_NAME, Roles, name_of_role};
-use sql_catalog_store::jobs::{self, JobKey};
 use sql_catalog_store::schedules::{self, Schedule};
 use sql_catalog_store::store::roles_now;
+use sql_records::jobs::{self, JobKey};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::TxnOptions;
@@ -31,7 +31,7 @@ const PRUNE_EVERY: u32 = 32;
 type Deferred = BTreeMap<(u32, u32), Share>;
 
 /// The result of an attempt to start a run.
-enum Claim {
+enum Start {
     Started(JobKey, Slot),
     NoRoom(Share),
     NotDue,
@@ -97,20 +97,20 @@ async fn start_due(
             Some(table) => earlier.get(&table).copied(),
             None => Some(Share::of(roles, schedule.owner, false, &schedule.description)),
         };
-        let claimed = match share.filter(|share| slots.take(*share).is_none()) {
-            Some(full) => Ok(Claim::NoRoom(full)),
-            None => claim(engine, slots, roles, &schedule).await,
+        let tried = match share.filter(|share| slots.take(*share).is_none()) {
+            Some(full) => Ok(Start::NoRoom(full)),
+            None => try_start(engine, slots, roles, &schedule).await,
         };
-        match claimed {
-            Ok(Claim::Started(key, slot)) => {
+        match tried {
+            Ok(Start::Started(key, slot)) => {
                 engine.env.tasks.spawn("job", Box::pin(run(engine.clone(), key, slot)));
                 wait = RECHECK;
             }
-            Ok(Claim::NoRoom(share)) => {
+            Ok(Start::NoRoom(share)) => {
                 deferred.extend(table.map(|table| (table, share)));
                 wait = RECHECK;
             }
-            Ok(Claim::NotDue) => {}
+            Ok(Start::NotDue) => {}
             Err(error) => tracing::debug!(%error, schedule = schedule.name, "run not started"),
         }
     }
@@ -118,24 +118,24 @@ async fn start_due(
 }
 
 /// Creates a schedule's run. If the outcome is unknown, the job is adopted like any orphan.
-async fn claim(
+async fn try_start(
     engine: &SqlEngine,
     slots: &Slots,
     roles: &Roles,
     listed: &Schedule,
-) -> SqlResult<Claim> {
+) -> SqlResult<Start> {
     let name = |role| name_of_role(Some(roles), BOOTSTRAP_NAME, role).unwrap_or_default();
     let mut txn = engine.db.begin(TxnOptions::waiting_at_most(Some(LOCK_TIMEOUT)));
     let Some(mut schedule) = schedules::get(&mut txn, listed.database, &listed.name).await? else {
-        return Ok(Claim::NotDue);
+        return Ok(Start::NotDue);
     };
     schedules::resolve(&mut txn, &mut schedule).await?;
     let share =
         Share::of(roles, schedule.owner, schedule.ttl_table.is_some(), &schedule.description);
-    let Some(slot) = slots.take(share) else { return Ok(Claim::NoRoom(share)) };
+    let Some(slot) = slots.take(share) else { return Ok(Start::NoRoom(share)) };
     let job = schedules::start_run(&mut txn, schedule, engine.now(), name).await?;
     txn.commit().await.or_sql()?;
-    Ok(job.map_or(Claim::NotDue, |job| Claim::Started(job.key(), slot)))
+    Ok(job.map_or(Start::NotDue, |job| Start::Started(job.key(), slot)))
 }
 
 /// Adopts the orphans that are runs of schedules, as far as their shares have room. Returns the

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::descriptor::roles::Roles;
-use sql_catalog_store::jobs::is_backup_statement;
+use sql_records::jobs::is_backup_statement;
 
 /// The runs of superusers' backups, and as many of their other statements. No other run can take
 /// these slots.

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use sql_catalog_store::keys;
 use sql_exec::sink::ResultSink;
 use sql_monitoring::SQL_ADDRESS_REPORT;
 use sql_monitoring::activity::SenderInfo;
 use sql_plan::OutputColumn;
+use sql_records::keys;
 use sql_replication::{Lsn, Options, Plugin, Position, Request, Until};
 use sql_rows::OrSql;
 use sql_statement::context::transaction::State;

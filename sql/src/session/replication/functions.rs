@@ -1,7 +1,7 @@
 //! The SQL functions that create, read, move and drop slots.
 
 use sql_catalog::function::{LogicalMessage, PendingRows, SetRows, SlotCall, SlotFunction};
-use sql_catalog_store::slots::Slot;
+use sql_records::slots::Slot;
 use sql_replication::{Decoder, Event, Lsn, Options, Plugin, Position, Request, Until};
 use sql_rows::OrSql;
 use sql_rows::notes::MessageNote;
@@ -75,7 +75,7 @@ async fn emit(
     txn.require(Condition::After(engine.env.clock.now()));
     let ts = txn.commit().await.or_sql()?;
     engine.env.clock.reach(ts).await;
-    Ok(Lsn::anchor_of(ts))
+    Ok(Lsn::waypoint_of(ts))
 }
 
 async fn run(

@@ -1,7 +1,7 @@
 //! Logical replication: slots, their SQL functions and the commands of replication connections.
 //!
 //! ```text
-//!  SQL functions ─▶ functions ─┐               ┌─ sql_catalog_store::slots (position, owner)
+//!  SQL functions ─▶ functions ─┐               ┌─ sql_records::slots (position, owner)
 //!                              ├─▶ holdings ───┤
 //!  command text ──▶ commands ──┴─▶ sender ─────┴─ sql_replication (decoding)
 //! ```

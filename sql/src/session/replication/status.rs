@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use sql_catalog_store::survey::Work;
-use sql_catalog_store::{recording, slots};
+use sql_catalog_store::recording;
+use sql_records::slots;
+use sql_records::survey::Work;
 use sql_replication::Lsn;
 use sql_settings::settings::cluster::{MAX_SLOTS, SLOT_RETENTION};
 use sql_statement::engine::SqlEngine;

@@ -17,12 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::{Descriptor, OnCommit, Persistence, TableId};
-use sql_catalog_store::jobs::JobKey;
 use sql_catalog_store::statistics::TxnStatistics;
 use sql_catalog_store::store::{CatalogBuffers, LockMark, RoleChanges, SchemaLocks, TxnCatalog};
 use sql_exec::BufferedWrites;
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
+use sql_records::jobs::JobKey;
 use sql_rows::OrSql;
 use sql_rows::row::DATA_PREFIX;
 use sql_settings::session_objects::SessionObjects;

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use sql_catalog_store::transaction_ids::snapshots::{Snapshot, read_time};
-use sql_catalog_store::transaction_ids::{Status, TransactionId};
+use sql_records::transaction_ids::snapshots::{Snapshot, read_time};
+use sql_records::transaction_ids::{Status, TransactionId};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::Timestamp;

@@ -296,7 +296,9 @@ impl StatementContext<'_> {
         };
         self.calls.is_repeated = follows(&outside.triggers, outside.has_turn());
         let mut following = || {
-            follows(&outside.triggers, outside.has_turn()).then_some(())?;
+            if !follows(&outside.triggers, outside.has_turn()) {
+                return None;
+            }
             outside.triggers.now.pop_front().map(|next| next.fired)
         };
         let done = self.with_policy(OwnWrites::ALL).run_trigger(firing, &mut following).await;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog_store::{codec, keys};
+use sql_catalog_store::codec;
+use sql_records::keys;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use tokio::sync::Notify;

@@ -1,4 +1,4 @@
-//! Finds the outcome of a commit from the versions of its keys, when no record, marker or receipt
+//! Finds the outcome of a commit from the versions of its keys, when no record, remnant or receipt
 //! tells it. That is the case if the gateway has lost the lease itself, or has stalled for so long that
 //! the record could have been collected.
 //!

@@ -75,7 +75,9 @@ impl TxnHandle {
             return Ok(Some(None));
         }
         self.read_locally(|txn| {
-            (!txn.is_unconfirmed(|it| it == key)).then_some(())?;
+            if txn.is_unconfirmed(|it| it == key) {
+                return None;
+            }
             let buffered = txn.buffer.get_until(key, txn.last_visible()).cloned();
             buffered.or_else(|| txn.read_here(key, ReadFor::Value))
         })

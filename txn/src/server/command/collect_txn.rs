@@ -31,7 +31,7 @@ impl Command for CollectTxn {
         }
         record::remove(&mut evaluation.batch, anchor.clone(), id.clone());
         evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);
-        // Without the marker, a delayed heartbeat could recreate the record as pending.
+        // Without the remnant, a delayed heartbeat could recreate the record as pending.
         evaluation.refuse_record(anchor.clone(), id.clone(), found.min_ts);
         Ok(answer(found))
     }

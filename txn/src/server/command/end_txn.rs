@@ -7,9 +7,9 @@ use super::{BatchContext, Command};
 use crate::api::{EndTxn, ErrorKind, Response, TxnMeta, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Effect, Evaluation, Stop, error};
-use crate::server::markers::Creation;
 use crate::server::plan::Plan;
 use crate::server::records::{aborted, answer, is_finished, pushed_beyond};
+use crate::server::remnants::Creation;
 
 impl Command for EndTxn {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
@@ -36,8 +36,8 @@ impl Command for EndTxn {
             };
         }
         if found.is_none() {
-            // Without a record, only the markers show whether the transaction has already ended.
-            match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
+            // Without a record, only the remnants show whether the transaction has already ended.
+            match evaluation.server.remnants.creation(&txn.anchor, &txn.id, txn.min_ts) {
                 // An earlier attempt has committed in one phase.
                 Creation::Committed(ts) => return Ok(answer(TxnRecord::committed(ts))),
                 // A pusher may have treated the transaction as aborted and removed its locks.
@@ -112,14 +112,14 @@ impl Evaluation<'_> {
             ..TxnRecord::default()
         };
         // The record lists the intents for garbage collection, in case the gateway fails before it
-        // has resolved them. Without intents, the marker is enough.
+        // has resolved them. Without intents, the remnant is enough.
         if !end.keys.is_empty() || !end.spans.is_empty() {
             self.put_record(txn, &record);
         } else if found.is_some() {
             record::remove(&mut self.batch, txn.anchor.clone(), txn.id.clone());
             self.batch_ts = self.batch_ts.max(self.now);
         }
-        // The marker outlives the record, so a delayed heartbeat or commit cannot recreate it.
+        // The remnant outlives the record, so a delayed heartbeat or commit cannot recreate it.
         self.refuse_record(txn.anchor.clone(), txn.id.clone(), txn.min_ts);
         self.effects.push(Effect::Release { id: txn.id.clone(), keys: end.keys.clone() });
         record

@@ -42,8 +42,8 @@ impl Command for Get {
         if evaluation.answer_bytes >= MAX_ANSWER_BYTES {
             return Ok(Response { resume: self.key.clone(), ..Response::default() });
         }
-        if self.mode.is_some_and(|mode| mode.withdraws_claim) {
-            evaluation.server.locks.withdraw_claim(&self.key, &txn.id);
+        if self.mode.is_some_and(|mode| mode.withdraws_announcement) {
+            evaluation.server.locks.withdraw_announcement(&self.key, &txn.id);
             return Ok(Response { skipped: true, ..Response::default() });
         }
         let mode = Mode::of_read(self.lock, self.mode);

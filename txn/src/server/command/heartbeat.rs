@@ -6,9 +6,9 @@ use super::{BatchContext, Command};
 use crate::api::{Heartbeat, Response, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
-use crate::server::markers::Creation;
 use crate::server::plan::Plan;
 use crate::server::records::{aborted, answer, is_finished};
+use crate::server::remnants::Creation;
 
 impl Command for Heartbeat {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
@@ -24,7 +24,7 @@ impl Command for Heartbeat {
             // (RECORDS-2).
             Some(found) if is_finished(&found) => return Ok(answer(found)),
             Some(found) => found,
-            None => match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
+            None => match evaluation.server.remnants.creation(&txn.anchor, &txn.id, txn.min_ts) {
                 Creation::Committed(ts) => return Ok(answer(TxnRecord::committed(ts))),
                 // Recreating the record would revive a transaction that a pusher has treated as
                 // aborted.

@@ -3,7 +3,7 @@
 //!
 //! - PUSH-TXN-1. A push never aborts a committed or live transaction. (Deadlock victims abort
 //!   themselves; see `server::wait`.)
-//! - PUSH-TXN-2. An abort never creates a record. If there is none, it leaves a marker, which the
+//! - PUSH-TXN-2. An abort never creates a record. If there is none, it leaves a remnant, which the
 //!   coordinator meets later.
 //! - PUSH-TXN-3. If the record is missing and cannot be created, remaining intents are uncommitted:
 //!   a committed record is collected only after its last intent is resolved.
@@ -17,9 +17,9 @@ use super::{BatchContext, Command};
 use crate::api::{PushTxn, Response, TXN_EXPIRY, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
-use crate::server::markers::Creation;
 use crate::server::plan::{Plan, check_ts, check_txn};
 use crate::server::records::{self, is_finished};
+use crate::server::remnants::Creation;
 
 impl Command for PushTxn {
     fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
@@ -51,8 +51,8 @@ impl Command for PushTxn {
                     priority: pushee.priority,
                     ..TxnRecord::default()
                 };
-                let markers = &evaluation.server.markers;
-                match markers.creation(&pushee.anchor, &pushee.id, pushee.min_ts) {
+                let remnants = &evaluation.server.remnants;
+                match remnants.creation(&pushee.anchor, &pushee.id, pushee.min_ts) {
                     // Short transactions have no record before their commit, so its absence does
                     // not mean an abort.
                     Creation::Allowed => pending,
@@ -97,7 +97,7 @@ impl Command for PushTxn {
             return Ok(Response { record, is_abandoned: true, ..Response::default() });
         }
         record.status = TxnStatus::Aborted as i32;
-        // Without a record, the marker alone blocks the commit (PUSH-TXN-2).
+        // Without a record, the remnant alone blocks the commit (PUSH-TXN-2).
         if exists {
             evaluation.put_record(pushee, &record);
         }

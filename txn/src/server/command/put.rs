@@ -5,7 +5,7 @@
 //!   returns such a timestamp too, but does not move the intent ([`Intent::add`]).
 //! - PUT-2. A duplicate write has no effect, because the intent has its sequence number. A write
 //!   delivered after its transaction ended leaves an intent that never commits (`mvcc::Finished`
-//!   and the markers).
+//!   and the remnants).
 //! - PUT-3. A write that names a lock succeeds only if the key is unchanged since that lock's
 //!   grant, and no other transaction has held the lock meanwhile.
 

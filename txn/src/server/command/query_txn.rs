@@ -10,9 +10,9 @@ use super::{BatchContext, Command};
 use crate::api::{QueryTxn, Response, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
-use crate::server::markers::Creation;
 use crate::server::plan::Plan;
 use crate::server::records::{answer, is_finished};
+use crate::server::remnants::Creation;
 
 impl Command for QueryTxn {
     fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
@@ -21,8 +21,8 @@ impl Command for QueryTxn {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let (anchor, id) = (&self.anchor, &self.txn_id);
-        let markers = &evaluation.server.markers;
-        let is_open = markers.creation(anchor, id, self.min_ts) == Creation::Allowed;
+        let remnants = &evaluation.server.remnants;
+        let is_open = remnants.creation(anchor, id, self.min_ts) == Creation::Allowed;
         let can_settle = match record::get(&evaluation.eval.snapshot, anchor, id)? {
             Some(found) if is_finished(&found) || !self.settle => return Ok(answer(found)),
             // The transaction has since moved on to a parallel commit.
@@ -38,13 +38,13 @@ impl Command for QueryTxn {
                 true
             }
             None => {
-                // A marker with an owner proves a commit. One without may stem from a lease change.
-                if let Creation::Committed(ts) = markers.creation(anchor, id, 0) {
+                // If this leaseholder remembers committing the transaction, report that commit.
+                if let Creation::Committed(ts) = remnants.creation(anchor, id, 0) {
                     return Ok(answer(TxnRecord::committed(ts)));
                 }
-                // If the markers already refuse the record, an earlier leaseholder may have
+                // If the remnants already refuse the record, an earlier leaseholder may have
                 // committed the transaction, and the outcome stays unknown, unless it was given up here.
-                self.settle && (is_open || markers.has_failed(anchor, id))
+                self.settle && (is_open || remnants.has_failed(anchor, id))
             }
         };
         if !can_settle {

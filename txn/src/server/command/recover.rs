@@ -32,7 +32,7 @@ impl Command for Recover {
         record::put(&mut evaluation.batch, anchor.clone(), id.clone(), &record);
         evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);
         if !self.committed {
-            // Once the record is collected, only the marker stops a delayed request from staging it
+            // Once the record is collected, only the remnant stops a delayed request from staging it
             // again.
             evaluation.refuse_record(anchor.clone(), id.clone(), self.min_ts);
         }

@@ -9,9 +9,9 @@ use super::{BatchContext, Command};
 use crate::api::{ErrorKind, MAX_ONE_PHASE_WRITES, Response, Stage, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop, error};
-use crate::server::markers::Creation;
 use crate::server::plan::Plan;
 use crate::server::records::{aborted, answer, is_finished, pushed_beyond};
+use crate::server::remnants::Creation;
 
 impl Command for Stage {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
@@ -40,8 +40,8 @@ impl Command for Stage {
             return Ok(answer(found.clone()));
         }
         if found.is_none() {
-            // Staging creates the record, so it obeys the markers like a commit does.
-            match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
+            // Staging creates the record, so it obeys the remnants like a commit does.
+            match evaluation.server.remnants.creation(&txn.anchor, &txn.id, txn.min_ts) {
                 Creation::Allowed => {}
                 Creation::Committed(ts) => return Ok(answer(TxnRecord::committed(ts))),
                 Creation::Refused => return Err(aborted()),

@@ -62,16 +62,16 @@ async fn an_evaluation_from_before_a_split_does_not_skip_the_right_sides_locks()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_holder_without_a_record_survives_a_lease_transfer_that_drops_markers() {
+async fn a_lock_holder_without_a_record_survives_a_lease_transfer_that_drops_remnants() {
     let cluster = LocalCluster::new();
     let [mut commits, mut aborts, mut outlives] = [1, 2, 3].map(|id| TestTxn::new(&cluster, id));
     for (txn, at) in [(&mut commits, "a"), (&mut aborts, "b"), (&mut outlives, "c")] {
         txn.anchor(at);
         txn.lock(at).await.unwrap();
     }
-    let markers = &cluster.server().0.markers;
+    let remnants = &cluster.server().0.remnants;
     for other in 0..2_000_u128 {
-        markers.refuse(b"busy", &other.to_be_bytes(), cluster.env.clock.now());
+        remnants.refuse(b"busy", &other.to_be_bytes(), cluster.env.clock.now());
     }
     for _ in 0..2 {
         cluster.take_over(b"a", cluster.prepare_transfer(b"a").await);

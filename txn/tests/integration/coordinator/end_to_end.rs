@@ -193,7 +193,7 @@ async fn everything_delivered_twice_happens_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn markers_forgotten_before_the_first_lock_or_write_abort_no_transaction() {
+async fn remnants_forgotten_before_the_first_lock_or_write_abort_no_transaction() {
     let cluster = LocalCluster::with_splits(&["m"]);
     let db = db(&cluster);
     let [mut locker, mut writer] = [(); 2].map(|()| db.begin(TxnOptions::default()));

@@ -138,7 +138,9 @@ impl<'a> BoundKeys<'a> {
             ranges.extend(
                 span.ranges(values.into_iter().collect::<Option<_>>()?, key, &|| Zone::UTC),
             );
-            (ranges.len() <= MAX_RANGES).then_some(())?;
+            if ranges.len() > MAX_RANGES {
+                return None;
+            }
         }
         Some(ranges)
     }

@@ -1,18 +1,18 @@
-//! Tombstone markers, which prevent the creation of transaction records.
+//! Remnants of ended transactions, which prevent the creation of transaction records.
 //!
-//! A marker is a timestamp under a record's key in a separate timestamp cache. A record may be
-//! created only if its marker is below the transaction's `min_ts`. Aborting a transaction without a
-//! record leaves a marker. A commit needs the record or the right to create it, so the coordinator
+//! A remnant is a timestamp under a record's key in a separate timestamp cache. A record may be
+//! created only if its remnant is below the transaction's `min_ts`. Aborting a transaction without a
+//! record leaves a remnant. A commit needs the record or the right to create it, so the coordinator
 //! learns of the abort by then.
 //!
-//! - MARKERS-1. A blocking marker blocks forever. The next leaseholder either receives the markers
+//! - REMNANTS-1. A blocking remnant blocks forever. The next leaseholder either receives the remnants
 //!   ([`super::summary`]) or uses its lease start, which is above them, as a low-water mark. (A
-//!   range's first lease needs none.) Only the serving leaseholder may therefore set markers.
-//! - MARKERS-2. A blocking marker's owner is the outcome of a one-phase commit: its timestamp, which
-//!   may be below the marker's, or [`FAILED`]. A marker without an owner says only that the outcome
+//!   range's first lease needs none.) Only the serving leaseholder may therefore set remnants.
+//! - REMNANTS-2. A blocking remnant's owner is the outcome of a one-phase commit: its timestamp, which
+//!   may be below the remnant's, or [`FAILED`]. A remnant without an owner says only that the outcome
 //!   can no longer change.
-//! - MARKERS-3. A lease transfer raises the low-water mark over the markers that do not fit in its
-//!   summary. Lock holders without a marker are exempt from that mark until they get one or the
+//! - REMNANTS-3. A lease transfer raises the low-water mark over the remnants that do not fit in its
+//!   summary. Lock holders without a remnant are exempt from that mark until they get one or the
 //!   lease ends.
 
 use std::collections::BTreeSet;
@@ -30,11 +30,11 @@ const CAPACITY: usize = 100_000;
 /// Earlier releases ignore an owner that is not as long as a timestamp.
 static FAILED: Bytes = Bytes::from_static(b"f");
 
-/// The markers of a node.
+/// The remnants of a node.
 #[derive(Debug)]
-pub(super) struct Markers {
+pub(super) struct Remnants {
     cache: TimestampCache,
-    /// The record keys of exempt transactions (MARKERS-3).
+    /// The record keys of exempt transactions (REMNANTS-3).
     exempt: Mutex<BTreeSet<Bytes>>,
     /// Lets commits skip the lock while the set is empty, as it nearly always is.
     has_exempt: AtomicBool,
@@ -43,7 +43,7 @@ pub(super) struct Markers {
 /// Whether a transaction record may be created.
 #[derive(Debug, PartialEq)]
 pub(super) enum Creation {
-    /// No marker prevents it.
+    /// No remnant prevents it.
     Allowed,
     /// The transaction committed in one phase.
     Committed(Timestamp),
@@ -51,10 +51,10 @@ pub(super) enum Creation {
     Refused,
 }
 
-impl Markers {
+impl Remnants {
     pub(super) fn new() -> Self {
         let cache = TimestampCache::new(CAPACITY);
-        Markers { cache, exempt: Mutex::default(), has_exempt: AtomicBool::new(false) }
+        Remnants { cache, exempt: Mutex::default(), has_exempt: AtomicBool::new(false) }
     }
 
     /// Returns whether the record may be created.
@@ -65,8 +65,8 @@ impl Markers {
             (_, Some(mut owner)) if owner.len() == size_of::<u64>() => {
                 Creation::Committed(Timestamp::from_raw(owner.get_u64()))
             }
-            // The mark comes from a lease transfer, and the previous leaseholder had no marker for
-            // this transaction (MARKERS-3).
+            // The mark comes from a lease transfer, and the previous leaseholder had no remnant for
+            // this transaction (REMNANTS-3).
             _ if self.with_exempt(|exempt| exempt.contains(&key[..])) => Creation::Allowed,
             _ => Creation::Refused,
         }
@@ -77,13 +77,13 @@ impl Markers {
         self.mark(&record_key(anchor, id), ts, None);
     }
 
-    /// Like [`Markers::refuse`], for a caller that has found [`Creation::Allowed`] under the record's
+    /// Like [`Remnants::refuse`], for a caller that has found [`Creation::Allowed`] under the record's
     /// latch, which proves that no one-phase commit has happened.
     pub(super) fn fail(&self, anchor: &[u8], id: &[u8], ts: Timestamp) {
         self.mark(&record_key(anchor, id), ts, Some(&FAILED));
     }
 
-    /// Returns whether the transaction's marker stems from [`Markers::fail`].
+    /// Returns whether the transaction's remnant stems from [`Remnants::fail`].
     pub(super) fn has_failed(&self, anchor: &[u8], id: &[u8]) -> bool {
         self.cache.max(&record_key(anchor, id)).1.as_ref() == Some(&FAILED)
     }
@@ -97,12 +97,12 @@ impl Markers {
     fn mark(&self, key: &[u8], ts: Timestamp, owner: Option<&[u8]>) {
         let was_exempt =
             self.has_exempt.load(Ordering::SeqCst) && self.with_exempt(|exempt| exempt.remove(key));
-        // The low-water mark would hide the owner of a marker below it.
+        // The low-water mark would hide the owner of a remnant below it.
         let ts = if was_exempt { ts.max(self.cache.max(key).0.next()) } else { ts };
         self.cache.add_key(key, ts, owner);
     }
 
-    /// Exempts record keys under which the previous leaseholder had no marker (MARKERS-3).
+    /// Exempts record keys under which the previous leaseholder had no remnant (REMNANTS-3).
     pub(super) fn exempt(&self, keys: Vec<Bytes>) {
         self.with_exempt(|exempt| exempt.extend(keys));
     }
@@ -125,7 +125,7 @@ impl Markers {
         &self.cache
     }
 
-    /// Sets the span's low-water mark to the lease start `ts`, since earlier markers are unknown.
+    /// Sets the span's low-water mark to the lease start `ts`, since earlier remnants are unknown.
     pub(super) fn lease_began(&self, start: &[u8], end: &[u8], ts: Timestamp) {
         let span = keys::engine_span(Space::RangeLocal, start, end);
         self.cache.add(&span.start, &span.end, ts, None);

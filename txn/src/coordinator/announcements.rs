@@ -1,11 +1,11 @@
-//! Withdraws the *claims* on rows that a READ COMMITTED block has locked for a write, and not written.
+//! Withdraws the *announcements* of rows that a READ COMMITTED block has locked for a write, and not written.
 //!
 //! A leaseholder knows a buffered write only by its lock, so an insert of the row's key waits for that
 //! ([`LockCondition::IfAbsent`]). If the write did not happen, or was rolled back, it should not.
 //!
-//! - CLAIMS-1. A claim is withdrawn only between statements. A later write locks its row again, which
-//!   renews the claim.
-//! - CLAIMS-2. A claim that stays costs only a wait, so a failed withdrawal is ignored.
+//! - ANNOUNCEMENTS-1. An announcement is withdrawn only between statements. A later write locks its row again, which
+//!   renews the announcement.
+//! - ANNOUNCEMENTS-2. An announcement that stays costs only a wait, so a failed withdrawal is ignored.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::sender::request;
 use super::wait::LockWait;
 use super::{Isolation, Txn, TxnHandle};
 use crate::api::{
-    BatchRequest, Claim, Get, LockCondition, LockMode, LockStrength, RequestKind, WaitPolicy,
+    Announcement, BatchRequest, Get, LockCondition, LockMode, LockStrength, RequestKind, WaitPolicy,
 };
 
 /// A transaction with more locks does not look through them after each statement.
@@ -24,20 +24,25 @@ const MAX_LOCKS: usize = 256;
 
 impl TxnHandle {
     /// Records that a read has locked an existing row.
-    pub(super) fn note_claim(&mut self, key: &[u8], lock: RowLock) {
-        let claims = !lock.is_query && lock.strength.conflicts(LockStrength::Share);
-        if claims && let Some(held) = self.locks.keys.get_mut(key) {
+    pub(super) fn note_announcement(&mut self, key: &[u8], lock: RowLock) {
+        let announces = !lock.is_query && lock.strength.conflicts(LockStrength::Share);
+        if announces && let Some(held) = self.locks.keys.get_mut(key) {
             // An upsert also locks the entry by which it finds its row, and never writes that.
             let is_scanned = lock.condition == LockCondition::IfPresent;
-            held.claim = held.claim.max(if is_scanned { Claim::Doubtful } else { Claim::Certain });
+            held.announcement = held.announcement.max(if is_scanned {
+                Announcement::Doubtful
+            } else {
+                Announcement::Certain
+            });
         }
     }
 
     /// Call if the transaction may not write some of the rows that it has locked for that.
-    pub(super) fn doubt_claims(&mut self) {
+    pub(super) fn doubt_announcements(&mut self) {
         if self.locks.keys.len() <= MAX_LOCKS {
             let all = self.locks.keys.values_mut();
-            all.filter(|it| it.claim == Claim::Certain).for_each(|it| it.claim = Claim::Doubtful);
+            all.filter(|it| it.announcement == Announcement::Certain)
+                .for_each(|it| it.announcement = Announcement::Doubtful);
         }
     }
 
@@ -46,7 +51,8 @@ impl TxnHandle {
             && self.phase.is_open()
             && self.locks.keys.len() <= MAX_LOCKS;
         let doubtful = self.locks.keys.iter().take_while(move |_| applies);
-        let doubtful = doubtful.filter(|(_, held)| held.claim == Claim::Doubtful).map(|it| it.0);
+        let doubtful =
+            doubtful.filter(|(_, held)| held.announcement == Announcement::Doubtful).map(|it| it.0);
         doubtful.filter(|key| {
             self.buffer.get_sealed(key, u32::MAX).is_none() && !self.is_in_flight(key)
         })
@@ -54,8 +60,8 @@ impl TxnHandle {
 }
 
 impl Txn {
-    /// Turns the locks of rows that the transaction has not written into those of a query (CLAIMS-1).
-    pub async fn withdraw_claims(&mut self) {
+    /// Turns the locks of rows that the transaction has not written into those of a query (ANNOUNCEMENTS-1).
+    pub async fn withdraw_announcements(&mut self) {
         if self.idle_claims().next().is_some() {
             self.send_withdrawals().await;
         }
@@ -65,13 +71,16 @@ impl Txn {
     async fn send_withdrawals(&mut self) {
         let keys = Vec::from_iter(self.idle_claims().cloned());
         for key in &keys {
-            self.locks.keys.entry(key.clone()).and_modify(|held| held.claim = Claim::None);
+            self.locks
+                .keys
+                .entry(key.clone())
+                .and_modify(|held| held.announcement = Announcement::None);
         }
         // A kept response would spare the next write its request.
         self.locks.early = None;
         // A leaseholder that does not know the field answers like a look, which never waits.
         let policy = WaitPolicy::Skip as i32;
-        let mode = Some(LockMode { policy, withdraws_claim: true, ..LockMode::default() });
+        let mode = Some(LockMode { policy, withdraws_announcement: true, ..LockMode::default() });
         let gets = keys.into_iter().map(|key| Get { key, lock: false, mode }).collect();
         let blank =
             LockWait::default().complete(self.state.fixed_batch(Vec::new()), Duration::ZERO);
@@ -79,7 +88,7 @@ impl Txn {
             requests: gets.iter().cloned().map(RequestKind::Get).map(request).collect(),
             ..blank.clone()
         };
-        // CLAIMS-2.
+        // ANNOUNCEMENTS-2.
         let sent = self.sender.fan_out(gets, self.fan_out_deadline(), batch);
         self.sender.env.clock.timeout(Duration::from_secs(1), sent).await;
     }
