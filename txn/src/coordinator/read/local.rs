@@ -195,7 +195,10 @@ impl TxnHandle {
         while goes_on && let Some((first, later)) = keys.split_first() {
             let (number, before) = (self.locks.number(first, lock.strength), found.len());
             let mode = lock.mode(number, replication);
-            if let Some(value) = self.locks.take_early(first, mode, self.state.read_ts()) {
+            // An early response may predate a write of its key, which only the buffer would hide.
+            if !self.flushed
+                && let Some(value) = self.locks.take_early(first, mode, self.state.read_ts())
+            {
                 found.push(value);
             } else {
                 let Some(here) = self.sender.here() else { return };

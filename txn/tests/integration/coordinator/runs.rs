@@ -282,3 +282,16 @@ async fn a_transaction_with_intents_locks_other_local_keys_without_requests() {
     large.commit().await.unwrap();
     assert_clean(&cluster).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_kept_row_does_not_hide_a_write_that_has_left_the_buffer() {
+    let cluster = LocalCluster::new();
+    set(&cluster, [1].into_iter(), "old").await;
+    let options = TxnOptions { isolation: Isolation::ReadCommitted, ..TxnOptions::default() };
+    let mut txn = db(&cluster).begin(options);
+    assert_eq!(txn.get_for_update(key(1)).await.unwrap().unwrap(), "old");
+    txn.write_through([(key(1), Some("new".into()))]).await.unwrap();
+    // This read confirms the record, so that the next one could do without a request.
+    assert_eq!(txn.get(key(1)).await.unwrap().unwrap(), "new");
+    assert_eq!(txn.get_for_update(key(1)).await.unwrap().unwrap(), "new");
+}
