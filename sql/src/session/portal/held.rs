@@ -97,6 +97,7 @@ fn describe(name: &str, portal: &Portal, serial: u64) -> MovedCursor {
         columns: prepared.shown().iter().map(column).collect(),
         discarded: portal.kept.before(),
         rows: Vec::new(),
+        converts_xmin: portal.converts_xmin,
     }
 }
 
@@ -172,6 +173,7 @@ impl Session {
             };
             (portal.hold, portal.held, portal.is_binary) = (true, true, cursor.is_binary);
             (portal.at, portal.kept) = (position.unwrap_or(0), RowBuffer::after(cursor.discarded));
+            portal.converts_xmin = cursor.converts_xmin;
             let held = portal.rows_held.insert(held);
             let filled = columns.and_then(|columns| {
                 for row in cursor.rows {

@@ -203,6 +203,9 @@ pub struct MovedCursor {
     /// The encoded rows.
     #[prost(bytes = "bytes", repeated, tag = "10")]
     pub rows: Vec<Bytes>,
+    /// See [`sql_plan::Plan::converts_xmin`].
+    #[prost(bool, tag = "11")]
+    pub converts_xmin: bool,
 }
 
 /// A result column.
