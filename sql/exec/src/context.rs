@@ -348,7 +348,7 @@ pub(crate) struct Computed {
     /// `None` if it gave up.
     pub(crate) rows: Option<Vec<Row>>,
     /// The arguments for [`Profile::count`].
-    pub(crate) trace: Vec<(usize, usize)>,
+    pub(crate) row_counts: Vec<(usize, usize)>,
     pub(crate) held: Reservation,
 }
 

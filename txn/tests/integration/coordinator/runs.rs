@@ -289,9 +289,9 @@ async fn a_kept_row_does_not_hide_a_write_that_has_left_the_buffer() {
     set(&cluster, [1].into_iter(), "old").await;
     let options = TxnOptions { isolation: Isolation::ReadCommitted, ..TxnOptions::default() };
     let mut txn = db(&cluster).begin(options);
-    assert_eq!(txn.get_for_update(key(1)).await.unwrap().unwrap(), "old");
-    txn.write_through([(key(1), Some("new".into()))]).await.unwrap();
+    assert_eq!(txn.read(key(1), Access::FOR_UPDATE).await.unwrap().unwrap(), "old");
+    bulk::write_through(&mut txn, [(key(1), Some("new".into()))]).await.unwrap();
     // This read confirms the record, so that the next one could do without a request.
     assert_eq!(txn.get(key(1)).await.unwrap().unwrap(), "new");
-    assert_eq!(txn.get_for_update(key(1)).await.unwrap().unwrap(), "new");
+    assert_eq!(txn.read(key(1), Access::FOR_UPDATE).await.unwrap().unwrap(), "new");
 }
