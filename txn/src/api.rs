@@ -835,7 +835,7 @@ impl TxnRecord {
 impl TxnMeta {
     /// When the transaction began. Unlike its other timestamps, this never changes.
     #[inline]
-    pub fn began(&self) -> kv::clock::Timestamp {
-        kv::clock::Timestamp::from_raw(self.began)
+    pub fn began(&self) -> Timestamp {
+        Timestamp::from_raw(self.began)
     }
 }

@@ -341,7 +341,7 @@ impl Placement {
             sequences::catch_up(txn, *id, *position).await?;
         }
         if !self.settings.is_empty() {
-            txn::zone_config::add_settings(txn, self.settings.clone()).await.or_sql()?;
+            zone_config::add_settings(txn, self.settings.clone()).await.or_sql()?;
         }
         self.schedules.publish(txn, now).await
     }

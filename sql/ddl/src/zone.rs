@@ -120,8 +120,7 @@ fn span_of(table: &Table, oid: u32) -> Range<Bytes> {
 }
 
 async fn rule_of(catalog: &mut Catalog<'_>, table: &Table, oid: u32) -> SqlResult<ZoneConfig> {
-    let rule =
-        txn::zone_config::get(&mut catalog.txn, &span_of(table, oid).start).await.or_sql()?;
+    let rule = txn::zone_config::get(catalog.txn, &span_of(table, oid).start).await.or_sql()?;
     Ok(rule.unwrap_or_default().explicit())
 }
 
@@ -238,7 +237,7 @@ pub(crate) async fn publish_existing(
             .map(|index| ((PG_CLASS, index.oid), row::index_span(table.place(), index.id).start)),
     );
     for (object, start) in spans {
-        if let Some(rule) = txn::zone_config::get(&mut catalog.txn, &start).await.or_sql()? {
+        if let Some(rule) = txn::zone_config::get(catalog.txn, &start).await.or_sql()? {
             publish(catalog, object, &rule)?;
         }
     }

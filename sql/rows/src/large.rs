@@ -6,7 +6,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{Access, At, OwnWrites, RowLock, TxnHandle, Validate};
+use txn::db::{Access, At, OwnWrites, TxnHandle, Validate};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 

@@ -25,7 +25,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
 use txn::Timestamp;
-use txn::db::{Access, Condition, Isolation, RowLock, TxnHandle, written};
+use txn::db::{Access, Condition, Isolation, TxnHandle, written};
 
 use super::{TxnCatalog, Used};
 use crate::level::Level;

@@ -18,7 +18,7 @@ use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
 use sql_exec::{self as exec, Authorized, ExecContext, Execution};
 use sql_plan::{Node, Plan, node};
-use sql_rows::{OrSql, Row};
+use sql_rows::Row;
 use sql_settings::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Tenant, UNLIMITED};

@@ -17,7 +17,7 @@ use sql_exec::store::reuse_tombstone;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, tid};
-use txn::db::{Access, OwnWrites, RowLock, WithPolicy, written};
+use txn::db::{Access, OwnWrites, WithPolicy, written};
 
 use super::{Columns, Key, Link, encoded, own};
 use crate::context::StatementContext;
