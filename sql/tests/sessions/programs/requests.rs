@@ -85,10 +85,9 @@ async fn the_writes_of_a_web_application_allocate_little_and_look_up_each_key_on
     ];
     let mut excess = Vec::new();
     for (name, request, most) in
-        [("update", &update[..], 84), ("insert", &insert[..], 176), ("block", &block[..], 274)]
+        [("update", &update[..], 76), ("insert", &insert[..], 152), ("block", &block[..], 250)]
     {
         let count = allocations(client, request).await;
-        println!("{name}: {count} allocations");
         excess.extend((count > most).then(|| format!("{name}: {count}")));
     }
     assert!(excess.is_empty(), "{excess:#?}");
