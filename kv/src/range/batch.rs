@@ -241,7 +241,7 @@ impl WriteBatch {
         self.ops.push(op);
     }
 
-    /// Appends the operations of `other`.
+    /// Appends the operations of `other`. The result is expendable only if both were (UNSYNCED-5).
     pub fn append(&mut self, mut other: WriteBatch) {
         self.take_from(&mut other);
     }
@@ -249,6 +249,7 @@ impl WriteBatch {
     /// Like [`WriteBatch::append`], but leaves `other` empty, with its capacity.
     pub fn take_from(&mut self, other: &mut WriteBatch) {
         assert!(other.bulk.is_none(), "a bulk change cannot follow other operations");
+        self.is_expendable &= other.is_expendable;
         self.bytes += std::mem::take(&mut other.bytes);
         self.growth += std::mem::take(&mut other.growth);
         let offset = self.ops.len();

@@ -11,6 +11,9 @@
 //!   depend on a batch that is undone.
 //! - UNSYNCED-4. The engine may keep entries that the log has lost. The applied state counts its last
 //!   unsynced entries, and a start resets a log that lacks only those. Any longer gap is damage.
+//! - UNSYNCED-5. A batch that carries the cleanup of another transaction is synced. Ranges apply in
+//!   any order, so the engine could otherwise keep the removal of a record and lose the resolution
+//!   of its intents.
 
 use super::Replica;
 use crate::env::Env;

@@ -252,6 +252,17 @@ async fn only_expendable_commits_of_a_store_without_peers_skip_the_sync() {
     }
 }
 
+/// UNSYNCED-5.
+#[test]
+fn a_batch_that_carries_a_durable_one_is_durable() {
+    for (first, second) in [(true, true), (true, false), (false, true)] {
+        let (mut carrier, mut carried) = (batch(1), batch(2));
+        (carrier.is_expendable, carried.is_expendable) = (first, second);
+        carrier.append(carried);
+        assert_eq!(carrier.is_expendable, first && second);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_store_opens_if_its_log_has_lost_only_unsynced_entries() {
     let world = Arc::new(World(Instant::now(), Mutex::default(), false));
