@@ -427,6 +427,13 @@ mutants! {
     /// A single node replaces its leases with a clock below its watermark
     /// (breaks WATERMARK-2).
     WatermarkIgnored "watermark-ignored" SingleNode 30;
+    /// One unsynced entry makes its whole turn skip the sync (breaks UNSYNCED-3). The observer takes
+    /// all entries for synced, so the harness's `unsynced` tests find this and the next two.
+    MixedTurnUnsynced "mixed-turn-unsynced" Nowhere 0;
+    /// A start takes the loss of unsynced entries for damage (breaks UNSYNCED-4).
+    UnsyncedGapRefused "unsynced-gap-refused" Nowhere 0;
+    /// One unlogged write makes its whole commit expendable (breaks UNLOGGED-1).
+    MixedCommitUnsynced "mixed-commit-unsynced" Nowhere 0;
     /// A node reports its clock instead of its latest write (breaks HORIZON-1).
     HorizonFromClocks "horizon-from-clocks" Keys 10;
     /// A gathered report omits the writes of its branch (breaks HORIZON-4).

@@ -840,7 +840,7 @@ impl Core {
                         }
                     }
                 }
-                effects.must_sync |= !replica.skips_sync(&turn.write)
+                effects.must_sync |= !replica.skips_sync(&turn.write, &self.env)
                     && turn.must_sync
                     && !(turn.write.entries.is_empty() && self.env.mutation(Mutant::VotesUnsynced));
                 let persisting = |turn| Persisting { range, group: replica.number, turn };

@@ -190,7 +190,8 @@ impl Store {
             let state = shared.published(*range).expect("published above");
             // UNSYNCED-4.
             let lags =
-                log.state(*range)?.is_some_and(|it| stored.applied.explains_gap(it.last_index));
+                log.state(*range)?.is_some_and(|it| stored.applied.explains_gap(it.last_index))
+                    && !env.mutation(Mutant::UnsyncedGapRefused);
             match lags || resets.contains(range) {
                 true => core.installed(*range, Some(Installed { state, answer: None })),
                 false => core.open_group(*range, state)?,

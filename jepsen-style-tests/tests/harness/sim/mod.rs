@@ -23,6 +23,7 @@ mod restore;
 mod round_trips;
 mod scale;
 mod sick_nodes;
+mod unsynced;
 mod upgrade;
 
 use std::cell::RefCell;

@@ -18,6 +18,7 @@
 use super::Replica;
 use crate::env::Env;
 use crate::log::GroupWrite;
+use crate::mutant::Mutant;
 
 impl Replica {
     /// Enforces UNSYNCED-1.
@@ -27,8 +28,10 @@ impl Replica {
     }
 
     /// Returns true if a turn writes nothing but unsynced entries. Call it once for each turn.
-    pub(super) fn skips_sync(&mut self, write: &GroupWrite) -> bool {
+    pub(super) fn skips_sync(&mut self, write: &GroupWrite, env: &Env) -> bool {
         let unsynced = std::mem::take(&mut self.unsynced);
-        unsynced > 0 && unsynced == write.entries.len() && write.hard_state.is_none()
+        unsynced > 0
+            && (unsynced == write.entries.len() || env.mutation(Mutant::MixedTurnUnsynced))
+            && write.hard_state.is_none()
     }
 }

@@ -6,6 +6,7 @@
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
+use kv::mutant::Mutant;
 
 use crate::coordinator::TxnHandle;
 use crate::coordinator::spans::SpanSet;
@@ -24,6 +25,9 @@ impl TxnHandle {
     pub(super) fn writes_only_unlogged(&self) -> bool {
         let spans = &self.commit.unlogged;
         let has = |key: &Bytes| spans.end_before(Bound::Included(key)).is_some_and(|end| end > key);
-        !spans.is_empty() && self.erased.is_empty() && self.buffer.iter().all(|(key, ..)| has(key))
+        !spans.is_empty()
+            && self.erased.is_empty()
+            && (self.buffer.iter().all(|(key, ..)| has(key))
+                || self.sender.env.mutation(Mutant::MixedCommitUnsynced))
     }
 }
