@@ -20,7 +20,8 @@
 //! | `compactor` | Closes gaps between levels in debug builds | The leveled strategy accepts an empty next level |
 //! | `levels` | Steers the leveled strategy, and keeps tables few | Strategies of one's own; linear costs per version |
 //! | `meter` | Counts and ends compactions through a filter | Progress reports and cancellation |
-//! | `state` | Keeps the tree's latest state | Access to it under a shared lock |
+//! | `state` | Keeps the tree's latest state, and frees outdated ones in the background | Access to it under a shared lock; release outside the lock |
+//! | `compactor::write_back` | Syncs growing tables in steps | Incremental syncs in the table writer |
 //! | `pressure` | Seals memtables and slows writers | Rotation requests cannot block the worker; gradual stalls |
 //! | `journal` | Syncs through another descriptor | fsync outside the journal lock |
 //! | `checkpoint` | Replaces the journal on close | A call that seals the journal |
