@@ -234,9 +234,14 @@ fn encode_column(
     descending: bool,
     is_canonical: bool,
 ) -> SqlResult<()> {
-    match is_canonical {
-        true => encode_key_datum(out, ty, &canonical(value), descending),
-        false => encode_key_datum(out, ty, value, descending),
+    match value {
+        // Other values are their own canonical form, and need no copy.
+        Datum::Packed(..) | Datum::Array(_) | Datum::Record(_) | Datum::Range(_)
+            if is_canonical =>
+        {
+            encode_key_datum(out, ty, &canonical(value), descending)
+        }
+        _ => encode_key_datum(out, ty, value, descending),
     }
 }
 
@@ -249,10 +254,11 @@ fn append_columns(
 ) -> SqlResult<bool> {
     index.check_current()?;
     let mut has_null = false;
-    for (at, (id, _)) in index.key.iter().enumerate() {
-        let (ty, descending) = key_column(table, index, at)?;
-        let value = table.position(*id).and_then(|position| row.get(position));
-        let value = value.ok_or_else(|| SqlError::internal("a row lacks a key column"))?;
+    for (at, &(id, descending)) in index.key.iter().enumerate() {
+        let found = table.position(id).and_then(|it| Some((table.columns[it].ty, row.get(it)?)));
+        let (declared, value) =
+            found.ok_or_else(|| SqlError::internal("a row lacks a key column"))?;
+        let ty = table.key_type(index, at, declared);
         has_null |= value.is_null() && index.sets_apart(at);
         encode_column(out, ty, value, descending, index.canonical_keys)?;
     }

@@ -39,6 +39,12 @@ impl RowDecoder {
         let wanted = Projection { columns: &self.stored, twice: self.twice, mask: self.mask };
         wanted.each(bytes, &mut |at, value| {
             match (value.0.first(), value.integer()) {
+                (Some(&INT4), Some(number))
+                    if !self.is_widened
+                        && let Ok(number) = number.try_into() =>
+                {
+                    row[at] = Datum::Int4(number);
+                }
                 (Some(&INT8), Some(number)) => row[at] = Datum::Int8(number),
                 (Some(&TIMESTAMP), Some(micros)) => row[at] = Datum::Timestamp(micros),
                 (Some(&TIMESTAMPTZ), Some(micros)) => row[at] = Datum::TimestampTz(micros),
