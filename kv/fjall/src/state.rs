@@ -124,7 +124,7 @@ mod tests {
         for is_viewed in [false, true] {
             space.insert("key", "value").unwrap();
             let memtable = Arc::downgrade(&space.tree.active_memtable());
-            let view = Some(states.get(&space)).filter(|_| is_viewed);
+            let view = is_viewed.then_some(states.get(&space));
             space.tree.flush_active_memtable(0).unwrap();
             states.get(&space);
             delete_obsolete(&db, &space).unwrap();
