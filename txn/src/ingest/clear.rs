@@ -8,8 +8,7 @@ use kv::keys::successor;
 
 use crate::coordinator::config::TxnOptions;
 use crate::coordinator::sender::{Backoff, Sender};
-use crate::coordinator::{Txn, TxnError, TxnHandle};
-use crate::db::bulk;
+use crate::coordinator::{Txn, TxnError, TxnHandle, bulk};
 
 /// Attempts at a range tombstone before keys are deleted individually.
 const ATTEMPTS: u32 = 8;
