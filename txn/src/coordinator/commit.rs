@@ -271,7 +271,9 @@ impl TxnHandle {
                     .chain(locked.last())
                     .all(|it| range.contains_key(it))
                 && self.erased.iter().all(|span| range.contains_span(&span.start, &span.end)));
-            if !is_joint || self.erased.is_empty() && self.sender.is_only_node() {
+            // A joint commit leaves no record, which a gateway would take for a failure (WARRANT-5).
+            let may_join = self.erased.is_empty() && self.commit.warrants.is_none();
+            if !is_joint || may_join && self.sender.is_only_node() {
                 return Ok(Protocol::OnePhase(Target { range, is_here, is_joint }));
             }
             // Mere locks on other ranges, such as that of a referenced row, need no record.
@@ -320,7 +322,7 @@ impl TxnHandle {
             let protocol = self.choose_protocol(&locked, needs_intents, deadline).await?;
             if self.commit.warrants.is_some() && !matches!(protocol, Protocol::ReadOnly) {
                 let range = match &protocol {
-                    Protocol::OnePhase(target) if !target.is_joint => Some(&*target.range),
+                    Protocol::OnePhase(target) => Some(&*target.range),
                     _ => None,
                 };
                 Box::pin(self.obtain_warrant(range)).await?;

@@ -208,11 +208,8 @@ impl Warrants<'_> {
         match record.status() {
             TxnStatus::Committed => Some(Settled::Committed(Bytes::new())),
             TxnStatus::Aborted => Some(Settled::Prevented),
-            // WARRANT-5. A single node commits several ranges without a record (`server::joint`).
-            _ => {
-                let is_alone = sender.is_single_node.get().is_some_and(|test| test());
-                (!is_alone && sender.keeps_proof_since(min_ts)).then_some(Settled::Prevented)
-            }
+            // WARRANT-5.
+            _ => sender.keeps_proof_since(min_ts).then_some(Settled::Prevented),
         }
     }
 

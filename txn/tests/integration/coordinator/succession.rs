@@ -117,8 +117,13 @@ async fn a_commit_under_an_earlier_warrant_is_found() {
 
 #[tokio::test(start_paused = true)]
 async fn the_record_of_a_commit_stays_for_its_gateway() {
-    let cluster = LocalCluster::with_splits(&["m"]);
-    let db = db(&cluster);
-    let warrant = commit_as_host(&db, &["a", "z"]).await;
-    assert_eq!(db.warrants().settle(&[warrant]).await, Settled::Committed(Bytes::new()));
+    // A host may not have heard yet that its gateway has joined.
+    for is_alone in [false, true] {
+        let cluster = LocalCluster::with_splits(&["m"]);
+        let (host, gateway) = (db(&cluster), db(&cluster));
+        host.detect_single_node(move || is_alone);
+        let warrant = commit_as_host(&host, &["a", "z"]).await;
+        cluster.lose_lease(b"a");
+        assert_eq!(gateway.warrants().settle(&[warrant]).await, Settled::Committed(Bytes::new()));
+    }
 }

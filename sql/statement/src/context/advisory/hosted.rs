@@ -202,8 +202,9 @@ impl SessionAdvisory {
         request: &LockRequest,
     ) -> SqlResult<bool> {
         let name = name_of(&request.lock);
+        // Each entry has its cluster lock, even if no report has counted it yet.
         if self.state().held.contains_key(&name) {
-            return Ok(true);
+            return self.lost().map_or(Ok(true), Err);
         }
         let terms = (request.waits, request.timeout.map(Duration::from_millis));
         self.acquire(&self.cluster(db, connection), name, terms, &request.txn).await
