@@ -259,7 +259,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
     /// Puts a message back in front of the input.
     pub(super) fn unread_frame(&mut self, Frame { tag, body, .. }: &Frame) {
         let length = (4 + body.len() as u32).to_be_bytes();
-        self.unread(&[&[*tag][..], &length, body].concat());
+        self.input = Bytes::from([&[*tag][..], &length, body, &self.input].concat()).into();
     }
 
     /// True iff the next message is here already, at least its beginning, and has this tag.

@@ -17,11 +17,11 @@ use tokio::runtime::Handle;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 
-use super::driver::Driver;
 use super::socket::{Admission, Socket};
 use super::stream::Stream;
 use crate::liveness::MAX_HANDSHAKE;
 use crate::pki::{NodeTls, Peer, Serial};
+use crate::scope::driver::Driver;
 
 /// The flow-control window. It allows 160 MiB/s at a round-trip time of 100 ms.
 const WINDOW_BYTES: u32 = 16 << 20;
@@ -145,5 +145,11 @@ impl Service<Request<Body>> for Client {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         Box::pin(self.0.send_request(request))
+    }
+}
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Driver {
+    fn execute(&self, future: F) {
+        self.spawn(Box::pin(future));
     }
 }

@@ -8,11 +8,9 @@
 
 mod address;
 mod connection;
-mod driver;
 mod socket;
 mod stream;
 
 pub use address::{Address, AddressError};
 pub(crate) use connection::{Caller, Connection};
-pub(crate) use driver::Driver;
 pub use stream::{Stream, channel, connect};

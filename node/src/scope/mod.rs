@@ -14,6 +14,7 @@
 pub(crate) mod after_poll;
 mod call;
 pub(crate) mod cpu;
+pub(crate) mod driver;
 pub(crate) mod thread_timers;
 
 use std::collections::BTreeMap;

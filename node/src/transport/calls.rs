@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kv::env::RpcError;
 use kv::ids::NodeId;
-use kv::rpc::{MAX_MESSAGE_BYTES, RpcRequest, RpcResponse};
+use kv::rpc::{MAX_MESSAGE_BYTES, RequestBody, RpcRequest, RpcResponse};
 use prost::Message;
 use tokio::sync::oneshot;
 
@@ -94,8 +94,10 @@ impl CallLink {
         table.next_id += 1;
         let (id, is_urgent) = (table.next_id, request.is_urgent());
         table.pending.insert(id, Pending { frame: None, answer: sender });
+        // The receiver runs a frame's requests in one task, which a hosted statement could block.
+        let is_alone = is_urgent || matches!(request.body, Some(RequestBody::Report(_)));
         let call = Call { id, request: Some(request) };
-        if is_urgent || bytes > MAX_GATHERED_BYTES || table.gathered.len() >= MAX_GATHERED {
+        if is_alone || bytes > MAX_GATHERED_BYTES || table.gathered.len() >= MAX_GATHERED {
             self.send(table, shared, peer, vec![call], is_urgent);
         } else {
             table.gathered.push(call);

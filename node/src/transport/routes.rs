@@ -15,7 +15,7 @@ use super::frame::{FrameReader, MAX_CHUNK_BYTES};
 use super::proto::Chunk;
 use super::proto::peer_server::{Peer, PeerServer};
 use super::writer::FrameWriter;
-use crate::rpc::Driver;
+use crate::scope::driver::Driver;
 use crate::setup::MemberService;
 
 const LINK_PATH: &str = "/meridian.node.v1.Peer/Link";

@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 
 use super::frame::{Checksum, LinkError};
 use super::proto::Chunk;
-use crate::rpc::Driver;
+use crate::scope::driver::Driver;
 
 /// A sender writes on its own thread only if at most this many bytes are queued.
 const MAX_INLINE_BYTES: usize = 64 << 10;

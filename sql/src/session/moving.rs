@@ -205,7 +205,8 @@ impl Session {
         self.retry.end_transaction(true);
         self.retry.scope = None;
         self.recorder.hand_over();
-        self.state = block.map_or(State::Idle, |block| State::Open(block.open(&self.engine)));
+        self.state = block
+            .map_or(State::Idle, |block| State::Open(block.open(&self.engine, &mut self.spare)));
     }
 
     /// Leaves the session to a host, after [`Session::may_leave`]. Returns the state that it lacks.

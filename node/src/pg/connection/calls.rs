@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Connection;
 use super::route::sql_of;
 use crate::pg::cancel::Signals;
-use crate::pg::forwarding::messages::{Action, HEARTBEAT, Reply, Request};
+use crate::pg::forwarding::messages::{Action, Reply, Request};
 use crate::pg::forwarding::mirror::Mirror;
 use crate::pg::session::PgSession;
 use crate::pg::wire::Reader;
@@ -23,7 +23,8 @@ fn absurd<T>(never: Infallible) -> T {
     match never {}
 }
 
-/// Awaits `replied`, and meanwhile passes on cancel requests and the client's disconnection.
+/// Awaits `replied`, and meanwhile watches the host, and passes on cancel requests and the client's
+/// disconnection.
 async fn attend<T: AsyncRead + AsyncWrite + Unpin + Send>(
     (signals, reader, clock): (&Signals, &mut Reader<T>, &Clock),
     mirror: &Mirror,
@@ -47,6 +48,8 @@ async fn attend<T: AsyncRead + AsyncWrite + Unpin + Send>(
     tokio::select! {
         biased;
         reply = replied => reply,
+        // The host may have received the request, even if it has not received the Touch.
+        () = async { while mirror.touch().await.is_ok() {} } => Err(RpcError::Unknown),
         never = pass_on => absurd(never),
         never = gone => absurd(never),
     }
@@ -86,7 +89,7 @@ where
             };
             let news = async {
                 loop {
-                    let reply = mirror.signal(Action::Continue).await?;
+                    let reply = mirror.call(Action::Continue, Request::default()).await?;
                     if reply.callback.as_ref().is_none_or(|it| it.number != number) {
                         return Ok(reply);
                     }
@@ -109,11 +112,9 @@ where
 
     /// Flushes the output. The host must not take a slow client for a dead gateway.
     pub(super) async fn flush_away(&mut self, mirror: &Mirror) {
-        let clock = self.clock.clone();
         let touch = async {
             loop {
-                clock.sleep(HEARTBEAT).await;
-                drop(mirror.signal(Action::Touch).await);
+                drop(mirror.touch().await);
             }
         };
         tokio::select! {

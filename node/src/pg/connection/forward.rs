@@ -14,7 +14,7 @@ use crate::pg::codec::messages;
 use crate::pg::forwarding::away::{Away, Exchange};
 use crate::pg::forwarding::batch::{Batch, Verb};
 use crate::pg::forwarding::messages::{
-    Action, CHUNK_BYTES, HEARTBEAT, Opening, PARKED_LIFETIME, Progress, Reply, Request,
+    Action, CHUNK_BYTES, Opening, PARKED_LIFETIME, Progress, Reply, Request,
 };
 use crate::pg::forwarding::mirror::Mirror;
 use crate::pg::session::PgSession;
@@ -53,7 +53,7 @@ where
         let changes = session.leave(&mut mirror.peer);
         forwarding.lacks_user_schema = changes.has_user_schema.is_none();
         mirror.guarantor = session.guarantor(None);
-        let (changes, is_chosen_by_key) = (Some(changes), route.by_key.is_some());
+        let (changes, is_chosen_by_key) = (Some(Box::new(changes)), route.by_key.is_some());
         let mut request = Request { opening, changes, is_chosen_by_key, ..Request::default() };
         let mut away = Away::new(mirror, is_in_block);
         loop {
@@ -171,10 +171,10 @@ where
                     }
                 }
                 () = self.registration.signals.ended(is_idle) => {}
-                () = self.clock.sleep(HEARTBEAT), if !away.is_lost => {
+                touched = away.mirror.touch(), if !away.is_lost => {
                     // A successor must begin its heartbeats before the block's locks expire.
                     let may_succeed = away.log.is_some();
-                    if away.mirror.signal(Action::Touch).await.map_or(may_succeed, |it| it.has_more) {
+                    if touched.map_or(may_succeed, |it| it.has_more) {
                         return Ok(Exchange::default());
                     }
                 }

@@ -1,6 +1,7 @@
 //! Serves the sessions that other nodes forward, each with an ordinary connection.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use crate::pg::forwarding::link::{Link, Pipe, Prelude};
 use crate::pg::forwarding::messages::{Opening, Reply, Report, Request, SERVICE};
 use crate::pg::session::PgSession;
 use crate::pg::wire::Wire;
+use crate::scope::driver::Driver;
 
 /// The most hosted sessions. A gateway runs any further one itself.
 const MAX_SESSIONS: usize = 4_096;
@@ -30,6 +32,18 @@ const SYNC_BYTES: usize = 5;
 /// Opens a session for another node's client.
 type Open<S> = dyn Fn(&Identity, Arc<dyn Gateway>) -> SqlResult<S> + Send + Sync;
 
+/// A hosted session's link, and the driver of its connection.
+type Hosted = (Arc<Link>, Driver);
+
+/// Drops a connection together with its task.
+struct Owner(Driver);
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
 /// A node's service for gateways. It ends when dropped.
 pub struct Host<S> {
     env: Env,
@@ -37,7 +51,7 @@ pub struct Host<S> {
     cancels: CancelTable,
     open: Box<Open<S>>,
     places: Arc<Semaphore>,
-    links: Arc<Mutex<BTreeMap<u64, Arc<Link>>>>,
+    links: Arc<Mutex<BTreeMap<u64, Hosted>>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -70,18 +84,20 @@ impl<S: PgSession> Host<S> {
     }
 
     async fn serve(&self, mut request: Request) -> Reply {
-        let link = match request.opening.take() {
+        let hosted = match request.opening.take() {
             Some(opening) => self.admit(request.session, &opening),
             None => lock(&self.links).get(&request.session).cloned(),
         };
-        let Some(link) = link else { return Reply::default() };
-        match link.receive(request) {
-            Some(reply) => reply,
-            None => link.reply().await,
+        let Some((link, driver)) = hosted else { return Reply::default() };
+        if let Some(reply) = link.receive(request) {
+            return reply;
         }
+        // Most exchanges end within this poll. The session's own task continues the others.
+        driver.poll(link.take_reader());
+        link.reply().await
     }
 
-    fn admit(&self, id: u64, opening: &Opening) -> Option<Arc<Link>> {
+    fn admit(&self, id: u64, opening: &Opening) -> Option<Hosted> {
         if self.cancels.is_closing() {
             return None;
         }
@@ -97,10 +113,13 @@ impl<S: PgSession> Host<S> {
         wire.reader.hang_up = Some(link.hang_up.clone());
         let role = Role::Guest(link.clone());
         let connection = Established { wire, session, handles, registration, permit, clock, role };
-        lock(&self.links).insert(id, link.clone());
-        let (links, watched) = (self.links.clone(), link.clone());
+        let driver = Driver::default();
+        let gateway = NodeId(opening.gateway);
+        driver.spawn(Box::pin(for_gateway(gateway, Box::pin(connection.serve()))));
+        lock(&self.links).insert(id, (link.clone(), driver.clone()));
+        let (links, watched, owner) = (self.links.clone(), link.clone(), Owner(driver.clone()));
         let serve = async move {
-            let mut connection = Box::pin(connection.serve().fuse());
+            let mut connection = pin!(owner.0.clone().run().fuse());
             // The link outlives its connection, until the gateway has fetched the last output.
             let must_drop = tokio::select! {
                 biased;
@@ -111,12 +130,10 @@ impl<S: PgSession> Host<S> {
             if !must_drop && !connection.is_terminated() {
                 connection.await;
             }
+            drop(owner);
         };
-        self.env.tasks.spawn(
-            "hosted-session",
-            Box::pin(for_gateway(NodeId(opening.gateway), Box::pin(serve))),
-        );
-        Some(link)
+        self.env.tasks.spawn("hosted-session", Box::pin(serve));
+        Some((link, driver))
     }
 }
 
@@ -134,7 +151,7 @@ where
         if let Some(Prelude { changes, is_chosen_by_key, trip, unused }) = prelude {
             // The gateway runs a session that does not fit here.
             if let Some(changes) = changes {
-                has_settings = session.arrive(changes, is_chosen_by_key).map_err(|_| End::Gone)?;
+                has_settings = session.arrive(*changes, is_chosen_by_key).map_err(|_| End::Gone)?;
             }
             session.begin_exchange(trip, unused);
         }

@@ -167,7 +167,7 @@ impl Away {
             self.log.iter_mut().for_each(|log| log.unreported.extend_from_slice(&exchange.input));
             return None;
         };
-        let Report { changes, draws, started, checkpoint, has_committed, last_query, .. } = report;
+        let Report { changes, draws, started, checkpoint, has_committed, last_query, .. } = *report;
         let digest = std::mem::take(&mut self.delivered).digest.finish();
         self.is_in_block = report.is_in_block;
         let has_successor = checkpoint.as_ref().is_some_and(|it| !it.is_too_large);

@@ -2,7 +2,7 @@
 //! reads and writes like a socket.
 
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -20,8 +20,8 @@ use txn::db::{Warrant, WarrantSource};
 use txn::trips::Trips;
 
 use super::messages::{
-    Action, CHUNK_BYTES, Ending, GATEWAY_SILENCE, HEARTBEAT, Opening, PARKED_LIFETIME, Progress,
-    Question, Reply, Report, Request,
+    Action, CHUNK_BYTES, Ending, GATEWAY_SILENCE, Opening, PARKED_LIFETIME, Progress, Question,
+    Reply, Report, Request,
 };
 use super::seal::seal;
 use crate::pg::cancel::{Signal, Signals};
@@ -32,7 +32,7 @@ const MAX_ENDING_BYTES: usize = 4 * CHUNK_BYTES;
 
 /// What a session must learn before the first message of an exchange.
 pub(crate) struct Prelude {
-    pub changes: Option<Changes>,
+    pub changes: Option<Box<Changes>>,
     pub is_chosen_by_key: bool,
     pub trip: Trips,
     pub unused: Option<Warrant>,
@@ -87,11 +87,13 @@ struct State {
     /// The effect that the exchange has announced last. It need not announce another of that kind.
     effect: Option<Callback>,
     commit: Commit,
-    report: Option<Report>,
+    report: Option<Box<Report>>,
     /// The time of the gateway's last request.
     heard: Duration,
     /// The connection has run all the input.
     is_waiting: bool,
+    /// A Touch has followed the gateway's last call for output, which then takes what there is.
+    is_due: bool,
     /// The session is back on its gateway.
     is_parked: bool,
     /// The client has disconnected.
@@ -115,6 +117,7 @@ impl State {
 
     fn has_news(&self) -> bool {
         self.is_waiting
+            || self.is_due
             || self.end.is_some()
             || self.commit.wanted.is_some()
             || self.calling.as_ref().is_some_and(|it| it.unsent.is_some() && it.waits())
@@ -211,11 +214,13 @@ impl Link {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Applies a request. Returns its reply, unless the caller must await [`Link::reply`].
+    /// Applies a request. Returns its reply, unless the caller must [wake the connection](Link::take_reader)
+    /// and await [`Link::reply`].
     pub(crate) fn receive(&self, mut request: Request) -> Option<Reply> {
         let (action, mut state) = (request.action(), self.state());
         state.heard = self.clock.monotonic();
         request.renewal.take().into_iter().for_each(|it| self.guarantees.renew(*it));
+        state.is_due &= !matches!(action, Action::Exchange | Action::Continue);
         match action {
             Action::Exchange => {
                 self.conclude();
@@ -230,7 +235,6 @@ impl Link {
                     state.effect = None;
                     (state.is_waiting, state.is_parked, state.report) = (false, false, None);
                     state.input.extend_from_slice(&input);
-                    state.wake_connection();
                 }
                 return None;
             }
@@ -265,7 +269,11 @@ impl Link {
                 self.conclude();
                 self.close(&mut state);
             }
-            Action::Touch | Action::Cancel | Action::HangUp => {}
+            Action::Touch => {
+                state.is_due = true;
+                self.news.notify_waiters();
+            }
+            Action::Cancel | Action::HangUp => {}
             // A cancelled statement would release locks.
             Action::TakeOver => {
                 state.is_taken_over = true;
@@ -276,20 +284,22 @@ impl Link {
         Some(Reply { progress: Progress::Running.into(), has_more, ..Reply::default() })
     }
 
-    /// Waits until the connection has news, or the gateway needs a sign of life.
+    /// Returns the waker of a connection that has input to read.
+    pub(crate) fn take_reader(&self) -> Option<Waker> {
+        let mut state = self.state();
+        if state.input.is_empty() { None } else { state.connection.take() }
+    }
+
+    /// Waits until the connection has news.
     pub(crate) async fn reply(&self) -> Reply {
-        let news = async {
-            loop {
-                let mut notified = pin!(self.news.notified());
-                notified.as_mut().enable();
-                if self.state().has_news() {
-                    return;
-                }
-                notified.await;
+        let mut reply = loop {
+            // It receives each later `notify_waiters`, even before its first poll.
+            let notified = self.news.notified();
+            if let Some(mut state) = Some(self.state()).filter(|state| state.has_news()) {
+                break state.reply();
             }
+            notified.await;
         };
-        self.clock.timeout(HEARTBEAT, news).await;
-        let mut reply = self.state().reply();
         // An alias exists before the output that shows it.
         reply.aliases = self.aliases.get().map(RowAliases::take_unreported).unwrap_or_default();
         reply
@@ -354,7 +364,7 @@ impl Link {
     pub(crate) fn report(&self, report: Option<Report>) {
         let mut state = self.state();
         state.is_parked = report.as_ref().is_some_and(|it| it.last_query.is_some());
-        state.report = report;
+        state.report = report.map(Box::new);
     }
 
     /// Returns true if the connection ends because its host is stopping, and then leaves the open

@@ -10,7 +10,7 @@ use txn::db::{Checkpoint, Warrant};
 
 /// The name under which a host serves requests. Only authenticated peers reach it.
 pub(crate) const SERVICE: &str = "session";
-/// Each side hears from the other at least this often while a host runs the session.
+/// A gateway calls at least this often while a host runs its session.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(1);
 /// A host rolls back after this much silence. The transaction of a dead node expires as soon.
 pub(crate) const GATEWAY_SILENCE: Duration = Duration::from_secs(5);
@@ -27,7 +27,7 @@ pub(crate) enum Action {
     Exchange = 0,
     /// Waits for more of its output, and may bring the warrant that the host has asked for.
     Continue = 1,
-    /// Shows that the gateway is alive. The reply carries nothing that could be lost.
+    /// Shows each side that the other is alive. The reply carries nothing that could be lost.
     Touch = 2,
     /// Cancels the exchange's running statement.
     Cancel = 3,
@@ -58,8 +58,8 @@ pub(crate) struct Request {
     #[prost(message, optional, boxed, tag = "4")]
     pub opening: Option<Box<Opening>>,
     /// Set if the session comes from the gateway.
-    #[prost(message, optional, tag = "5")]
-    pub changes: Option<Changes>,
+    #[prost(message, optional, boxed, tag = "5")]
+    pub changes: Option<Box<Changes>>,
     /// The client's bytes.
     #[prost(bytes = "bytes", tag = "6")]
     pub input: Bytes,
@@ -172,8 +172,8 @@ pub(crate) struct Reply {
     #[prost(bool, tag = "3")]
     pub has_more: bool,
     /// Set if the output ends with ReadyForQuery.
-    #[prost(message, optional, tag = "4")]
-    pub report: Option<Report>,
+    #[prost(message, optional, boxed, tag = "4")]
+    pub report: Option<Box<Report>>,
     #[prost(message, optional, tag = "5")]
     pub question: Option<Question>,
     /// No commit can still use the gateway's last warrant (WARRANT-3).

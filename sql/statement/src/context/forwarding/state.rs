@@ -16,6 +16,7 @@ use crate::clock_literals::MovedRun;
 use crate::context::callback::{Callback, Callbacks, Effect, MovedLock};
 use crate::context::roles::authority::LoginIdentity;
 use crate::context::sequences::UsedSequences;
+use crate::context::spare::SpareTxn;
 use crate::context::transaction::OpenTxn;
 use crate::context::{Guest, SessionContext, SessionResources};
 use crate::engine::SqlEngine;
@@ -218,11 +219,11 @@ impl Block {
     }
 
     /// Opens the block on this node.
-    pub fn open(self, engine: &Arc<SqlEngine>) -> Box<OpenTxn> {
+    pub fn open(self, engine: &Arc<SqlEngine>, spare: &mut SpareTxn) -> Box<OpenTxn> {
         let isolation = LEVELS[self.level as usize % LEVELS.len()];
         let modes = Modes { read_only: self.read_only, isolation, deferrable: self.deferrable };
-        let mut open = OpenTxn::begin(engine, true, modes, self.started);
-        open.statements = self.has_statements.into();
+        let mut open = spare.begin(engine, modes, self.started);
+        (open.explicit, open.statements) = (true, self.has_statements.into());
         open.rest();
         open
     }

@@ -1,11 +1,11 @@
-//! The executor for the futures that hyper spawns for one connection.
+//! Futures that the sender of a message polls itself, instead of waking a task.
 //!
-//! On tokio's executor, a message would wake a task for its stream, which would wake a task for the
-//! socket. Here the sender polls both futures itself, so a message normally reaches the socket
-//! without a thread switch. Owning the futures also lets a node close a connection immediately.
+//! A link drives the futures that hyper spawns for its connection, so a message normally reaches the
+//! socket without a thread switch. A host drives a hosted session, so a short statement runs in the
+//! task of its request. Owning the futures also lets a node drop them immediately.
 //!
-//! - RPC-DRIVER-1. One thread polls at a time, and no thread waits for another.
-//! - RPC-DRIVER-2. No wake-up is lost: the polling thread handles it, or else [`Driver::run`] does.
+//! - SCOPE-DRIVER-1. One thread polls at a time, and no thread waits for another.
+//! - SCOPE-DRIVER-2. No wake-up is lost: the polling thread handles it, or else [`Driver::run`] does.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,7 +18,7 @@ use futures::{FutureExt, StreamExt};
 /// Polling rounds after which a thread leaves the remaining work to [`Driver::run`].
 const MAX_ROUNDS: usize = 8;
 
-/// A shared handle to a connection's futures.
+/// A shared handle to the futures.
 #[derive(Clone)]
 pub(crate) struct Driver(Arc<Inner>);
 
@@ -54,14 +54,14 @@ impl Driver {
         .await;
     }
 
-    /// Wakes one of the futures and polls it on this thread, unless another thread is polling.
+    /// Like [`Driver::poll`], for a write.
     pub(crate) fn wake_inline(&self, future: Waker) {
         // The caller's task may have used up tokio's budget, which would postpone the write.
         tokio::task::unconstrained(async { self.poll(Some(future)) }).now_or_never();
     }
 
-    /// Drops the futures, which closes the socket.
-    pub(super) fn close(&self) {
+    /// Drops the futures, at once or after their present poll.
+    pub(crate) fn close(&self) {
         let closed = State { is_closed: true, ..State::default() };
         // The futures are dropped without the lock, because their destructors wake each other.
         let old = std::mem::replace(&mut *self.0.state(), closed);
@@ -70,7 +70,8 @@ impl Driver {
         }
     }
 
-    fn poll(&self, first: Option<Waker>) {
+    /// Wakes `first` and polls the futures on this thread, unless another thread is polling.
+    pub(crate) fn poll(&self, first: Option<Waker>) {
         let futures = self.0.state().futures.take();
         if let Some(first) = first {
             first.wake();
@@ -98,13 +99,12 @@ impl Driver {
         drop(state);
         waker.wake();
     }
-}
 
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Driver {
-    fn execute(&self, future: F) {
+    /// Adds a future.
+    pub(crate) fn spawn(&self, future: BoxFuture<'static, ()>) {
         let mut state = self.0.state();
         if !state.is_closed {
-            state.spawned.push(Box::pin(future));
+            state.spawned.push(future);
         }
         drop(state);
         self.0.wake_by_ref();
