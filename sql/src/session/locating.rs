@@ -71,7 +71,7 @@ impl Session {
             _ if self.status() == TxnStatus::Failed => None,
             // A gateway could not tell which of several commits a lost host has reached.
             Survey::Found(found, commits) if self.retry.commits <= commits + 1 => {
-                Some(Some(*found).filter(|_| !self.must_stay()))
+                Some((!self.must_stay()).then_some(*found))
             }
             _ => Some(None),
         }

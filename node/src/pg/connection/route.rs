@@ -167,7 +167,8 @@ where
             let mut run = locate(session, all(), self.values.encoding)?;
             run.writes |= known.destination.writes;
             found = run.leaseholders(&session.engine().db);
-            by_key = Some(std::mem::replace(&mut known, Known::new(run))).filter(|_| !is_alone);
+            by_key = (!is_alone).then_some(known);
+            known = Known::new(run);
         }
         let (Leaseholders::One(host), env) = (found, &session.engine().env) else { return None };
         // A block's later statements may use the data of the client's region, or its node's sequences.

@@ -177,7 +177,7 @@ impl SessionAdvisory {
         let Place::Gateway { gateway, unreleased, .. } = &mut state.place else { return None };
         let names = std::mem::take(unreleased).into_iter();
         let all: Vec<_> = names.map(|name| moved(name, Counts::default())).collect();
-        let gateway = Some(gateway).filter(|_| !all.is_empty())?.clone();
+        let gateway = (!all.is_empty()).then(|| gateway.clone())?;
         // A gateway that misses the call releases them after the report.
         Some(Box::pin(
             async move { drop(gateway.send(Callback::Unlock(MovedLocks { all })).await) },
