@@ -25,8 +25,12 @@ impl Command for QueryTxn {
         let is_open = remnants.creation(anchor, id, self.min_ts) == Creation::Allowed;
         let can_settle = match record::get(&evaluation.eval.snapshot, anchor, id)? {
             Some(found) if is_finished(&found) || !self.settle => return Ok(answer(found)),
-            // The transaction has since moved on to a parallel commit.
-            Some(found) if found.status() == TxnStatus::Staging => return Ok(answer(found)),
+            // The transaction has since moved on to a parallel commit. Its writes decide the outcome,
+            // so the answer names them.
+            Some(found) if found.status() == TxnStatus::Staging => {
+                let record = TxnRecord { keys: Vec::new(), spans: Vec::new(), ..found };
+                return Ok(Response { record: Some(Box::new(record)), ..Response::default() });
+            }
             _ if self.may_resend && is_open => {
                 let status = TxnStatus::Pending as i32;
                 return Ok(answer(TxnRecord { status, ..TxnRecord::default() }));
