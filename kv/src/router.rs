@@ -808,11 +808,16 @@ impl<P: Protocol> Routing<P> for Router<P> {
     fn leaseholders(&self, span: &std::ops::Range<Bytes>) -> Leaseholders {
         let (mut found, mut from) = (Leaseholders::Unknown, span.start.clone());
         for _ in 0..LOCATED_RANGES_MAX {
+            // A local replica learns of a split before the directory does.
+            let local = self.0.shared.table().covering(&from).map(|it| it.descriptor.clone());
             let next = {
                 let state = self.state();
-                let range = state.directory.from(&from).next().filter(|it| it.start < span.end);
-                range
-                    .map(|it| (it.id(), it.end.clone(), state.lease_holders.get(&it.id()).copied()))
+                let listed = || state.directory.from(&from).next().filter(|it| it.start < span.end);
+                let range = match &local {
+                    Some(it) => Some((it.id(), it.end.clone())),
+                    None => listed().map(|it| (it.id(), it.end.clone())),
+                };
+                range.map(|(id, end)| (id, end, state.lease_holders.get(&id).copied()))
             };
             let Some((range, end, cached)) = next else { return found };
             // A local replica learns of a new lease even if this node sends the range nothing.
