@@ -14,11 +14,17 @@ async fn value(client: &mut WireClient, text: &str) -> String {
     run(client, text).await.unwrap()
 }
 
-/// Begins a block, which must run on the host.
+/// Begins a block, which must run on the host. The gateway cannot continue it, because EXPLAIN has
+/// shown the host's name.
 async fn begin(world: &World, client: &mut WireClient) {
+    begin_unseen(client).await;
+    assert_eq!(host_of(client).await, Some(world.host));
+}
+
+/// Begins the block that `begin` shows to run on the host.
+async fn begin_unseen(client: &mut WireClient) {
     run(client, BEGIN).await;
     run(client, READ).await;
-    assert_eq!(host_of(client).await, Some(world.host));
 }
 
 /// Returns which of the advisory locks 1 to 3 another session could take.
@@ -35,7 +41,7 @@ async fn lasting_state_survives_its_host_before_and_after_the_commit() {
             let world = World::start().await;
             let (mut client, mut other) =
                 (world.client_for(READ).await, world.open(world.gateway).await);
-            begin(&world, &mut client).await;
+            begin_unseen(&mut client).await;
             for statement in [
                 "SELECT pg_advisory_lock(1), pg_advisory_xact_lock(2), pg_try_advisory_lock(3)",
                 "SELECT pg_advisory_unlock(3)",
@@ -163,7 +169,7 @@ async fn a_temporary_slot_is_created_on_the_gateway() {
     in_the_world(async {
         let world = World::start().await;
         let mut client = world.client_for(READ).await;
-        begin(&world, &mut client).await;
+        begin_unseen(&mut client).await;
         run(&mut client, "SELECT pg_create_logical_replication_slot('s', 'pgoutput', true)").await;
         assert_eq!(host_of(&mut client).await, None);
         run(&mut client, "COMMIT").await;
