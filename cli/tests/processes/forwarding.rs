@@ -41,10 +41,12 @@ async fn begin_forwarded(address: &str, account: usize) -> Client {
             matches!(message, SimpleQueryMessage::Row(row)
                 if row.get(0).is_some_and(|line| line.starts_with("Runs On: node")))
         };
+        // No other node could continue a block that has shown its host's name.
+        client.simple_query("ROLLBACK").await.unwrap();
         if shown.iter().any(is_hosted) {
+            run(&client, &BLOCK[..2], account).await.unwrap();
             return client;
         }
-        client.simple_query("ROLLBACK").await.unwrap();
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     panic!("the gateway does not forward the block");
