@@ -5,6 +5,9 @@
 //! the parser. Texts that differ only in the literals among their operands have one *outline*. Only
 //! the literals that have varied within an outline become parameters, because the planner does more
 //! with a constant. It also verifies that the replacement keeps the statement's meaning.
+//!
+//! A literal whose meaning a parameter lacks, such as a field or a sequence, usually has few values.
+//! If the planner refuses a template, each of those values therefore gets a template of its own.
 
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hasher};
@@ -34,8 +37,13 @@ const CLAUSE_WORDS: &[&str] = &["having", "limit", "offset", "select", "where"];
 const NEGATED_MINIMA: &[&str] = &["2147483648", "9223372036854775808"];
 /// Stands for a literal in an outline. No text contains it.
 const GAP: char = '\0';
-/// Stands for the hash of a literal that has had several values.
-const VARIES: u32 = 0;
+/// The number of values that are remembered of each literal.
+const FEW_VALUES: usize = 8;
+/// Neither of these is the hash of a value.
+const UNUSED: u32 = 0;
+const MANY: u32 = 1;
+/// A template counts as refused after this many statements. Concurrent first uses miss its plan too.
+const MAX_MISSES: u32 = 16;
 
 /// A statement's text, with the places of its literals.
 pub struct SplitText<'t> {
@@ -46,9 +54,24 @@ pub struct SplitText<'t> {
     literals: Vec<Range<usize>>,
 }
 
-/// The hash of the only value that each literal of an outline has had, or [`VARIES`]. A collision
-/// merely keeps a literal in the template.
-pub struct SeenLiterals(Box<[AtomicU32]>);
+/// The values that each literal of an outline has had.
+pub struct SeenLiterals(Box<[SeenValues]>);
+
+/// The hashes of a literal's first values. A further one makes the last [`MANY`]. A collision or a
+/// race merely changes which literals stay in the template.
+#[derive(Default)]
+struct SeenValues([AtomicU32; FEW_VALUES]);
+
+/// How many values a literal has had.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Variety {
+    /// A single one.
+    One,
+    /// Few enough for a template each.
+    Few,
+    /// More.
+    Many,
+}
 
 /// A statement's text with parameters in place of the literals that vary.
 pub struct Instance<'t> {
@@ -119,10 +142,33 @@ fn number_len(text: &str) -> Option<usize> {
     .then_some(len)
 }
 
-fn hash(literal: &str) -> u32 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(literal.as_bytes());
-    (hasher.finish() as u32).max(VARIES + 1)
+impl SeenValues {
+    fn add(&self, literal: &str) -> Variety {
+        let [_, second, .., last] = &self.0;
+        if last.load(Relaxed) == MANY {
+            return Variety::Many;
+        }
+        let mut hasher = DefaultHasher::new();
+        hasher.write(literal.as_bytes());
+        let hash = (hasher.finish() as u32).max(MANY + 1);
+        let Some(place) = self.0.iter().find(|it| [hash, UNUSED].contains(&it.load(Relaxed)))
+        else {
+            last.store(MANY, Relaxed);
+            return Variety::Many;
+        };
+        // Sessions share the record, so a needless store would be costly.
+        if place.load(Relaxed) == UNUSED {
+            place.store(hash, Relaxed);
+        }
+        if second.load(Relaxed) == UNUSED { Variety::One } else { Variety::Few }
+    }
+}
+
+impl Template {
+    /// True if the planner has shared no plan among its recent statements.
+    pub fn is_refused(&self) -> bool {
+        self.misses.load(Relaxed) >= MAX_MISSES
+    }
 }
 
 /// The scanner's position in the grammar.
@@ -241,20 +287,24 @@ impl<'t> SplitText<'t> {
 
     /// Begins the record of an outline with this text's literals.
     pub fn first_seen(&self) -> SeenLiterals {
-        SeenLiterals(self.literals.iter().map(|at| hash(&self.source[at.clone()]).into()).collect())
+        let first = |at: &Range<usize>| {
+            let values = SeenValues::default();
+            values.add(&self.source[at.clone()]);
+            values
+        };
+        SeenLiterals(self.literals.iter().map(first).collect())
     }
 
-    /// Adds this text's literals to the record of its outline, and replaces those that vary.
-    pub fn instance(self, seen: &SeenLiterals) -> Instance<'t> {
-        let SplitText { source, statement, outline: mut template, literals } = self;
-        let (mut values, mut copied) = (Vec::new(), 0);
-        template.clear();
-        for (at, only) in literals.into_iter().zip(&seen.0) {
+    /// Adds this text's literals to the record of its outline, and replaces those that have had more
+    /// values than `kept`.
+    pub fn instance(&self, seen: &SeenLiterals, kept: Variety) -> Instance<'t> {
+        let SplitText { source, statement, .. } = *self;
+        let (mut template, mut values) = (String::with_capacity(source.len()), Vec::new());
+        let mut copied = 0;
+        for (at, earlier) in self.literals.iter().zip(&seen.0) {
             let token = &source[at.clone()];
-            match only.load(Relaxed) {
-                VARIES => {}
-                known if known == hash(token) => continue,
-                _ => only.store(VARIES, Relaxed),
+            if earlier.add(token) <= kept {
+                continue;
             }
             values.push(match token.starts_with('\'') {
                 true => Literal::String(token[1..token.len() - 1].replace("''", "'")),

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 
 use crossbeam_utils::sync::ShardedLock;
 use sql_parse::Script;
-use sql_parse::template::{SeenLiterals, SplitText, Template};
+use sql_parse::template::{SeenLiterals, SplitText, Template, Variety};
 use sql_values::error::SqlResult;
 
 /// The cache is emptied when its texts exceed this size. Syntax trees are much larger.
@@ -95,8 +95,15 @@ impl Templates {
                 None => self.new_outlines.get(outline, |_| Ok(split.first_seen())).ok().and(None),
             }
         })?;
-        let instance = split.instance(&seen);
-        let template = self.trees.get(instance.template(), |_| Ok(instance.parse())).ok()?;
+        let keeping = |kept| {
+            let instance = split.instance(&seen, kept);
+            let template = self.trees.get(instance.template(), |_| Ok(instance.parse())).ok()?;
+            Some((instance, template))
+        };
+        let (mut instance, mut template) = keeping(Variety::One)?;
+        if Option::as_ref(&template).is_none_or(Template::is_refused) {
+            (instance, template) = keeping(Variety::Few)?;
+        }
         Some(instance.into_script(Option::as_ref(&template)?))
     }
 }

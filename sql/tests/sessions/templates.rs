@@ -213,3 +213,30 @@ async fn only_literals_that_have_varied_become_parameters() {
     }
     assert_eq!(templates, [None, None, Some(1), Some(1), Some(2)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_literal_that_no_parameter_replaces_has_a_plan_for_each_of_its_few_values() {
+    let engine = engine(&LocalCluster::new());
+    let mut session = session(&engine);
+    ok(&mut session, SCHEMA).await;
+    ok(&mut session, "insert into t (id, day) values (1000, '2024-05-17')").await;
+    for (statement, choices) in [
+        (
+            "select date_trunc('?', day)::date from t where id > # group by date_trunc('?', day)",
+            [("year", "2024-01-01"), ("month", "2024-05-01")],
+        ),
+        (
+            "select to_tsvector('?', 'cats') from t where id > #",
+            [("english", "'cat':1"), ("simple", "'cats':1")],
+        ),
+    ] {
+        let mut counts = Vec::new();
+        for id in 0..40 {
+            let (choice, expected) = choices[id % 2];
+            let text = statement.replace('?', choice).replace('#', &id.to_string());
+            assert_eq!(ok(&mut session, &text).await[0], expected, "{text}");
+            counts.push(engine.cached_plans());
+        }
+        assert_eq!(counts[39], counts[24], "{statement}");
+    }
+}
