@@ -17,7 +17,7 @@ use sql_planner::bind;
 use sql_statement::context::routines::paused;
 use sql_statement::context::transaction::State;
 use sql_statement::plan_cache::Shape;
-use sql_statement::sinks::send_row;
+use sql_statement::sinks::RowDisplay;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::portal::{self, Portal};
@@ -254,7 +254,7 @@ impl Portal {
         let Some(sink) = sink else { return Ok(1) };
         match self.kept.get(self.at) {
             Some(row) if self.scroll != Scroll::Never => {
-                send_row(sink, self.prepared.shown(), row).map(|()| 1)
+                RowDisplay::new(self.prepared.shown()).send(sink, row).map(|()| 1)
             }
             _ => Err(forward_only()),
         }
@@ -267,12 +267,12 @@ impl Portal {
             return Err(forward_only());
         }
         self.go_back_to(to)?;
-        let mut given = 0;
+        let (display, mut given) = (RowDisplay::new(self.prepared.shown()), 0);
         for number in (to.max(1)..from).rev() {
             let row = self.kept.get(number).ok_or_else(forward_only)?;
             given += 1;
             if let Some(sink) = &mut sink {
-                send_row(*sink, self.prepared.shown(), row)?;
+                display.send(*sink, row)?;
             }
         }
         Ok(given)

@@ -22,6 +22,26 @@ pub(super) enum Scroll {
     Always,
 }
 
+/// Rows that are about to enter a buffer, with their memory.
+pub(super) struct SizedRows {
+    rows: Vec<Row>,
+    bytes: usize,
+}
+
+impl SizedRows {
+    pub(super) fn new(rows: Vec<Row>) -> Self {
+        SizedRows { bytes: rows.iter().map(|row| row_bytes(row)).sum(), rows }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+}
+
 /// Consecutive rows of a result.
 #[derive(Default)]
 pub(super) struct RowBuffer {
@@ -46,7 +66,18 @@ impl RowBuffer {
 
     pub(super) fn push(&mut self, row: Row) {
         self.bytes += row_bytes(&row);
-        Arc::make_mut(self.rows.get_or_insert_default()).push_back(row);
+        self.rows_mut().push_back(row);
+    }
+
+    pub(super) fn append(&mut self, new: SizedRows) {
+        if !new.is_empty() {
+            self.bytes += new.bytes;
+            self.rows_mut().extend(new.rows);
+        }
+    }
+
+    fn rows_mut(&mut self) -> &mut VecDeque<Row> {
+        Arc::make_mut(self.rows.get_or_insert_default())
     }
 
     fn len(&self) -> usize {
@@ -78,14 +109,19 @@ impl RowBuffer {
 
     /// Discards rows that a portal at row `at` no longer needs.
     pub(super) fn forget(&mut self, scroll: Scroll, at: u64) {
-        let is_superfluous = |kept: &RowBuffer| match scroll {
-            Scroll::Never => kept.before < at,
+        let (passed, most_bytes) = match scroll {
+            Scroll::Never => (at, 0),
             // The current row may be fetched again.
-            Scroll::Limited => kept.before + 1 < at && kept.bytes > MAX_UNASKED_BYTES,
-            Scroll::Always => false,
+            Scroll::Limited => (at.saturating_sub(1), MAX_UNASKED_BYTES),
+            Scroll::Always => return,
         };
-        while is_superfluous(self)
-            && let Some(row) = self.rows.as_mut().and_then(|rows| Arc::make_mut(rows).pop_front())
+        if self.before >= passed || self.bytes <= most_bytes {
+            return;
+        }
+        let Some(rows) = self.rows.as_mut().map(Arc::make_mut) else { return };
+        while self.before < passed
+            && self.bytes > most_bytes
+            && let Some(row) = rows.pop_front()
         {
             self.bytes -= row_bytes(&row);
             self.before += 1;

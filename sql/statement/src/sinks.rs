@@ -4,7 +4,7 @@ use sql_catalog::function::EvalContext;
 use sql_exec::ExecContext;
 use sql_exec::sink::ResultSink;
 use sql_functions as func;
-use sql_plan::{OutputColumn, Plan};
+use sql_plan::OutputColumn;
 use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -26,7 +26,7 @@ pub(crate) fn append_current_names(
 }
 
 /// For each column that may show names, appends its value with names in place of OIDs, or NULL if
-/// it has none. [`send_row`] displays them.
+/// it has none. [`RowDisplay`] displays them.
 pub(crate) fn append_names(
     row: &mut Row,
     columns: &[OutputColumn],
@@ -42,37 +42,56 @@ pub(crate) fn append_names(
     Ok(())
 }
 
-/// Sends a row, replacing OIDs with names in text-format columns.
-pub fn send_row(
-    sink: &mut dyn ResultSink,
-    columns: &[OutputColumn],
-    row: &[Datum],
-) -> SqlResult<()> {
-    let Some((values, [_, ..])) = row.split_at_checked(columns.len()) else {
-        return sink.row(row);
-    };
-    let named = columns.iter().enumerate().filter(|(_, column)| column.ty.may_show_names());
-    let names = &row[row.len() - named.clone().count()..];
-    if names.iter().all(Datum::is_null) {
-        return sink.row(values);
+/// Sends the rows of one result. It omits their hidden keys, and replaces OIDs with names in
+/// text-format columns.
+pub struct RowDisplay {
+    width: usize,
+    /// The columns whose names end each row.
+    named: Vec<usize>,
+}
+
+impl RowDisplay {
+    /// Returns the display of a result with these columns.
+    pub fn new(columns: &[OutputColumn]) -> Self {
+        let named = (0..columns.len()).filter(|at| columns[*at].ty.may_show_names()).collect();
+        RowDisplay { width: columns.len(), named }
     }
-    let mut shown = values.to_vec();
-    for ((index, _), name) in named.zip(names) {
-        if !sink.is_binary(index)
-            && !name.is_null()
-            && let Some(value) = shown.get_mut(index)
-        {
-            *value = name.clone();
+
+    /// Sends a row.
+    pub fn send(&self, sink: &mut dyn ResultSink, row: &[Datum]) -> SqlResult<()> {
+        let Some((values, [_, ..])) = row.split_at_checked(self.width) else {
+            return sink.row(row);
+        };
+        let names = &row[row.len() - self.named.len()..];
+        if names.iter().all(Datum::is_null) {
+            return sink.row(values);
         }
+        let mut shown = values.to_vec();
+        for (index, name) in self.named.iter().zip(names) {
+            if !sink.is_binary(*index) && !name.is_null() {
+                shown[*index] = name.clone();
+            }
+        }
+        sink.row(&shown)
     }
-    sink.row(&shown)
 }
 
 /// A sink that displays OIDs as object names.
 pub(crate) struct Named<'a> {
-    pub(crate) sink: &'a mut dyn ResultSink,
-    pub(crate) plan: &'a Plan,
-    pub(crate) context: &'a ExecContext<'a>,
+    sink: &'a mut dyn ResultSink,
+    columns: &'a [OutputColumn],
+    display: RowDisplay,
+    context: &'a ExecContext<'a>,
+}
+
+impl<'a> Named<'a> {
+    pub(crate) fn new(
+        sink: &'a mut dyn ResultSink,
+        columns: &'a [OutputColumn],
+        context: &'a ExecContext<'a>,
+    ) -> Self {
+        Named { sink, columns, display: RowDisplay::new(columns), context }
+    }
 }
 
 impl ResultSink for Named<'_> {
@@ -81,8 +100,8 @@ impl ResultSink for Named<'_> {
     }
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         let mut row = row.to_vec();
-        append_current_names(&mut row, &self.plan.columns, self.context)?;
-        send_row(self.sink, &self.plan.columns, &row)
+        append_current_names(&mut row, self.columns, self.context)?;
+        self.display.send(self.sink, &row)
     }
     fn can_discard(&self) -> bool {
         self.sink.can_discard()

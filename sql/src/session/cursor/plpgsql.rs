@@ -9,7 +9,7 @@ use sql_parse::{FetchDirection, Statement};
 use sql_statement::context::routines::paused;
 use sql_statement::context::transaction::State;
 use sql_statement::cursors::{CursorRows, PausedQuery};
-use sql_statement::sinks::send_row;
+use sql_statement::sinks::RowDisplay;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::session::portal::{Portal, Prepared};
@@ -153,8 +153,9 @@ pub(super) async fn fetch_procedural(
     };
     if !only_move {
         sink.columns(&result.columns)?;
+        let display = RowDisplay::new(&result.columns);
         for row in fetched.iter().filter_map(|at| result.row(*at)) {
-            send_row(sink, &result.columns, &row)?;
+            display.send(sink, &row)?;
             sink.ready().await?;
         }
     }

@@ -8,15 +8,14 @@ use sql_plan::Plan;
 use sql_rows::Row;
 use sql_statement::context::routines::paused;
 use sql_statement::context::transaction::State;
-use sql_statement::sinks::send_row;
+use sql_statement::sinks::RowDisplay;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::row_bytes;
 use sql_values::types::Datum;
 
 use super::open::Portal;
 use super::{Prepared, check_same, current_of, listing, plan_for_values};
 use crate::session::reply::unknown_cursor;
-use crate::session::row_buffer::MAX_KEPT_BYTES;
+use crate::session::row_buffer::{MAX_KEPT_BYTES, SizedRows};
 use crate::session::{ResultSink, Session};
 
 /// Default batch size in rows.
@@ -105,7 +104,7 @@ impl Session {
         max: Option<u64>,
         mut sink: Option<&mut dyn ResultSink>,
     ) -> SqlResult<u64> {
-        let mut given = 0;
+        let (display, mut given) = (RowDisplay::new(portal.prepared.shown()), 0);
         while max.is_none_or(|max| given < max) {
             let left = max.map_or(u64::MAX, |max| max - given);
             let batch_rows = usize::try_from(left).unwrap_or(BATCH_ROWS).min(BATCH_ROWS);
@@ -114,7 +113,7 @@ impl Session {
                 && let Some(row) = portal.kept.get(portal.at + 1)
             {
                 if let Some(sink) = &mut sink {
-                    send_row(*sink, portal.prepared.shown(), row)?;
+                    display.send(*sink, row)?;
                 }
                 (portal.at, count) = (portal.at + 1, count + 1);
             }
@@ -157,12 +156,13 @@ impl Session {
         }
         let others: usize = self.portals.values().map(|portal| portal.kept.bytes()).sum();
         let rows = self.next_rows(portal, count).await?;
-        self.charge_rows(portal, rows.iter().map(|row| row_bytes(row)).sum())?;
+        let rows = SizedRows::new(rows);
+        self.charge_rows(portal, rows.bytes())?;
         // A short batch may only mean that the rows are large.
         if rows.is_empty() || portal.run.as_ref().is_none_or(|(_, run)| run.is_done()) {
             portal.end = Some(Ok(()));
         }
-        rows.into_iter().for_each(|row| portal.kept.push(row));
+        portal.kept.append(rows);
         if others + portal.kept.bytes() > MAX_KEPT_BYTES && portal.kept.is_more_than(BATCH_ROWS) {
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
                 .detail(format!(

@@ -489,7 +489,7 @@ async fn run_as(
     }
     match mode {
         RunMode::Run(sink) if shows_names(&plan) => {
-            let mut named = Named { sink, plan: &plan, context };
+            let mut named = Named::new(sink, &plan.columns, context);
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
         }
         RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),

@@ -30,7 +30,7 @@ use crate::context::snapshots::SnapshotSource;
 use crate::context::{StatementContext, explain, set_config};
 use crate::cursors::{Rest, position_parameters, positioned_target};
 use crate::plan_cache::Shape;
-use crate::sinks::{Collected, send_row};
+use crate::sinks::{Collected, RowDisplay};
 
 /// Rows that are fetched at a time.
 const BATCH_ROWS: usize = 1_000;
@@ -201,8 +201,9 @@ pub async fn run_prepared(
             .await;
     arguments.end(cx);
     let outcome = outcome?;
+    let display = RowDisplay::new(&plan.columns);
     for row in &outcome.rows {
-        send_row(sink, &plan.columns, row)?;
+        display.send(sink, row)?;
     }
     Ok(outcome.count)
 }
