@@ -107,7 +107,7 @@ mod tests {
             assert_eq!(mask.rows().is_none(), window.start == 0);
             let mut expected: Vec<u32> = values[window.start..].to_vec();
             for divisor in [11, 2, 3, 5, 7] {
-                let holds = |value: u32| value % divisor != 0;
+                let holds = |value: u32| !value.is_multiple_of(divisor);
                 match divisor {
                     11 | 3 => mask.retain_in_order(&expected.iter().map(|it| holds(*it)).collect()),
                     5 => mask.retain_valid(Some(&values.iter().map(|it| holds(*it)).collect())),
