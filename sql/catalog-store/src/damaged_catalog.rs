@@ -75,7 +75,8 @@ impl Remains {
             let is_described =
                 all.get(&table.database).is_some_and(|it| it.contains_key(&table.id));
             if !is_described && !self.is_being_deleted(&row::table_prefix(*table)) {
-                let (id, database) = (table.id.0, table.database.0);
+                let id = table.id.0;
+                let database = table.database.0;
                 work.note(format!(
                     "OID {id} in database OID {database} has rows but no definition"
                 ));
@@ -200,7 +201,8 @@ impl Work<'_> {
         };
         // A surviving name decides, and otherwise the newer object wins.
         let (named, unnamed): (Vec<_>, Vec<_>) = found.values().rev().partition(|it| has_name(it));
-        let (mut names, mut settled) = (BTreeMap::new(), Descriptors::new());
+        let mut names = BTreeMap::new();
+        let mut settled = Descriptors::new();
         for mut descriptor in named.into_iter().chain(unnamed).cloned() {
             if names_of(&descriptor).keys().any(|name| names.contains_key(&key_of(name))) {
                 let earlier = shown(&descriptor);

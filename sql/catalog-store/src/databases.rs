@@ -98,7 +98,8 @@ pub(crate) fn decode_all(rows: Vec<txn::rows::Row>) -> SqlResult<Vec<Database>> 
 pub(crate) fn encode(database: &Database) -> Bytes {
     let Database { id, name, first_owner, allows_connections, is_template, locale } =
         database.clone();
-    let (id, locale) = (Some(id.0), locale.names().to_vec());
+    let id = Some(id.0);
+    let locale = locale.names().to_vec();
     codec::encode(&Record { id, name, first_owner, allows_connections, is_template, locale })
 }
 

@@ -172,7 +172,8 @@ fn reachable(
     start: &Waiter,
     has_edge: impl Fn(&Waiter, &Waiter) -> bool,
 ) -> BTreeSet<usize> {
-    let (mut found, mut next) = (BTreeSet::new(), vec![start]);
+    let mut found = BTreeSet::new();
+    let mut next = vec![start];
     while let Some(from) = next.pop() {
         for (at, to) in all.iter().enumerate() {
             if has_edge(from, to) && found.insert(at) {
@@ -268,7 +269,8 @@ impl Detector {
     }
 
     async fn check(&mut self) -> Result<Option<Verdict>, TxnError> {
-        let (claims, waiter) = (&self.leases.claims, self.waiter.clone());
+        let claims = &self.leases.claims;
+        let waiter = self.waiter.clone();
         let claim = self.claim.get_or_insert_with(|| {
             let owner = claims.env.rng.next_u64();
             claims.claim(Kind::WAIT, keys::waiter(owner), owner)
@@ -386,7 +388,8 @@ impl SessionWaits {
         work: impl Future<Output = T>,
     ) -> Result<T, TxnError> {
         let leases = &self.0.leases;
-        let (holdings, session) = (self.0.holdings().clone(), self.0.session().clone());
+        let holdings = self.0.holdings().clone();
+        let session = self.0.session().clone();
         let waiter = Waiter {
             txn,
             holdings,
@@ -403,7 +406,8 @@ impl SessionWaits {
                 leases.env().clock.sleep(CONFIRMATION).await;
             }
         };
-        let (work, watch) = (pin!(work), pin!(watch));
+        let work = pin!(work);
+        let watch = pin!(watch);
         match select(work, watch).await {
             Either::Left((result, _)) => Ok(result),
             Either::Right(_) => {
@@ -419,7 +423,8 @@ impl SessionWaits {
         owner: impl Fn() -> Option<TxnMeta>,
         request: impl Future<Output = T>,
     ) -> T {
-        let (mut request, clock) = (pin!(request), &self.0.leases.env().clock);
+        let mut request = pin!(request);
+        let clock = &self.0.leases.env().clock;
         loop {
             if let Some(result) = clock.timeout(REPORT_INTERVAL, &mut request).await {
                 return result;

@@ -216,7 +216,8 @@ impl Image {
     ) -> SqlResult<Option<(SequenceDescriptor, SequenceState)>> {
         let [table, in_catalog, with_data] = sequence_keys(id).map(|key| self.0.get(&key));
         let (Some(table), Some(state)) = (table, in_catalog.or(with_data)) else { return Ok(None) };
-        let (table, state) = (codec::decode_table(table)?, codec::decode_state(state)?);
+        let table = codec::decode_table(table)?;
+        let state = codec::decode_state(state)?;
         Ok(table.sequence().map(|sequence| (*sequence, state)))
     }
 
@@ -282,7 +283,8 @@ impl Image {
                         let rest = key.slice(span.start.len()..);
                         let id = rest.first_chunk().ok_or_else(malformed)?;
                         let owner = TableId(u32::from_be_bytes(*id));
-                        let (suffix, value) = (rest.slice(4..), value.clone());
+                        let suffix = rest.slice(4..);
+                        let value = value.clone();
                         contents.attachments.push(Attachment { owner, kind, suffix, value });
                     }
                     RestoredAs::Names | RestoredAs::Derived => {}
@@ -292,7 +294,9 @@ impl Image {
         for table in contents.descriptors.values() {
             let place = sequence::Place::of(table).filter(|place| place.is_with_data);
             if let Some(value) = place.and_then(|place| self.0.get(&place.key())) {
-                let (owner, suffix, value) = (table.id, Bytes::new(), value.clone());
+                let owner = table.id;
+                let suffix = Bytes::new();
+                let value = value.clone();
                 contents.attachments.push(Attachment { owner, kind: STATE, suffix, value });
             }
         }

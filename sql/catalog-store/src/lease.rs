@@ -206,7 +206,8 @@ impl Leases {
         let holder = env.rng.next_u64();
         let state = State::default();
         let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
-        let (ids, settled) = (Ids::default(), Notify::new());
+        let ids = Ids::default();
+        let settled = Notify::new();
         let absent_overloads = AbsentOverloads::new(built_ins);
         let claims = Claims::new(db, env);
         let lock_notices = LockNotices::new(claims.db.reports().clone(), claims.env.clone());
@@ -533,12 +534,14 @@ impl Leases {
     /// Extends a cached lease at all levels, if no change has taken the schema lock (`renewals`).
     /// Returns whether that is known to have happened.
     async fn share_renewal(self: &Arc<Self>, cached: Taken) -> bool {
-        let (id, version) = (cached.table.place().cluster_id(), cached.table.version);
+        let id = cached.table.place().cluster_id();
+        let version = cached.table.version;
         let end = self.env().clock.now().saturating_add(Kind::SCHEMA_LEASE.lifetime);
         let node = self.lock_notices.address();
         let row = LeaseRecord { version, node, ..LeaseRecord::default() };
         let rows = [cached.end, end].map(|end| row.with_ends(|_, _| end));
-        let (key, schema_lock) = (keys::lease(id, self.holder), keys::schema_lock(id));
+        let key = keys::lease(id, self.holder);
+        let schema_lock = keys::schema_lock(id);
         let is_renewed = self.renewals.renew(key, rows, Some(schema_lock)).await;
         if is_renewed {
             drop(self.install(&Taken { end, ..cached }, Level::Privileges));
@@ -604,7 +607,8 @@ impl Leases {
         let mut swept = self.env().clock.monotonic();
         // A running sweep holds a second reference.
         let sweeping = Arc::new(());
-        let (mut locks, mut read_at) = (Vec::new(), swept);
+        let mut locks = Vec::new();
+        let mut read_at = swept;
         loop {
             let may_have_changed = self.wait_for_locks(&locks, read_at).await;
             let now = self.env().clock.now();
@@ -637,7 +641,8 @@ impl Leases {
             if time.saturating_sub(swept) >= period && Arc::strong_count(&sweeping) == 1 {
                 swept = time;
                 // A sweep may wait for intents, which must not delay renewals.
-                let (leases, sweeping) = (self.clone(), sweeping.clone());
+                let leases = self.clone();
+                let sweeping = sweeping.clone();
                 let task = async move {
                     (leases.sweep)(&leases).await;
                     drop(sweeping);
@@ -667,7 +672,8 @@ impl Leases {
         due: &mut Duration,
     ) -> Result<bool, TxnError> {
         let (mut txn, (start, end)) = (self.db().begin(TxnOptions::default()), keys::leases(id));
-        let (mut nodes, mut is_leased) = (Vec::new(), false);
+        let mut nodes = Vec::new();
+        let mut is_leased = false;
         for row in txn.scan(start, end, MAX_LEASES).await? {
             let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
             if !lease.has_expired(txn.read_ts()) {

@@ -62,7 +62,8 @@ impl LeaseRecord {
     pub(crate) fn with_ends(self, change: impl Fn(Level, Timestamp) -> Timestamp) -> LeaseRecord {
         let [end, row_locks, writes, privileges] =
             Level::ALL.map(|level| change(level, self.end_at(level)).raw());
-        let (writes_end, privileges_end) = (Some(writes), Some(privileges));
+        let writes_end = Some(writes);
+        let privileges_end = Some(privileges);
         let row_locks_end = (row_locks != end).then_some(row_locks);
         LeaseRecord { end, row_locks_end, writes_end, privileges_end, ..self }
     }
@@ -123,7 +124,8 @@ impl Period {
 
     /// Returns the period in which both hold, unless a withdrawal lies between them.
     pub(crate) fn and(self, other: Period) -> Option<Period> {
-        let (start, until) = (self.start.max(other.start), self.until.min(other.until));
+        let start = self.start.max(other.start);
+        let until = self.until.min(other.until);
         (self.withdrawals == other.withdrawals).then_some(Period { start, until, ..self })
     }
 }
@@ -301,9 +303,11 @@ mod tests {
     /// The cache stays bounded as other nodes create and drop tables, and retains leases in use.
     #[test]
     fn leases_that_ended_are_forgotten() {
-        let (mut held, level) = (Held::default(), Level::Structure);
+        let mut held = Held::default();
+        let level = Level::Structure;
         let taken = |number: u32| {
-            let (id, name) = (TableId(100_000 + number), format!("t{number}"));
+            let id = TableId(100_000 + number);
+            let name = format!("t{number}");
             let table = Descriptor::object(id, "public", &name, ObjectDefinition::FeatureFlag);
             let start = Timestamp::ZERO.saturating_add(Duration::from_millis(number.into()));
             let end = start.saturating_add(Duration::from_millis(500));

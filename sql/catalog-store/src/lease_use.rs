@@ -63,7 +63,8 @@ mod tests {
     fn clones_count_as_one_user_until_one_of_them_takes_the_use_away() {
         let users = Arc::<CommitDeadline>::default();
         let first = Use::new(users.clone());
-        let (second, third) = (first.clone(), first.clone());
+        let second = first.clone();
+        let third = first.clone();
         drop(third);
         assert_eq!((Arc::strong_count(&users), first.is_surrendered()), (2, false));
 

@@ -90,7 +90,8 @@ pub(crate) async fn write(
     let locks: Vec<Bytes> = ids.iter().copied().map(keys::schema_lock).collect();
     let locks = txn.read_many(&locks, Access::Plain).await?;
     // The descriptors are read afterwards, because the owner of a shut lock may be writing one.
-    let (mut allowed, mut wanted) = (Vec::new(), Vec::new());
+    let mut allowed = Vec::new();
+    let mut wanted = Vec::new();
     for (id, row) in ids.into_iter().zip(locks) {
         let lock = if row.is_some() { held_lock(txn, id).await? } else { None };
         let shared = lock.map_or(Some(Level::Privileges), |lock| lock.level.unaffected());
@@ -103,8 +104,8 @@ pub(crate) async fn write(
             wanted.push(keys::lease(id, terms.holder));
         }
     }
-    let (mut rows, mut written) =
-        (txn.read_many(&wanted, Access::Plain).await?.into_iter(), Vec::new());
+    let mut rows = txn.read_many(&wanted, Access::Plain).await?.into_iter();
+    let mut written = Vec::new();
     let until = Timestamp::from_raw(terms.until);
     for (id, level, shared) in allowed {
         let (Some(stored), earlier) = (rows.next().flatten(), rows.next().flatten()) else {
@@ -118,7 +119,8 @@ pub(crate) async fn write(
         }
         // A concurrent attempt of this node may have written a later expiration. Keep it.
         let earlier = earlier.map(|row| codec::decode_in_txn::<LeaseRecord>(&row)).transpose()?;
-        let (version, node) = (table.version, terms.node);
+        let version = table.version;
+        let node = terms.node;
         let record = LeaseRecord { version, node, ..earlier.unwrap_or_default() }
             .with_ends(|at, old| if at <= level { old.max(until) } else { old });
         txn.put(keys::lease(id, terms.holder), codec::encode(&record))?;
@@ -189,7 +191,8 @@ async fn write_order(txn: &mut TxnHandle, order: Arc<Order>) -> Result<Granted, 
         }
     }
     let mut next = requested.clone();
-    let (mut descriptors, mut room) = (Vec::new(), MAX_RELATED);
+    let mut descriptors = Vec::new();
+    let mut room = MAX_RELATED;
     while !next.is_empty() {
         let ids = std::mem::take(&mut next);
         for Written { table, stored, .. } in write(txn, order.terms, &ids, IfLocked::Skip).await? {

@@ -218,7 +218,8 @@ impl Level {
 
 /// Returns whether `new` has every child of `old` that has not begun to leave.
 fn keeps_children(old: &TableDescriptor, new: &TableDescriptor) -> bool {
-    let (old, new) = (&old.family.children, &new.family.children);
+    let old = &old.family.children;
+    let new = &new.family.children;
     let kept: BTreeSet<_> = new.unshared(old).into_iter().map(|child| child.table).collect();
     old.unshared(new).into_iter().all(|child| child.is_leaving || kept.contains(&child.table))
 }
@@ -251,7 +252,8 @@ fn with_labels_of(new: &Descriptor, old: &Descriptor) -> Descriptor {
         }
         let reads_others = matches!(site, Site::View | Site::Policy(..) | Site::Statistics(_));
         let may_spell = has_labels || reads_others || !references(before).is_empty();
-        let (one, other) = (unlabelled(before), unlabelled(after));
+        let one = unlabelled(before);
+        let other = unlabelled(after);
         if one == other || may_spell && agree_outside_strings(&one, &other) {
             // After a failure the definitions differ, and the change is refused.
             let _ = relabelled.set_definition(site, after.to_owned());
@@ -283,7 +285,8 @@ pub(crate) fn keeps_interfaces(old: &[RoutineDescriptor], new: &[RoutineDescript
     let is_kept = |(old, new): (&RoutineDescriptor, &RoutineDescriptor)| {
         // Each call looks up the body and the settings.
         let RoutineDescriptor { language, form, is_bound, .. } = *new;
-        let (text, settings) = (new.text.clone(), new.settings.clone());
+        let text = new.text.clone();
+        let settings = new.settings.clone();
         // A call does not write unless its plan expects that. Whether a PL/pgSQL function may write
         // follows from its volatility, so the call then behaves as it did before the change.
         let is_procedural = [old.language, language] == [Language::Procedural; 2];

@@ -153,7 +153,8 @@ mod tests {
     async fn a_schema_lists_a_table_behind_the_names_of_many_indexes() {
         let cluster = LocalCluster::new();
         let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
-        let (mut txn, table) = (db.begin(TxnOptions::default()), TableId(20_000));
+        let mut txn = db.begin(TxnOptions::default());
+        let table = TableId(20_000);
         let indexes = (1..=MAX_TABLES as u32).map(|n| (format!("i{n}"), ObjectKind::Index, n));
         for (name, kind, offset) in indexes.chain([("t".to_owned(), ObjectKind::Table, 0)]) {
             let object = codec::encode_object(Object { kind, oid: table.0 + offset, table });

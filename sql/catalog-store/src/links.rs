@@ -75,7 +75,8 @@ pub(crate) fn write(
             .flat_map(|it| links_of(it).into_iter().chain(row_type_links(it)))
             .collect()
     };
-    let (gone, here) = (links(old), links(new));
+    let gone = links(old);
+    let here = links(new);
     for link in gone.difference(&here) {
         txn.delete(link.clone()).or_sql()?;
     }

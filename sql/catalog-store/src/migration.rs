@@ -135,11 +135,13 @@ pub fn plan(all: &[Descriptor], built_ins: &'static Registry, version: &NodeVers
     if due.is_empty() {
         return Vec::new();
     }
-    let (names, mut shared) = (Names::of(all, built_ins), with_shared_oids(all));
+    let names = Names::of(all, built_ins);
+    let mut shared = with_shared_oids(all);
     let ids: BTreeSet<TableId> = all.iter().map(|it| it.id).collect();
     let mut plans = Vec::new();
     for descriptor in due {
-        let (mut steps, mut format) = (Vec::new(), Format::Current);
+        let mut steps = Vec::new();
+        let mut format = Format::Current;
         if descriptor.format < Format::Compatible {
             let mut numbered = Subobject::derived(descriptor);
             let shared = shared.remove(&descriptor.id).unwrap_or_default();

@@ -51,7 +51,8 @@ pub(crate) fn catalog_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
     spans.extend(
         [keys::comments(comments::SHARED), keys::watch_keys()].map(|(start, end)| start..end),
     );
-    let (start, names) = (keys::comments(database).0, keys::all_own(database, b'n', &[]));
+    let start = keys::comments(database).0;
+    let names = keys::all_own(database, b'n', &[]);
     if database == DatabaseId::FIRST {
         // The roles have a lease of their own, so that this database's changes do not slow logins.
         let roles = keys::roles();

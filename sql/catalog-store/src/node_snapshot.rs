@@ -132,7 +132,8 @@ impl Source {
 
     /// Reads all records, and decodes those that differ from `snapshot`.
     async fn scan(&self, mut snapshot: Snapshot, room: usize) -> SqlResult<Version> {
-        let (records, mut txn) = (Records::of(self.database), self.db.begin(TxnOptions::default()));
+        let records = Records::of(self.database);
+        let mut txn = self.db.begin(TxnOptions::default());
         if self.is_nearby() {
             nearby::declare_catalog(&mut txn, self.database);
         }
@@ -341,7 +342,8 @@ impl NodeSnapshot {
         let wanted_from = self.state().wanted_from.take();
         let read =
             source.read(self.latest(), limit.saturating_sub(others), wanted_from, need).await;
-        let (now, mut state) = (source.env.clock.monotonic(), self.state());
+        let now = source.env.clock.monotonic();
+        let mut state = self.state();
         let replaced = match read {
             Ok(version) => state.latest.replace(Arc::new(version)),
             Err(error) if error.state == SqlState::OUT_OF_MEMORY => {

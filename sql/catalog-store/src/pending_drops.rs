@@ -64,7 +64,9 @@ pub(crate) fn clear(leases: &Arc<Leases>, prefix: Bytes) {
 }
 
 async fn delete(leases: Arc<Leases>, prefix: Bytes) -> Result<(), TxnError> {
-    let (db, row, span) = (leases.db(), keys::pending_drops(&prefix), prefix_span(&prefix));
+    let db = leases.db();
+    let row = keys::pending_drops(&prefix);
+    let span = prefix_span(&prefix);
     let options = TxnOptions::default();
     if let Some(database) = keys::database_of_catalog(&prefix) {
         Box::pin(delete_leases(db, &row, database)).await?;
@@ -156,7 +158,8 @@ async fn finish_or_postpone(
 pub(crate) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let mut txn = leases.db().begin(TxnOptions::default());
     // Rows that wait for a GC age (PENDING-DROPS-3) must not hide the others.
-    let (span, limit) = (keys::all_pending_drops(), MAX_SWEPT + MAX_ZONE_CONFIGS);
+    let span = keys::all_pending_drops();
+    let limit = MAX_SWEPT + MAX_ZONE_CONFIGS;
     for (key, _) in
         claim::expired::<PendingDrop>(&mut txn, span, limit).await?.iter().take(MAX_SWEPT)
     {

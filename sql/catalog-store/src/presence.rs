@@ -171,7 +171,8 @@ impl Presences {
     /// Starts a task that keeps the catalogs of the databases in use readable in this region, however
     /// long their sessions are idle.
     pub fn keep_catalogs_near(self: &Arc<Self>) {
-        let (weak, clock) = (Arc::downgrade(self), self.leases.env().clock.clone());
+        let weak = Arc::downgrade(self);
+        let clock = self.leases.env().clock.clone();
         let task = async move {
             loop {
                 clock.pace(CONTACT_INTERVAL).await;
@@ -220,7 +221,8 @@ impl Presences {
             return Ok(known);
         }
         // The read leases, or else the leaseholder's name, arrive while the row is written.
-        let (db, env) = (self.leases.db(), self.leases.env());
+        let db = self.leases.db();
+        let env = self.leases.env();
         nearby::contact_catalogs(db, env, &[database.id]);
         if nearby::lacks_regions(db, env, database.id) {
             nearby::contact(db, env, nearby::rows_of(database.id), false);
@@ -314,8 +316,8 @@ impl Presences {
     /// Waits for the next poll. If no session remains, unregisters the presence and returns `None`.
     async fn wait_for_poll(&self, presence: &Arc<Presence>) -> Option<Wakeup> {
         for _ in 0..TICKS {
-            let (woken, tick) =
-                (pin!(presence.woken.notified()), self.leases.env().clock.pace(TICK));
+            let woken = pin!(presence.woken.notified());
+            let tick = self.leases.env().clock.pace(TICK);
             let is_woken = matches!(select(woken, tick).await, Either::Left(_));
             let mut known = open(&self.known);
             if Arc::strong_count(presence) == 1 && (is_woken || !self.lingers(presence)) {
@@ -349,7 +351,8 @@ impl Presences {
             let key = keys::presence(database.id, claim.owner);
             return Ok(!is_evicted(&mut self.leases.db().begin(options), key).await?);
         }
-        let (id, name) = (database.id, database.name.clone());
+        let id = database.id;
+        let name = database.name.clone();
         let renewed = claim.write(options, move |txn, term| {
             let name = name.clone();
             Box::pin(async move {

@@ -170,8 +170,8 @@ async fn set_flag(
     ending: Option<u64>,
 ) -> SqlResult<()> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    let (mut locks, mut catalog) =
-        (SchemaLocks::default(), TxnCatalog::new(leases.clone(), database));
+    let mut locks = SchemaLocks::default();
+    let mut catalog = TxnCatalog::new(leases.clone(), database);
     catalog.set_lock_timeout(Some(LOCK_TIMEOUT));
     let old: Descriptor =
         catalog.begin_change_at(&mut txn, &mut locks, id, Level::Privileges).await?;
@@ -199,12 +199,14 @@ async fn due_turns(txn: &mut TxnHandle) -> Result<Vec<Turn>, TxnError> {
     let with_slots = slots::databases(txn).await?;
     let mut rows: BTreeMap<_, _> =
         with_slots.iter().map(|database| (*database, Recording::default())).collect();
-    let (start, end) = (keys::all_slots().0, keys::slot_definitions().0);
+    let start = keys::all_slots().0;
+    let end = keys::slot_definitions().0;
     for row in txn.scan(start, end, ALL_ROWS).await? {
         let Some(id) = row.key.last_chunk() else { continue };
         rows.insert(DatabaseId(u32::from_be_bytes(*id)), codec::decode_in_txn(&row.value)?);
     }
-    let (began, mut turns) = (txn.read_ts(), Vec::new());
+    let began = txn.read_ts();
+    let mut turns = Vec::new();
     for (database, before) in rows {
         if began < Timestamp::from_raw(before.tended_at).saturating_add(PERIOD) {
             continue;

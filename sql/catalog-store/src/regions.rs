@@ -164,7 +164,8 @@ pub async fn write(
 ) -> SqlResult<()> {
     let label = config.as_ref().map(|config| {
         let regions: Vec<String> = config.regions.iter().map(|it| quoted_identifier(it)).collect();
-        let (primary, regions) = (quoted_identifier(&config.primary), regions.join(", "));
+        let primary = quoted_identifier(&config.primary);
+        let regions = regions.join(", ");
         let goal = config.goal().name().to_ascii_uppercase();
         let text = format!("PRIMARY REGION {primary} REGIONS {regions} SURVIVE {goal} FAILURE");
         Comment { class: PG_DATABASE, text }

@@ -96,12 +96,15 @@ impl Renewals {
         [old, new]: [R; 2],
         unless: Option<Bytes>,
     ) -> bool {
-        let (env, expiry) = (&self.claims.env, old.expiry());
+        let env = &self.claims.env;
+        let expiry = old.expiry();
         if !self.accepts(expiry) {
             return false;
         }
-        let (id, expiry) = (env.rng.next_u64(), expiry.raw());
-        let (old, new) = (codec::encode(&old), codec::encode(&new));
+        let id = env.rng.next_u64();
+        let expiry = expiry.raw();
+        let old = codec::encode(&old);
+        let new = codec::encode(&new);
         let renewal = Renewal { id, key, old, new, expiry, unless };
         let answer = self.call.call(renewal.encode_to_vec().into(), TIMEOUT).await;
         answer.is_some_and(|ids| ids.chunks(size_of::<u64>()).any(|it| it == id.to_be_bytes()))
@@ -124,8 +127,8 @@ async fn apply(claims: &Claims, mut renewals: Vec<Renewal>) -> Result<Vec<u64>, 
                 keys.push(renewal.key.clone());
                 keys.extend(renewal.unless.clone());
             }
-            let (mut values, mut ids) =
-                (txn.read_many(&keys, Access::Plain).await?.into_iter(), Vec::new());
+            let mut values = txn.read_many(&keys, Access::Plain).await?.into_iter();
+            let mut ids = Vec::new();
             for renewal in renewals.iter() {
                 let is_same = values.next().flatten().as_ref() == Some(&renewal.old);
                 let is_barred = renewal.unless.is_some() && values.next().flatten().is_some();

@@ -154,7 +154,9 @@ mod tests {
     #[test]
     fn a_sequence_passes_every_known_value_and_stays_within_its_bounds() {
         let after = |increment, recovered, later: &[i64], gap| {
-            let (ty, min, max) = (SqlType::Int2, -1_000, 1_000);
+            let ty = SqlType::Int2;
+            let min = -1_000;
+            let max = 1_000;
             let sequence = SequenceDescriptor {
                 ty,
                 start: 0,

@@ -128,7 +128,9 @@ impl<'l> Wait<'l> {
         let since = leases.env().clock.monotonic();
         options.waiter.table = table.id.0;
         let detector = Detector::new(leases, options.waiter.clone());
-        let (idle_since, lease, ticket) = (None, None, None);
+        let idle_since = None;
+        let lease = None;
+        let ticket = None;
         Wait { leases, options, detector, since, pause: FIRST_PAUSE, idle_since, lease, ticket }
     }
 
@@ -253,7 +255,8 @@ async fn read_lock(
     options: &WaitOptions,
 ) -> Result<Option<HeldLock>, TxnError> {
     let holds = options.holds.iter().map(|id| options.waiter.holdings.cluster_id(*id));
-    let (limit, holds) = (options.limit, Arc::<[ClusterId]>::from_iter(holds));
+    let limit = options.limit;
+    let holds = Arc::<[ClusterId]>::from_iter(holds);
     // A change that is being committed has an intent on its schema lock row.
     let looked = leases.db().run(TxnOptions::waiting_at_most(limit), move |txn| {
         let holds = holds.clone();
@@ -514,7 +517,8 @@ impl SchemaLockGuard {
     /// pass it.
     pub async fn cutoff(&mut self) -> Result<(), TxnError> {
         self.is_cut_off = true;
-        let (table, owner) = (self.table, self.claim.owner);
+        let table = self.table;
+        let owner = self.claim.owner;
         let cut_off = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
             Box::pin(async move {
                 // Reading the schema lock orders the cutoff after it, as validity requires. An owner
@@ -549,7 +553,8 @@ pub fn release_in(txn: &mut TxnHandle, table: ClusterId) -> SqlResult<()> {
 
 impl Drop for SchemaLockGuard {
     fn drop(&mut self) {
-        let (table, is_cut_off) = (self.table, self.is_cut_off);
+        let table = self.table;
+        let is_cut_off = self.is_cut_off;
         // Another change may hold the schema lock by now, so each row's owner is checked.
         self.claim.release(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
@@ -613,7 +618,8 @@ async fn blockers(
 /// held at that level. Returns the [`blockers`], or `None` if the owner has lost it.
 async fn shut(guard: &SchemaLockGuard, level: Level) -> Result<Option<Vec<u64>>, TxnError> {
     let SchemaLockGuard { table, .. } = *guard;
-    let (leases, owner) = (&guard.leases, guard.claim.owner);
+    let leases = &guard.leases;
+    let owner = guard.claim.owner;
     let shut = leases.db().run_dated(TxnOptions::default(), move |txn| {
         Box::pin(async move {
             let found = held_lock(txn, table).await?.filter(|found| found.owner == owner);

@@ -88,7 +88,8 @@ impl SchemaNotices {
         if names.0 == 0 {
             return None;
         }
-        let (reports, env) = (self.reports.clone(), self.env.clone());
+        let reports = self.reports.clone();
+        let env = self.env.clone();
         Some(Box::pin(async move {
             let mut silent = call(&reports, reports.nodes(), names).await;
             if silent.is_empty() {
@@ -111,7 +112,8 @@ impl SchemaNotices {
 
 /// Returns the nodes that did not answer.
 async fn call(reports: &Reports, nodes: Vec<NodeId>, names: SchemaNames) -> Vec<NodeId> {
-    let (argument, mut calls) = (Bytes::copy_from_slice(&names.0.to_be_bytes()), Vec::new());
+    let argument = Bytes::copy_from_slice(&names.0.to_be_bytes());
+    let mut calls = Vec::new();
     for &node in &nodes {
         calls.push(reports.ask(node, REPORT, argument.clone(), TIMEOUT));
     }

@@ -101,7 +101,8 @@ fn linked_tables(object: &Descriptor) -> Vec<TableId> {
 
 /// Returns the hashes of all keys that match a descriptor.
 fn hashes_of(object: &Descriptor) -> BTreeSet<u64> {
-    let (schema, constraints) = (object.schema.as_str(), constraint_names(object));
+    let schema = object.schema.as_str();
+    let constraints = constraint_names(object);
     let mut keys = vec![Key::Name(schema, &object.name), Key::Schema(schema)];
     keys.extend(object.indexes().iter().map(|index| Key::Index(schema, &index.name)));
     keys.extend(constraints.iter().map(|name| Key::Constraint(schema, name)));

@@ -289,7 +289,8 @@ impl TxnCatalog {
 
     /// Describes the running statement.
     pub fn set_statement(&mut self, statement: Statement) {
-        (self.statement, self.change_level) = (statement, Level::Structure);
+        self.statement = statement;
+        self.change_level = Level::Structure;
     }
 
     /// Declares that the running statement changes descriptors only at this level. Returns the
@@ -403,7 +404,8 @@ impl TxnCatalog {
     pub fn release_all_leases(&mut self) {
         self.holder.holdings().leases.clear();
         self.overlay.used.clear();
-        (self.overlay.snapshot, self.overlay.is_whole) = (None, false);
+        self.overlay.snapshot = None;
+        self.overlay.is_whole = false;
     }
 }
 

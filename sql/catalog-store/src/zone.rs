@@ -121,7 +121,8 @@ pub fn invalid(text: impl Into<String>) -> SqlError {
 fn number(text: &str, allowed: std::ops::RangeInclusive<u64>) -> SqlResult<u64> {
     let number = text.trim().parse().ok().filter(|number| allowed.contains(number));
     number.ok_or_else(|| {
-        let (least, most) = (allowed.start(), allowed.end());
+        let least = allowed.start();
+        let most = allowed.end();
         invalid(format!("\"{text}\" is not an integer from {least} to {most}"))
     })
 }

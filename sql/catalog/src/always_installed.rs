@@ -68,7 +68,8 @@ fn qualifier(before: &str) -> Option<&str> {
 /// Lists the apparent uses of members. Strings count too, because a function may execute them, and a
 /// false match only adds an extension to a dump.
 pub fn mentions<'t>(functions: &Registry, text: &'t str) -> Vec<Mention<'t>> {
-    let (mut found, mut end) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut end = 0;
     while let Some(start) = text[end..].find(is_word).map(|at| end + at) {
         end = text[start..].find(|c| !is_word(c)).map_or(text.len(), |at| start + at);
         let word = &text[start..end];
@@ -76,7 +77,8 @@ pub fn mentions<'t>(functions: &Registry, text: &'t str) -> Vec<Mention<'t>> {
         if !is_call && !VIEWS.iter().any(|view| view.eq_ignore_ascii_case(word)) {
             continue;
         }
-        let (name, schema) = (word.to_ascii_lowercase(), qualifier(&text[..start]));
+        let name = word.to_ascii_lowercase();
+        let schema = qualifier(&text[..start]);
         let extension = match schema {
             Some(schema) if ObjectRef::parse(schema).is_some() => None,
             // PostgreSQL has this function both in `pg_catalog` and in the extension.

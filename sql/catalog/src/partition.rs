@@ -199,7 +199,8 @@ pub fn condition(table: &TableDescriptor, bound: &Bound) -> Option<String> {
     let (name, ty) = parts.first()?;
     match bound {
         Bound::Hash { modulus, remainder } => {
-            let (id, key) = (table.id.0, list(parts.iter().map(|(name, _)| name.clone())));
+            let id = table.id.0;
+            let key = list(parts.iter().map(|(name, _)| name.clone()));
             Some(format!("satisfies_hash_partition('{id}'::oid, {modulus}, {remainder}, {key})"))
         }
         Bound::List(values) => Some(in_list(name, &values.iter().collect::<Vec<_>>(), *ty)),
@@ -209,7 +210,8 @@ pub fn condition(table: &TableDescriptor, bound: &Bound) -> Option<String> {
             Some(joined(all, "AND"))
         }
         Bound::Default => {
-            let (mut values, mut ranges) = (Vec::new(), Vec::new());
+            let mut values = Vec::new();
+            let mut ranges = Vec::new();
             for other in others {
                 match other {
                     Bound::List(more) => values.extend(more),

@@ -304,7 +304,8 @@ pub fn not_null_name(owner: &Descriptor, column: &str) -> String {
     {
         return name.to_owned();
     }
-    let (mut name, mut number) = (generated_name(&owner.name, column, "not_null"), 0);
+    let mut name = generated_name(&owner.name, column, "not_null");
+    let mut number = 0;
     while is_taken(&name) || holder(&name).is_some() {
         number += 1;
         name = generated_name(&owner.name, column, &format!("not_null{number}"));
@@ -317,7 +318,8 @@ pub fn generated_name(table: &str, columns: &str, suffix: &str) -> String {
     let separator = if columns.is_empty() { "" } else { "_" };
     let room = MAX_NAME - suffix.len() - 1 - separator.len();
     let for_columns = columns.len().min(room.saturating_sub(table.len()).max(room / 2));
-    let (table, columns) = (cut_bytes(table, room - for_columns), cut_bytes(columns, for_columns));
+    let table = cut_bytes(table, room - for_columns);
+    let columns = cut_bytes(columns, for_columns);
     format!("{table}{separator}{columns}_{suffix}")
 }
 

@@ -40,7 +40,8 @@ async fn rebind(
 
 /// Returns the bodies that may use a relation or one of its descendants.
 pub(crate) async fn using(cx: &mut CatalogEditor<'_>, relation: TableId) -> SqlResult<Vec<Body>> {
-    let (mut pending, mut users) = (vec![relation], BTreeSet::new());
+    let mut pending = vec![relation];
+    let mut users = BTreeSet::new();
     while let Some(id) = pending.pop() {
         let table = Catalog::of(cx).table_by_id(id).await?;
         let Some(table) = table else { continue };
@@ -56,7 +57,8 @@ pub(crate) async fn using(cx: &mut CatalogEditor<'_>, relation: TableId) -> SqlR
             if routine.is_bound
                 && let Some(bound) = rebind(cx, group.routine_name(), routine, None).await?
             {
-                let (group, routine) = (group.clone(), routine.clone());
+                let group = group.clone();
+                let routine = routine.clone();
                 bodies.push(Body { group, routine, columns: bound.columns });
             }
         }

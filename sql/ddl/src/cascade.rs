@@ -522,7 +522,8 @@ async fn remove_part(cx: &mut DataEditor<'_>, table: TableId, part: &Part) -> Sq
                 let moves = (at..table.checks.len())
                     .map(|to| (system::check_oid(&old, to + 1), system::check_oid(&table, to)));
                 let moves: Vec<_> = moves.filter(|(from, to)| from != to).collect();
-                let (database, dropped) = (cx.session.engine.database, system::check_oid(&old, at));
+                let database = cx.session.engine.database;
+                let dropped = system::check_oid(&old, at);
                 comments::remove_existing(&mut cx.open.txn, database, (dropped, 0)).await?;
                 comments::shift(&mut cx.open.txn, database, &moves).await?;
                 cx.open.catalog.forget_comments();
@@ -549,7 +550,8 @@ async fn remove_part(cx: &mut DataEditor<'_>, table: TableId, part: &Part) -> Sq
 /// Removes a function, and its descriptor with the last overload.
 async fn remove_routine(cx: &mut CatalogEditor<'_>, group: &Descriptor, oid: u32) -> SqlResult<()> {
     let old = object_locks::lock_for_drop(cx, group).await?;
-    let (mut catalog, mut new) = (Catalog::of(cx), old.clone());
+    let mut catalog = Catalog::of(cx);
+    let mut new = old.clone();
     new.overloads_mut()?.retain(|routine| routine.oid != oid);
     new.rights.parts.remove(&oid);
     catalog.forget_comment(oid).await?;

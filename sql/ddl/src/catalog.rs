@@ -35,7 +35,8 @@ impl<'a> Catalog<'a> {
         &mut self,
         check: impl Fn(&dyn Objects) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        let (mut binding, mut unsettled) = (Binding::for_check(self.store), 0);
+        let mut binding = Binding::for_check(self.store);
+        let mut unsettled = 0;
         loop {
             let result = check(&Definitions::new(self.store, Some(&binding)));
             match self.store.confirm(self.txn, &mut binding, self.interrupt).await? {

@@ -137,7 +137,8 @@ pub(crate) async fn body(
     name: &str,
     routine: &mut RoutineDescriptor,
 ) -> SqlResult<()> {
-    let (reading, written) = (session_reading(cx), &*routine);
+    let reading = session_reading(cx);
+    let written = &*routine;
     let bound = cx.bind_with(&[], |env| bind::bind_body(name, written, &reading, None, env)).await;
     let bound = match bound {
         Err(error) if is_permanent(&error) => {
@@ -150,7 +151,8 @@ pub(crate) async fn body(
     };
     Box::pin(type_users::keep_labels(&mut Catalog::of(cx), &bound.constant_types)).await?;
     cx.check_definition(&bound.required_privileges, false).await?;
-    (routine.text, routine.is_bound) = (bound.text, true);
+    routine.text = bound.text;
+    routine.is_bound = true;
     Ok(())
 }
 
@@ -237,7 +239,8 @@ pub(crate) async fn bound_among(
     users: &[Descriptor],
     is_wanted: &(dyn Fn(&BoundDefinition) -> bool + Sync),
 ) -> SqlResult<Vec<(Descriptor, Site)>> {
-    let (mut found, reading) = (Vec::new(), ConstantMode::Stored(None));
+    let mut found = Vec::new();
+    let reading = ConstantMode::Stored(None);
     for user in users {
         for (site, text) in user.definitions() {
             let bind = |env: &bind::Environment<'_>| {
@@ -357,7 +360,8 @@ pub(crate) async fn spelling(
     new: UserType,
     word: &str,
 ) -> SqlResult<(Vec<TableId>, bool)> {
-    let (mut found, mut admits_users) = (Vec::new(), true);
+    let mut found = Vec::new();
+    let mut admits_users = true;
     for user in mentioning(&mut Catalog::of(cx), word).await? {
         let converted = rebind(cx, &user, Some(new)).await?;
         if converted.differs {
@@ -439,7 +443,8 @@ pub(crate) async fn users_of_rows(
     table: &Table,
 ) -> SqlResult<Vec<Descriptor>> {
     let oid = system::row_type(table);
-    let (mut pending, mut users) = (vec![Descriptor::from(table)], BTreeMap::new());
+    let mut pending = vec![Descriptor::from(table)];
+    let mut users = BTreeMap::new();
     while let Some(source) = pending.pop() {
         let mut found = Vec::new();
         if source.routines().is_empty() {

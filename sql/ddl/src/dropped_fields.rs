@@ -43,7 +43,8 @@ impl Narrowed {
                 self.converted(relabelled(value, over), over)?.map(|it| relabelled(it, to))
             }
             SqlType::Composite(row) => {
-                let (is_narrowed, mut fields) = (row.oid() == self.ty.oid(), Vec::new());
+                let is_narrowed = row.oid() == self.ty.oid();
+                let mut fields = Vec::new();
                 let row = row.get();
                 for (at, field) in row.fields.iter().enumerate() {
                     if !is_narrowed || self.kept.contains(&at) {
@@ -64,7 +65,8 @@ impl Narrowed {
 
     /// Gives a relation's columns the new type, and converts their stored values.
     pub(crate) async fn apply(&self, cx: &mut DataEditor<'_>, user: TableId) -> SqlResult<()> {
-        let (old, oid) = (cx.follow_change(user).await?, self.ty.oid());
+        let old = cx.follow_change(user).await?;
+        let oid = self.ty.oid();
         if old.family.partitioning.iter().flat_map(|by| &by.key).any(|part| part.ty.holds(oid)) {
             return Err(self.refusal(&old, "is partitioned by"));
         }
@@ -75,7 +77,8 @@ impl Narrowed {
                 values.push(Expr::Slot(slot, from));
                 continue;
             }
-            (column.ty, column.missing) = (self.applied_to(from)?, None);
+            column.ty = self.applied_to(from)?;
+            column.missing = None;
             let value = self.converted(Expr::Slot(slot, from), from)?;
             if value.is_none() {
                 obstacle = Some("stores arrays or ranges of");
@@ -136,7 +139,8 @@ impl RowUsers {
     }
 
     async fn of(cx: &mut CatalogEditor<'_>, before: Table) -> SqlResult<RowUsers> {
-        let (old, oid) = (system::type_of_rows(&before)?, system::row_type(&before));
+        let old = system::type_of_rows(&before)?;
+        let oid = system::row_type(&before);
         let types = type_users::types_over(&mut Catalog::of(cx), &before).await?;
         // The positions of the fields in an outdated copy are unknown.
         let is_behind =

@@ -42,7 +42,8 @@ pub(crate) fn shown_key(
     columns: impl Iterator<Item = ColumnId>,
     values: &[Datum],
 ) -> String {
-    let (mut names, mut shown) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut shown = Vec::new();
     for (at, value) in columns.filter_map(|id| table.position(id)).zip(values) {
         names.push(table.display_name(&table.columns[at]));
         shown.push(value.to_text(table.columns[at].ty, &TextFormat::UTC));

@@ -45,7 +45,8 @@ pub(crate) async fn lock_when_unused(
     ids: &[TableId],
     level: Level,
 ) -> SqlResult<()> {
-    let (engine, pid) = (cx.session.engine.clone(), cx.session.connection_id);
+    let engine = cx.session.engine.clone();
+    let pid = cx.session.connection_id;
     let only_writers = level != Level::Structure;
     let users = Box::new(move |id| monitoring::users_of(engine.clone(), id, only_writers, pid));
     cx.open.catalog.lock_when_unused(&mut cx.open.txn, cx.schema_locks, ids, level, users).await

@@ -25,7 +25,8 @@ pub(crate) async fn resolve<T: Send>(
     let role = cx.current_role.clone();
     let stored = if role.bound.is_some() { cx.roles().await? } else { None };
     let roles = stored.as_ref().and_then(Descriptor::roles);
-    let (settings, database) = (cx.session.settings.present(), cx.session.database);
+    let settings = cx.session.settings.present();
+    let database = cx.session.database;
     let result = Mutex::new(None);
     let run = |environment: &Environment<'_>| {
         let found = check(&Resolver { environment, role: &role, roles, settings, database })?;

@@ -38,7 +38,8 @@ pub(crate) async fn follow(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlRes
     if types.is_empty() {
         return Ok(());
     }
-    let (old, new) = (system::type_of_rows(before)?, system::type_of_rows(&now)?);
+    let old = system::type_of_rows(before)?;
+    let new = system::type_of_rows(&now)?;
     let SqlType::Composite(rows) = new else { return Ok(()) };
     if !old.is_other_version_of(new) {
         return Ok(());

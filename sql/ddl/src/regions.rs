@@ -73,7 +73,8 @@ pub(crate) async fn set(
     old: Option<RegionConfig>,
     new: Option<RegionConfig>,
 ) -> SqlResult<()> {
-    let (db, txn) = (&cx.session.engine.db, &mut cx.open.txn);
+    let db = &cx.session.engine.db;
+    let txn = &mut cx.open.txn;
     let nodes = regions::localities(db).await?;
     let homes = regions::homes(&descriptors(db, txn, database).await?);
     for (region, table) in &homes {

@@ -112,7 +112,8 @@ fn outdated_value(catalog: &Catalog<'_>) -> SqlError {
 fn lacks_constraint(copy: UserType, current: UserType) -> bool {
     match (copy, current) {
         (UserType::Domain(old), UserType::Domain(new)) if copy == current => {
-            let (old, new) = (old.get(), new.get());
+            let old = old.get();
+            let new = new.get();
             new.not_null && !old.not_null
                 || new.checks.iter().any(|check| old.checks.iter().all(|it| it.oid != check.oid))
         }
@@ -131,7 +132,8 @@ pub(crate) async fn keep_labels(catalog: &mut Catalog<'_>, types: &[SqlType]) ->
         if used.is_same_version(current) {
             continue;
         }
-        let (used, current) = (used.get(), current.get());
+        let used = used.get();
+        let current = current.get();
         if !used.labels.iter().all(|label| current.labels.contains(label)) {
             return Err(concurrent_change());
         }
@@ -165,7 +167,8 @@ pub(crate) async fn types_over(
     catalog: &mut Catalog<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<Vec<Descriptor>> {
-    let (place, mut found) = (table.database.place(TableId(system::row_type(table))), Vec::new());
+    let place = table.database.place(TableId(system::row_type(table)));
+    let mut found = Vec::new();
     for id in links::views(catalog.txn, place).await? {
         found.extend(catalog.descriptor_by_id(id).await?);
     }
@@ -216,7 +219,8 @@ pub(crate) async fn renew_rows(
     let Some(now) = Catalog::of(cx).table_by_id(before.id).await? else {
         return Ok(renewed);
     };
-    let (old, new) = (system::type_of_rows(before)?, system::type_of_rows(&now)?);
+    let old = system::type_of_rows(before)?;
+    let new = system::type_of_rows(&now)?;
     let (SqlType::Composite(old), SqlType::Composite(new)) = (old, new) else {
         return Err(SqlError::internal("row type is not composite"));
     };
@@ -294,7 +298,8 @@ pub(crate) fn rows_used(table: &Table, user: &Table, column: &str) -> SqlError {
 
 /// Returns the error for a change that a type over the table's row type cannot follow.
 pub(crate) fn type_in_use(table: &Table, ty: &Descriptor) -> SqlError {
-    let (table, ty) = (&table.name, &ty.name);
+    let table = &table.name;
+    let ty = &ty.name;
     not_supported(format!("cannot alter table \"{table}\" because type {ty} uses its row type"))
         .hint("Drop the type, and create it again after the change.")
 }

@@ -23,7 +23,8 @@ impl Membership {
         let Some(publications) = catalog.descriptor(NO_SCHEMA, DESCRIPTOR_NAME).await? else {
             return Ok(None);
         };
-        let (mut all, mut next) = (Vec::new(), Some(id));
+        let mut all = Vec::new();
+        let mut next = Some(id);
         while let Some(id) = next {
             let Some(table) = catalog.table_by_id(id).await? else { return Ok(None) };
             next = table.family.parents.first().copied().filter(|_| table.family.is_partition);
@@ -88,7 +89,8 @@ impl Membership {
 pub(crate) async fn written_tables(
     cx: &mut CatalogEditor<'_>,
 ) -> SqlResult<Vec<(TableId, Membership)>> {
-    let (ids, mut written) = (Vec::from_iter(cx.open.catalog.statistics.written_tables()), vec![]);
+    let ids = Vec::from_iter(cx.open.catalog.statistics.written_tables());
+    let mut written = vec![];
     if !ids.is_empty() && Catalog::of(cx).descriptor(NO_SCHEMA, DESCRIPTOR_NAME).await?.is_some() {
         // The transaction's notes then keep the descriptors of each change (SCHEMA-NOTES-1).
         let has_notes = cx.open.txn.writes().last_change > 0;
@@ -109,7 +111,8 @@ pub(crate) async fn record(
     for (id, before) in written {
         // The decoder sends a dropped table's writes without a mark.
         let Some(after) = Membership::of(cx, id).await? else { continue };
-        let (catalog, txn) = (&mut cx.open.catalog, &mut cx.open.txn);
+        let catalog = &mut cx.open.catalog;
+        let txn = &mut cx.open.txn;
         let marked = Membership(catalog.unpublished(txn, id).await?);
         if marked.0.is_empty() && !before.is_kept_in(&after) {
             catalog.mark_unpublished(txn, id, &before.for_mark()).await?;

@@ -196,7 +196,8 @@ pub(crate) async fn inherit(
     let Some(child) = catalog.table_by_id(child).await? else { return Ok(()) };
     let parts = child.indexes.iter().filter_map(|index| index.parent);
     for oid in [parent.id.0].into_iter().chain(parts).collect::<Vec<_>>() {
-        let (none, rule) = (ZoneConfig::default(), rule_of(catalog, parent, oid).await?);
+        let none = ZoneConfig::default();
+        let rule = rule_of(catalog, parent, oid).await?;
         if rule != none {
             pass_to(catalog, (parent, oid), &child, [&none, &rule]).await?;
         }
@@ -247,7 +248,8 @@ pub(crate) async fn publish_existing(
 /// Turns the `zone` storage parameter of a table's indexes into their zone configurations.
 pub(crate) async fn apply_index_options(cx: &mut CatalogEditor<'_>, id: TableId) -> SqlResult<()> {
     let old = cx.begin_change(id).await?;
-    let (mut table, mut labels) = ((*old).clone(), Vec::new());
+    let mut table = (*old).clone();
+    let mut labels = Vec::new();
     for index in table.indexes.iter_mut().chain(&mut table.building) {
         for (_, label) in index.options.extract_if(.., |(name, _)| name == "zone") {
             let name = Name {
@@ -292,7 +294,8 @@ fn check_voters(terms: &ResolvedZoneConfig) -> SqlResult<()> {
 /// Resolves a statement's target zone.
 #[txn::boxed]
 pub async fn resolve(cx: &mut CatalogEditor<'_>, of: &ZoneTarget) -> SqlResult<Zone> {
-    let (all, data) = (Bytes::new(), Bytes::from(row::database_prefix(cx.session.engine.database)));
+    let all = Bytes::new();
+    let data = Bytes::from(row::database_prefix(cx.session.engine.database));
     let end = Bytes::from_static(&[0xff]);
     Ok(match of {
         ZoneTarget::All => Zone {

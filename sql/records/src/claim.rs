@@ -66,7 +66,8 @@ impl Kind {
     pub const WAIT: Kind = Kind::new("schema wait", 4, 1);
 
     const fn new(name: &'static str, lifetime: u64, interval: u64) -> Kind {
-        let (lifetime, interval) = (Duration::from_secs(lifetime), Duration::from_secs(interval));
+        let lifetime = Duration::from_secs(lifetime);
+        let interval = Duration::from_secs(interval);
         Kind { name, lifetime, interval }
     }
 
@@ -211,8 +212,10 @@ impl Claim {
 
     /// Renews a written heartbeat until the claim is lost or dropped.
     pub fn heartbeats(self: &Arc<Self>) -> BoxFuture<'static, ()> {
-        let (weak, deadline) = (Arc::downgrade(self), self.deadline.clone());
-        let (clock, interval) = (self.node.env.clock.clone(), self.kind.interval);
+        let weak = Arc::downgrade(self);
+        let deadline = self.deadline.clone();
+        let clock = self.node.env.clock.clone();
+        let interval = self.kind.interval;
         Box::pin(async move {
             let mut pause = interval;
             while clock.now() < deadline.get() {
@@ -240,7 +243,8 @@ impl Claim {
         + Send
         + 'static,
     ) {
-        let (db, term) = (self.node.db.clone(), self.term(Timestamp::ZERO));
+        let db = self.node.db.clone();
+        let term = self.term(Timestamp::ZERO);
         let cleanup = async move { db.run(options, move |txn| body(txn, term.clone())).await };
         self.node.clean_up(self.kind, Box::pin(cleanup));
     }
@@ -317,7 +321,8 @@ pub async fn expired<R: Record>(
 
 /// Deletes the expired claims among `rows`, which own nothing else, and returns the others.
 pub fn sweep<R: Record>(txn: &mut TxnHandle, rows: Vec<Row>) -> Result<Vec<(Bytes, R)>, TxnError> {
-    let (mut claims, read_ts) = (decode::<R>(rows)?, txn.read_ts());
+    let mut claims = decode::<R>(rows)?;
+    let read_ts = txn.read_ts();
     for (key, _) in claims.extract_if(.., |(_, record)| record.has_expired(read_ts)) {
         txn.delete(key)?;
     }

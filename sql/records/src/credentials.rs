@@ -63,7 +63,8 @@ pub enum Change {
 }
 
 async fn scan<M: Message + Default>(txn: &mut TxnHandle, kind: u8) -> Result<Vec<M>, TxnError> {
-    let (start, end) = (keys::credential(kind, ""), keys::credential(kind + 1, ""));
+    let start = keys::credential(kind, "");
+    let end = keys::credential(kind + 1, "");
     let rows = txn.scan(start, end, 2 * MAX_RECORDS).await?;
     rows.iter().map(|row| codec::decode_in_txn(&row.value)).collect()
 }
@@ -141,7 +142,8 @@ async fn merge(
     mut new: TokenRecord,
     now: u64,
 ) -> Result<SqlResult<()>, TxnError> {
-    let (mut old, mut others) = (None, 0);
+    let mut old = None;
+    let mut others = 0;
     for token in scan::<TokenRecord>(txn, TOKEN).await? {
         if token.id == new.id {
             old = Some(token);

@@ -530,7 +530,8 @@ pub async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
         scan(&mut db.begin(TxnOptions::default()), keys::ended_jobs(), 2 * MAX_ENDED).await?;
     ended.sort_by_key(|job| std::cmp::Reverse(job.modified));
     let mut txn = db.begin(TxnOptions::default());
-    let (mut targets, mut failures) = (BTreeSet::new(), BTreeSet::new());
+    let mut targets = BTreeSet::new();
+    let mut failures = BTreeSet::new();
     let kept = crate::share::kept(ended.iter().map(|job| job.role), MAX_ENDED);
     for (job, is_kept) in ended.iter().zip(kept) {
         let is_last_backup = targets.len() < MAX_LAST_BACKUPS

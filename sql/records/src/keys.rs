@@ -266,7 +266,8 @@ pub fn all_advisory() -> (Bytes, Bytes) {
 pub fn advisory_of(key: &[u8]) -> Option<(DatabaseId, AdvisoryKey)> {
     let (kind, rest) = key.get(2..)?.split_first()?;
     let (number, mark) = rest.split_first_chunk()?;
-    let (number, database) = (i64::from_be_bytes(*number), marked(mark)?);
+    let number = i64::from_be_bytes(*number);
+    let database = marked(mark)?;
     match kind {
         1 => Some((database, AdvisoryKey::One(number))),
         2 => Some((database, AdvisoryKey::Two((number >> 32) as i32, number as i32))),

@@ -87,10 +87,12 @@ impl Survey {
         if began < *fresh_until {
             return;
         }
-        let (mut txn, kinds) = (self.claims.db.begin(self.claims.with_timeout(TIMEOUT)), spans());
+        let mut txn = self.claims.db.begin(self.claims.with_timeout(TIMEOUT));
+        let kinds = spans();
         let asked = kinds.clone().map(|(_, (start, end))| start..end);
         let pages = txn.scan_spans(&asked, ROWS).await.unwrap_or_default();
-        let (mut absent, mut schedules) = (Vec::new(), None);
+        let mut absent = Vec::new();
+        let mut schedules = None;
         for ((work, _), (rows, unread)) in kinds.into_iter().zip(pages) {
             if rows.is_empty() && unread.is_none() {
                 absent.push(work);

@@ -231,11 +231,13 @@ impl TransactionId {
     /// with 40001 if an inquiry or a snapshot has reported the transaction as ended.
     #[txn::boxed]
     pub async fn join_commit(&self, db: &Db, txn: &mut TxnHandle, now: Timestamp) -> SqlResult<()> {
-        let (database, id) = (self.database, self.id);
+        let database = self.database;
+        let id = self.id;
         if !self.may_write {
             return Ok(());
         }
-        let (key, expiry) = (outcome_key(database, id), expiry_of(id));
+        let key = outcome_key(database, id);
+        let expiry = expiry_of(id);
         if !is_tracked(id) || now >= expiry {
             // The outcome may have been deleted, but `txn` holds back the collection of its history.
             let mut past = db.begin(TxnOptions { as_of: Some(expiry), ..TxnOptions::default() });
@@ -334,7 +336,8 @@ impl TransactionIds {
                     lock(&self.issued).slots.insert((period_of(stem), database), slot);
                 }
                 Ok(Some(slot)) => {
-                    let (id, mut issued) = (stem | TRACKED | u64::from(slot), lock(&self.issued));
+                    let id = stem | TRACKED | u64::from(slot);
+                    let mut issued = lock(&self.issued);
                     // The floor may have risen meanwhile (ID-SNAPSHOT-1).
                     if millisecond_of(id) >= issued.ledger.floor(database) {
                         issued.running.insert(id, database);
@@ -363,7 +366,8 @@ impl TransactionIds {
         may_write: bool,
         may_track: bool,
     ) -> Result<u64, Lack> {
-        let (env, mut issued) = (&self.claims.env, lock(&self.issued));
+        let env = &self.claims.env;
+        let mut issued = lock(&self.issued);
         issued.forget(env.clock.now());
         let may_take = may_track && env.clock.monotonic() >= issued.paused_until;
         let start = millisecond_of(began.raw()).max(issued.ledger.floor(database));
@@ -394,7 +398,9 @@ impl TransactionIds {
         let process = *lock(&self.issued).ledger.process.get_or_insert_with(|| env.rng.next_u64());
         let issuer = codec::encode(&Issuer { node: env.node_id.0, process });
         let attempt = db.run_dated(self.claims.with_timeout(SLOT_TIMEOUT), |txn| {
-            let (holder, issuer, rng) = (holder.clone(), issuer.clone(), env.rng.clone());
+            let holder = holder.clone();
+            let issuer = issuer.clone();
+            let rng = env.rng.clone();
             Box::pin(async move {
                 for _ in 0..SLOT_PROBES {
                     let slot = rng.below(SLOTS) as u16;
@@ -466,10 +472,12 @@ impl TransactionIds {
     /// Returns true once in each period. A process may live for less than that, so its first slot
     /// makes a sweep due too.
     pub fn is_sweep_due(&self) -> bool {
-        let (now, mut issued) = (self.claims.env.clock.monotonic(), lock(&self.issued));
+        let now = self.claims.env.clock.monotonic();
+        let mut issued = lock(&self.issued);
         let is_due = now >= issued.swept + PERIOD || !issued.slots.is_empty() && !issued.has_swept;
         if is_due {
-            (issued.swept, issued.has_swept) = (now, true);
+            issued.swept = now;
+            issued.has_swept = true;
         }
         is_due
     }
@@ -506,7 +514,8 @@ async fn decide(
 /// transaction must record for deletion (TRANSACTION-ID-4).
 pub async fn expire(txn: &mut TxnHandle) -> Result<BTreeSet<Bytes>, TxnError> {
     let first_kept = period_of(txn.read_ts().saturating_sub(RETENTION + DELETION_DELAY).raw());
-    let (start, end) = (keys::transaction_slot(0, 0), keys::transaction_slot(first_kept, 0));
+    let start = keys::transaction_slot(0, 0);
+    let end = keys::transaction_slot(first_kept, 0);
     let mut prefixes = BTreeSet::new();
     for slot in txn.scan(start, end, MAX_SWEPT).await? {
         let holder: Holder = codec::decode(&slot.value).map_err(codec::invalid)?;

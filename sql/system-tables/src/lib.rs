@@ -6,7 +6,8 @@ macro_rules! add_row {
     ($rows:ident, [$(($name:literal, $value:expr $(,)?)),* $(,)?]) => {{
         static NAMES: &[&str] = &[$($name),*];
         let slots = $rows.slots_of(NAMES);
-        let (mut slots, mut row) = (slots.iter(), $rows.blank.clone());
+let mut slots = slots.iter();
+let mut row = $rows.blank.clone();
         $(if let Some(Some(slot)) = slots.next() {
             row[*slot] = $value;
         })*

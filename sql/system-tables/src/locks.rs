@@ -12,7 +12,8 @@ use super::{Builder, SystemTables, text};
 pub(super) fn rows(tables: &SystemTables<'_>, rows: &mut Builder<'_>) {
     tables.locks.iter().for_each(|lock| advisory_lock(rows, lock));
     let Some(cluster) = &tables.cluster else { return };
-    let (mut pages, mut listed) = (BTreeMap::new(), BTreeSet::new());
+    let mut pages = BTreeMap::new();
+    let mut listed = BTreeSet::new();
     for lock in cluster.locks.iter().filter(|lock| lock.kind != "advisory") {
         // Numbering the keys lets a query join waiters to holders, without revealing any key.
         let next = pages.len() as i32;

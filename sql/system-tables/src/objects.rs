@@ -290,7 +290,8 @@ impl SystemTables<'_> {
         let mut namespaces = Namespaces::default();
         // Casts have no stored OIDs, so number them from PostgreSQL's first one.
         for (cast, oid) in registry().all_casts().into_iter().zip(10_000..) {
-            let (from, to) = (cast.from.oid(), cast.to.oid());
+            let from = cast.from.oid();
+            let to = cast.to.oid();
             if namespaces.of(ctx, from)?.and(namespaces.of(ctx, to)?).is_none() {
                 continue;
             }

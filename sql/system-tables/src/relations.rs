@@ -136,7 +136,8 @@ fn as_relation(composite: &Descriptor) -> TableDescriptor {
             columns.push(ColumnDescriptor::new(ColumnId(id), &*field.name, field.ty));
         }
     }
-    let (id, kind) = (composite.id, RelationKind::Virtual);
+    let id = composite.id;
+    let kind = RelationKind::Virtual;
     let mut table = TableDescriptor::new(id, &composite.schema, &composite.name, kind);
     table.rights = composite.rights.clone();
     table.with_columns(columns)
@@ -373,7 +374,8 @@ fn dropped_attribute(rows: &mut Builder<'_>, table: &TableDescriptor, number: u1
 
 fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let parents = rows.parents(table);
-    let (mut next, is_wanted) = (1, rows.may_have("attrelid", table.id.0));
+    let mut next = 1;
+    let is_wanted = rows.may_have("attrelid", table.id.0);
     for column in visible(table).filter(|_| is_wanted) {
         // Clients expect a row for every number. Hidden columns leave gaps too.
         (next..column.id.0).for_each(|number| dropped_attribute(rows, table, number));
@@ -420,7 +422,8 @@ fn index_attribute_name(column: &ColumnDescriptor, earlier: &[String]) -> String
         Some(expression) => sql_parse::index_column_name(expression),
         None => column.name.clone(),
     };
-    let (mut name, mut number) = (base.clone(), 0);
+    let mut name = base.clone();
+    let mut number = 0;
     while earlier.contains(&name) {
         number += 1;
         name = format!("{base}{number}");

@@ -9,7 +9,8 @@ pub(super) fn rows(tables: &SystemTables<'_>, cluster: &Snapshot, rows: &mut Bui
     let zeros = rows.zeros();
     for statement in cluster.statements.values() {
         let millis = |micros: f64| Datum::Float8(micros / 1_000.0);
-        let (calls, total) = (statement.calls as f64, statement.total_micros as f64);
+        let calls = statement.calls as f64;
+        let total = statement.total_micros as f64;
         let variance = statement.squared_micros / calls - (total / calls).powi(2);
         let is_shown = tables.may_see(statement.role);
         let has_plan = is_shown && !statement.plan.is_empty();

@@ -119,7 +119,8 @@ fn relation(rows: &mut Builder<'_>, table: &TableDescriptor, kind: &str, cluster
             rows.add(&own)
         }
         ("tables", false) if !is_view(table) => {
-            let (direct, indexed) = (total(0, 0), total(1, u32::MAX));
+            let direct = total(0, 0);
+            let indexed = total(1, u32::MAX);
             let summary = rows.summary(table);
             let time = |unix_ms: Option<u64>| {
                 unix_ms.map_or(Datum::Null, |ms| Datum::TimestampTz((ms as i64 - EPOCH_MS) * 1_000))

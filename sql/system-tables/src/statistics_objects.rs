@@ -122,7 +122,8 @@ fn of_groups(
     if groups.is_empty() && parts.iter().all(|(_, number)| *number > 0) {
         return Ok(None);
     }
-    let (mut counts, mut dependencies) = (Vec::new(), Vec::new());
+    let mut counts = Vec::new();
+    let mut dependencies = Vec::new();
     for (places, group) in &groups {
         let numbers: Vec<String> = places.iter().map(|at| parts[*at].1.to_string()).collect();
         let numbers = numbers.join(", ");
@@ -164,8 +165,10 @@ fn combinations(
     parts: &[(ColumnId, i32)],
     ctx: &EvalContext<'_>,
 ) -> SqlResult<[(&'static str, Datum); 4]> {
-    let (format, common) = (ctx.text_format(), &group.common);
-    let (mut values, mut nulls) = (Vec::new(), Vec::new());
+    let format = ctx.text_format();
+    let common = &group.common;
+    let mut values = Vec::new();
+    let mut nulls = Vec::new();
     for combination in common {
         ctx.interrupt.spend(parts.len() as u32)?;
         let shown = parts.iter().filter_map(|(id, _)| {

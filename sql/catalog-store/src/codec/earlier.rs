@@ -48,7 +48,8 @@ fn renew_path(path: &mut String) {
         is_quoted ^= sign == '"';
         sign == ',' && !is_quoted
     });
-    let (mut names, mut count) = (Vec::new(), 0);
+    let mut names = Vec::new();
+    let mut count = 0;
     for part in parts.map(str::trim).filter(|part| !part.is_empty()) {
         count += 1;
         match part.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
@@ -79,7 +80,8 @@ pub(crate) struct Words<'t> {
 
 impl<'t> Words<'t> {
     pub(crate) fn of(text: &'t str) -> Self {
-        let (mut words, mut at) = (Vec::new(), 0);
+        let mut words = Vec::new();
+        let mut at = 0;
         while let Some(token) = tokens(&text[at..]).next() {
             let rest = &text[at..];
             let until = |end: &str| rest.find(end).map_or(rest.len(), |found| found + end.len());
@@ -147,7 +149,8 @@ impl<'t> Words<'t> {
         edits.first()?;
         edits.sort();
         edits.dedup_by_key(|edit| edit.0);
-        let (mut result, mut copied) = (String::new(), 0);
+        let mut result = String::new();
+        let mut copied = 0;
         for (at, new) in &edits {
             let (offset, old) = self.words[*at];
             result.extend([&self.text[copied..offset], new.as_str()]);
@@ -183,7 +186,8 @@ impl<'t> Words<'t> {
 
     /// Returns the positions within the parentheses at `open` that no further ones enclose.
     pub(crate) fn top_level(&self, open: usize) -> Vec<usize> {
-        let (mut found, mut depth) = (Vec::new(), 0_usize);
+        let mut found = Vec::new();
+        let mut depth = 0_usize;
         for at in open + 1..self.words.len() {
             match self.near(at, 0) {
                 "(" | "[" => depth += 1,
@@ -205,7 +209,8 @@ impl<'t> Words<'t> {
             };
             inner.iter().copied().find(is_it)
         };
-        let (from, length) = (find("from", [".", "distinct"]), find("for", [".", "collation"]));
+        let from = find("from", [".", "distinct"]);
+        let length = find("for", [".", "collation"]);
         // `INSERT INTO substr (SELECT a FROM t)` names a table.
         if from.or(length).is_none() || self.has(at, 2, &["select"]) {
             return;
@@ -225,12 +230,14 @@ impl<'t> Words<'t> {
             if !self.near(at, 0).starts_with('\'') || !self.has(at, 1, &["collate"]) {
                 continue;
             }
-            let (mut before, mut after) = (-1, if self.has(at, 3, &["."]) { 5 } else { 3 });
+            let mut before = -1;
+            let mut after = if self.has(at, 3, &["."]) { 5 } else { 3 };
             while self.has(at, before, &["("])
                 && self.has(at, after, &[")"])
                 && !at.checked_add_signed(before - 1).is_some_and(|it| self.may_be_function(it))
             {
-                (before, after) = (before - 1, after + 1);
+                before = before - 1;
+                after = after + 1;
             }
             if self.has(at, before - 1, &["|", "|"]) || self.has(at, after, &["|", "|"]) {
                 self.edits.push((at, format!("{}::text", self.near(at, 0))));

@@ -60,7 +60,8 @@ pub(super) fn encode(descriptor: &Descriptor) -> Option<StoredPublications> {
     let stored = all.iter().cloned().map(|publication| {
         let Publication { oid, name, owner, all_tables, schemas, actions, via_root } = publication;
         let schemas = schemas.into_iter().map(|it| StoredSchema { oid: it.oid, name: it.name });
-        let (schemas, actions) = (schemas.collect(), actions.0.into());
+        let schemas = schemas.collect();
+        let actions = actions.0.into();
         StoredPublication { oid, name, owner, all_tables, schemas, actions, via_root }
     });
     Some(StoredPublications { all: stored.collect() })
@@ -70,7 +71,8 @@ pub(super) fn decode(stored: StoredPublications) -> Vec<Publication> {
     let decoded = stored.all.into_iter().map(|stored| {
         let StoredPublication { oid, name, owner, all_tables, schemas, actions, via_root } = stored;
         let schemas = schemas.into_iter().map(|it| PublishedSchema { oid: it.oid, name: it.name });
-        let (schemas, actions) = (schemas.collect(), Actions(actions as u8));
+        let schemas = schemas.collect();
+        let actions = Actions(actions as u8);
         Publication { oid, name, owner, all_tables, schemas, actions, via_root }
     });
     decoded.collect()

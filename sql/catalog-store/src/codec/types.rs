@@ -201,7 +201,8 @@ pub(super) fn enum_of(ty: SqlType) -> Option<Handle<EnumType>> {
 pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
     let made = UserType::of(element_of(ty))?;
     let Identity { oid, array_oid, schema, name } = made.identity();
-    let (schema, name) = (schema.into_owned(), name.into_owned());
+    let schema = schema.into_owned();
+    let name = name.into_owned();
     let mut encoded = StoredUserType { oid, array_oid, schema, name, ..StoredUserType::default() };
     match made {
         UserType::Enum(_) => return None,

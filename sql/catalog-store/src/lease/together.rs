@@ -55,7 +55,8 @@ impl Leases {
         database: DatabaseId,
         ids: &mut dyn Iterator<Item = TableId>,
     ) -> Vec<TableId> {
-        let (soon, state) = (self.usable_end(), self.state());
+        let soon = self.usable_end();
+        let state = self.state();
         let lacks = |id: &TableId| {
             state.held.cached.get(&database.place(*id).cluster_id()).is_none_or(|it| it.end <= soon)
         };
@@ -67,7 +68,8 @@ impl Leases {
         if ids.is_empty() {
             return;
         }
-        let (soon, mut state) = (self.usable_end(), self.state());
+        let soon = self.usable_end();
+        let mut state = self.state();
         let new = ids.iter().filter(|id| state.busy.insert(database.place(**id).cluster_id()));
         let new: Vec<u32> = new.map(|id| id.0).collect();
         if new.is_empty() {
@@ -77,14 +79,16 @@ impl Leases {
         drop(state);
         for ids in new.chunks(MAX_REQUESTED) {
             ids.iter().for_each(|id| self.prefetch_statistics(database.place(TableId(*id))));
-            let (terms, names) = (self.terms(database), Vec::new());
+            let terms = self.terms(database);
+            let names = Vec::new();
             self.begin_order(Order { terms, ids: ids.to_vec(), held: held.clone(), names });
         }
     }
 
     /// As [`Leases::want_together`], for the descriptors with these name keys.
     fn want_named(self: &Arc<Self>, database: DatabaseId, names: &[Bytes]) {
-        let (soon, mut state) = (self.usable_end(), self.state());
+        let soon = self.usable_end();
+        let mut state = self.state();
         let names = names.iter().take(MAX_REQUESTED);
         let names: Vec<Bytes> =
             names.filter(|name| state.busy_names.insert(Bytes::clone(name))).cloned().collect();
@@ -121,7 +125,8 @@ impl Leases {
             ids: ids.iter().take(MAX_REQUESTED).map(|id| id.0).collect(),
             names: names.iter().take(MAX_REQUESTED).cloned().collect(),
         };
-        let (reports, encoded) = (self.db().reports().clone(), announcement.encode_to_vec());
+        let reports = self.db().reports().clone();
+        let encoded = announcement.encode_to_vec();
         let task = async move {
             drop(reports.ask(node, ANNOUNCE, encoded.into(), ANNOUNCE_TIMEOUT).await);
         };
@@ -157,7 +162,8 @@ impl Leases {
         if !nearby::lacks_regions(self.db(), self.env(), database) {
             return None;
         }
-        let (names, now) = (names(), self.env().clock.now());
+        let names = names();
+        let now = self.env().clock.now();
         let leased = names.iter().filter(|it| self.id_of(database, &it.0, &it.1, now).is_some());
         let leased: Vec<&String> = leased.map(|(_, name)| name).collect();
         let wanted = names.iter().filter(|(_, name)| !leased.contains(&name));
@@ -191,7 +197,8 @@ impl Leases {
         let Granted { descriptors, read_at } = Granted::decode(granted).ok()?;
         // The versions are current from their read timestamp until `end` (SCHEMA-LEASE-9).
         let start = self.env().clock.reach(Timestamp::from_raw(read_at)).await;
-        let (level, end) = (Level::Privileges, Timestamp::from_raw(order.terms.until));
+        let level = Level::Privileges;
+        let end = Timestamp::from_raw(order.terms.until);
         for stored in descriptors {
             let Ok(table) = codec::read_table(&stored, self.db().version()) else { continue };
             if table.is_relation() {

@@ -40,7 +40,8 @@ const AFTER_ITEM: [&str; 16] = [
 /// Returns the texts that may avoid the binder's `error`, the likeliest first. Each changes one place
 /// or one form, so it may still have another error.
 pub fn respellings(text: &str, error: &SqlError) -> Vec<String> {
-    let (words, message) = (Words::of(text), error.message.as_str());
+    let words = Words::of(text);
+    let message = error.message.as_str();
     // The messages quote one name.
     let name = message.split_once('"').and_then(|(_, rest)| Some(rest.rsplit_once('"')?.0));
     let at = error.position.and_then(|position| words.at_character(position));
@@ -131,7 +132,8 @@ fn conditions(words: &Words<'_>) -> Edits {
         /// The next JOIN takes no condition.
         is_next_complete: bool,
     }
-    let (mut edits, mut levels) = (Edits::new(), vec![Joins::default()]);
+    let mut edits = Edits::new();
+    let mut levels = vec![Joins::default()];
     let end = words.positions().end;
     for at in 0..=end {
         let is = |keywords: &[&str]| has_keyword(words, at, keywords);
@@ -149,12 +151,14 @@ fn conditions(words: &Words<'_>) -> Edits {
             missing = std::mem::take(joins).open;
         } else if is(&["cross", "natural"]) {
             missing = usize::from(std::mem::take(&mut joins.is_latest_open));
-            (joins.open, joins.is_next_complete) = (joins.open - missing, true);
+            joins.open = joins.open - missing;
+            joins.is_next_complete = true;
         } else if is(&["join"]) && !words.has(at, -1, &["as"]) {
             joins.is_latest_open = !std::mem::take(&mut joins.is_next_complete);
             joins.open += usize::from(joins.is_latest_open);
         } else if is(&["on", "using"]) {
-            (joins.open, joins.is_latest_open) = (joins.open.saturating_sub(1), false);
+            joins.open = joins.open.saturating_sub(1);
+            joins.is_latest_open = false;
         }
         edits.extend((missing > 0).then(|| after(words, at - 1, &" on true ".repeat(missing))));
         if is(&[")", "]"]) {
@@ -245,7 +249,8 @@ fn aliases(words: &Words<'_>, reference: usize, name: &str) -> Vec<Edits> {
     let declared = (0..reference).rev().filter(is_it).find(|at| may_declare(words, *at));
     let Some(declared) = declared else { return Vec::new() };
     let join = enclosing(words, reference).find(|(first, _)| *first <= declared);
-    let (alias, last) = (format!("table_{declared}"), join.map_or(0, |(_, last)| last));
+    let alias = format!("table_{declared}");
+    let last = join.map_or(0, |(_, last)| last);
     let uses = (declared + 1..=last).filter(is_it);
     let uses = uses.filter(|at| *at == reference || words.has(*at, 1, &["."]));
     let renamed = Vec::from_iter(uses.map(|at| (at, alias.clone())));

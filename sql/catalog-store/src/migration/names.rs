@@ -32,7 +32,8 @@ pub struct Names {
 
 impl Names {
     pub(super) fn of(all: &[Descriptor], built_ins: &'static Registry) -> Self {
-        let (mut rivals, mut in_public) = (BTreeSet::new(), BTreeSet::new());
+        let mut rivals = BTreeSet::new();
+        let mut in_public = BTreeSet::new();
         for object in all {
             let name = object.name.split('\0').next().unwrap_or_default();
             let (kind, is_rival) = if object.is_routine_group() {

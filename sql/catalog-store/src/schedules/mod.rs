@@ -117,7 +117,8 @@ fn ttl_name(table: &TableDescriptor) -> String {
 #[txn::boxed]
 pub async fn sync_ttl(txn: &mut TxnHandle, table: &TableDescriptor, now: i64) -> SqlResult<()> {
     let Some(ttl) = Ttl::of(table) else { return Ok(()) };
-    let (database, name) = (table.database.0, ttl_name(table));
+    let database = table.database.0;
+    let name = ttl_name(table);
     let (cron, next_run) = (ttl.cron.to_owned(), Some(next_time(ttl.cron, now)?));
     let ttl_table = Some(table.id.0);
     let schedule = match get(txn, database, &name).await? {

@@ -93,7 +93,8 @@ impl Ticket {
 
     /// Returns whether a table has a ticket in force.
     pub(super) async fn exists(txn: &mut TxnHandle, table: ClusterId) -> Result<bool, TxnError> {
-        let (prefix, rows) = (Self::prefix(table), members(txn, table).await?);
+        let prefix = Self::prefix(table);
+        let rows = members(txn, table).await?;
         for row in rows.iter().filter(|row| row.key.starts_with(&prefix)) {
             let ticket: Heartbeat = codec::decode(&row.value).map_err(codec::invalid)?;
             if !ticket.has_expired(txn.read_ts()) {
@@ -145,7 +146,8 @@ impl SchemaLockGuard {
         if let Some(share) = self.share {
             return Ok(share);
         }
-        let (table, owner) = (self.table, self.claim.owner);
+        let table = self.table;
+        let owner = self.claim.owner;
         // If the write is cancelled, it may still take effect.
         let share = *self.share.insert(Share { owner, suffix: None });
         let offered = self

@@ -160,7 +160,8 @@ impl TxnCatalog {
         let cached = self.leases.by_id_with_privileges(self.place(id), Level::Structure);
         let cached = cached.filter(|(lease, _)| lease.start <= txn.read_ts());
         let Some((lease, has_privileges)) = cached else { return false };
-        let (version, is_childless) = (lease.table.version, generation(&lease.table) == 0);
+        let version = lease.table.version;
+        let is_childless = generation(&lease.table) == 0;
         self.adopt(txn, lease, Some(version));
         // `refresh_privileges` would find this very version (ACQUIRE-3). A schema change may wait
         // first.
@@ -331,7 +332,8 @@ impl TxnCatalog {
             self.lease_together(vec![id]).await;
         }
         let mut needs_lease = txn.isolation() == Isolation::ReadCommitted;
-        let (mut lease, mut has_waited) = (self.cached_lease(id, level), false);
+        let mut lease = self.cached_lease(id, level);
+        let mut has_waited = false;
         for _ in 0..if needs_lease { LEASE_ATTEMPTS } else { 1 } {
             if lease.is_some() {
                 break;
@@ -444,7 +446,8 @@ impl TxnCatalog {
             return Ok(());
         };
         let is_leased = used.lease.is_some();
-        let (mut current, mut stays_childless) = (None, false);
+        let mut current = None;
+        let mut stays_childless = false;
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.leases.by_id(self.place(id), Level::Privileges).map(|it| it.table);
             stays_childless = current.as_ref().is_some_and(|table| generation(table) == 0);
@@ -455,7 +458,8 @@ impl TxnCatalog {
         if current.is_none() && self.overlay.used.get(&id).is_some_and(Used::admits_drop) {
             return Box::pin(self.note_drop(txn, id)).await;
         }
-        let (mut is_usable, mut in_snapshot) = (false, None);
+        let mut is_usable = false;
+        let mut in_snapshot = None;
         if let (true, Some(used), Some(current)) = (is_leased, self.overlay.used.get(&id), &current)
         {
             is_usable = reads_alike(&used.table, current);

@@ -17,7 +17,9 @@ impl TxnCatalog {
     /// continues in a new block.
     #[txn::boxed]
     pub async fn allocate_in_group(&self, group: &str) -> SqlResult<(u32, bool)> {
-        let (db, database, mut fresh) = (self.leases.db(), self.database(), None);
+        let db = self.leases.db();
+        let database = self.database();
+        let mut fresh = None;
         loop {
             if let Some(taken) = crate::colocation::take(db, database, group, fresh).await? {
                 return Ok(taken);

@@ -160,7 +160,8 @@ impl TxnCatalog {
         if let Some(snapshot) =
             self.overlay.snapshot.as_mut().filter(|_| self.overlay.has_stale_comments)
         {
-            let (records, admit) = (Records::of(self.database), &mut |_: &Snapshot| Ok(()));
+            let records = Records::of(self.database);
+            let admit = &mut |_: &Snapshot| Ok(());
             Box::pin(snapshot.scan_comments(txn, &records, admit)).await?;
             self.overlay.has_stale_comments = false;
         }
@@ -349,7 +350,8 @@ impl TxnCatalog {
         let Some(mut differing) = version.changed_after(oldest_ts(txn)) else { return Ok(None) };
         let own = self.overlay.changing.iter().filter(|id| **id != ROLES);
         differing.extend(own.map(|id| keys::descriptor(self.database, *id)));
-        let (differing, mut snapshot) = (Vec::from_iter(differing), version.snapshot.clone());
+        let differing = Vec::from_iter(differing);
+        let mut snapshot = version.snapshot.clone();
         if !differing.is_empty() {
             let values = txn.read_many(&differing, Access::Peek).await.or_sql()?;
             for (key, value) in differing.iter().zip(values) {
@@ -362,7 +364,8 @@ impl TxnCatalog {
 
     /// Scans all descriptors at one timestamp: the read timestamp on return.
     pub(super) async fn peek_descriptors(&self, txn: &mut TxnHandle) -> SqlResult<Snapshot> {
-        let (records, mut snapshot) = (Records::of(self.database), self.node_view());
+        let records = Records::of(self.database);
+        let mut snapshot = self.node_view();
         // The timestamp advances only within the uncertainty interval, so this loop ends.
         loop {
             let read_ts = txn.read_ts();

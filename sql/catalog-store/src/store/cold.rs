@@ -43,7 +43,8 @@ impl TxnCatalog {
 
     /// Begins to lease descriptors and their related objects. The result waits briefly for that.
     pub fn lease_together(&self, ids: Vec<TableId>) -> BoxFuture<'static, ()> {
-        let (leases, database) = (self.leases.clone(), self.database);
+        let leases = self.leases.clone();
+        let database = self.database;
         leases.want_together(database, &ids);
         Box::pin(async move { leases.await_settled(database, &ids).await })
     }

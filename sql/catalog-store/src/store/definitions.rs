@@ -148,7 +148,8 @@ impl Binding {
 
     /// Returns the IDs and the names that the attempt has used and `catalog` has yet to read.
     pub fn unconfirmed(&self, catalog: &Overlay) -> (Vec<TableId>, Vec<QualifiedName>) {
-        let (mut ids, mut names) = (BTreeSet::new(), Vec::new());
+        let mut ids = BTreeSet::new();
+        let mut names = Vec::new();
         for (lookup, answer) in &self.attempt().answers {
             let found = answer.as_ref().map(|object| object.id);
             if self.is_absent(lookup) || found.is_some_and(|id| catalog.known_by_id(id).is_some()) {
@@ -221,7 +222,8 @@ impl<'a> Definitions<'a> {
     ) -> Option<Descriptor> {
         let mut found = known;
         if let Some(binding) = self.binding {
-            let (lookup, catalog) = (lookup(), self.catalog);
+            let lookup = lookup();
+            let catalog = self.catalog;
             if found.is_none() && !binding.is_absent(&lookup) {
                 // The transaction may have renamed or dropped the object, or seen that happen.
                 let is_superseded = |id: TableId| {
@@ -318,7 +320,8 @@ impl TxnCatalog {
         interrupt: &Interrupt,
     ) -> SqlResult<Confirmation> {
         let answers = binding.attempt().answers.clone();
-        let (mut is_right, mut has_learned) = (true, false);
+        let mut is_right = true;
+        let mut has_learned = false;
         let mut relatives: Option<BTreeSet<TableId>> = None;
         for (lookup, answer) in &answers {
             let answer = answer.as_ref();

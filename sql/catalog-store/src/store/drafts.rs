@@ -60,7 +60,8 @@ impl TxnCatalog {
     ) -> SqlResult<Descriptor> {
         let id = TableId(self.allocate_in(txn, self.database, 1).await?);
         let mut draft = Descriptor::object(id, NO_SCHEMA, name, definition);
-        (draft.database, draft.rights.own.owner) = (self.database, BOOTSTRAP_ROLE);
+        draft.database = self.database;
+        draft.rights.own.owner = BOOTSTRAP_ROLE;
         // The node's memory of absent names does not apply to this transaction any more.
         self.has_written_names = true;
         Ok(draft)

@@ -59,7 +59,8 @@ impl TxnCatalog {
         if !self.is_plain() {
             return None;
         }
-        let (withdrawals, now) = (self.leases.withdrawals(), self.statement_time());
+        let withdrawals = self.leases.withdrawals();
+        let now = self.statement_time();
         let mut period = Period { withdrawals, start: Timestamp::ZERO, until: Timestamp::MAX };
         for (id, version) in tables {
             let (table, own) = self.leases.shared(self.place(*id), now)?;
@@ -75,7 +76,8 @@ impl TxnCatalog {
             let until = self.leases.absent_overloads.absent_until(&key)?;
             absent_until = Some(absent_until.map_or(until, |other| other.min(until)));
         }
-        let (leases, tables) = (self.leases.clone(), tables.iter().map(|(id, _)| *id).collect());
+        let leases = self.leases.clone();
+        let tables = tables.iter().map(|(id, _)| *id).collect();
         Some(CatalogEpoch { leases, database: self.database, tables, period, absent_until })
     }
 

@@ -64,7 +64,8 @@ impl TxnCatalog {
     /// LOCK TABLE must call this too.
     pub fn set_nested_change(&mut self, changes_schema: bool) -> bool {
         self.begin_statement();
-        (self.has_nested_change, self.change_level) = (true, Level::Structure);
+        self.has_nested_change = true;
+        self.change_level = Level::Structure;
         std::mem::replace(&mut self.statement.changes_schema, changes_schema)
     }
 

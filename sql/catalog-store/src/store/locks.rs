@@ -86,7 +86,8 @@ impl UnlockedWait<'_> {
     /// Waits until the present users have ended, or for `pause` if there are none. Returns how
     /// long some user is known to have remained, if there were any.
     async fn run(&self, own: Waiter, pause: Duration) -> SqlResult<Option<Duration>> {
-        let (clock, table) = (&self.leases.env().clock, TableId(own.table));
+        let clock = &self.leases.env().clock;
+        let table = TableId(own.table);
         // The users, or the owner of the schema lock, may wait for what this transaction holds.
         let mut behind_owner = Detector::new(self.leases, own.clone());
         let mut behind_users =
@@ -242,7 +243,8 @@ impl TxnCatalog {
             level,
             give_up: self.lock_timeout.map(|limit| now.saturating_add(limit)),
         };
-        let (mut limits, mut busy) = (AttemptLimits::default(), None);
+        let mut limits = AttemptLimits::default();
+        let mut busy = None;
         loop {
             let mut has_overrun = false;
             for id in &ids {
@@ -284,7 +286,8 @@ impl TxnCatalog {
         level: Level,
         limit: Duration,
     ) -> SqlResult<Option<TableId>> {
-        let (leases, mut before) = (self.leases.clone(), Vec::new());
+        let leases = self.leases.clone();
+        let mut before = Vec::new();
         let mut failure = None;
         // A schema lock from an earlier attempt of the statement may have expired.
         schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());

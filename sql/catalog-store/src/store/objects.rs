@@ -110,7 +110,8 @@ impl TxnCatalog {
             }
             // Other nodes keep the descriptor in memory until their leases expire.
             self.leases.withdraw(self.place(id).cluster_id(), Level::Structure);
-            let (leases, object) = (Arc::clone(&self.leases), self.place(id));
+            let leases = Arc::clone(&self.leases);
+            let object = self.place(id);
             let task = async move {
                 let options = TxnOptions::default();
                 // After a failure the rows stay, like those of a dead node.

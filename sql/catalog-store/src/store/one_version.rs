@@ -47,15 +47,18 @@ fn spell_differently(old: UserType, new: UserType) -> bool {
     match (old, new) {
         _ if !old.ty().is_other_version_of(new.ty()) => false,
         (UserType::Enum(old), UserType::Enum(new)) => {
-            let (old, new) = (old.get(), new.get());
+            let old = old.get();
+            let new = new.get();
             !old.labels.iter().all(|label| new.labels.contains(label))
         }
         (UserType::Composite(old), UserType::Composite(new)) => {
-            let (old, new) = (old.get(), new.get());
+            let old = old.get();
+            let new = new.get();
             old.fields.iter().map(|it| &it.name).ne(new.fields.iter().map(|it| &it.name))
         }
         (UserType::Domain(old), UserType::Domain(new)) => {
-            let (old, new) = (old.get(), new.get());
+            let old = old.get();
+            let new = new.get();
             let defaults = old.default.as_deref().zip(new.default.as_deref());
             defaults.is_some_and(|(old, new)| differ_in_strings(old, new))
                 || old.checks.iter().any(|old| {
@@ -143,14 +146,18 @@ impl TxnCatalog {
         if acquired.len() < 2 || !acquired.iter().any(|it| it.is_leased) {
             return Ok(());
         }
-        let (mut has_old, mut has_old_lease, mut has_current, mut has_ahead) =
-            (false, false, false, false);
+        let mut has_old = false;
+        let mut has_old_lease = false;
+        let mut has_current = false;
+        let mut has_ahead = false;
         for Acquired { table, is_leased, is_ahead } in acquired {
             let committed = self.committed_descriptor(txn, table.id).await?;
             if committed.is_some_and(|committed| is_respelled(&table, &committed)) {
-                (has_old, has_old_lease) = (true, has_old_lease || is_leased);
+                has_old = true;
+                has_old_lease = has_old_lease || is_leased;
             } else {
-                (has_current, has_ahead) = (true, has_ahead || is_ahead);
+                has_current = true;
+                has_ahead = has_ahead || is_ahead;
             }
         }
         // An old snapshot agrees with every descriptor that has not changed since.

@@ -26,7 +26,8 @@ impl TxnCatalog {
             return false;
         }
         let key = (self.database, schema.to_owned(), name.to_owned());
-        let (known, now) = (&self.leases.absent_overloads, self.leases.env().clock.monotonic());
+        let known = &self.leases.absent_overloads;
+        let now = self.leases.env().clock.monotonic();
         let (is_absent, is_due) = known.look_up(&key, now);
         // In a cluster, the statement that finds the read expired would wait for another node. Regions
         // read the catalog from a nearby replica instead.

@@ -138,9 +138,12 @@ pub(super) fn changed(old: &Roles, new: &Roles) -> BTreeSet<Scope> {
     let limits = differing_keys(&old.logins.database_limits, database_limits);
     found.extend(limits.into_iter().map(Scope::Database));
     found.extend((old.logins.rules != *rules).then_some(Scope::Rules));
-    let (before, after, empty) = (by_database(old), by_database(new), DatabaseRights::default());
+    let before = by_database(old);
+    let after = by_database(new);
+    let empty = DatabaseRights::default();
     for id in differing_keys(&before, &after) {
-        let (old, new) = (before.get(&id), after.get(&id));
+        let old = before.get(&id);
+        let new = after.get(&id);
         let [was, is] = [old, new].map(|entry| entry.map(|it| (&it.database, &it.languages)));
         if was != is {
             found.insert(Scope::Database(id));
@@ -209,7 +212,8 @@ pub(super) fn merge(committed: &Roles, own: &Roles, scopes: &BTreeSet<Scope>) ->
     merge_list(&mut merged.roles, &own.roles, scopes, |role| Scope::Role(role.oid));
     merge_list(&mut merged.members, &own.members, scopes, of_membership);
     merge_list(&mut merged.settings, &own.settings, scopes, of_setting);
-    let (mut databases, own_databases) = (by_database(committed), by_database(own));
+    let mut databases = by_database(committed);
+    let own_databases = by_database(own);
     for (id, source) in &own_databases {
         // Without an entry, the database was either dropped or is in `scopes`.
         if scopes.contains(&Scope::Database(*id)) {

@@ -152,7 +152,8 @@ impl GroupEdit {
         let merged = merge(&target, &self.base, &self.own)?;
         // If each side has dropped the other's last routine, only the commit drops the descriptor.
         if !merged.routines().is_empty() {
-            (self.base, self.own) = (target, merged);
+            self.base = target;
+            self.own = merged;
         }
         Ok(())
     }
@@ -323,8 +324,10 @@ impl TxnCatalog {
         self.overlay.forget(id);
         // The stored version stays if it has another name by now.
         let stored = if target.routines().is_empty() { committed.as_ref() } else { Some(&merged) };
-        let (had, needed) = (committed.iter().flat_map(links_of), stored.map(links_of));
-        let (had, needed) = (BTreeSet::from_iter(had), needed.unwrap_or_default());
+        let had = committed.iter().flat_map(links_of);
+        let needed = stored.map(links_of);
+        let had = BTreeSet::from_iter(had);
+        let needed = needed.unwrap_or_default();
         for link in had.union(&edit.links).filter(|link| !needed.contains(*link)) {
             txn.delete(link.clone()).or_sql()?;
         }
@@ -351,7 +354,8 @@ impl TxnCatalog {
         txn.try_catch_up().await.or_sql()?;
         let Some(found) = find_name(txn, self.database, &new.schema, &new.name).await? else {
             txn.require(Condition::Unchanged(&keys::name(self.database, &new.schema, &new.name)));
-            (new.id, new.version) = (TableId(self.allocate_in(txn, self.database, 1).await?), 1);
+            new.id = TableId(self.allocate_in(txn, self.database, 1).await?);
+            new.version = 1;
             self.created.insert(new.id);
             self.overlay.changing.insert(new.id);
             return self.write(txn, None, new);

@@ -92,7 +92,8 @@ impl TxnCatalog {
                 if !is_wanted(&committed) {
                     return None;
                 }
-                (used.period, used.stays_childless) = (Some(period), true);
+                used.period = Some(period);
+                used.stays_childless = true;
             }
             used.freshness = Freshness::Current;
             return Some(());

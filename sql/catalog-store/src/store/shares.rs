@@ -30,8 +30,8 @@ impl TxnCatalog {
         // An earlier attempt of the statement may have left a schema lock.
         schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
         if may_share && !schema_locks.0.contains_key(&id) {
-            let (options, wanted) =
-                (self.wait_options(txn), (self.place(id).cluster_id(), Level::Writes));
+            let options = self.wait_options(txn);
+            let wanted = (self.place(id).cluster_id(), Level::Writes);
             let taken =
                 SchemaLockGuard::close_or_join(&self.leases, wanted, options, Vec::new(), true);
             schema_locks.0.insert(id, taken.await?);

@@ -108,7 +108,8 @@ impl TxnCatalog {
         self.note_copied_types(old, &table);
         self.note_write(old, Some(&table));
         self.has_written_names = true;
-        let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
+        let gone = old.map(names_of).unwrap_or_default();
+        let here = names_of(&table);
         for (name, object) in &gone {
             if here.get(name) != Some(object) {
                 txn.delete(keys::name(self.database, &name.0, &name.1)).or_sql()?;

@@ -157,7 +157,8 @@ fn map_qualified<'t, Q>(
     if !text.contains(prefix) {
         return Cow::Borrowed(text);
     }
-    let (mut result, mut rest) = (String::with_capacity(text.len()), text);
+    let mut result = String::with_capacity(text.len());
+    let mut rest = text;
     while !rest.is_empty() {
         let (token, after) = rest.split_at(token_len(rest));
         rest = after;
@@ -204,7 +205,8 @@ pub fn map_oid_constants(
     text: &str,
     mut name: impl FnMut(SqlType, u32) -> Option<String>,
 ) -> String {
-    let (mut result, mut rest) = (String::with_capacity(text.len()), text);
+    let mut result = String::with_capacity(text.len());
+    let mut rest = text;
     while !rest.is_empty() {
         let (token, after) = rest.split_at(token_len(rest));
         rest = after;
@@ -440,7 +442,8 @@ impl TableDescriptor {
 
 /// Returns whether a printed expression is one function call, which a key need not parenthesize.
 pub fn is_call(text: &str) -> bool {
-    let (mut quote, mut depth) = (None, 0);
+    let mut quote = None;
+    let mut depth = 0;
     for (at, c) in text.char_indices() {
         match (quote, c) {
             (Some(open), _) if open == c => quote = None,

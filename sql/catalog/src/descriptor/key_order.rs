@@ -40,7 +40,8 @@ impl IndexDescriptor {
 
     #[cold]
     fn outdated(&self) -> SqlError {
-        let (name, own) = (&self.name, self.collation_version);
+        let name = &self.name;
+        let own = self.collation_version;
         let text = format!("index \"{name}\" has a collation version mismatch");
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
             .detail(format!(

@@ -297,7 +297,8 @@ impl<T: Clone> Extend<T> for List<T> {
 
 impl<T> FromIterator<T> for List<T> {
     fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
-        let (mut list, mut items) = (List::new(), items.into_iter().peekable());
+        let mut list = List::new();
+        let mut items = items.into_iter().peekable();
         while items.peek().is_some() {
             list.add_page(list.slots.len(), items.by_ref().take(PAGE_ITEMS).collect());
         }
@@ -386,9 +387,11 @@ mod tests {
 
     #[test]
     fn a_list_behaves_as_a_vector_and_leaves_its_clones_alone() {
-        let (mut list, mut model) = (List::new(), Vec::new());
+        let mut list = List::new();
+        let mut model = Vec::new();
         for step in 0..2_000_usize {
-            let (earlier, earlier_model) = (list.clone(), model.clone());
+            let earlier = list.clone();
+            let earlier_model = model.clone();
             let at = step * 7_919 % (model.len() + 1);
             match step % 7 {
                 0 => {

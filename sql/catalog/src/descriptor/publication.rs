@@ -243,7 +243,8 @@ pub fn published(
     });
     let columns = lists.next().unwrap_or_default();
     if lists.any(|other| other != columns) {
-        let (schema, name) = (&relation.schema, &relation.name);
+        let schema = &relation.schema;
+        let name = &relation.name;
         let text = format!(
             "cannot use different column lists for table \"{schema}.{name}\" in different publications"
         );

@@ -359,7 +359,8 @@ impl Rights {
         if self == other {
             return;
         }
-        let (mut grants, others) = (self.present(kind), other.present(kind));
+        let mut grants = self.present(kind);
+        let others = other.present(kind);
         grants.retain_mut(|grant| {
             let same = others.iter().filter(|other| other.grantee == grant.grantee);
             let held = same.fold(Privileges::NONE, |held, other| held.and(other.privileges));

@@ -275,7 +275,8 @@ impl Roles {
             };
             self.defaults.iter().find(is_it).map(|known| &known.grants)
         };
-        let (everywhere, there) = (defaults_in(None), defaults_in(Some(schema)));
+        let everywhere = defaults_in(None);
+        let there = defaults_in(Some(schema));
         if everywhere.is_none() && there.is_none() {
             return None;
         }

@@ -78,7 +78,8 @@ impl LogicalMessage {
             [_, Datum::Text(prefix), Datum::Bytea(content)] => (prefix, &content[..]),
             _ => return Err(SqlError::internal("unexpected arguments of a logical message")),
         };
-        let (size, most) = (prefix.len() + content.len(), Self::MAX_BYTES);
+        let size = prefix.len() + content.len();
+        let most = Self::MAX_BYTES;
         if size > most {
             let text = format!("logical message is too big: size {size}, maximum size {most}");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));

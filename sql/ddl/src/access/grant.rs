@@ -298,7 +298,8 @@ async fn apply_grant(
             for spec in &granting.roles {
                 members.push(rights::role_of(cx, spec).await?);
             }
-            let (option, inherit) = (granting.option, granting.inherit);
+            let option = granting.option;
+            let inherit = granting.inherit;
             let change = MemberChange { revokes, option, inherit, grantor };
             let notices = role::change_members(cx, &of, &members, change).await?;
             let tag = if revokes { "REVOKE ROLE" } else { "GRANT ROLE" };
@@ -306,9 +307,12 @@ async fn apply_grant(
         }
         GrantSubject::Privileges(specs, on) => (specs, on),
     };
-    let (roles, option, cascade) = (&granting.roles, granting.option, granting.cascade);
+    let roles = &granting.roles;
+    let option = granting.option;
+    let cascade = granting.cascade;
     let change = resolve_change(cx, roles, revokes, option, cascade).await?;
-    let (mut notices, mark) = (Vec::new(), cx.open.catalog.mark_locks());
+    let mut notices = Vec::new();
+    let mark = cx.open.catalog.mark_locks();
     match on {
         GrantTarget::Relations(names, is_sequence) => {
             for name in names {
@@ -386,8 +390,8 @@ async fn apply_grant(
         GrantTarget::Databases(names) => {
             let wanted = (wanted(specs, Securable::Database)?, is_all(specs));
             for name in names {
-                let (database, current_role) =
-                    (lookup::database_named(cx, name).await?, cx.current_role.clone());
+                let database = lookup::database_named(cx, name).await?;
+                let current_role = cx.current_role.clone();
                 let warning = rights::change_rights_of(cx, &database, |rights| {
                     change.apply_as(&current_role, rights, Securable::Database, name, wanted)
                 });
@@ -415,7 +419,8 @@ async fn grant_on_type(
         }
         return Err(undefined_object(format!("type \"{}\" does not exist", name.name)));
     };
-    let (kind, role) = (Securable::Type, cx.current_role.clone());
+    let kind = Securable::Type;
+    let role = cx.current_role.clone();
     let wanted = (wanted(specs, kind)?, is_all(specs));
     // A role that can change nothing must not take the lock.
     let mut rights = found.rights.own.clone();
@@ -438,7 +443,8 @@ async fn grant_on_language(
     specs: &[PrivilegeSpec],
     change: &GrantChange,
 ) -> SqlResult<Option<Notice>> {
-    let (kind, role) = (Securable::Language, cx.current_role.clone());
+    let kind = Securable::Language;
+    let role = cx.current_role.clone();
     match name {
         "sql" | "plpgsql" => {}
         "c" | "internal" => {
@@ -591,11 +597,13 @@ async fn grant_on_large_objects(
     specs: &[PrivilegeSpec],
     change: &GrantChange,
 ) -> SqlResult<Vec<Notice>> {
-    let (kind, mut notices) = (Securable::LargeObject, Vec::new());
+    let kind = Securable::LargeObject;
+    let mut notices = Vec::new();
     let wanted = (wanted(specs, kind)?, is_all(specs));
     for oid in oids {
         if let Some(mut seen) = cx.peek_large_object(*oid).await? {
-            let (before, rights) = (seen.header.rights.clone(), &mut seen.header.rights);
+            let before = seen.header.rights.clone();
+            let rights = &mut seen.header.rights;
             let role = &cx.current_role;
             let warning = change.apply_as(role, rights, kind, &oid.to_string(), wanted)?;
             if warning.is_some() && *rights == before {
@@ -604,7 +612,8 @@ async fn grant_on_large_objects(
             }
         }
         let mut object = cx.lock_large_object(*oid).await?;
-        let (rights, name) = (&mut object.header.rights, oid.to_string());
+        let rights = &mut object.header.rights;
+        let name = oid.to_string();
         notices.extend(change.apply_as(&cx.current_role, rights, kind, &name, wanted)?);
         object.save(&mut cx.open.txn).await?;
     }

@@ -32,7 +32,8 @@ pub(super) async fn uses_of_role(
     database: DatabaseId,
     role: u32,
 ) -> SqlResult<Vec<String>> {
-    let (mut rest, mut lines) = (span(database, LARGE_OBJECT_HEADERS, None), Vec::new());
+    let mut rest = span(database, LARGE_OBJECT_HEADERS, None);
+    let mut lines = Vec::new();
     while !rest.is_empty() && lines.len() < MAX_REPORTED {
         for (oid, Header { rights, .. }) in Header::list(&mut cx.open.txn, &mut rest).await? {
             cx.session.interrupt.spend(1)?;

@@ -38,7 +38,8 @@ pub(super) async fn set_role_login(
     if spec.password.is_none() && !spec.has_limits() {
         return Ok(Vec::new());
     }
-    let (env, mut notices) = (cx.session.engine.env.clone(), Vec::new());
+    let env = cx.session.engine.env.clone();
+    let mut notices = Vec::new();
     let valid_until =
         spec.valid_until.as_deref().map(|text| expiry(&cx.session, text)).transpose()?;
     let limit = spec.connection_limit.as_deref().map(connection_limit).transpose()?;

@@ -81,7 +81,8 @@ impl Run<WithRows> for DropOwned {
     const NAME: &str = "DROP OWNED";
 
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
-        let (mut dropped, mut all) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut all = Vec::new();
         for spec in &self.roles {
             let role = rights::role_of(cx, spec).await?;
             rights::check_may_become(&cx.current_role, role, spec)?;

@@ -53,7 +53,8 @@ impl Run for CreateRole {
         for (member, admin) in &self.options.members {
             members.push((oid, rights::role_of(cx, member).await?, *admin));
         }
-        let (name, grantor) = (self.name.clone(), cx.current_role.role);
+        let name = self.name.clone();
+        let grantor = cx.current_role.role;
         cx.change_roles(|roles| {
             if roles.roles.len() >= MAX_ROLES {
                 let text = format!("there are {MAX_ROLES} roles at most");
@@ -153,7 +154,8 @@ impl Run for DropRole {
     const NAME: &str = "DROP ROLE";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        let (mut notices, mut dropped) = (Vec::new(), Vec::new());
+        let mut notices = Vec::new();
+        let mut dropped = Vec::new();
         rights::actor(cx).await?.check_may_drop()?;
         for spec in &self.roles {
             let RoleSpec::Named(name) = spec else {
@@ -308,7 +310,8 @@ async fn uses_of_role(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<St
         let mut grants = known.grants.iter();
         if known.role == role || grants.any(|grant| grant.grantee == role) {
             let kind = known.kind.noun();
-            let (maker, place) = (cx.name_of_role(roles, known.role), &known.schema);
+            let maker = cx.name_of_role(roles, known.role);
+            let place = &known.schema;
             let place = place.as_ref().map_or(String::new(), |s| format!(" in schema {s}"));
             lines.push(format!(
                 "privileges for default privileges on new {kind}s belonging to role {maker}{place}"
@@ -338,7 +341,8 @@ pub(super) async fn change_members(
 /// Lists a role's dependencies on databases and within other databases, in PostgreSQL's
 /// wording.
 async fn uses_in_databases(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<String>> {
-    let (mut lines, mut elsewhere) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut elsewhere = Vec::new();
     let table = cx.roles().await?;
     let Some(roles) = table.as_ref().and_then(|table| table.roles()) else {
         return Ok(lines);

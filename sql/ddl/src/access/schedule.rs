@@ -68,7 +68,8 @@ impl Run for CreateSchedule {
 
 /// Counts a new schedule against the limits of the cluster and of the current role.
 async fn take_room(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<()> {
-    let (role, is_superuser) = (cx.current_role.role, cx.current_role.bound.is_none());
+    let role = cx.current_role.role;
+    let is_superuser = cx.current_role.bound.is_none();
     if !is_superuser {
         // Concurrent transactions would each see the whole share as free.
         schedules::lock_quota(&mut cx.open.txn, role).await?;
@@ -188,7 +189,8 @@ impl Run for DropSchedule {
 
 /// Reads a schedule that the current role may change.
 async fn find_owned(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<Schedule> {
-    let (txn, database) = (&mut cx.open.txn, cx.session.engine.database.0);
+    let txn = &mut cx.open.txn;
+    let database = cx.session.engine.database.0;
     let unknown = || undefined_object(format!("schedule \"{name}\" does not exist"));
     let mut schedule = schedules::get(txn, database, name).await?.ok_or_else(unknown)?;
     schedules::resolve(txn, &mut schedule).await?;
@@ -225,7 +227,8 @@ pub(super) async fn disown(
     role: u32,
     heir: Option<u32>,
 ) -> SqlResult<Vec<Notice>> {
-    let (database, mut notices) = (cx.session.engine.database.0, Vec::new());
+    let database = cx.session.engine.database.0;
+    let mut notices = Vec::new();
     for schedule in owned_by(cx, role).await? {
         let txn = &mut cx.open.txn;
         match heir {

@@ -234,7 +234,8 @@ pub(crate) fn check_not_required(
         && let Some(part) = trigger(table, *oid)
         && let Some((whole, above)) = trigger_above(objects, table, part)
     {
-        let (part, table) = (&part.name, &table.name);
+        let part = &part.name;
+        let table = &table.name;
         let whole = format!("trigger {whole} on table {above}");
         let text =
             format!("cannot drop trigger {part} on table {table} because {whole} requires it");

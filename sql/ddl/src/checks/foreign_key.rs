@@ -125,7 +125,8 @@ pub(crate) fn check_types(
         table.position(id).map_or(SqlType::Unknown, |at| table.columns[at].ty)
     };
     for (from, to) in columns.iter().zip(target_columns) {
-        let (one, other) = (type_of(table, *from), type_of(target, *to));
+        let one = type_of(table, *from);
+        let other = type_of(target, *to);
         let is_loose = |ty: SqlType| ty.text_order().is_some_and(|order| !order.is_deterministic);
         if (is_loose(one) || is_loose(other)) && !one.orders_like(other) {
             return Err(SqlError::unsupported(

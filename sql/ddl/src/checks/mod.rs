@@ -42,7 +42,8 @@ pub(crate) trait Objects {
 
     /// Returns a table's distinct descendants, breadth-first.
     fn tables_below(&self, table: TableId) -> Vec<TableId> {
-        let (mut all, mut seen) = (vec![table], BTreeSet::from([table]));
+        let mut all = vec![table];
+        let mut seen = BTreeSet::from([table]);
         let mut at = 0;
         while let Some(id) = all.get(at).copied() {
             at += 1;

@@ -40,7 +40,8 @@ impl Resolver<'_> {
     pub(crate) fn schemas_for(&self, name: &Name) -> SqlResult<Vec<String>> {
         let mut schemas = self.settings.schemas_of(name);
         let Some(authority) = &self.role.bound else { return Ok(schemas) };
-        let (catalog, none) = (self.environment.catalog, Roles::default());
+        let catalog = self.environment.catalog;
+        let none = Roles::default();
         let roles = self.roles.unwrap_or(&none);
         let is_barred = |schema: &mut String| {
             let privileges = authority.privileges(&roles.schema(schema), Securable::Schema);

@@ -315,7 +315,9 @@ fn createrole_gives_no_way_to_a_superuser_or_to_replication() {
     let may = |result: SqlResult<()>| {
         result.map_err(|error| assert_eq!(error.state.as_str(), "42501")).is_ok()
     };
-    let (clerk, manager, admin) = (actor(CLERK), actor(MANAGER), actor(ADMIN));
+    let clerk = actor(CLERK);
+    let manager = actor(MANAGER);
+    let admin = actor(ADMIN);
     assert!(may(manager.check_may_make(&PLAIN, "create")) && may(manager.check_may_drop()));
     assert!(!may(clerk.check_may_make(&PLAIN, "create")) && !may(clerk.check_may_drop()));
     for options in [

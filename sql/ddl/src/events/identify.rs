@@ -78,7 +78,8 @@ pub(super) async fn all(
     if !addresses.is_empty() {
         cx.open.catalog.load_schemas(&mut cx.open.txn).await?;
     }
-    let (interrupt, memory) = (cx.session.interrupt, cx.memory());
+    let interrupt = cx.session.interrupt;
+    let memory = cx.memory();
     let identify = |environment: &Environment<'_>| {
         let find = |(class, oid, column): Address, is_closed| {
             let catalog = Overlay { descriptors, schemas, is_closed, base: environment.catalog };

@@ -76,7 +76,8 @@ fn in_operator_order(old: &Family) -> SqlResult<Option<Family>> {
 
 /// `tables` begins with the partitioned table. Returns the number of moved rows.
 async fn move_rows(cx: &mut QueryEditor<'_>, tables: &[Table]) -> SqlResult<u64> {
-    let (parent, mut moved) = (&tables[0], 0);
+    let parent = &tables[0];
+    let mut moved = 0;
     let written = parent.columns.iter().filter(|it| !it.hidden && it.generated.is_none());
     let names = Vec::from_iter(written.map(|column| quote(&column.name))).join(", ");
     for table in &tables[1..] {

@@ -87,7 +87,8 @@ impl Candidate {
         if self.args.len() != given.len() {
             return None;
         }
-        let (mut of, mut casts) = (None, false);
+        let mut of = None;
+        let mut casts = false;
         for (param, given) in self.args.iter().zip(given) {
             match (param, given) {
                 (ParamType::Any, _) => {}
@@ -133,7 +134,8 @@ fn function_for(resolver: &Resolver<'_>, name: &Name, given: &[ParamType]) -> Sq
         {
             let callable = Callable { group: group.id.0, oid: known.oid };
             let args = known.inputs().map(|input| input.ty).collect();
-            let (result, strict) = (known.result, known.strict);
+            let result = known.result;
+            let strict = known.strict;
             candidates.push(Candidate { callable, args, result, strict });
         }
     }

@@ -103,7 +103,8 @@ impl Run<WithRows> for DropCollation {
     const NAME: &str = "DROP COLLATION";
 
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
-        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut notices = Vec::new();
         for name in &self.0.names {
             match lookup::resolve(cx, |it| it.find_collation(name)).await? {
                 Some((_, Some(made))) => dropped.push(ObjectAddress::Object(made)),

@@ -295,7 +295,8 @@ async fn wait_until_unused(
     let clock = &cx.session.engine.env.clock;
     let give_up =
         clock.monotonic() + if force { FORCED_DISCONNECT_TIMEOUT } else { DISCONNECT_TIMEOUT };
-    let (mut notice_due, mut interval) = (Duration::ZERO, FIRST_POLL_INTERVAL);
+    let mut notice_due = Duration::ZERO;
+    let mut interval = FIRST_POLL_INTERVAL;
     let mut wake_due = Duration::ZERO;
     loop {
         let evicts = force && cx.prepare_eviction(database.id).await?;

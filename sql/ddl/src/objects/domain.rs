@@ -60,7 +60,8 @@ async fn create_domain(cx: &mut CatalogEditor<'_>, create: &CreateDomain) -> Sql
     }
     let default = domain_default(cx, value.default.as_deref(), value.ty).await?;
     let count = create.checks.len() as u32;
-    let (mut taken, mut exprs) = (Vec::new(), Vec::new());
+    let mut taken = Vec::new();
+    let mut exprs = Vec::new();
     for (name, expr) in &create.checks {
         exprs.push(
             definition::expression(cx, expr, bind::Usage::Domain(value.ty.underlying())).await?,
@@ -151,7 +152,8 @@ async fn alter_domain(cx: &mut DataEditor<'_>, alter: &AlterDomain) -> SqlResult
             cx.begin_object_change(found.id).await?
         }
     };
-    let (mut ty, loaded) = (before.cloned(), before.get());
+    let mut ty = before.cloned();
+    let loaded = before.get();
     let before: &DomainType = &loaded;
     let place = |name: &str| before.checks.iter().position(|check| *check.name == *name);
     // Only version 18 knows the name of a NOT NULL constraint that was given none.
@@ -254,7 +256,8 @@ async fn check_values(
                 );
                 return Err(not_supported(text));
             }
-            let (target, name) = (quoted(&table), quote(&column.name));
+            let target = quoted(&table);
+            let name = quote(&column.name);
             let (condition, state, what) = match check {
                 _ if not_null => ("value is null", SqlState::NOT_NULL_VIOLATION, "null values"),
                 Some(check) => (
@@ -294,7 +297,8 @@ fn add_check(
     if ty.checks.iter().any(|check| check.name == name) {
         return Err(exists(ty, name));
     }
-    let (name, expr) = (Cow::Owned(name.to_owned()), Cow::Owned(expr.to_owned()));
+    let name = Cow::Owned(name.to_owned());
+    let expr = Cow::Owned(expr.to_owned());
     ty.checks.to_mut().push(DomainCheck { oid, name, expr, validated });
     Ok(())
 }

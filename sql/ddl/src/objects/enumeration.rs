@@ -143,7 +143,8 @@ async fn alter_type(
     let Some(UserType::Enum(before)) = old.user_type() else {
         return Err(wrong_type(format!("\"{}\" is not an enum", alter.name.name)));
     };
-    let (mut ty, before) = (before.cloned(), before.get());
+    let mut ty = before.cloned();
+    let before = before.get();
     let missing = |label: &str| invalid_value(format!("\"{label}\" is not an existing enum label"));
     let place_of = |label: &str| before.labels.iter().position(|known| known.text == label);
     match action {

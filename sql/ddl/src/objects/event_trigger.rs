@@ -111,7 +111,8 @@ impl Run for AlterEventTrigger {
                 new.name = descriptor_name(name);
             }
             AlterEventTriggerAction::Owner(to) => {
-                let (role, table) = (rights::role_of(cx, to).await?, cx.roles().await?);
+                let role = rights::role_of(cx, to).await?;
+                let table = cx.roles().await?;
                 let roles = table.as_ref().and_then(|table| table.roles());
                 if roles.is_some_and(|roles| !roles.authority(role).is_superuser) {
                     let name = &self.name;
@@ -133,7 +134,8 @@ impl Run<WithRows> for DropEventTrigger {
     const NAME: &str = "DROP EVENT TRIGGER";
 
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
-        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut notices = Vec::new();
         for (at, name) in self.names.iter().enumerate() {
             match lookup::resolve(cx, |it| find_own(it, name)).await {
                 Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {

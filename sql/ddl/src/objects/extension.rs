@@ -316,7 +316,8 @@ impl Run<WithRows> for DropExtension {
     const NAME: &str = "DROP EXTENSION";
 
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
-        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut notices = Vec::new();
         for (at, name) in self.names.iter().enumerate() {
             if is_built_in(name) {
                 notices

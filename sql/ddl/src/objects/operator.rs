@@ -57,7 +57,8 @@ pub(super) fn find_own(
     resolver: &Resolver<'_>,
     operator: &OperatorName,
 ) -> SqlResult<(Descriptor, u32)> {
-    let (symbol, types) = (&operator.name.name, operands(resolver, operator)?);
+    let symbol = &operator.name.name;
+    let types = operands(resolver, operator)?;
     for schema in resolver.schemas_for(&operator.name)? {
         if !is_virtual_schema(&schema)
             && let Some((group, oid)) = find_in(resolver, &schema, symbol, &types)?
@@ -180,7 +181,8 @@ impl Run for AlterOperator {
         cx.open.catalog.note_subject((PG_OPERATOR, oid, 0));
         object_locks::admit_queries(cx);
         let old = rights::begin_change_of_routine(cx, group.id, oid).await?;
-        let (role, mut new) = (owner::new_owner(cx, &old.schema, &self.owner).await?, old.clone());
+        let role = owner::new_owner(cx, &old.schema, &self.owner).await?;
+        let mut new = old.clone();
         new.rights.parts.entry(oid).or_default().give_to(role);
         Catalog::of(cx).update(&old, new)?;
         Ok((Self::NAME.into(), Vec::new()))
@@ -191,7 +193,8 @@ impl Run<WithRows> for DropOperator {
     const NAME: &str = "DROP OPERATOR";
 
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
-        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut notices = Vec::new();
         let absent = [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME];
         for operator in &self.operators {
             match lookup::resolve(cx, |it| find_own(it, operator)).await {

@@ -94,7 +94,8 @@ impl Run for DropPublication {
     const NAME: &str = "DROP PUBLICATION";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut notices = Vec::new();
         for name in &self.names {
             match lock_own(cx, name).await {
                 Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {

@@ -47,7 +47,8 @@ pub(super) async fn create_range(
         lookup::resolve(cx, |it| check_difference(it, difference, subtype)).await?;
     }
     // Ranges compare their bounds without a type, and so by bytes.
-    let (locale, mut subtype) = (cx.open.catalog.locale(), subtype.with_typmod(-1));
+    let locale = cx.open.catalog.locale();
+    let mut subtype = subtype.with_typmod(-1);
     if locale.affects(subtype) {
         subtype = lookup::resolve(cx, |it| it.collated(subtype, new.collation.as_ref())).await?;
     }

@@ -88,7 +88,8 @@ fn mode(spec: ParameterModeSpec) -> ParameterMode {
 
 /// Fails with 42P13 for an invalid parameter list.
 fn check_parameters(parameters: &[Parameter]) -> SqlResult<()> {
-    let (mut has_default, mut is_closed) = (false, false);
+    let mut has_default = false;
+    let mut is_closed = false;
     for (at, parameter) in parameters.iter().enumerate() {
         let is_input = parameter.mode.is_input();
         let twice = |other: &Parameter| {
@@ -478,7 +479,8 @@ async fn check_body(
         cx.check_quotes(routine)?;
     }
     if routine.language == Language::Procedural {
-        let (text, mut trees) = (&routine.text, cx.memory().reserve());
+        let text = &routine.text;
+        let mut trees = cx.memory().reserve();
         trees.grow(sql_statement::plpgsql::body_bytes(text))?;
         return match is_off {
             true => Block::read(text).map(drop),
@@ -711,7 +713,8 @@ async fn rename_group(
     schema: &str,
     name: &str,
 ) -> SqlResult<()> {
-    let (mut new, mut routine) = (old.clone(), old.routines()[0].clone());
+    let mut new = old.clone();
+    let mut routine = old.routines()[0].clone();
     bodies::rename_function(cx, &mut routine, old.routine_name(), name).await?;
     let function = ObjectRef { descriptor: old.id, routine: Some(routine.oid) };
     new.routines_mut()[0] = routine;
@@ -759,7 +762,8 @@ async fn follow_move(cx: &mut CatalogEditor<'_>, moved: Callable, group: u32) ->
 }
 
 async fn drop_routines(cx: &mut DataEditor<'_>, drop: &DropRoutine) -> SqlResult<Vec<Notice>> {
-    let (mut notices, mut dropped) = (Vec::new(), Vec::new());
+    let mut notices = Vec::new();
+    let mut dropped = Vec::new();
     for name in &drop.names {
         let absent = [
             SqlState::UNDEFINED_FUNCTION,

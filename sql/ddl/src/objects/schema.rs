@@ -68,7 +68,8 @@ impl Run<WithQuery> for CreateSchema {
             None => None,
         };
         for element in elements {
-            let (element, cx) = (within(element, &name)?, &mut cx.as_role(creator.as_ref()));
+            let element = within(element, &name)?;
+            let cx = &mut cx.as_role(creator.as_ref());
             notices.extend(in_schema(cx, &name, &element).await?.1);
         }
         Ok((Self::NAME.into(), notices))

@@ -199,7 +199,8 @@ impl Run<WithRows> for DropStatistics {
     const NAME: &str = "DROP STATISTICS";
 
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
-        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut notices = Vec::new();
         for name in &self.0.names {
             let found = find_or_skip(cx, name, self.0.if_exists, &mut notices).await?;
             dropped.extend(found.map(ObjectAddress::Object));

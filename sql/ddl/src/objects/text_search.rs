@@ -166,10 +166,8 @@ impl Run for CreateSearchObject {
             },
         )?;
         unscoped::mark(cx, FeatureFlag::TextSearch).await?;
-        let (id, name) = (
-            TableId(Catalog::of(cx).allocate(1).await?),
-            descriptor_name(self.kind, &self.name.name),
-        );
+        let id = TableId(Catalog::of(cx).allocate(1).await?);
+        let name = descriptor_name(self.kind, &self.name.name);
         let table = Descriptor::object(id, &schema, &name, ObjectDefinition::TextSearch(object));
         Catalog::of(cx).create(table)?;
         Ok((tag("CREATE", self.kind), Vec::new()))
@@ -184,7 +182,8 @@ fn change_mappings(
 ) -> SqlResult<(Mappings, Vec<Notice>)> {
     let numbers = token_types.iter().map(|name| sql_functions::token_type(name));
     let numbers = numbers.collect::<SqlResult<Vec<u32>>>()?;
-    let (mut dictionaries, mut notices) = (Vec::new(), Vec::new());
+    let mut dictionaries = Vec::new();
+    let mut notices = Vec::new();
     if let MappingChange::Add(names) | MappingChange::Set(names) | MappingChange::Replace(names) =
         change
     {
@@ -279,7 +278,8 @@ impl Run<WithRows> for DropSearchObject {
     const NAME: &str = "DROP TEXT SEARCH";
 
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
-        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut notices = Vec::new();
         for name in &self.drop.names {
             match lookup::resolve(cx, |it| find_stored(it, self.kind, name)).await {
                 Err(error) if self.drop.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {

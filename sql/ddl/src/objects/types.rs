@@ -128,6 +128,7 @@ pub(super) async fn lock_users_when_unused(
 
 /// Returns the identity of a new type, whose array type has the next OID.
 pub(super) fn identity(oid: u32, schema: &str, name: &str) -> Identity {
-    let (schema, name) = (Cow::Owned(schema.to_owned()), Cow::Owned(name.to_owned()));
+    let schema = Cow::Owned(schema.to_owned());
+    let name = Cow::Owned(name.to_owned());
     Identity { oid, array_oid: oid + 1, schema, name }
 }

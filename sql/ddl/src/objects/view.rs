@@ -273,7 +273,8 @@ async fn create_view(cx: &mut CatalogEditor<'_>, create: &CreateView) -> SqlResu
     let writable = writable(cx, &provisional).await?;
     (view.written, view.updatable) = (writable.columns, writable.refused.is_none());
     let name = &create.name.name;
-    let (mut persistence_spec, mut notices) = (create.persistence, Vec::new());
+    let mut persistence_spec = create.persistence;
+    let mut notices = Vec::new();
     if matches!(persistence_spec, PersistenceSpec::Unlogged) {
         let text = "views cannot be unlogged because they do not have storage";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));

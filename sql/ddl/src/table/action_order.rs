@@ -17,7 +17,9 @@ pub(super) fn steps<'a>(
         }
         _ => false,
     };
-    let (mut drops, mut types, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    let mut drops = Vec::new();
+    let mut types = Vec::new();
+    let mut others = Vec::new();
     // An action on a column that an earlier action added or converted keeps its place.
     let (mut added, mut converted): (Vec<&String>, Vec<&String>) = Default::default();
     for action in actions {

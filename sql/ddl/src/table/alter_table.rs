@@ -616,7 +616,8 @@ async fn alter_other(cx: &mut DataEditor<'_>, found: &Table, alter: &AlterTable)
                 cx.alter(old, action, &mut Vec::new()).await?;
             }
             _ => {
-                let (action, name) = (name_of(action), &found.name);
+                let action = name_of(action);
+                let name = &found.name;
                 let text =
                     format!("ALTER action {action} cannot be performed on relation \"{name}\"");
                 return Err(not_supported_for(found, text));
@@ -693,7 +694,8 @@ async fn defer_not_null(
         inherited: false,
         no_inherit: false,
     };
-    let (expr, not_null) = (check.expr.clone(), Some(name.to_owned()));
+    let expr = check.expr.clone();
+    let not_null = Some(name.to_owned());
     let task = Task::Check(NamedCheck { name: check.name.clone(), expr, not_null });
     online::create_job(cx, old, name, task, true).await?;
     let mut table = (**old).clone();

@@ -32,7 +32,8 @@ use crate::{ingestion, lookup, nested_rows, publications, type_users};
 fn are_kept(table: &TableDescriptor, from: SqlType, to: SqlType) -> bool {
     let is_alike =
         from.orders_like(to) && table.locale.ordered(from).orders_like(table.locale.ordered(to));
-    let (from, to) = (from.uncollated(), to.uncollated());
+    let from = from.uncollated();
+    let to = to.uncollated();
     let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_));
     let length = |ty: SqlType| match ty {
         SqlType::Varchar(length) => length,
@@ -148,7 +149,8 @@ pub(super) async fn set_expression(
             format!("column \"{name}\" of relation \"{}\" is not a generated column", old.name);
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
     }
-    let (at, ty) = (old.position(found.id).unwrap_or_default(), found.ty);
+    let at = old.position(found.id).unwrap_or_default();
+    let ty = found.ty;
     let using = Some(definition::expression(cx, text, Usage::Generated(old, ty)).await?);
     let mut changed = (**old).clone();
     changed.columns[at].generated.clone_from(&using);
@@ -182,9 +184,12 @@ async fn converted_value(
     old: &Table,
     conversion: &Conversion<'_>,
 ) -> SqlResult<(Expr, Origin)> {
-    let (name, ty, using) = (conversion.name, conversion.ty, conversion.using.as_deref());
+    let name = conversion.name;
+    let ty = conversion.ty;
+    let using = conversion.using.as_deref();
     let found = column(old, name)?;
-    let (id, from) = (found.id, found.ty);
+    let id = found.id;
+    let from = found.ty;
     if let Some(text) = using.filter(|_| conversion.is_generation) {
         return Ok((rows::generated_value(cx, old, text, name, ty).await?, Origin::Other));
     }
@@ -260,10 +265,13 @@ async fn convert_table(
 ) -> SqlResult<()> {
     let mut table = (**old).clone();
     let mut values = rows::values_of_rows(old, old)?;
-    let (mut rewritten, mut checked, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut rewritten = Vec::new();
+    let mut checked = Vec::new();
+    let mut notes = Vec::new();
     for conversion in conversions {
         let (value, origin) = converted_value(cx, old, conversion).await?;
-        let (found, ty) = (column(old, conversion.name)?, conversion.ty);
+        let found = column(old, conversion.name)?;
+        let ty = conversion.ty;
         let at = old.position(found.id).unwrap_or_default();
         table.columns[at].ty = ty;
         if conversion.is_generation {
@@ -395,7 +403,8 @@ fn conversion_note(
     value: &Expr,
     origin: Origin,
 ) -> SqlResult<Option<Value>> {
-    let (name, ty) = (conversion.name, conversion.ty);
+    let name = conversion.name;
+    let ty = conversion.ty;
     let found = column(old, name)?;
     let is_usual = has_usual_style(cx);
     let Some(dry_run) = change::dry_run(cx.open, old.id) else { return Ok(None) };
@@ -467,7 +476,8 @@ async fn check_type_unviewed(
         if let Some(user) = &view
             && let Some(policy) = reading_policies(user, table.id, Some(id)).next()
         {
-            let (policy, user) = (&policy.name, &user.name);
+            let policy = &policy.name;
+            let user = &user.name;
             let text = "cannot alter type of a column used in a policy definition";
             return Err(not_supported(text)
                 .detail(format!("policy {policy} on table {user} depends on column \"{name}\"")));
@@ -511,7 +521,8 @@ async fn check_type_unused(
     for trigger in &table.triggers {
         if trigger_uses(table, trigger, id)? {
             let text = "cannot alter type of a column used in a trigger definition";
-            let (trigger, table) = (&trigger.name, &table.name);
+            let trigger = &trigger.name;
+            let table = &table.name;
             return refused(
                 text,
                 format!("trigger {trigger} on table {table} depends on column \"{name}\""),
@@ -562,7 +573,8 @@ pub(super) async fn check_generated(
         return Ok(());
     }
     let is_usual_style = has_usual_style(cx);
-    let (columns, table) = (&table.columns, virtual_column::unexpanded(table));
+    let columns = &table.columns;
+    let table = virtual_column::unexpanded(table);
     for column in columns {
         let Some(text) = &column.generated else { continue };
         let expr = rows::generated_value(cx, &table, text, &column.name, column.ty).await?;

@@ -54,8 +54,8 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
     table.options = super::storage_parameters::of_new_table(create)?;
     let (likes, constraints, models) = like::with_likes(cx, create).await?;
     let mut sources: Vec<_> = models.iter().map(|(source, _)| source.clone()).collect();
-    let (mut partition, mut inherited) =
-        (None, inherit::with_parents(cx, create, likes, constraints).await?);
+    let mut partition = None;
+    let mut inherited = inherit::with_parents(cx, create, likes, constraints).await?;
     if let Some(of) = &create.partition_of {
         let (parent, columns) = partition::columns_of_partition(cx, create, of).await?;
         let bound = partition::bound_for(cx, &parent, name, &of.bound).await?;
@@ -108,7 +108,8 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
     }
     for check in &mut table.checks {
         // An empty table satisfies every check.
-        (check.inherited, check.validated) = (checks.contains(&check.name), true);
+        check.inherited = checks.contains(&check.name);
+        check.validated = true;
     }
     crate::virtual_column::check_uses(&table)?;
     table.layout.is_recorded = is_recorded && table.is_recordable();

@@ -74,7 +74,8 @@ pub(crate) async fn generate(
     let sequence = sequence_of_column(cx, table, id, identity, options).await?;
     if let Some(at) = table.position(id) {
         let column = &mut table.columns[at];
-        (column.default, column.identity) = (Some(next_value(sequence)), identity);
+        column.default = Some(next_value(sequence));
+        column.identity = identity;
     }
     Ok(())
 }
@@ -198,7 +199,8 @@ pub(super) async fn add_identity(
     let mut table = (**old).clone();
     if let Some(at) = table.position(id) {
         let column = &mut table.columns[at];
-        (column.default, column.identity) = (Some(next_value(sequence)), identity);
+        column.default = Some(next_value(sequence));
+        column.identity = identity;
     }
     Catalog::of(cx).update(old, table)
 }

@@ -478,7 +478,8 @@ async fn change_below(
             if is_kept {
                 return Ok(None);
             }
-            let (name, cascade) = (name.clone(), *cascade);
+            let name = name.clone();
+            let cascade = *cascade;
             let drop = AlterAction::DropColumn { name, if_exists: true, cascade };
             cx.alter(old.clone(), &drop, notices).await?;
         }

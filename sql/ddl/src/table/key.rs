@@ -104,7 +104,8 @@ pub(super) async fn columns_of_key(
 /// Removes each UNIQUE constraint of CREATE TABLE that repeats the primary key or an earlier one.
 /// The remaining constraint takes its name, unless it has one.
 pub(super) fn without_duplicates(constraints: &[ConstraintSpec]) -> Vec<ConstraintSpec> {
-    let (mut kept, mut at) = (constraints.to_vec(), 0);
+    let mut kept = constraints.to_vec();
+    let mut at = 0;
     while let Some(own) = kept.get(at) {
         let is_same = |other: &ConstraintSpec| {
             matches!(
@@ -152,6 +153,7 @@ pub(crate) fn choose_terms(txn: &TxnHandle, table: &TableDescriptor, index: &mut
         && index.declared().iter().any(is_unbounded)
         && txn.gateway().version().is_active(Gate::Definitions5)
     {
-        (index.has_terms, index.predicate_buckets) = (true, false);
+        index.has_terms = true;
+        index.predicate_buckets = false;
     }
 }

@@ -67,7 +67,8 @@ pub(super) async fn with_likes<'l>(
     cx: &mut CatalogEditor<'_>,
     create: &'l CreateTable,
 ) -> SqlResult<(Vec<ColumnSpec>, Vec<ConstraintSpec>, Vec<LikeSource<'l>>)> {
-    let (mut columns, mut models) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut models = Vec::new();
     let mut constraints = super::key::without_duplicates(&create.constraints);
     let mut likes = create.likes.iter().peekable();
     for at in 0..=create.columns.len() {
@@ -86,7 +87,8 @@ pub(super) async fn with_likes<'l>(
             }
             if like.including.contains(&LikePart::Constraints) {
                 let checks = source.checks.iter().map(|check| {
-                    let (column, expr) = (None, check.expr.clone());
+                    let column = None;
+                    let expr = check.expr.clone();
                     ConstraintSpec {
                         no_inherit: check.no_inherit,
                         ..plain_constraint(
@@ -115,7 +117,8 @@ async fn column_like(
     like: &Like,
 ) -> SqlResult<ColumnSpec> {
     let including = |part| like.including.contains(&part);
-    let (mut default, mut generated) = (None, Vec::new());
+    let mut default = None;
+    let mut generated = Vec::new();
     match column.identity {
         Some(identity) if including(LikePart::Identity) => {
             let sequence = column.default.as_deref().map(relations_in).unwrap_or_default();

@@ -362,7 +362,8 @@ pub(super) async fn enter_partition(
     let mut table = (*old).clone();
     table.family.add_partition(child, bound);
     Catalog::of(cx).update(&old, table)?;
-    let (above, old) = (old, cx.begin_change(child).await?);
+    let above = old;
+    let old = cx.begin_change(child).await?;
     global_key::check_new_partition(&Catalog::of(cx), &above, &old)?;
     let mut table = (*old).clone();
     table.family.parents = vec![parent];
@@ -421,7 +422,8 @@ async fn check_rows_fit(
     while let Some(above) = Catalog::of(cx).parents(&below).await?.pop() {
         let bound = above.family.bound_of(below.id);
         if bound == Some(&Bound::Default) {
-            let (open, known) = (&mut *cx.open, above.family.generation());
+            let open = &mut *cx.open;
+            let known = above.family.generation();
             if !open.catalog.keeps_default_bound(&mut open.txn, above.id, known).await? {
                 return Err(concurrent_change());
             }

@@ -244,7 +244,8 @@ async fn adopt_foreign_key(
             && definition_of(own) == definition_of(whole)
     };
     let Some(own) = below.foreign_keys.iter().find(is_same) else { return Ok(false) };
-    let (own, root) = (own.oid, whole.parent.unwrap_or(whole.oid));
+    let own = own.oid;
+    let root = whole.parent.unwrap_or(whole.oid);
     let parts = Catalog::of(cx).tables_below(below.id).await?;
     for id in [below.id].into_iter().chain(parts) {
         let old = cx.begin_change(id).await?;
@@ -302,7 +303,8 @@ pub(super) async fn detach_foreign_keys(cx: &mut DataEditor<'_>, id: TableId) ->
         let outer = cx.open.catalog.set_change_level(Level::Writes);
         let old = cx.follow_change(key.target).await?;
         let mut target = (*old).clone();
-        let (oid, columns) = (key.oid, key.target_columns.clone());
+        let oid = key.oid;
+        let columns = key.target_columns.clone();
         target.references.push(ReferenceDescriptor { oid, table: id, columns });
         Catalog::of(cx).update(&old, target)?;
         cx.propagate_write_rules_below(key.target).await?;
@@ -319,7 +321,8 @@ pub(crate) async fn check_not_referred(cx: &mut DataEditor<'_>, part: &Table) ->
         let key = from.foreign_keys.iter().find(|key| key.oid == reference.oid);
         let Some(key) = key.filter(|key| key.target != part.id) else { continue };
         let equal = key.columns.iter().zip(&reference.columns).map(|(from_id, to)| {
-            let (one, other) = (column_name(&from, *from_id), column_name(part, *to));
+            let one = column_name(&from, *from_id);
+            let other = column_name(part, *to);
             format!("f.{} = p.{}", quote(one), quote(other))
         });
         let equal = equal.collect::<Vec<_>>().join(" and ");

@@ -26,7 +26,8 @@ pub(crate) async fn recompute(cx: &mut DataEditor<'_>, old: &Table, ids: &[u32])
     }
     let restriction = cx.restrict(old.rights.own.owner).await?;
     let mut as_owner = cx.as_role(Some(restriction.role()));
-    let (mut indexes, mut generated) = (Vec::new(), Vec::new());
+    let mut indexes = Vec::new();
+    let mut generated = Vec::new();
     for column in chosen {
         match old.index_computing(column.id) {
             Some(index) => indexes.push(index.oid),

@@ -74,14 +74,16 @@ pub(crate) async fn create(
     crate::virtual_column::check_statistics(table, &object)?;
     let parts = object.columns.iter().map(String::as_str);
     let parts: Vec<_> = parts.chain(object.expressions.iter().map(|_| "expr")).collect();
-    let (mut stored, mut number) = (name.map(descriptor_name), 0);
+    let mut stored = name.map(descriptor_name);
+    let mut number = 0;
     while stored.is_none() {
         let suffix = if number == 0 { "stat".to_owned() } else { format!("stat{number}") };
         let name = descriptor_name(&generated_name(&table.name, &parts.join("_"), &suffix));
         stored = (!catalog.is_named(schema, &name).await?).then_some(name);
         number += 1;
     }
-    let (id, kind) = (TableId(catalog.allocate(1).await?), ObjectDefinition::Statistics(object));
+    let id = TableId(catalog.allocate(1).await?);
+    let kind = ObjectDefinition::Statistics(object);
     let descriptor = Descriptor::object(id, schema, &stored.unwrap_or_default(), kind);
     catalog.create(descriptor)
 }

@@ -186,7 +186,8 @@ impl Measure {
     /// table.
     pub fn of(job: &Job, tallies: &[JobTally], table_rows: Option<u64>) -> Measure {
         let own = || tallies.iter().filter(|tally| tally.job == job.id && !job.has_ended());
-        let (mut phase, mut parts) = (Phase::Recorded, BTreeMap::new());
+        let mut phase = Phase::Recorded;
+        let mut parts = BTreeMap::new();
         let is_running = job.status() == Status::Running;
         for tally in own().filter(|tally| is_running && tally.position() == position_of(job)) {
             if tally.phase() != Phase::Recorded {
@@ -229,7 +230,8 @@ mod tests {
     #[test]
     fn work_counts_once_across_nodes_and_checkpoints() {
         let mut job = Job { id: 7, runner: Some(1), ..Job::default() };
-        let (runner, helper) = (Tallies::default(), Tallies::default());
+        let runner = Tallies::default();
+        let helper = Tallies::default();
         let measure = |job: &Job| {
             let measure = Measure::of(job, &[runner.all(), helper.all()].concat(), None);
             (measure.rows, measure.done, measure.total, measure.fraction)
@@ -241,7 +243,8 @@ mod tests {
         runner.count(&job, Some(&b)).add(2, 200);
         assert_eq!(measure(&job), (4, 400, Some(1_000), Some(0.4)));
 
-        (job.progress.rows, job.progress.bytes) = (5, 500);
+        job.progress.rows = 5;
+        job.progress.bytes = 500;
         assert_eq!(measure(&job), (5, 500, Some(1_000), Some(0.5)));
         let mut counter = runner.count(&job, None);
         counter.add(6, 600);

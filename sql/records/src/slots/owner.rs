@@ -159,7 +159,8 @@ impl OwnedSlot {
         if name.len() > MAX_NAME_BYTES {
             check_name(name)?;
         }
-        let (claim, name) = (new_claim(claims, name), name.to_owned());
+        let claim = new_claim(claims, name);
+        let name = name.to_owned();
         let written = claim.write(TxnOptions::default(), move |txn, term| {
             let name = name.clone();
             Box::pin(async move { take(txn, &term, &name, database, pid).await.map(Some) })
@@ -243,13 +244,15 @@ impl OwnedSlot {
         unstored: Option<(Position, Duration)>,
         publications: Option<&[String]>,
     ) -> SqlResult<()> {
-        let (term, mut slot) = (self.claim.term(Timestamp::ZERO), self.slot.clone());
+        let term = self.claim.term(Timestamp::ZERO);
+        let mut slot = self.slot.clone();
         let is_switch = publications.is_some();
         if let Some(publications) = publications {
             slot.publications = publications.to_vec();
         }
         let stored = self.claims.db.run(TxnOptions::default(), move |txn| {
-            let (term, slot) = (term.clone(), slot.clone());
+            let term = term.clone();
+            let slot = slot.clone();
             Box::pin(async move {
                 let Some(mut progress) = own_progress(txn, &term, &slot.name).await? else {
                     return Ok::<_, TxnError>(None);
@@ -268,7 +271,9 @@ impl OwnedSlot {
             stored => stored.or_sql()?,
         };
         let (progress, loss) = stored.ok_or_else(|| not_owned(&self.slot.name))?;
-        (self.slot.position, self.slot.loss, self.unstored) = (progress.position(), loss, None);
+        self.slot.position = progress.position();
+        self.slot.loss = loss;
+        self.unstored = None;
         self.slot.retained_until = Timestamp::from_raw(progress.retained_until);
         loss.map_or(Ok(()), |loss| Err(loss.error(&self.slot.name)))
     }
@@ -276,10 +281,13 @@ impl OwnedSlot {
     /// Records that the history which the slot needs is gone, and returns the error to report.
     #[txn::boxed]
     pub async fn lose(&mut self) -> SqlError {
-        (self.slot.loss, self.unstored) = (Some(Loss::Retention), None);
-        let (term, slot) = (self.claim.term(Timestamp::ZERO), self.slot.clone());
+        self.slot.loss = Some(Loss::Retention);
+        self.unstored = None;
+        let term = self.claim.term(Timestamp::ZERO);
+        let slot = self.slot.clone();
         let marked = self.claims.db.run(TxnOptions::default(), move |txn| {
-            let (term, slot) = (term.clone(), slot.clone());
+            let term = term.clone();
+            let slot = slot.clone();
             Box::pin(async move {
                 let Some(progress) = own_progress(txn, &term, &slot.name).await? else {
                     return Ok::<(), TxnError>(());
@@ -312,8 +320,9 @@ impl OwnedSlot {
     /// Returns false if the slot had another owner.
     async fn end(&mut self) -> SqlResult<bool> {
         let Some(ending) = self.ending else { return Ok(true) };
-        let (term, slot, unstored) =
-            (self.claim.term(Timestamp::ZERO), self.slot.clone(), self.unstored);
+        let term = self.claim.term(Timestamp::ZERO);
+        let slot = self.slot.clone();
+        let unstored = self.unstored;
         let ended = self.claims.db.run(TxnOptions::default(), move |txn| {
             Box::pin(end(txn, term.clone(), slot.clone(), unstored, ending))
         });
@@ -326,7 +335,8 @@ impl OwnedSlot {
 impl Drop for OwnedSlot {
     fn drop(&mut self) {
         let Some(ending) = self.ending else { return };
-        let (slot, unstored) = (self.slot.clone(), self.unstored);
+        let slot = self.slot.clone();
+        let unstored = self.unstored;
         self.claim.release(TxnOptions::default(), move |txn, term| {
             let slot = slot.clone();
             Box::pin(async move { end(txn, term, slot, unstored, ending).await.map(drop) })
@@ -352,7 +362,8 @@ async fn insert(
             .hint("Free one or increase the cluster setting max_replication_slots.")));
     }
     rows::put_definition(txn, slot)?;
-    let (pid, retained_until) = (slot.active_pid.unwrap_or(0), slot.retained_until.raw());
+    let pid = slot.active_pid.unwrap_or(0);
+    let retained_until = slot.retained_until.raw();
     let mut progress = Progress { pid, retained_until, ..Progress::default() };
     progress.set_position(slot.position);
     rows::put_progress(txn, name, slot.database, &progress)?;

@@ -66,8 +66,9 @@ impl Progress {
 
     pub(super) fn set_position(&mut self, position: Position) {
         let Position { confirmed_lsn, start_lsn, start_after, start_tag, oldest_read } = position;
-        (self.confirmed_lsn, self.start_lsn, self.start_tag) =
-            (confirmed_lsn, start_lsn, start_tag);
+        self.confirmed_lsn = confirmed_lsn;
+        self.start_lsn = start_lsn;
+        self.start_tag = start_tag;
         (self.start_after, self.oldest_read) = (start_after.raw(), oldest_read.raw());
     }
 

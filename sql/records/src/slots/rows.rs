@@ -46,7 +46,8 @@ pub(super) async fn all(txn: &mut TxnHandle) -> Result<Vec<Slot>, TxnError> {
     let mut heartbeats: BTreeMap<String, Heartbeat> = BTreeMap::new();
     for row in txn.scan(start, end, MAX_ROWS).await? {
         let Some((kind, name)) = keys::slot_in(&row.key) else { continue };
-        let (name, value) = (name.to_owned(), &row.value);
+        let name = name.to_owned();
+        let value = &row.value;
         match kind {
             SlotRow::Definition => definitions.push((name, codec::decode_in_txn(value)?)),
             SlotRow::Progress => progresses.extend([(name, codec::decode_in_txn(value)?)]),
@@ -55,7 +56,8 @@ pub(super) async fn all(txn: &mut TxnHandle) -> Result<Vec<Slot>, TxnError> {
     }
     let read_ts = txn.read_ts();
     let slots = definitions.into_iter().filter_map(|(name, definition)| {
-        let (progress, heartbeat) = (progresses.remove(&name)?, heartbeats.remove(&name));
+        let progress = progresses.remove(&name)?;
+        let heartbeat = heartbeats.remove(&name);
         Some(Slot::of_rows(name, definition, progress, heartbeat, read_ts))
     });
     Ok(slots.collect())

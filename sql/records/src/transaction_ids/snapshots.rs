@@ -163,8 +163,9 @@ impl Ledger {
 impl Issued {
     /// Applies ID-SNAPSHOT-1 and ID-SNAPSHOT-2 under one lock.
     fn answer(&mut self, Question { database, at, xmax }: Question) -> Answer {
-        let (database, at, ledger) =
-            (DatabaseId(database), Timestamp::from_raw(at), &mut self.ledger);
+        let database = DatabaseId(database);
+        let at = Timestamp::from_raw(at);
+        let ledger = &mut self.ledger;
         ledger.raise_floor(database, millisecond_of(xmax));
         let open = self.running.iter().chain(&ledger.undecided).map(|(id, own)| (*own, *id));
         let later = ledger.commits.iter().filter(|it| it.0 > at).map(|(_, own, id)| (*own, *id));
@@ -197,9 +198,11 @@ impl TransactionId {
 
 /// Lets the node answer snapshots.
 pub(super) fn register(claims: &Arc<Claims>, issued: &Arc<Mutex<Issued>>) {
-    let (weak, issued) = (Arc::downgrade(claims), issued.clone());
+    let weak = Arc::downgrade(claims);
+    let issued = issued.clone();
     claims.db.reports().register(REPORT, move |argument| {
-        let (claims, issued) = (Weak::upgrade(&weak), issued.clone());
+        let claims = Weak::upgrade(&weak);
+        let issued = issued.clone();
         Box::pin(async move {
             let question = Question::decode(argument).map_err(|error| error.to_string())?;
             if let Some(claims) = claims {
@@ -306,7 +309,8 @@ impl TransactionIds {
     /// Returns the IDs of ID-SNAPSHOT-2, or `None` if only a later read timestamp can know them.
     async fn ask_issuers(&self, question: Question) -> SqlResult<Option<BTreeSet<u64>>> {
         let Claims { db, env, .. } = &*self.claims;
-        let (database, at) = (DatabaseId(question.database), Timestamp::from_raw(question.at));
+        let database = DatabaseId(question.database);
+        let at = Timestamp::from_raw(question.at);
         // A slot that the scan misses must commit above `xmax` (ID-SNAPSHOT-1).
         env.clock.reach(at.max(Timestamp::from_raw(question.xmax))).await;
         let scan = db.run_dated(TxnOptions::default(), |txn| Box::pin(read_issuers(txn, database)));

@@ -69,7 +69,8 @@ fn add_all(rows: &mut Builder<'_>, thing: &Values, rights: &Rights, kind: Secura
 
 /// Adds implicit USAGE grants.
 fn add_usage(rows: &mut Builder<'_>, thing: &Values, owner: u32, grantees: &[u32]) {
-    let (privileges, options) = (Privileges::USAGE, Privileges::NONE);
+    let privileges = Privileges::USAGE;
+    let options = Privileges::NONE;
     let grant = |grantee: &u32| Grant { grantee: *grantee, grantor: owner, privileges, options };
     add(rows, thing, owner, &grantees.iter().map(grant).collect::<Vec<_>>(), privileges);
 }
@@ -142,7 +143,8 @@ pub(super) fn to_use(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
         add_all(rows, &thing, &rights_of(ctx, ty)?, Securable::Type);
     }
     for table in all_tables(ctx)?.iter().filter(|table| table.sequence().is_some()) {
-        let (rights, thing) = (&table.rights.own, thing("SEQUENCE", &table.schema, &table.name));
+        let rights = &table.rights.own;
+        let thing = thing("SEQUENCE", &table.schema, &table.name);
         add(rows, &thing, rights.owner, &rights.present(Securable::Sequence), Privileges::USAGE);
     }
     Ok(())

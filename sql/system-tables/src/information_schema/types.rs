@@ -18,7 +18,8 @@ pub(super) fn domains(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
             ("domain_default", default.transpose()?.map_or(Datum::Null, text)),
             ("dtd_identifier", text("1")),
         ];
-        let (mut name, over) = (named!("domain", ctx, ty.schema(), ty.name()), domain.over);
+        let mut name = named!("domain", ctx, ty.schema(), ty.name());
+        let over = domain.over;
         // Here alone PostgreSQL 15 names an array by its elements.
         name.extend(over.element().map(|_| ("data_type", text(over.base().name()))));
         rows.add(

@@ -80,7 +80,8 @@ pub(super) async fn remove(
     publication: &mut Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<()> {
-    let (oid, schemas) = (publication.oid, schemas(cx, objects).await?);
+    let oid = publication.oid;
+    let schemas = schemas(cx, objects).await?;
     check_not_all_tables(publication, objects)?;
     for (table, spec) in tables(cx, objects).await? {
         if !spec.columns.is_empty() {
@@ -240,7 +241,8 @@ async fn new_entry(
     let table = cx.begin_change(table.id).await?;
     check_publishable(&table)?;
     let lacks_root = table.is_partitioned() && !publication.via_root;
-    let (mut filter, mut filter_columns) = (None, Vec::new());
+    let mut filter = None;
+    let mut filter_columns = Vec::new();
     if let Some(text) = &spec.filter {
         if lacks_root {
             let text =
@@ -250,7 +252,8 @@ async fn new_entry(
             )));
         }
         let (text, read) = Box::pin(row_filter::bind(cx, &table, text)).await?;
-        (filter, filter_columns) = (Some(text), read);
+        filter = Some(text);
+        filter_columns = read;
     }
     if !spec.columns.is_empty() && (lacks_root || !publication.schemas.is_empty()) {
         let place = match publication.schemas.is_empty() {
@@ -265,7 +268,8 @@ async fn new_entry(
             invalid_value(text).detail(format!("Column lists cannot be specified {place}."))
         );
     }
-    let (oid, columns) = (Catalog::of(cx).allocate(1).await?, column_list(&table, &spec.columns)?);
+    let oid = Catalog::of(cx).allocate(1).await?;
+    let columns = column_list(&table, &spec.columns)?;
     let entry =
         PublicationEntry { oid, publication: publication.oid, columns, filter, filter_columns };
     Ok((table, entry))
