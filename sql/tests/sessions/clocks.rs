@@ -310,6 +310,8 @@ struct FeedAnswers {
     /// The timestamps of an intent and of its commit. The leaseholder learns the second only once a
     /// read has met the first.
     unresolved: Mutex<Option<(Timestamp, Timestamp)>>,
+    /// The timestamps of the feeds' reads since then.
+    reads: Mutex<Vec<Timestamp>>,
 }
 
 impl Routing<BatchProtocol> for FeedAnswers {
@@ -327,8 +329,9 @@ impl Routing<BatchProtocol> for FeedAnswers {
         if let Some((intent, commit)) = *self.unresolved.lock().unwrap()
             && matches!(batch.requests[0].kind, Some(RequestKind::Changes(_)))
         {
-            let has_met = intent.raw() <= batch.txn.as_ref().unwrap().read_ts;
-            self.gateway.update(if has_met { commit } else { intent }).unwrap();
+            let read_ts = Timestamp::from_raw(batch.txn.as_ref().unwrap().read_ts);
+            self.reads.lock().unwrap().push(read_ts);
+            self.gateway.update(if intent <= read_ts { commit } else { intent }).unwrap();
         }
         Routing::send(&*self.cluster, range, batch, repeatable, deadline)
     }
@@ -352,6 +355,7 @@ async fn a_catalog_query_sees_a_table_whose_commit_is_ahead_of_the_leaseholders_
         cluster: cluster.clone(),
         gateway: slow.clock.clone(),
         unresolved: Mutex::default(),
+        reads: Mutex::default(),
     });
     let db = Db::new(slow.clone(), answers.clone(), Config::default());
     db.detect_single_node(|| false);
@@ -363,6 +367,10 @@ async fn a_catalog_query_sees_a_table_whose_commit_is_ahead_of_the_leaseholders_
     assert_eq!(ok(&mut reader, query).await[0], "1");
     pause(2_000).await;
     ok(&mut writer, "create table made_ahead ()").await;
-    *answers.unresolved.lock().unwrap() = Some((cluster.env.clock.now(), fast.clock.now()));
+    let commit = fast.clock.now();
+    *answers.unresolved.lock().unwrap() = Some((cluster.env.clock.now(), commit));
     assert_eq!(ok(&mut reader, query).await[0], "2");
+    // Two reads would have missed the table.
+    let reads = answers.reads.lock().unwrap();
+    assert_eq!(reads.iter().position(|ts| commit <= *ts), Some(2), "{reads:?}");
 }
