@@ -487,6 +487,10 @@ async fn check_body(
             false => validate_function(cx, routine),
         };
     }
+    // A dump restores a quoted body even if it has syntax that Meridian refuses.
+    if is_off && routine.form == BodyForm::Text {
+        return Ok(());
+    }
     let statements = statements_of(routine)?;
     if is_off {
         return Ok(());
