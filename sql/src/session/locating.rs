@@ -143,12 +143,18 @@ impl Session {
         let (format, encoding) = (self.text_format(), self.encoding());
         let mut cx = self.statement_context().ok()?;
         cx.defer_leaves();
-        let mut plan = cx.plan(query, text, types).await.ok()?;
         let decode = |(value, ty): (&Value, &SqlType)| {
             parameters::decode(value, *ty, &format, encoding).ok()
         };
-        let params: Vec<_> =
-            values.iter().zip(&plan.parameters).map(decode).collect::<Option<_>>()?;
+        let (mut plan, params) = match &query.literals {
+            Some(literals) => cx.plan_template(query, literals).await.ok()?,
+            None => {
+                let plan = cx.plan(query, text, types).await.ok()?;
+                let params = values.iter().zip(&plan.parameters).map(decode);
+                let params = params.collect::<Option<Vec<_>>>()?;
+                (plan, params)
+            }
+        };
         if params.len() < plan.parameters.len() {
             return None;
         }
