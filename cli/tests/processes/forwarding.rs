@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
-use crate::harness::{Cluster, connect, eventually, wait_until};
+use crate::harness::{Node, connect, wait_until};
+use crate::under_load::{TABLE, move_leases, start};
 
 /// `#` stands for the session's own account.
 const BLOCK: [&str; 6] = [
@@ -23,6 +25,8 @@ const BLOCK: [&str; 6] = [
 /// The sessions with these accounts wait before that statement.
 const WAITING: std::ops::Range<usize> = 2..BLOCK.len();
 const BUSY: std::ops::Range<usize> = 10..14;
+const HOST: usize = 0;
+const GATEWAY: usize = 1;
 
 async fn run(client: &Client, statements: &[&str], account: usize) -> Result<(), Error> {
     for statement in statements {
@@ -54,34 +58,38 @@ async fn begin_forwarded(address: &str, account: usize) -> Client {
 
 /// A cluster whose gateway has blocks at each point.
 struct Load {
-    cluster: Cluster,
+    /// Dropping a node kills it.
+    nodes: [Option<Node>; 3],
     runtime: Runtime,
-    host: usize,
-    gateway: usize,
     waiting: Vec<Client>,
     /// Each gives its number of acknowledged commits, and the error that has ended it.
     busy: Vec<JoinHandle<(usize, Option<Error>)>>,
     stop: Arc<AtomicBool>,
+    _directory: TempDir,
 }
 
 impl Load {
     fn start() -> Load {
-        let cluster = Cluster::temporary();
-        cluster.node(0).sql(
+        let directory = tempfile::tempdir().unwrap();
+        let nodes = start(directory.path(), TABLE);
+        let host = &nodes[HOST];
+        host.sql(
             "CREATE TABLE account (id int PRIMARY KEY, n int NOT NULL);
              CREATE TABLE ledger (id serial PRIMARY KEY, account int,
                  uid uuid DEFAULT gen_random_uuid(), at timestamptz DEFAULT clock_timestamp());
              INSERT INTO account SELECT g, 0 FROM generate_series(1, 20) g",
         );
-        wait_until("three voters", || {
-            let ranges = cluster.node(0).sql("SHOW RANGES FROM RANGE default");
-            ranges.lines().all(|range| range.ends_with("{1,2,3}"))
+        // The tables get ranges of their own once their preferences apply. From then on, their leases
+        // stay on the host, and each commit spans two ranges.
+        let moves = [("account", HOST + 1), ("ledger", HOST + 1)];
+        move_leases(host, &moves);
+        wait_until("the tables have their own ranges", || {
+            let ranges = host.sql("SHOW RANGES");
+            moves.iter().all(|(table, _)| ranges.contains(&format!("\n{table}\t")))
         });
-        let explain = "EXPLAIN (NETWORK) UPDATE account SET n = 0";
-        let is_host = |at: &usize| cluster.node(*at).sql(explain).contains("is the leaseholder");
-        let host = eventually("a node has the lease", || (0..3).find(is_host));
-        let (gateway, runtime) = ((host + 1) % 3, Runtime::new().unwrap());
-        let (address, stop) = (&cluster.sql_addresses()[gateway], Arc::new(AtomicBool::new(false)));
+        move_leases(host, &moves);
+        let (address, runtime) = (&nodes[GATEWAY].sql, Runtime::new().unwrap());
+        let stop = Arc::new(AtomicBool::new(false));
         let keep_running = |account| {
             let (client, stop) =
                 (runtime.block_on(begin_forwarded(address, account)), stop.clone());
@@ -104,13 +112,13 @@ impl Load {
         };
         let (waiting, busy) = (WAITING.map(wait).collect(), BUSY.map(keep_running).collect());
         std::thread::sleep(Duration::from_millis(500));
-        Load { cluster, runtime, host, gateway, waiting, busy, stop }
+        Load { nodes: nodes.map(Some), runtime, waiting, busy, stop, _directory: directory }
     }
 
     /// Returns the number of an account's commits, after checking that each is whole.
     fn commits(&self, node: usize, account: usize) -> usize {
         // The locks show that no block is still open.
-        let counts = self.cluster.node(node).sql(&format!(
+        let counts = self.nodes[node].as_ref().unwrap().sql(&format!(
             "SELECT FROM pg_advisory_xact_lock({account});
              SELECT n || ' ' || (SELECT count(*) FROM ledger WHERE account = {account})
              FROM account WHERE id = {account} FOR UPDATE"
@@ -124,30 +132,30 @@ impl Load {
 #[test]
 fn every_block_commits_once_although_its_host_is_killed() {
     let mut load = Load::start();
-    load.cluster.kill(load.host);
+    load.nodes[HOST] = None;
     load.stop.store(true, Ordering::Relaxed);
     for (step, client) in WAITING.zip(&load.waiting) {
         load.runtime.block_on(run(client, &BLOCK[step..], step)).unwrap();
-        assert_eq!(load.commits(load.gateway, step), 1, "killed before statement {step}");
+        assert_eq!(load.commits(GATEWAY, step), 1, "killed before statement {step}");
     }
     for (account, session) in BUSY.zip(std::mem::take(&mut load.busy)) {
         let (commits, error) = load.runtime.block_on(session).unwrap();
         assert!(error.is_none(), "{error:?}");
-        assert_eq!(load.commits(load.gateway, account), commits);
+        assert_eq!(load.commits(GATEWAY, account), commits);
     }
 }
 
 #[test]
 fn every_block_is_atomic_although_its_gateway_is_killed() {
     let mut load = Load::start();
-    load.cluster.kill(load.gateway);
+    load.nodes[GATEWAY] = None;
     for step in WAITING {
-        assert_eq!(load.commits(load.host, step), 0, "killed before statement {step}");
+        assert_eq!(load.commits(HOST, step), 0, "killed before statement {step}");
     }
     for (account, session) in BUSY.zip(std::mem::take(&mut load.busy)) {
         let (commits, error) = load.runtime.block_on(session).unwrap();
         assert!(error.is_some_and(|it| it.code().is_none()), "only the connection fails");
         // The last commit may have lost its acknowledgement.
-        assert!((commits..=commits + 1).contains(&load.commits(load.host, account)));
+        assert!((commits..=commits + 1).contains(&load.commits(HOST, account)));
     }
 }

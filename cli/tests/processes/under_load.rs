@@ -16,14 +16,14 @@ use tokio_postgres::error::SqlState;
 
 use crate::harness::{Node, connect, free, text, wait_until};
 
-const TABLE: &str = "CREATE TABLE t (k int PRIMARY KEY, v int NOT NULL)";
+pub(crate) const TABLE: &str = "CREATE TABLE t (k int PRIMARY KEY, v int NOT NULL)";
 
 fn count(variable: &str, default: usize) -> usize {
     std::env::var(variable).map_or(default, |count| count.parse().unwrap())
 }
 
 /// Starts three nodes, node N in zone `zN`, and fills the table `t` that `schema` creates.
-fn start(directory: &Path, schema: &str) -> [Node; 3] {
+pub(crate) fn start(directory: &Path, schema: &str) -> [Node; 3] {
     let (sql, rpc): ([String; 3], [String; 3]) = (free(), free());
     let nodes = [0, 1, 2].map(|at| {
         let (store, zone) = (directory.join(at.to_string()), format!("zone=z{}", at + 1));
@@ -50,7 +50,7 @@ fn leases_elsewhere(node: &Node, table: &str, holder: usize) -> usize {
 }
 
 /// Moves the leases of each table to the node paired with it.
-fn move_leases(node: &Node, moves: &[(&str, usize)]) {
+pub(crate) fn move_leases(node: &Node, moves: &[(&str, usize)]) {
     for (table, to) in moves {
         let preference = format!("lease_preferences = '[[+zone=z{to}]]'");
         node.sql(&format!("ALTER TABLE {table} CONFIGURE ZONE USING {preference}"));
