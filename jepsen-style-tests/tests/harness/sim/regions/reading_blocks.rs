@@ -103,8 +103,14 @@ async fn a_database_without_regions_needs_no_setting() {
         }
         let [mut stable, mut unstable] = writing_sessions(&wan.cluster, holders[0]).await;
         let work = async {
-            assert!(alternate(&mut stable, "BEGIN").await);
-            assert!(!alternate(&mut unstable, "BEGIN").await);
+            // A write across regions is slow, so not every block meets one.
+            for (client, must_succeed) in [(&mut stable, true), (&mut unstable, false)] {
+                let mut has_succeeded = true;
+                for _ in 0..5 {
+                    has_succeeded &= alternate(client, "BEGIN").await;
+                }
+                assert_eq!(has_succeeded, must_succeed);
+            }
         };
         beside_writers(&wan.cluster, ("defaultdb", holders), work).await;
         wan.stop().await;
