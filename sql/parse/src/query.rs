@@ -105,9 +105,11 @@ impl Query {
             Body::Update(_) => QueryKind::Update,
             Body::Delete(_) => QueryKind::Delete,
             Body::Merge(_) => QueryKind::Merge,
-            Body::Select(_) | Body::Values(_) | Body::Nested(_) | Body::SetOperation(_) => {
-                QueryKind::Select
-            }
+            Body::Select(_)
+            | Body::Values(_)
+            | Body::Nested(_)
+            | Body::SetOperation(_)
+            | Body::Refused(_) => QueryKind::Select,
         };
         Query { kind, ast: SharedTree(Arc::new(tree)), source_map, literals: None }
     }

@@ -99,6 +99,7 @@ impl Walk<'_> {
             Body::Select(select) => self.select(select),
             Body::Values(rows) => self.all(rows.iter().flatten()),
             Body::Nested(query) => self.query(query),
+            Body::Refused(_) => Continue(()),
             Body::SetOperation(operation) => {
                 self.body(&operation.left)?;
                 self.body(&operation.right)

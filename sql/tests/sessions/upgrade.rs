@@ -141,7 +141,9 @@ async fn earlier_text_keeps_its_meaning_without_any_step() {
 }
 
 /// Queries that earlier releases accepted, each with the value that it had. `CNT` is an aggregate.
-const EARLIER_FORMS: [(&str, &str); 22] = [
+const EARLIER_FORMS: [(&str, &str); 24] = [
+    ("with w as (select 1 from a join b) select count(*) from w", "4"),
+    ("with recursive w as (select 1 as n from a join b union select n from w) table w", "1"),
     ("select CNT() + CNT() from a", "4"),
     ("select count(*) from a join b where p > 10", "2"),
     ("select count(*) from a left join b join b c on false", "2"),
@@ -223,6 +225,34 @@ async fn queries_that_postgres_refuses_are_respelled() {
         assert_eq!(&state(&mut client, &query.replace("CNT", "cnt")).await[..2], "42", "{query}");
     }
     assert_eq!(reports(&engine).await, [""; 0]);
+}
+
+/// Earlier releases found these errors only in the parts of a query that they bound.
+#[tokio::test(start_paused = true)]
+async fn stored_queries_keep_the_syntax_that_the_binder_never_read() {
+    const BODIES: [&str; 4] = [
+        "select (with unread as (select 1 from a tablesample foo (1)) select 7)",
+        "select (with unread as (select 1 from a for update of public.a) select 7)",
+        "select n from x.y.pg_catalog.generate_series(7, 7) n",
+        "update a as 'B' set x = \"B\".x returning x",
+    ];
+    let mut setup = "create table a (x int); insert into a values (7);".to_owned();
+    for n in 0..BODIES.len() {
+        setup += &format!(
+            "create function f{n}() returns int begin atomic update a set x = x returning x; end;"
+        );
+    }
+    let cluster = earlier_cluster(&setup, |it| {
+        let number = it.name.trim_end_matches('\0').get(1..).and_then(|n| n.parse::<usize>().ok());
+        let (Some(n), Some(&(site, _))) = (number, it.definitions().first()) else { return };
+        it.set_definition(site, format!("{};", BODIES[n])).expect("a definition");
+    })
+    .await;
+    let mut client = session(&engine(&cluster));
+    for (n, body) in BODIES.iter().enumerate() {
+        assert_eq!(first(&mut client, &format!("select f{n}()")).await, "7", "{body}");
+        assert_eq!(&state(&mut client, body).await[..2], "42", "{body}");
+    }
 }
 
 /// The outer view is the older one, so the migration meets it first.

@@ -68,9 +68,13 @@ impl Converter<'_> {
     /// Converts a call that has only a name and arguments.
     pub(super) fn plain_call(
         &mut self,
-        name: ast::ObjectName,
+        mut name: ast::ObjectName,
         args: Vec<FunctionArg>,
     ) -> SqlResult<Box<Call>> {
+        // Earlier releases read only the schema and the function of an overlong name.
+        if self.is_stored && name.0.len() > 3 {
+            name.0.drain(..name.0.len() - 2);
+        }
         let is_bare = is_bare(&name);
         let name = self.name(name)?;
         let args = self.each(args, |this, arg| this.argument(arg, name.position))?;

@@ -82,7 +82,10 @@ impl Converter<'_> {
                 name: this.ident(name),
                 columns: this.each(columns, |_, column| Ok(name::into_folded(column.name)))?,
                 materialized: materialized.map(|it| it == ast::CteAsMaterialized::Materialized),
-                query: grow_stack(|| this.query(*query))?,
+                query: match grow_stack(|| this.query(*query)) {
+                    Err(error) if this.is_stored => Query::of(Body::Refused(Box::new(error)), None),
+                    query => query?,
+                },
                 recursion: this.removed.recursion(closing_paren_token.0.span),
             })
         })?;

@@ -275,7 +275,13 @@ impl Converter<'_> {
     }
 
     /// Converts the relation of UPDATE, DELETE or MERGE, where sqlparser accepts any FROM item.
-    fn target(&mut self, factor: TableFactor) -> SqlResult<Target> {
+    fn target(&mut self, mut factor: TableFactor) -> SqlResult<Target> {
+        // Earlier releases took a string here for a quoted name.
+        if self.is_stored
+            && let TableFactor::Table { alias: Some(alias), .. } = &mut factor
+        {
+            alias.name.quote_style = alias.name.quote_style.and(Some('"'));
+        }
         let FromItem::Table(table) = self.item(factor)? else {
             return Err(SqlError::unsupported("writing to a non-table target"));
         };

@@ -1,5 +1,7 @@
 //! Queries.
 
+use sql_values::error::SqlError;
+
 use super::{Delete, Expr, Ident, Insert, JoinTree, Merge, Name, Recursion, Step, Update, Window};
 
 /// A query or a data-changing statement, with the clauses around its body.
@@ -72,6 +74,9 @@ pub enum Body {
     Delete(Box<Delete>),
     /// MERGE.
     Merge(Box<Merge>),
+    /// A WITH query of stored text with syntax that Meridian refuses. The error counts only if the
+    /// query is bound, because a definition may contain one that nothing reads.
+    Refused(Box<SqlError>),
 }
 
 impl Body {

@@ -27,6 +27,7 @@ impl Binder<'_> {
             Body::Nested(query) => binder.query(query, wanted),
             Body::Values(values) => binder.bind_values(values, wanted),
             Body::SetOperation(operation) => binder.bind_set_operation(operation, wanted),
+            Body::Refused(error) => Err((**error).clone()),
             Body::Insert(_) | Body::Update(_) | Body::Delete(_) | Body::Merge(_) => {
                 Err(SqlError::unsupported("a data-modifying statement in a set operation"))
             }

@@ -458,6 +458,7 @@ impl Printer<'_, '_> {
                 }
                 return Ok(());
             }
+            Body::Refused(error) => return Err((**error).clone()),
             Body::Insert(_) | Body::Update(_) | Body::Delete(_) | Body::Merge(_) => {
                 return Err(unknown("a data-modifying statement"));
             }

@@ -5,6 +5,7 @@
 //! needs a decision, or if a stored query needs a [`respelling`].
 
 use sql_catalog::CatalogView;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog_store::store::{Binding, Confirmation, QualifiedName, concurrent_change};
 use sql_exec::ExecContext;
 use sql_plan::Plan;
@@ -118,11 +119,6 @@ impl Attempts {
         if !error.is_some_and(respelling::may_mend) {
             return Respellings::new();
         }
-        let mut objects = self.binding.found();
-        // A historical read also applies the policies of today's descriptor.
-        objects.extend(self.policies.made.values().flatten().map(|it| it.source.clone().into()));
-        objects.sort_by_key(|it| (it.id, it.version));
-        objects.dedup_by_key(|it| (it.id, it.version));
         let functions = sql_functions::registry();
         let environment = Environment {
             catalog,
@@ -131,7 +127,30 @@ impl Attempts {
             arguments: None,
             keeps_calls: false,
         };
-        respelling::further(&objects, &self.respellings, &environment)
+        // The attempt has stopped at the first earlier form, and so has not found the objects behind
+        // it. Binding a respelling finds them, and they may need their own respellings first.
+        let mut tried = 0;
+        loop {
+            let objects = self.objects();
+            if objects.len() == tried {
+                return Respellings::new();
+            }
+            let further = respelling::further(&objects, &self.respellings, &environment);
+            if !further.is_empty() {
+                return further;
+            }
+            tried = objects.len();
+        }
+    }
+
+    /// Returns the descriptors that the attempt has used so far, each once.
+    fn objects(&self) -> Vec<Descriptor> {
+        let mut objects = self.binding.found();
+        // A historical read also applies the policies of today's descriptor.
+        objects.extend(self.policies.made.values().flatten().map(|it| it.source.clone().into()));
+        objects.sort_by_key(|it| (it.id, it.version));
+        objects.dedup_by_key(|it| (it.id, it.version));
+        objects
     }
 
     /// Gives the next attempt further respellings. Returns whether there are any.
