@@ -65,6 +65,8 @@ struct State {
     locks: BTreeMap<u32, Bytes>,
     /// Something was locked, or may have been.
     has_locked: bool,
+    /// A caller was given a lock. Until then, an aborted owner has lost nothing and is replaced.
+    has_granted: bool,
     /// The locks that are only in memory, by number (TXN-SESSION-4).
     pending: BTreeMap<u32, Grant>,
     /// A task is running [`replicate_pending`].
@@ -139,6 +141,7 @@ impl SessionLocks {
             next: 1,
             locks,
             has_locked: false,
+            has_granted: false,
             pending: BTreeMap::new(),
             is_replicating: false,
             has_sent: false,
@@ -163,7 +166,7 @@ impl SessionLocks {
         let number = self.begin(key);
         let mut asked = LockRequestGuard { locks: self, number, key, is_answered: false };
         let is_async = self.sender.is_single_node.get().is_some_and(|test| test());
-        if is_async && !self.is_lost() && self.lock_here(key, lock, number) {
+        if is_async && !self.is_aborted() && self.lock_here(key, lock, number) {
             asked.is_answered = true;
             return Ok(number);
         }
@@ -184,7 +187,7 @@ impl SessionLocks {
         let mut backoff = Backoff::new();
         let mut deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         loop {
-            if self.is_lost() && !self.renew(number, key) {
+            if self.is_aborted() && !self.renew(number, key) {
                 return Err(aborted_error());
             }
             let range = self.sender.lookup(key, deadline).await.map_err(TxnError::from_send)?;
@@ -240,7 +243,7 @@ impl SessionLocks {
             if is_async {
                 self.note_pending(key, lock, number, since);
             }
-            self.state().has_locked = true;
+            self.note_granted();
             return Ok(number);
         }
     }
@@ -259,8 +262,13 @@ impl SessionLocks {
             return false;
         }
         self.note_pending(key, lock, number, since);
-        self.state().has_locked = true;
+        self.note_granted();
         true
+    }
+
+    fn note_granted(&self) {
+        let mut state = self.state();
+        (state.has_locked, state.has_granted) = (true, true);
     }
 
     /// Schedules the replication of a lock that was granted from memory (TXN-SESSION-4).
@@ -292,7 +300,11 @@ impl SessionLocks {
             state.locks.insert(number, key.clone());
             number
         };
-        self.renew(number, key);
+        // An owner that a cancelled request may have given a lock stays, so that `end` removes it.
+        let has_locked = self.state().has_locked;
+        if !has_locked {
+            self.renew(number, key);
+        }
         number
     }
 
@@ -300,7 +312,7 @@ impl SessionLocks {
     /// could no longer create its record.
     fn renew(&self, number: u32, key: &Bytes) -> bool {
         let mut state = self.state();
-        if state.has_locked || state.locks.keys().any(|other| *other != number) {
+        if state.has_granted || state.locks.keys().any(|other| *other != number) {
             return false;
         }
         let connection = state.meta.connection;
@@ -357,6 +369,11 @@ impl SessionLocks {
 
     /// Returns whether the owner was aborted as expired, so that other sessions may hold its locks.
     pub fn is_lost(&self) -> bool {
+        let has_granted = self.state().has_granted;
+        has_granted && self.is_aborted()
+    }
+
+    fn is_aborted(&self) -> bool {
         self.state().heartbeater.as_ref().is_some_and(Heartbeater::is_aborted)
     }
 
@@ -364,7 +381,7 @@ impl SessionLocks {
     /// advances while the cluster is reachable.
     pub fn lasts(&self) -> Option<CommitDeadline> {
         let state = self.state();
-        state.heartbeater.as_ref().filter(|_| state.has_locked).map(Heartbeater::lasts)
+        state.heartbeater.as_ref().filter(|_| state.has_granted).map(Heartbeater::lasts)
     }
 
     /// Returns the transaction that owns the locks, for [`super::TxnHandle::belongs_to`].
@@ -394,7 +411,7 @@ impl SessionLocks {
             if state.locks.values().all(|key| here.unlock(&state.meta, key).is_ok()) {
                 state.locks.clear();
                 state.pending.clear();
-                state.has_locked = false;
+                (state.has_locked, state.has_granted) = (false, false);
                 return None;
             }
         }
