@@ -201,15 +201,26 @@ impl<'a> BoundKeys<'a> {
     }
 
     fn add_insert(&mut self, insert: &Insert) {
-        let table = &*insert.table;
-        if let Some(leaves) = &insert.leaves {
-            let reached = Reached::by(self.plan, self.params).tables;
-            let written = leaves.all.iter().filter(|leaf| reached.contains(&leaf.table.id));
-            return self.spans.extend(written.map(|leaf| row::table_span(leaf.table.place())));
+        let Some(leaves) = &insert.leaves else {
+            return self.add_entries(insert, &insert.table, &Some);
+        };
+        let reached = Reached::by(self.plan, self.params).tables;
+        for leaf in leaves.all.iter().filter(|leaf| reached.contains(&leaf.table.id)) {
+            let source = |at: usize| leaf.places.iter().position(|place| *place == Some(at));
+            self.add_entries(insert, &leaf.table, &source);
         }
+    }
+
+    /// Adds the entries that an INSERT may add to `table`. `source` finds its columns in the input.
+    fn add_entries(
+        &mut self,
+        insert: &Insert,
+        table: &TableDescriptor,
+        source: &dyn Fn(usize) -> Option<usize>,
+    ) {
         for index in &table.indexes {
             let entry_of = |row: usize| {
-                let column = |id| self.inserted(&insert.input, row, table.position(id)?);
+                let column = |id| self.inserted(&insert.input, row, source(table.position(id)?)?);
                 let values: Vec<_> = index.key.iter().map(|(id, _)| *id).map(column).collect();
                 let equal: Vec<_> = values.into_iter().map_while(|value| value).collect();
                 let range = KeyRange { equal, ..KeyRange::default() };
@@ -218,7 +229,11 @@ impl<'a> BoundKeys<'a> {
             let rows = row_count(&insert.input).filter(|_| index.is_ordered());
             let spans: Vec<_> = (0..rows.unwrap_or(0)).map(entry_of).collect();
             let spans = spans.into_iter().collect::<Option<Vec<_>>>().filter(|_| rows.is_some());
-            self.spans.extend(spans.unwrap_or_else(|| vec![new_entries(insert, index)]));
+            let any = || match insert.leaves {
+                Some(_) => row::index_span(table.place(), index.id),
+                None => new_entries(insert, index),
+            };
+            self.spans.extend(spans.unwrap_or_else(|| vec![any()]));
         }
     }
 
