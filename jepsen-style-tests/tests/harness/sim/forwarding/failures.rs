@@ -126,21 +126,67 @@ async fn crash_and_change(world: &World) -> WireClient {
 #[tokio::test(start_paused = true)]
 async fn a_block_fails_if_a_row_that_it_has_seen_under_a_lock_has_changed() {
     for last in ["COMMIT", "UPDATE account SET n = 7 WHERE id = 2"] {
+        // The rival and the block's successor race for the lost lock. The pause varies the winner.
+        let mut has_rival_won = false;
+        for pause in (0..8).map(|step| Duration::from_millis(130 * step)) {
+            has_rival_won = in_the_world(race_for_a_lost_lock(last, pause)).await;
+            eprintln!("DEBUG {pause:?} {has_rival_won}");
+            if has_rival_won {
+                break;
+            }
+        }
+        assert!(has_rival_won, "{last}");
+    }
+}
+
+/// Crashes the host of a block, whose row a rival then tries to change. Returns whether it could.
+async fn race_for_a_lost_lock(last: &str, pause: Duration) -> bool {
+    let world = World::start().await;
+    let (mut client, mut rival) = (world.client_for(UPDATE).await, world.open(world.gateway).await);
+    run(&mut rival, "SET lock_timeout = '20s'; SET remote_execution = off").await;
+    run(&mut client, BLOCK[0]).await;
+    let count = run(&mut client, UPDATE).await;
+    run(&mut client, "SET app.note = 'undone'; PREPARE p AS SELECT 5").await;
+    sleep(pause).await;
+    world.cluster.crash(world.host).await;
+    let refusal = state_of(&mut rival, "UPDATE account SET n = 100 WHERE id = 1").await;
+    let responses = client.query(last).await.unwrap();
+    assert_eq!(responses.is_in_block, last != "COMMIT");
+    if let Some(state) = &refusal {
+        assert_eq!((state.as_str(), responses.error), ("55P03", None));
+        run(&mut client, "COMMIT").await;
+        assert_eq!(run(&mut rival, READ).await, count);
+    } else {
+        assert_eq!(responses.error.unwrap().0, "40001");
+        run(&mut client, "ROLLBACK").await;
+        assert_eq!(run(&mut client, "EXECUTE p").await.unwrap(), "5");
+        assert_eq!(run(&mut client, "SHOW app.note").await.unwrap(), "");
+        let all = "SELECT sum(n) FROM (SELECT n FROM account FOR UPDATE NOWAIT) a";
+        assert_eq!(run(&mut rival, all).await.unwrap(), "100");
+    }
+    world.cluster.stop().await;
+    refusal.is_none()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_survives_a_request_for_an_advisory_lock_that_is_lost_with_its_host() {
+    for step in 0..8 {
         in_the_world(async move {
             let world = World::start().await;
-            let mut client = world.client_for(UPDATE).await;
+            let mut client = world.client_for(READ).await;
             run(&mut client, BLOCK[0]).await;
+            run(&mut client, READ).await;
+            let crash = async {
+                sleep(ROUND * step / 2).await;
+                world.cluster.crash(world.host).await;
+            };
+            tokio::join!(run(&mut client, "SELECT pg_advisory_xact_lock(1)"), crash);
+            sleep(Duration::from_secs(20)).await;
+            let mut other = world.open(world.gateway).await;
+            let is_free = run(&mut other, "SELECT pg_try_advisory_xact_lock(1)").await;
+            assert_eq!(is_free.unwrap(), "f", "step {step}");
             run(&mut client, UPDATE).await;
-            run(&mut client, "SET app.note = 'undone'; PREPARE p AS SELECT 5").await;
-            let mut rival = crash_and_change(&world).await;
-            let responses = client.query(last).await.unwrap();
-            assert_eq!(responses.error.unwrap().0, "40001");
-            assert_eq!(responses.is_in_block, last != "COMMIT");
-            run(&mut client, "ROLLBACK").await;
-            assert_eq!(run(&mut client, "EXECUTE p").await.unwrap(), "5");
-            assert_eq!(run(&mut client, "SHOW app.note").await.unwrap(), "");
-            let all = "SELECT sum(n) FROM (SELECT n FROM account FOR UPDATE NOWAIT) a";
-            assert_eq!(run(&mut rival, all).await.unwrap(), "100");
+            run(&mut client, "COMMIT").await;
             world.cluster.stop().await;
         })
         .await;
