@@ -101,6 +101,15 @@ async fn a_database_without_regions_needs_no_setting() {
             let (node, _) = wan.cluster.node(*holder).unwrap();
             node.router().give_lease(range, holders[at]).await.unwrap();
         }
+        if let Ok(sql) = std::env::var("DEBUG_SQL") {
+            admin.run(&sql).await;
+        }
+        let show = || {
+            let all = leases(&wan.cluster);
+            let all: Vec<_> = all.iter().map(|(holder, range)| (*holder, range.id())).collect();
+            eprintln!("DEBUG {holders:?} {all:?}");
+        };
+        show();
         let [mut stable, mut unstable] = writing_sessions(&wan.cluster, holders[0]).await;
         let work = async {
             // A write across regions is slow, so not every block meets one.
@@ -108,6 +117,11 @@ async fn a_database_without_regions_needs_no_setting() {
                 let mut has_succeeded = true;
                 for _ in 0..5 {
                     has_succeeded &= alternate(client, "BEGIN").await;
+                    show();
+                    eprintln!(
+                        "DEBUG {has_succeeded} {:?}",
+                        client.query("TABLE accounts").await.unwrap().rows
+                    );
                 }
                 assert_eq!(has_succeeded, must_succeed);
             }
