@@ -76,7 +76,7 @@ pub(crate) struct WriteBuffer {
     sequence: u32,
     /// Number of the last write that may have been sent.
     sent: u32,
-    /// See [`super::TxnHandle::last_change`].
+    /// See [`super::WriteStatus::last_change`].
     pub(super) last_change: u64,
     /// Keys and values of the entries and of the undo log.
     bytes: usize,

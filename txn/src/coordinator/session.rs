@@ -384,7 +384,7 @@ impl SessionLocks {
         state.heartbeater.as_ref().filter(|_| state.has_granted).map(Heartbeater::lasts)
     }
 
-    /// Returns the transaction that owns the locks, for [`super::TxnHandle::belongs_to`].
+    /// Returns the transaction that owns the locks, for [`super::WaitLink::Session`].
     pub fn owner(&self) -> TxnMeta {
         self.state().meta.clone()
     }
