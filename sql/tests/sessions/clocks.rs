@@ -326,12 +326,14 @@ impl Routing<BatchProtocol> for FeedAnswers {
         repeatable: bool,
         deadline: Duration,
     ) -> Sent<(BatchResponse, NodeId)> {
-        if let Some((intent, commit)) = *self.unresolved.lock().unwrap()
+        if let Some((intent, commit)) = *self.unresolved.lock().expect("lock poisoned")
             && matches!(batch.requests[0].kind, Some(RequestKind::Changes(_)))
         {
-            let read_ts = Timestamp::from_raw(batch.txn.as_ref().unwrap().read_ts);
-            self.reads.lock().unwrap().push(read_ts);
-            self.gateway.update(if intent <= read_ts { commit } else { intent }).unwrap();
+            let read_ts =
+                Timestamp::from_raw(batch.txn.as_ref().expect("a feed has a transaction").read_ts);
+            self.reads.lock().expect("lock poisoned").push(read_ts);
+            let known = if intent <= read_ts { commit } else { intent };
+            self.gateway.update(known).expect("within the maximum offset");
         }
         Routing::send(&*self.cluster, range, batch, repeatable, deadline)
     }

@@ -236,8 +236,8 @@ impl<'t> Words<'t> {
                 && self.has(at, after, &[")"])
                 && !at.checked_add_signed(before - 1).is_some_and(|it| self.may_be_function(it))
             {
-                before = before - 1;
-                after = after + 1;
+                before -= 1;
+                after += 1;
             }
             if self.has(at, before - 1, &["|", "|"]) || self.has(at, after, &["|", "|"]) {
                 self.edits.push((at, format!("{}::text", self.near(at, 0))));

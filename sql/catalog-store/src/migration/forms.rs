@@ -151,7 +151,7 @@ fn conditions(words: &Words<'_>) -> Edits {
             missing = std::mem::take(joins).open;
         } else if is(&["cross", "natural"]) {
             missing = usize::from(std::mem::take(&mut joins.is_latest_open));
-            joins.open = joins.open - missing;
+            joins.open -= missing;
             joins.is_next_complete = true;
         } else if is(&["join"]) && !words.has(at, -1, &["as"]) {
             joins.is_latest_open = !std::mem::take(&mut joins.is_next_complete);

@@ -120,7 +120,7 @@ impl TxnCatalog {
         Ok(has_changed)
     }
 
-    /// Gives up the lease on one of [`Self::looked_up`] that no plan uses. It stays browsed.
+    /// Gives up the lease on one of [`Overlay::looked_up`] that no plan uses. It stays browsed.
     pub fn release_looked_up(&mut self, id: TableId) {
         if let Some(used) = self.overlay.used.get_mut(&id) {
             *used = Used::unacquired(used.table.clone(), Access::Browsed);
@@ -128,7 +128,7 @@ impl TxnCatalog {
         }
     }
 
-    /// Gives up the leases on the relations that have joined [`Self::looked_up`] since `before`.
+    /// Gives up the leases on the relations that have joined [`Overlay::looked_up`] since `before`.
     pub fn release_looked_up_since(&mut self, before: &BTreeSet<TableId>) {
         (&self.looked_up() - before).into_iter().for_each(|id| self.release_looked_up(id));
     }

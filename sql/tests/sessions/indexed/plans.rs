@@ -677,7 +677,7 @@ async fn a_locking_page_starts_at_the_value_of_a_subquery() {
     let claim = format!("{page} skip locked");
     pair.find_within(&[
         Case { max_keys_read: 10, query: page, expected: "93 94 95" },
-        Case { max_keys_read: 50, query: &*claim, expected: "93 94 95" },
+        Case { max_keys_read: 50, query: &claim, expected: "93 94 95" },
     ])
     .await;
     let change =
@@ -766,9 +766,9 @@ async fn an_exists_with_an_inequality_finds_the_rows_to_lock_by_its_keys() {
     let lock = format!("select id from post p where {test} order by id for update");
     let count = format!("select count(*) from post p where {test}");
     let cases = [
-        Case { max_keys_read: 60, query: &*update, expected: "205 405 605 805" },
-        Case { max_keys_read: 60, query: &*lock, expected: "205 405 605 805" },
-        Case { max_keys_read: 60, query: &*count, expected: "4" },
+        Case { max_keys_read: 60, query: &update, expected: "205 405 605 805" },
+        Case { max_keys_read: 60, query: &lock, expected: "205 405 605 805" },
+        Case { max_keys_read: 60, query: &count, expected: "4" },
     ];
     pair.find_within(&cases).await;
     pair.same("set default_transaction_isolation = 'read committed'").await;
