@@ -123,7 +123,7 @@ async fn the_record_of_a_commit_stays_for_its_gateway() {
         let (host, gateway) = (db(&cluster), db(&cluster));
         host.detect_single_node(move || is_alone);
         let warrant = commit_as_host(&host, &["a", "z"]).await;
-        cluster.lose_lease(b"a");
+        cluster.change_lease(b"a");
         assert_eq!(gateway.warrants().settle(&[warrant]).await, Settled::Committed(Bytes::new()));
     }
 }
