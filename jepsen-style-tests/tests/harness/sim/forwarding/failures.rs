@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use jepsen_style_tests::sim::settings::NODES;
 use jepsen_style_tests::sim::wire_client::WireClient;
 use tokio::time::sleep;
 
@@ -126,11 +127,12 @@ async fn crash_and_change(world: &World) -> WireClient {
 #[tokio::test(start_paused = true)]
 async fn a_block_fails_if_a_row_that_it_has_seen_under_a_lock_has_changed() {
     for last in ["COMMIT", "UPDATE account SET n = 7 WHERE id = 2"] {
-        // The rival and the block's successor race for the lost lock. The pause varies the winner.
+        // The rival and the block's successor race for the lost lock. The rival's start and node
+        // vary the winner.
         let mut has_rival_won = false;
-        for pause in (0..8).map(|step| Duration::from_millis(130 * step)) {
-            has_rival_won = in_the_world(race_for_a_lost_lock(last, pause)).await;
-            eprintln!("DEBUG {pause:?} {has_rival_won}");
+        for step in 0..80 {
+            let pause = Duration::from_millis(150 * (step / 2));
+            has_rival_won = in_the_world(race_for_a_lost_lock(last, pause, step % 2 == 0)).await;
             if has_rival_won {
                 break;
             }
@@ -140,15 +142,18 @@ async fn a_block_fails_if_a_row_that_it_has_seen_under_a_lock_has_changed() {
 }
 
 /// Crashes the host of a block, whose row a rival then tries to change. Returns whether it could.
-async fn race_for_a_lost_lock(last: &str, pause: Duration) -> bool {
+async fn race_for_a_lost_lock(last: &str, pause: Duration, is_on_gateway: bool) -> bool {
     let world = World::start().await;
-    let (mut client, mut rival) = (world.client_for(UPDATE).await, world.open(world.gateway).await);
+    let third = NODES.into_iter().find(|id| ![world.host, world.gateway].contains(id)).unwrap();
+    let mut rival = world.open(if is_on_gateway { world.gateway } else { third }).await;
+    run(&mut rival, "UPDATE account SET n = 0 WHERE id = 2").await;
+    let mut client = world.client_for(UPDATE).await;
     run(&mut rival, "SET lock_timeout = '20s'; SET remote_execution = off").await;
     run(&mut client, BLOCK[0]).await;
     let count = run(&mut client, UPDATE).await;
     run(&mut client, "SET app.note = 'undone'; PREPARE p AS SELECT 5").await;
-    sleep(pause).await;
     world.cluster.crash(world.host).await;
+    sleep(pause).await;
     let refusal = state_of(&mut rival, "UPDATE account SET n = 100 WHERE id = 1").await;
     let responses = client.query(last).await.unwrap();
     assert_eq!(responses.is_in_block, last != "COMMIT");

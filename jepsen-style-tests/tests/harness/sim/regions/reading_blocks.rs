@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use jepsen_style_tests::sim::regions::setup::leases;
 use kv::ids::NodeId;
 use tokio::time::sleep;
 
@@ -86,30 +85,17 @@ async fn a_database_without_regions_needs_no_setting() {
     in_the_world(async {
         let wan = Wan::start(None).await;
         let mut admin = wan.connect_to(US, "defaultdb").await;
-        admin.run("CREATE TABLE accounts (id int PRIMARY KEY, balance int)").await;
+        admin.run(REGIONAL[0]).await;
+        // Preferences keep the two leases in different regions.
+        for (name, from, to, region) in [("low", 0, 60, "us"), ("high", 60, 200, "eu")] {
+            let bounds = format!("FOR VALUES FROM ({from}) TO ({to})");
+            admin.run(&format!("CREATE TABLE {name} PARTITION OF accounts {bounds}")).await;
+            let preference = format!("lease_preferences = '[[+region={region}]]'");
+            admin.run(&format!("ALTER TABLE {name} CONFIGURE ZONE USING {preference}")).await;
+        }
         admin.run(FILL).await;
-        admin.run("ALTER TABLE accounts SPLIT AT VALUES (0), (60)").await;
         wan.settle().await;
-        let mut ranges = leases(&wan.cluster);
-        ranges.sort_by_key(|(_, range)| range.start.clone());
-        // The two ranges of the table get their leases in different regions.
-        let mut holders = [US; 2];
-        for (at, (holder, range)) in ranges[ranges.len() - 2..].iter().enumerate() {
-            let mut voters: Vec<NodeId> = range.voters().map(|voter| voter.node()).collect();
-            voters.sort_unstable();
-            holders[at] = voters[at];
-            let (node, _) = wan.cluster.node(*holder).unwrap();
-            node.router().give_lease(range, holders[at]).await.unwrap();
-        }
-        if let Ok(sql) = std::env::var("DEBUG_SQL") {
-            admin.run(&sql).await;
-        }
-        let show = || {
-            let all = leases(&wan.cluster);
-            let all: Vec<_> = all.iter().map(|(holder, range)| (*holder, range.id())).collect();
-            eprintln!("DEBUG {holders:?} {all:?}");
-        };
-        show();
+        let holders = [US, EU];
         let [mut stable, mut unstable] = writing_sessions(&wan.cluster, holders[0]).await;
         let work = async {
             // A write across regions is slow, so not every block meets one.
@@ -117,11 +103,6 @@ async fn a_database_without_regions_needs_no_setting() {
                 let mut has_succeeded = true;
                 for _ in 0..5 {
                     has_succeeded &= alternate(client, "BEGIN").await;
-                    show();
-                    eprintln!(
-                        "DEBUG {has_succeeded} {:?}",
-                        client.query("TABLE accounts").await.unwrap().rows
-                    );
                 }
                 assert_eq!(has_succeeded, must_succeed);
             }
