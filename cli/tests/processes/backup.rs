@@ -86,7 +86,9 @@ fn an_increment_whose_history_was_collected_becomes_a_full_backup() {
     let run = |flags: &[&str]| backup(&node, directory.path(), flags).unwrap();
     node.sql("CREATE TABLE t AS SELECT generate_series(1, 100) a");
     run(&["create", "backups"]);
-    let time = node.sql("DELETE FROM t WHERE a > 10; SELECT now()");
+    // The threshold stops rising once the deleted rows are gone, so it may never pass a later time.
+    let time = node.sql("SELECT now()");
+    node.sql("DELETE FROM t WHERE a > 10");
     let past = format!("SELECT count(*) FROM t AS OF SYSTEM TIME '{}'", time.trim());
     wait_until("collection", || text(&node.try_sql(&past).stderr).contains("72000"));
     assert!(run(&["create", "backups", "--incremental"]).contains("\tfull\t"));
