@@ -343,7 +343,8 @@ impl LockTable {
                 Some(strength) => {
                     let may_be_passed = txn.stores_locks && key.first() != Some(&SYSTEM_PREFIX);
                     let waiter = Waiter { txn: owned(txn), strength, wake: None, may_be_passed };
-                    entry.queue.insert(number, waiter);
+                    let replaced = entry.queue.insert(number, waiter);
+                    debug_assert!(replaced.is_none(), "a position has one request (LOCK-TABLE-8)");
                 }
                 None => drop(entry.readers.insert(number, None)),
             }
@@ -383,6 +384,10 @@ impl LockTable {
                 earlier.any(|(_, w)| w.txn.id != holder.txn.id && holder.conflicts(w.strength))
             };
             let to_push = holders.iter().filter(|holder| !is_pushed(holder)).cloned().collect();
+            debug_assert!(
+                !holders.is_empty() || key.queue.range(..place.number).next().is_some(),
+                "a request waits for a holder or an earlier request (LOCK-TABLE-8)"
+            );
             let before = key.before(txn_id, strength, place.number);
             Some(Blocked { wake, holders, before, to_push })
         })
@@ -613,6 +618,7 @@ impl Holder {
             }
             _ => self.locks.insert(at, (number, strength)),
         }
+        debug_assert!(self.locks.is_sorted_by_key(|it| it.0), "the numbers ascend (LOCK-TABLE-5)");
         if self.locks.len() > MAX_NUMBERS {
             // A rollback of the last number must release no earlier grant (LOCK-TABLE-7). There are
             // only four strengths, so some number repeats what an earlier one holds.

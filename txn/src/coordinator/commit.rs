@@ -393,6 +393,9 @@ impl TxnHandle {
         wait: &mut LockWait,
         deadline: Duration,
     ) -> Result<Attempt, TxnError> {
+        debug_assert!(!self.flushed, "only a record can commit intents");
+        debug_assert!(!is_joint || self.commit.warrants.is_none(), "WARRANT-5");
+        debug_assert!(locked.is_sorted_by(|a, b| a < b), "each lock is released once");
         let may_carry = !is_joint && !self.commit.has_sent_checks && self.erased.is_empty();
         let checks = if may_carry { self.checks_within(&range, is_here) } else { Vec::new() };
         let has_checks = !checks.is_empty();
@@ -554,6 +557,9 @@ impl TxnHandle {
         protocol: Protocol,
         mut keys: Vec<Bytes>,
     ) -> Result<Timestamp, TxnError> {
+        debug_assert!(self.erased.is_empty(), "a span deletion has no intents");
+        debug_assert!(self.commit.receipt.is_none(), "WARRANT-2");
+        debug_assert!(!self.state.meta.anchor.is_empty(), "the record needs an anchor");
         self.confirm_before_commit(false).await?;
         self.sender.routing().note_commit(&keys);
         self.hold(&self.state.meta.anchor.clone());
@@ -591,6 +597,7 @@ impl TxnHandle {
 
     /// Runs the second phase, once all writes are intents.
     async fn record(&mut self, keys: &mut Vec<Bytes>) -> Result<Timestamp, TxnError> {
+        debug_assert!(self.flushed, "the record follows the intents (COMMIT-2)");
         for _ in 0..=self.sender.config.max_refreshes {
             let deadline = self.op_deadline();
             let ts = self.state.write_ts();

@@ -177,6 +177,7 @@ impl TxnState {
 
     /// Reads as of `ts` from here on. It has not read or written anything yet.
     pub(crate) fn look_back(&mut self, ts: Timestamp) {
+        debug_assert!(self.reads.is_empty(), "no read is valid at an earlier time (STATE-2)");
         self.time = ReadTime::Historical;
         let meta = &mut self.meta;
         (meta.read_ts, meta.write_ts, meta.global_limit) = (ts.raw(), ts.raw(), ts.raw());
@@ -273,6 +274,10 @@ impl TxnState {
             Some(last) if last.last + 1 >= undone.first => last.last = undone.last,
             _ => ignored.push(undone),
         }
+        debug_assert!(
+            ignored.iter().rev().take(2).is_sorted_by(|later, it| it.last < later.first),
+            "the ignored ranges ascend (TXN-7)"
+        );
     }
 
     /// Returns whether the write with this sequence number was rolled back.
