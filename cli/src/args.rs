@@ -319,7 +319,8 @@ impl From<RangeArgs> for node::server::process::RangeOptions {
             garbage_age: gc_age,
             ..Self::default()
         };
-        (all.placement.replicas, all.placement.dead_after) = (replicas, dead_after);
+        all.placement.replicas = replicas;
+        all.placement.dead_after = dead_after;
         all
     }
 }

@@ -73,7 +73,8 @@ impl RangeSnapshot {
 
     /// Like [`RangeSnapshot::new`], with borrowed bounds.
     pub(crate) fn over(engine: Arc<dyn EngineSnapshot>, (start, end): (&[u8], &[u8])) -> Self {
-        let (mut bounds, start_len) = (SmallVec::from_slice(start), start.len());
+        let mut bounds = SmallVec::from_slice(start);
+        let start_len = start.len();
         bounds.extend_from_slice(end);
         RangeSnapshot { engine, bounds, start_len, spans: None, write_bound: None, admitted: None }
     }

@@ -88,7 +88,8 @@ impl Reports {
     /// the first peer.
     pub fn is_alone(&self) -> bool {
         let Some(store) = self.0.store.get() else { return true };
-        let (nodes, own) = (store.nodes(), self.0.env.node_id);
+        let nodes = store.nodes();
+        let own = self.0.env.node_id;
         !nodes.iter().any(|node| is_peer(&nodes, own, node.id()))
             && !store.supports().neighbours().iter().any(|id| is_peer(&nodes, own, *id))
     }

@@ -54,7 +54,8 @@ impl<I: Send + 'static, O: Clone + Send + 'static> Rounds<I, O> {
             (next.waiters.len() == 1, next.earliest_start, next.meter.clone())
         };
         if is_first {
-            let (next, clock) = (self.0.clone(), env.clock.clone());
+            let next = self.0.clone();
+            let clock = env.clock.clone();
             let round = async move {
                 let wait = start.saturating_sub(clock.monotonic());
                 if !wait.is_zero() {

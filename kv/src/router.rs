@@ -196,7 +196,9 @@ impl<P: Protocol> Attempt<P> {
 impl<P: Protocol> Router<P> {
     /// Creates a router with an initial meta descriptor. Local batches require [`Router::serve`].
     pub fn new(env: Env, store: &StoreHandle, first_meta: RangeDescriptor) -> Self {
-        let (shared, own, state) = (store.shared(), OnceLock::new(), ShardedLock::default());
+        let shared = store.shared();
+        let own = OnceLock::new();
+        let state = ShardedLock::default();
         Router(Arc::new(Inner {
             env,
             shared,
@@ -371,7 +373,8 @@ impl<P: Protocol> Router<P> {
         range: &RangeDescriptor,
         body: &RequestBody,
     ) -> Result<ResponseBody, SendError> {
-        let (deadline, ask) = (self.deadline(), NodeRequest::Own(body.clone()));
+        let deadline = self.deadline();
+        let ask = NodeRequest::Own(body.clone());
         let mut range = range.clone();
         loop {
             match self.to_lease_holder(&range, &ask, true, deadline).await {
@@ -533,7 +536,8 @@ impl<P: Protocol> Router<P> {
 
     /// The error for a range that no replica served between `began` and the deadline.
     fn unavailable(&self, range: &RangeDescriptor, began: Duration) -> SendError {
-        let (known, mut nodes) = (self.0.shared.nodes(), self.nearest_first(range));
+        let known = self.0.shared.nodes();
+        let mut nodes = self.nearest_first(range);
         nodes.sort_unstable();
         let replicas = list(&nodes);
         // A node that returns without leases gets no request that would clear its failure.
@@ -801,12 +805,14 @@ impl<P: Protocol> Routing<P> for Router<P> {
     }
 
     fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
-        let (inner, meta) = (self.0.clone(), self.meta());
+        let inner = self.0.clone();
+        let meta = self.meta();
         Box::pin(async move { inner.horizon.horizon(&inner.env, &inner.shared, meta).await })
     }
 
     fn leaseholders(&self, span: &std::ops::Range<Bytes>) -> Leaseholders {
-        let (mut found, mut from) = (Leaseholders::Unknown, span.start.clone());
+        let mut found = Leaseholders::Unknown;
+        let mut from = span.start.clone();
         for _ in 0..LOCATED_RANGES_MAX {
             // A local replica learns of a split before the directory does.
             let local = self.0.shared.table().covering(&from).map(|it| it.descriptor.clone());
@@ -855,7 +861,8 @@ impl<P: Protocol> Routing<P> for Router<P> {
     }
 
     fn split_and_scatter(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
-        let (router, zone) = (self.clone(), self.zone_config(&key));
+        let router = self.clone();
+        let zone = self.zone_config(&key);
         Box::pin(async move { scatter::split_and_scatter(&router, key, &zone).await })
     }
 

@@ -860,8 +860,9 @@ impl RangeStatus {
     pub fn segment_at(mut self, key: &[u8]) -> RangeStatus {
         let all = std::mem::take(&mut self.segments).within(&self.descriptor, self.bytes);
         if let Some((span, bytes)) = all.into_iter().find(|(span, _)| key < &span.end[..]) {
-            (self.descriptor.start, self.descriptor.end, self.bytes) =
-                (span.start, span.end, bytes);
+            self.descriptor.start = span.start;
+            self.descriptor.end = span.end;
+            self.bytes = bytes;
         }
         self
     }

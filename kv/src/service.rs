@@ -84,7 +84,8 @@ impl<P: Protocol> RangeService<P> for Service<P> {
         range: RangeId,
         request: Arc<P::Request>,
     ) -> BoxFuture<'static, Result<P::Response, RangeError>> {
-        let (store, answer) = (self.store.clone(), self.batches.execute(range, request));
+        let store = self.store.clone();
+        let answer = self.batches.execute(range, request);
         Box::pin(async move { unless_stalled(&store, answer).await })
     }
 }
@@ -236,7 +237,8 @@ impl<P: Protocol> Service<P> {
                 Ok(ResponseBody::Descriptors(Descriptors { items: vec![moved] }))
             }
             Some(RequestBody::GiveLease(TransferLease { range_id, node_id })) => {
-                let (range, to) = (RangeId(range_id), NodeId(node_id));
+                let range = RangeId(range_id);
+                let to = NodeId(node_id);
                 if self.store.held_range(range).is_none() {
                     return Err(self.store.not_holder(range));
                 }

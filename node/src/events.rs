@@ -12,7 +12,8 @@ use sql::events::EventLog;
 pub(crate) fn start(env: &Env, store: StoreHandle, log: Arc<EventLog>) {
     log.start_storing();
     log.record("node_started", "", &format!("{} started", env.node_id));
-    let (mut known, own) = (store.nodes(), env.node_id);
+    let mut known = store.nodes();
+    let own = env.node_id;
     let follow = async move {
         loop {
             let nodes = store.nodes_after(known.revision()).await;

@@ -172,7 +172,8 @@ impl Node {
         engine: Arc<dyn Engine>,
         log: Arc<dyn RaftLog>,
     ) -> Result<Node, OpenError> {
-        let (report_interval, split_config) = (config.store.report_interval, config.store.clone());
+        let report_interval = config.store.report_interval;
+        let split_config = config.store.clone();
         let merge_config = config.store.clone();
         let policy = config.placement.clone().unwrap_or_default();
         let fitting = engine.space().map_or(u64::MAX, |disk| disk.total / RANGES_PER_DISK);

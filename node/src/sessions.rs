@@ -57,7 +57,8 @@ impl Sessions {
         let open = move |identity: &Identity, gateway| {
             Ok(NodeSession::new(Session::for_gateway(&own, identity, gateway)?, None))
         };
-        let (env, cancels) = (node.env().clone(), node.cancels().clone());
+        let env = node.env().clone();
+        let cancels = node.cancels().clone();
         Sessions {
             _host: Host::start(env, node.db().reports(), cancels, Box::new(open)),
             destinations: Arc::default(),

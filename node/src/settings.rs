@@ -60,7 +60,8 @@ pub(crate) fn apply_to_pacer(settings: &ClusterSettings, env: &Env) {
 
 /// Makes the limits on memory and temporary files follow the settings.
 pub(crate) fn apply_to_memory(settings: &ClusterSettings, memory: Memory) {
-    let (limit, quota) = (memory.limit(), memory.temp().quota());
+    let limit = memory.limit();
+    let quota = memory.temp().quota();
     SQL_MEMORY.show_default(settings, limit);
     TEMP_STORAGE.show_default(settings, quota);
     settings.subscribe(move |values| {

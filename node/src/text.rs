@@ -118,7 +118,8 @@ impl<R: Read> Reader<R> {
     }
 
     fn invalid(&self) -> io::Error {
-        let (line, name) = (self.line_ends[0].max(self.line_ends[1]) + 1, self.encoding().name());
+        let line = self.line_ends[0].max(self.line_ends[1]) + 1;
+        let name = self.encoding().name();
         let text = format!("line {line} is not valid {name}. {}", self.advice);
         io::Error::new(io::ErrorKind::InvalidData, text)
     }

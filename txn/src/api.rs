@@ -827,7 +827,8 @@ pub struct TxnRecord {
 impl TxnRecord {
     /// The record that a one-phase commit would have left.
     pub fn committed(commit_ts: Timestamp) -> TxnRecord {
-        let (status, commit_ts) = (TxnStatus::Committed as i32, commit_ts.raw());
+        let status = TxnStatus::Committed as i32;
+        let commit_ts = commit_ts.raw();
         TxnRecord { status, commit_ts, ..TxnRecord::default() }
     }
 }

@@ -71,7 +71,9 @@ impl From<RangeStatus> for RangeInfo {
         let mut voters: Vec<u64> = descriptor.voters().map(|r| r.node_id).collect();
         nodes.sort_unstable();
         voters.sort_unstable();
-        let (id, start, end) = (descriptor.range_id, descriptor.start, descriptor.end);
+        let id = descriptor.range_id;
+        let start = descriptor.start;
+        let end = descriptor.end;
         let is_manual = descriptor.kept_until_ms == u64::MAX;
         RangeInfo { id, start, end, bytes, lease_holder, nodes, voters, is_manual }
     }

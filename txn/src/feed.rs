@@ -139,7 +139,9 @@ impl Feed {
         self.spans = spans.map(|Range { start, end }| Span { start, end }).collect();
         // Nothing is committed at timestamp zero.
         self.resolved = from.max(Timestamp::from_raw(1));
-        (self.part, self.backlog, self.large_commit) = (None, None, None);
+        self.part = None;
+        self.backlog = None;
+        self.large_commit = None;
     }
 
     /// Returns the timestamp up to which all changes have been delivered.
@@ -275,7 +277,8 @@ impl Feed {
     /// Advances `resolved`. Must be the last step, with no await after it (TXN-FEED-1).
     fn give(&mut self, mut changes: Vec<Change>, resolved: Timestamp) -> FeedBatch {
         changes.sort_by(|a, b| (a.ts, &a.key).cmp(&(b.ts, &b.key)));
-        (self.resolved, self.part) = (self.resolved.max(resolved), None);
+        self.resolved = self.resolved.max(resolved);
+        self.part = None;
         FeedBatch { changes, resolved: self.resolved }
     }
 
@@ -298,7 +301,8 @@ impl Feed {
 
     /// Reads the changes after `resolved` once, up to `to` or as far as there is room for them.
     async fn read(&mut self, to: Timestamp) -> Result<Sorter, TxnError> {
-        let (reader, from) = (&self.reader, self.resolved);
+        let reader = &self.reader;
+        let from = self.resolved;
         let mut sorter = Sorter::new(&reader.sender, to);
         let mut calls = reader.by_range(&self.spans).await?;
         let known = |call: &Call| Some((call.range.id(), *self.holders.get(&call.range.id())?));
@@ -306,7 +310,8 @@ impl Feed {
         if reader.asks_nodes() && calls.len() > 1 {
             calls = reader.by_node(&calls, &self.holders);
         }
-        let (env, patience) = (&reader.sender.env, reader.sender.config.op_timeout);
+        let env = &reader.sender.env;
+        let patience = reader.sender.config.op_timeout;
         let mut moves = None;
         while !calls.is_empty() && from < sorter.to {
             let interval = (from, sorter.to);
@@ -316,7 +321,9 @@ impl Feed {
             };
             let sends: Vec<_> = calls.into_iter().map(send).collect();
             let mut answers = futures::stream::iter(sends).buffer_unordered(READS_MAX);
-            let (mut unread, mut crowded, mut is_answered) = (Vec::new(), Vec::new(), false);
+            let mut unread = Vec::new();
+            let mut crowded = Vec::new();
+            let mut is_answered = false;
             while from < sorter.to
                 && let Some((call, answer)) = answers.next().await
             {
@@ -357,12 +364,14 @@ impl Feed {
 
     /// The next part of a commit that is too large to be given out at once.
     async fn next_part(&mut self, ts: Timestamp, start: Bytes) -> Result<FeedBatch, TxnError> {
-        let (mut changes, mut rest) = (Vec::new(), self.span_from(&start));
+        let mut changes = Vec::new();
+        let mut rest = self.span_from(&start);
         // Read ranges sequentially, so that parts arrive in key order.
         while let Some(first) = rest.take_if(|_| changes.is_empty()) {
             let page = self.reader.page(first, (self.resolved, ts)).await?;
             let (found, resume) = page.ok_or(TxnError::TooLarge)?;
-            (changes, rest) = (found, self.span_from(&resume));
+            changes = found;
+            rest = self.span_from(&resume);
         }
         self.part = rest.map(|rest| (ts, rest.start));
         Ok(match self.part {

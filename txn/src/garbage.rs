@@ -104,8 +104,8 @@ impl Collector {
 
     /// Returns the GC age at the start of the system's keys. Notifications, at their end, have a shorter one.
     fn system_age(&self) -> Duration {
-        let (start, end) =
-            (Bytes::from_static(&[SYSTEM_PREFIX]), Bytes::from_static(&[SYSTEM_PREFIX, 0]));
+        let start = Bytes::from_static(&[SYSTEM_PREFIX]);
+        let end = Bytes::from_static(&[SYSTEM_PREFIX, 0]);
         let age = self.config.age;
         self.ranges.zone_configs().map_or(age, |rules| rules.garbage_age(&start, &end, age))
     }
@@ -127,11 +127,13 @@ impl Collector {
         let mut clean: BTreeMap<RangeId, u64> = BTreeMap::new();
         loop {
             self.env.clock.sleep(interval(self.shortest_age())).await;
-            let (now, rules) = (self.env.clock.now(), self.ranges.zone_configs());
+            let now = self.env.clock.now();
+            let rules = self.ranges.zone_configs();
             let held = self.ranges.held();
             let mut dirty = std::mem::take(&mut clean);
             for range in &held {
-                let (id, index) = (range.descriptor.id(), range.applied_index);
+                let id = range.descriptor.id();
+                let index = range.applied_index;
                 if dirty.remove(&id) == Some(index) || self.clean_up(range, now).await {
                     clean.insert(id, index);
                 }
@@ -142,7 +144,8 @@ impl Collector {
                 rules.garbage_age(&range.descriptor.start, &range.descriptor.end, self.config.age)
             };
             let due = |range: &HeldRange, protected: Option<Timestamp>| {
-                let (age, last) = (age(range), protected.map(|ts| ts.prev().unwrap_or_default()));
+                let age = age(range);
+                let last = protected.map(|ts| ts.prev().unwrap_or_default());
                 let target = now.saturating_sub(age);
                 let target = last.map_or(target, |last| last.min(target));
                 let segment = rules.of(&range.descriptor.start).segment_bytes();
@@ -223,7 +226,8 @@ enum Pass {
 /// Returns the pass that is worth running up to `target`. `segment` is the size of a segment.
 fn due_pass(range: &HeldRange, target: Timestamp, age: Duration, segment: u64) -> Option<Pass> {
     let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-    let (from_ms, long_ms) = (range.gc_threshold.wall_ms(), age_ms.saturating_mul(4).max(1));
+    let from_ms = range.gc_threshold.wall_ms();
+    let long_ms = age_ms.saturating_mul(4).max(1);
     let behind_ms = target.wall_ms().saturating_sub(from_ms);
     let has_garbage = range.size.history > 0 || !range.spans.is_empty();
     let is_much = range.size.history >= range.size.data / 8;

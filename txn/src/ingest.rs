@@ -167,7 +167,8 @@ impl Ingester {
     #[kv::boxed]
     pub async fn align(&mut self, span: Range<Bytes>) {
         let deadline = self.sender.env.clock.monotonic() + self.sender.config.op_timeout;
-        let (mut bounds, mut key) = (Vec::new(), span.start);
+        let mut bounds = Vec::new();
+        let mut key = span.start;
         while bounds.len() < BOUNDS_MAX {
             // The delivery of a run reports a range that cannot be found.
             let Ok(range) = self.sender.lookup(&key, deadline).await else { break };
@@ -218,8 +219,10 @@ impl Ingester {
         while let Some(run) = self.full.front().cloned() {
             self.wait(RUNS_IN_FLIGHT - 1).await?;
             self.split_ahead(&run).await;
-            let (env, existing) = (&self.sender.env, self.options.existing);
-            let (sender, source) = (self.sender.clone(), self.source.clone());
+            let env = &self.sender.env;
+            let existing = self.options.existing;
+            let sender = self.sender.clone();
+            let source = self.source.clone();
             let work =
                 delivery::deliver(sender, run, env.clock.now(), self.source_ts, existing, source);
             let work = Background::Writes.meter().measure(Box::pin(work));

@@ -109,7 +109,8 @@ impl LeaseholderCall {
     }
 
     async fn ask(&self, node: NodeId, request: Request) -> Option<Bytes> {
-        let (trip, request) = (Trip::begin(), Bytes::from(request.encode_to_vec()));
+        let trip = Trip::begin();
+        let request = Bytes::from(request.encode_to_vec());
         let reply = self.db.reports().ask(node, self.name, request, TIMEOUT).await.ok()?;
         let Reply { result, nodes, regions } = Reply::decode(reply).ok()?;
         let own = Trips::one(true, self.db.sender().env.regions.is_remote(node));

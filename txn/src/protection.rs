@@ -107,7 +107,8 @@ impl Protection {
         let [start, end] = PROTECTIONS.map(|bound| Bytes::copy_from_slice(&bound));
         let rows = db
             .run(TxnOptions::default(), |txn| {
-                let (start, end) = (start.clone(), end.clone());
+                let start = start.clone();
+                let end = end.clone();
                 Box::pin(async move { txn.scan(start, end, PROTECTIONS_MAX).await })
             })
             .await?;
@@ -158,7 +159,8 @@ impl Protection {
     fn decode(mut value: Bytes) -> Option<Protection> {
         let version = value.try_get_u8().ok()?;
         let mut read = || value.try_get_u64().map(Timestamp::from_raw).ok();
-        let (ts, until) = (read()?, read()?);
+        let ts = read()?;
+        let until = read()?;
         let spans = match version {
             VERSION => None,
             VERSION_WITH_SPANS => {
@@ -216,9 +218,12 @@ impl GatewayProtections {
 
 /// Also removes the records that the node has left before a restart.
 async fn replace_gateway_records(db: &Db, new: &[(Bytes, Protection)]) -> Result<(), TxnError> {
-    let (start, end) = (gateway_key(db, &[]), gateway_key(db, &[0xff; 5]));
+    let start = gateway_key(db, &[]);
+    let end = gateway_key(db, &[0xff; 5]);
     db.run(TxnOptions::default(), |txn| {
-        let (start, end, new) = (start.clone(), end.clone(), new.to_vec());
+        let start = start.clone();
+        let end = end.clone();
+        let new = new.to_vec();
         Box::pin(async move {
             for row in txn.scan(start, end, PROTECTIONS_MAX).await? {
                 txn.delete(row.key)?;
@@ -243,7 +248,8 @@ fn split_at_bounds(db: &Db, records: &[(Bytes, Protection)], system_before: Time
     let Some((_, Protection { until, .. })) = records.first().filter(|_| !bounds.is_empty()) else {
         return;
     };
-    let (sender, until_ms) = (db.sender().clone(), until.wall_ms());
+    let sender = db.sender().clone();
+    let until_ms = until.wall_ms();
     let split = async move {
         for key in bounds {
             if let Err(error) = sender.routing().split_for_a_while(key, until_ms).await {

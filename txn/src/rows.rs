@@ -31,7 +31,9 @@ pub struct Rows {
 impl Rows {
     /// Validates packed rows. Returns `None` if they are malformed.
     pub fn unpack(packed: Bytes) -> Option<Rows> {
-        let (mut at, mut len, mut last) = (0, 0, 0);
+        let mut at = 0;
+        let mut len = 0;
+        let mut last = 0;
         while at < packed.len() {
             let (key, value) = lengths(packed.get(at..)?)?;
             last = at;
@@ -76,7 +78,8 @@ impl Rows {
         if count >= self.len {
             return std::mem::take(self);
         }
-        let (mut end, mut last) = (0, 0);
+        let mut end = 0;
+        let mut last = 0;
         for (key, value) in self.iter().take(count) {
             last = end;
             end += HEAD + key.len() + value.len();
@@ -170,7 +173,8 @@ impl RowsBuilder {
     /// Keeps only the rows whose key satisfies `keep`.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8]) -> bool) {
         let kept: Rows = self.iter().filter(|(key, _)| keep(key)).collect();
-        (self.len, self.last) = (kept.len, kept.last);
+        self.len = kept.len;
+        self.last = kept.last;
         self.packed = kept.packed.into();
     }
 

@@ -172,7 +172,8 @@ impl Config {
         }
         for server in &mut self.servers {
             if let Some(host) = host {
-                (server.host, server.address) = (host.to_owned(), host.to_owned());
+                server.host = host.to_owned();
+                server.address = host.to_owned();
             }
             server.port = port.map_or(Ok(server.port), str::parse).context("invalid port")?;
         }

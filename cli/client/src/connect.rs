@@ -183,7 +183,8 @@ async fn scram(client: &mut Client, password: &[u8], offers_plus: bool) -> anyho
         Some(_) => (SCRAM_SHA_256, ChannelBinding::unrequested()),
         None => (SCRAM_SHA_256, ChannelBinding::unsupported()),
     };
-    let (mut exchange, mut out) = (ScramSha256::new(password, binding), BytesMut::new());
+    let mut exchange = ScramSha256::new(password, binding);
+    let mut out = BytesMut::new();
     frontend::sasl_initial_response(mechanism, exchange.message(), &mut out)?;
     client.send(&mut out).await?;
     let Message::AuthenticationSaslContinue(challenge) = reply(client).await? else {

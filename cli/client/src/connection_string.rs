@@ -41,7 +41,8 @@ fn url(text: &str) -> anyhow::Result<Vec<(String, String)>> {
     let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
     let (servers, database) = location.split_once('/').unwrap_or((location, ""));
     let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(host_and_port).unzip();
-    let (hosts, ports) = (hosts.join(","), ports.join(","));
+    let hosts = hosts.join(",");
+    let ports = ports.join(",");
     let mut all = vec![("user", user), ("password", password), ("dbname", database)];
     all.extend([("host", hosts.as_str()), ("port", ports.as_str())]);
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {

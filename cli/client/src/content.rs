@@ -110,7 +110,8 @@ impl Content {
         name: &Path,
         encoding: Option<&'static Encoding>,
     ) -> io::Result<Option<Content>> {
-        let (start, mut text) = (start_of(path)?, Vec::new());
+        let start = start_of(path)?;
+        let mut text = Vec::new();
         // The text before an invalid byte decides. The format's reader then reports that byte.
         let _ = Reader::new(&start[..], encoding, PASS_ENCODING).read_to_end(&mut text);
         Ok(Content::of_signature(&start)
@@ -126,7 +127,8 @@ impl Content {
         // Each of several joined files may have a byte order mark.
         let lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}').trim());
         let mut lines = lines.filter(|line| !is_filler(line));
-        let (first, second) = (lines.next()?, lines.next());
+        let first = lines.next()?;
+        let second = lines.next();
         let opens = |opening: &str| {
             first.get(..opening.len()).is_some_and(|start| start.eq_ignore_ascii_case(opening))
         };

@@ -157,7 +157,8 @@ impl Client {
     pub fn encryption(&self) -> Option<String> {
         let tls::Stream::Right(stream) = &self.stream else { return None };
         let session = stream.get_ref().1;
-        let (version, cipher) = (session.protocol_version()?, session.negotiated_cipher_suite()?);
+        let version = session.protocol_version()?;
+        let cipher = session.negotiated_cipher_suite()?;
         Some(format!("{version:?}, {:?}", cipher.suite()))
     }
 
@@ -298,8 +299,10 @@ impl Client {
 
     /// Returns a future that cancels the running statement over a separate connection.
     pub fn canceller(&self) -> impl Future<Output = anyhow::Result<()>> + use<> {
-        let (address, key) = (self.address, self.key);
-        let (server, config) = (self.server.clone(), self.config.clone());
+        let address = self.address;
+        let key = self.key;
+        let server = self.server.clone();
+        let config = self.config.clone();
         async move {
             let socket = match address {
                 Some(address) => tls::Socket::Left(TcpStream::connect(address).await?),

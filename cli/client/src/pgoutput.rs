@@ -174,7 +174,9 @@ fn name(data: &mut &[u8]) -> anyhow::Result<String> {
 }
 
 fn relation(data: &mut &[u8]) -> anyhow::Result<Relation> {
-    let (oid, schema, table) = (data.try_get_u32()?, name(data)?, name(data)?);
+    let oid = data.try_get_u32()?;
+    let schema = name(data)?;
+    let table = name(data)?;
     take(data, 1)?;
     let mut columns = Vec::new();
     for _ in 0..data.try_get_u16()? {

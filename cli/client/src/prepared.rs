@@ -23,7 +23,8 @@ impl Client {
 
     /// Returns the columns of a statement without running it.
     pub async fn describe(&mut self, text: &str) -> Result<Vec<Column>, Failure> {
-        let (mut out, mut columns) = (BytesMut::new(), Vec::new());
+        let mut out = BytesMut::new();
+        let mut columns = Vec::new();
         frontend::parse("", text, [], &mut out)?;
         frontend::describe(b'S', "", &mut out)?;
         frontend::sync(&mut out);

@@ -69,7 +69,8 @@ impl Client {
 
     /// Ends a COPY FROM, and returns its command tag.
     pub async fn close_stream(&mut self) -> Result<String, Failure> {
-        let (mut out, mut tag) = (BytesMut::new(), String::new());
+        let mut out = BytesMut::new();
+        let mut tag = String::new();
         frontend::copy_done(&mut out);
         let on_event = |event| {
             if let Event::Complete(text) = event {

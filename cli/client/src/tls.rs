@@ -122,7 +122,8 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let (leaf, all) = (ParsedCertificate::try_from(leaf)?, self.algorithms.all);
+        let leaf = ParsedCertificate::try_from(leaf)?;
+        let all = self.algorithms.all;
         if let Some(roots) = &self.roots {
             verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, all)?;
         }

@@ -148,13 +148,15 @@ impl Batch {
         table: &Table,
         target: &mut Connection,
     ) -> anyhow::Result<()> {
-        let (mut queries, mut gaps) = (String::new(), Vec::new());
+        let mut queries = String::new();
+        let mut gaps = Vec::new();
         for NewRow { cells, origin } in self.added.values_mut() {
             let columns = table.columns.iter().zip(cells);
             let (columns, cells): (Vec<_>, Vec<_>) =
                 columns.filter(|(_, cell)| **cell == Cell::Unchanged).unzip();
             if let Some(origin) = origin.as_ref().filter(|_| !cells.is_empty()) {
-                let (columns, condition) = (names(columns), table.has_key([origin]));
+                let columns = names(columns);
+                let condition = table.has_key([origin]);
                 queries += &format!("SELECT {columns} FROM ONLY {} WHERE {condition};", table.name);
                 gaps.push(cells);
             }

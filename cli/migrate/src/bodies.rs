@@ -51,7 +51,8 @@ async fn routines(source: &mut Connection, excluded: &Excluded) -> anyhow::Resul
         AND pronamespace::regnamespace::text !~ '^pg_' AND NOT EXISTS (SELECT FROM pg_depend \
         WHERE (classid, objid, deptype) = (p.tableoid, p.oid, 'e')) ORDER BY proname, p.oid";
     let routine = |[oid, name, signature, is_sql, has_path, body]: [String; 6]| {
-        let (is_sql, has_path) = (is_sql == "t", has_path == "t");
+        let is_sql = is_sql == "t";
+        let has_path = has_path == "t";
         Ok(Routine { oid: oid.parse()?, name, signature, is_sql, has_path, uses: uses(&body) })
     };
     source.rows(&excluded.fill(sql)).await?.into_iter().map(routine).collect()
@@ -63,9 +64,11 @@ fn uses(body: &str) -> BTreeSet<Use> {
     let is_name = |at: usize| matches!(tokens.get(at), Some((Token::Word | Token::QuotedName, ..)));
     let is_symbol = |at: usize| text(at).len() == 1 && OPERATOR_CHARACTERS.contains(text(at));
     let is_joined = |at: usize| at > 0 && tokens[at - 1].1 + 1 == tokens[at].1;
-    let (mut found, mut is_declaring) = (BTreeSet::new(), false);
+    let mut found = BTreeSet::new();
+    let mut is_declaring = false;
     // The token before each open parenthesis, and the names of WITH queries.
-    let (mut openers, mut queries) = (Vec::new(), Vec::new());
+    let mut openers = Vec::new();
+    let mut queries = Vec::new();
     for at in 0..tokens.len() {
         match text(at) {
             "(" => openers.push(text(at.wrapping_sub(1))),
@@ -114,7 +117,8 @@ fn uses(body: &str) -> BTreeSet<Use> {
 
 /// Counts the arguments in the tokens after an opening parenthesis.
 fn count_arguments<'a>(tokens: impl Iterator<Item = &'a str>) -> usize {
-    let (mut depth, mut count) = (0, 0);
+    let mut depth = 0;
+    let mut count = 0;
     for token in tokens {
         match token {
             ")" | "]" if depth == 0 => break,
@@ -242,7 +246,8 @@ pub(crate) async fn needing_a_path(
     let candidates = candidates(source, &routines, excluded).await?;
     let mut due: Vec<_> =
         routines.iter().filter(|it| called.contains(&it.oid.to_string())).collect();
-    let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
     while let Some(routine) = due.pop() {
         // Its own path also applies to the functions that it calls.
         if routine.has_path || !seen.insert(routine.oid) {

@@ -26,7 +26,8 @@ pub(crate) async fn run(
     target: &mut Connection,
     options: &Migrate,
 ) -> anyhow::Result<Findings> {
-    let (mut findings, source) = (Findings::default(), &mut endpoint.connect().await?);
+    let mut findings = Findings::default();
+    let source = &mut endpoint.connect().await?;
     source.run("SET default_transaction_read_only = on").await?;
     if slot::version(source).await? < MIN_VERSION {
         findings.refuse("The source is older than PostgreSQL 14.3.", "Upgrade it, or use pg_dump.");

@@ -90,7 +90,8 @@ impl Endpoint {
         let login = async {
             let mut config = Config::new(url, |name| std::env::var(name).ok())?;
             config.settings = vec![("application_name", APPLICATION.to_owned())];
-            (config.may_prompt, config.accepts_md5) = (prompts, name == "source");
+            config.may_prompt = prompts;
+            config.accepts_md5 = name == "source";
             let client = Box::pin(cli_client::connect(config)).await?;
             // The server that answered comes first. The others take over if it fails.
             let mut config = client.sibling();
@@ -175,7 +176,8 @@ impl Connection {
 
     /// Runs statements. Returns all their rows, and the sum of the counts in their command tags.
     async fn query(&mut self, sql: &str) -> anyhow::Result<(Vec<Row>, u64)> {
-        let (mut rows, mut count) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut count = 0;
         self.warnings.clear();
         let on_event = |event| {
             match event {

@@ -38,7 +38,8 @@ async fn drain(migration: &mut Migration<'_>, follower: &mut Follower) -> anyhow
 
 /// Drains repeatedly, until the pause would have as little to apply as it can.
 async fn catch_up(migration: &mut Migration<'_>, follower: &mut Follower) -> anyhow::Result<()> {
-    let (mut setbacks, mut last) = (0, Duration::MAX);
+    let mut setbacks = 0;
+    let mut last = Duration::MAX;
     loop {
         let start = Instant::now();
         drain(migration, follower).await?;

@@ -164,7 +164,8 @@ async fn ignored(
     expected: &Definitions,
 ) -> anyhow::Result<(Excluded, BTreeSet<u32>)> {
     let partitions = partitions(source, expected).await?;
-    let (mut excluded, mut new) = (state.scope.resolve(source).await?, BTreeSet::new());
+    let mut excluded = state.scope.resolve(source).await?;
+    let mut new = BTreeSet::new();
     for oid in partitions.into_keys() {
         if !expected.has_relation(oid) && excluded.relations.insert(oid) {
             new.insert(oid);
@@ -180,7 +181,8 @@ pub(crate) async fn compare(
     state: &State,
     known: &Definitions,
 ) -> anyhow::Result<PartitionChanges> {
-    let (mut before, mut tries) = (ignored(source, state, known).await?, 1);
+    let mut before = ignored(source, state, known).await?;
+    let mut tries = 1;
     let expected = &known.hashes;
     let (found, changed) = loop {
         let found = hashes(source, &state.name(), &before.0, &known.partitions).await?;

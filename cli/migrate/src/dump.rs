@@ -201,8 +201,11 @@ fn arrange(dump: &str) -> anyhow::Result<Schema> {
 /// Returns the statements without their semicolons. Unlike the shell's rule for bodies, this one
 /// accepts a parameter named `begin`.
 fn split(dump: &str) -> anyhow::Result<Vec<&str>> {
-    let (mut statements, mut start, mut at) = (Vec::new(), None, 0);
-    let (mut depth, mut previous) = (0_usize, "");
+    let mut statements = Vec::new();
+    let mut start = None;
+    let mut at = 0;
+    let mut depth = 0_usize;
+    let mut previous = "";
     while at < dump.len() {
         let (kind, end) = token(dump, at);
         let mut end = end.unwrap_or(dump.len());
@@ -220,7 +223,8 @@ fn split(dump: &str) -> anyhow::Result<Vec<&str>> {
             ")" | "END" => depth = depth.saturating_sub(1),
             _ => start = start.or(Some(at)),
         }
-        (previous, at) = (text, end);
+        previous = text;
+        at = end;
     }
     ensure!(start.is_none(), "the output of pg_dump ends within a statement");
     Ok(statements)

@@ -118,7 +118,8 @@ pub(crate) async fn switch_back(migration: &mut Migration<'_>) -> anyhow::Result
 }
 
 async fn copy_back(migration: &mut Migration<'_>, follows: bool) -> anyhow::Result<()> {
-    let (attempt, nothing) = (migration.state.attempt(), Excluded::default());
+    let attempt = migration.state.attempt();
+    let nothing = Excluded::default();
     read_only::impose(&mut migration.target, &attempt, false, &nothing).await?;
     ensure_same_columns(migration).await?;
     let Migration { source, target, state, .. } = migration;

@@ -310,14 +310,18 @@ pub(crate) async fn drain(
         "SELECT confirmed_flush_lsn >= {end} AND active, confirmed_flush_lsn FROM pg_replication_slots \
          WHERE slot_name = '{name}'"
     );
-    let (mut last, mut moved, mut earlier) = (String::new(), Instant::now(), 0);
+    let mut last = String::new();
+    let mut moved = Instant::now();
+    let mut earlier = 0;
     loop {
         let Some([is_done, position]) = target.rows(&sql).await?.pop() else { return Ok(false) };
         let count: u64 = source.value(&errors).await?.parse()?;
         if is_done == "t" {
             return Ok(true);
         } else if position != last {
-            (last, moved, earlier) = (position, Instant::now(), count);
+            last = position;
+            moved = Instant::now();
+            earlier = count;
         }
         // One error may be a lost connection.
         if moved.elapsed() >= STALL || count >= earlier + 2 {

@@ -73,7 +73,8 @@ pub(crate) struct Follower {
 
 impl Follower {
     pub(crate) async fn start(migration: &mut Migration<'_>) -> anyhow::Result<Follower> {
-        let (name, position) = (migration.state.name(), migration.state.position);
+        let name = migration.state.name();
+        let position = migration.state.position;
         slot::release(&mut migration.source, &name).await?;
         slot::ensure_intact(&mut migration.source, &name, position).await?;
         let copies = copies(&mut migration.target).await?;
@@ -174,7 +175,8 @@ impl Follower {
             self.write(migration).await?;
             migration.state.position = self.received;
             migration.state.commit(&mut migration.target).await?;
-            (self.has_begun, self.apply_time) = (false, start.elapsed());
+            self.has_begun = false;
+            self.apply_time = start.elapsed();
             migration.note_progress();
         }
         self.confirm(migration.state.position, false).await?;
@@ -196,7 +198,8 @@ impl Follower {
             // Within a transaction, the position says nothing about what has arrived.
             Message::Keepalive(_) if self.transaction.is_some() => {}
             Message::Keepalive(end) | Message::Commit(end) => {
-                (self.transaction, self.received) = (None, self.received.max(end));
+                self.transaction = None;
+                self.received = self.received.max(end);
             }
             Message::Begin(commit) => self.transaction = Some(commit),
             Message::Relation(relation) => {
@@ -204,7 +207,8 @@ impl Follower {
             }
             Message::Change(oid, mut change) => {
                 let Some(layout) = self.layout_if_new(oid)? else { return Ok(()) };
-                let (at, unchanged) = (layout.table, keep_stored(&mut change, layout));
+                let at = layout.table;
+                let unchanged = keep_stored(&mut change, layout);
                 self.batch_bytes += data.len() + unchanged * UNCHANGED_BYTES;
                 *self.changes.entry(at).or_default() += 1;
                 let outcome = self.batches.entry(at).or_default().add(&tables[at], change);

@@ -87,10 +87,8 @@ async fn copy_one(from: &mut Connection, to: &mut Connection, oid: u32) -> anyho
             break;
         }
     }
-    let (object, row) = (
-        format!("LARGE OBJECT {oid}"),
-        format!("FROM pg_largeobject_metadata m WHERE m.oid = {oid}"),
-    );
+    let object = format!("LARGE OBJECT {oid}");
+    let row = format!("FROM pg_largeobject_metadata m WHERE m.oid = {oid}");
     let sql =
         format!("SELECT pg_get_userbyid(lomowner), obj_description({oid}, 'pg_largeobject') {row}");
     let [owner, comment] = from.row(&sql).await?;

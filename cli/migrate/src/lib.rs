@@ -226,7 +226,8 @@ async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
     }
     let state = State::claim(&mut target).await?.context("the migration's state is gone")?;
     job.name.replace(Some(state.name()));
-    let (definitions, partitions) = (Definitions::default(), PartitionChanges::default());
+    let definitions = Definitions::default();
+    let partitions = PartitionChanges::default();
     let mut migration =
         Migration { job, source, target, state, tables: Vec::new(), definitions, partitions };
     if migration.state.phase == Phase::Cleanup && (options.switch_back || options.finish) {
@@ -246,7 +247,8 @@ async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
 
 /// Runs the phases that remain.
 async fn resume(mut migration: Migration<'_>) -> anyhow::Result<Outcome> {
-    let (job, mut paused) = (migration.job, None);
+    let job = migration.job;
+    let mut paused = None;
     if migration.state.phase == Phase::Pause {
         cutover::revert(&mut migration).await?;
     }
@@ -326,7 +328,8 @@ async fn resume(mut migration: Migration<'_>) -> anyhow::Result<Outcome> {
 async fn add_fallback(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { source, target, state, .. } = migration;
     ensure!(state.phase <= Phase::Follow, "it is too late for --fallback");
-    let (mut findings, tables) = (Findings::default(), tables::read(source, &state.scope).await?);
+    let mut findings = Findings::default();
+    let tables = tables::read(source, &state.scope).await?;
     fallback::check(source, target, &tables, &state.scope, &mut findings).await?;
     ensure!(!findings.has_refusals(), "--fallback is not possible:\n{}", findings.report());
     state.begin(target).await?;

@@ -44,7 +44,9 @@ pub(crate) async fn copy_missing(migration: &mut Migration<'_>) -> anyhow::Resul
     job.is_verified.set(false);
     eprintln!("Copying tables: {} of {} remain.", missing.len(), logged.count());
     let mut snapshot = marked_snapshot(job, source, state).await?;
-    let (idle, running, copies) = (Vec::new(), JoinSet::new(), BTreeMap::new());
+    let idle = Vec::new();
+    let running = JoinSet::new();
+    let copies = BTreeMap::new();
     let mut load = Load { job, state, target, idle, running, copies };
     for table in missing {
         let mut snapshots = 1;
@@ -108,13 +110,15 @@ impl<'a> Load<'a> {
         table: &'a Table,
         position: Lsn,
     ) -> anyhow::Result<()> {
-        let (start, context) = (Instant::now(), || format!("cannot copy {}", table.shown()));
+        let start = Instant::now();
+        let context = || format!("cannot copy {}", table.shown());
         let copy = TableCopy { table, position, start, rows: 0, sent: 0, chunks: 0, unfinished: 1 };
         self.copies.insert(table.oid, copy);
         let present = Present::count(self.target, table).await?;
         let removal = present.remove_surplus(source, self.target, self.job, self.state);
         Box::pin(removal).await.with_context(context)?;
-        let (mut chunk, mut rows) = (Chunk::default(), 0);
+        let mut chunk = Chunk::default();
+        let mut rows = 0;
         for part in 0..present.parts() {
             let mut kept = present.tally(self.target, part).await?;
             let mut progress = Progress::new("Copying", table);
@@ -133,7 +137,8 @@ impl<'a> Load<'a> {
                 chunk.data.extend_from_slice(&line);
                 chunk.rows += 1;
                 if present.is_empty() && chunk.rows == rows && chunk.data.len() >= MAX_CHUNK_BYTES {
-                    let (first, progress) = (std::mem::take(&mut chunk), &mut progress);
+                    let first = std::mem::take(&mut chunk);
+                    let progress = &mut progress;
                     let outcome = Box::pin(self.stream_first(source, table, first, progress)).await;
                     let (sent, has_ended) = outcome.with_context(|| Refused::in_copy(table))?;
                     rows = sent;
@@ -159,7 +164,8 @@ impl<'a> Load<'a> {
         mut chunk: Chunk,
         progress: &mut Progress,
     ) -> anyhow::Result<(u64, bool)> {
-        let (path, mut has_ended) = (table.path.as_deref(), false);
+        let path = table.path.as_deref();
+        let mut has_ended = false;
         open(self.target, self.state, &table.copy_from_client(), path).await?;
         while chunk.rows < self.job.options.chunk_rows {
             if chunk.data.len() >= CHUNK_BYTES {
@@ -177,7 +183,8 @@ impl<'a> Load<'a> {
         commit(self.target, path, &chunk).await?;
         self.job.failures.set(0);
         let copy = self.copy_of(table.oid);
-        (copy.sent, copy.chunks) = (chunk.rows, 1);
+        copy.sent = chunk.rows;
+        copy.chunks = 1;
         Ok((chunk.rows, has_ended))
     }
 
@@ -199,8 +206,10 @@ impl<'a> Load<'a> {
         let copy = self.copy_of(table.oid);
         copy.sent += chunk.rows;
         (copy.chunks, copy.unfinished) = (copy.chunks + 1, copy.unfinished + 1);
-        let (state, oid) = (self.state.clone(), table.oid);
-        let (sql, path) = (table.copy_from_client(), table.path.clone());
+        let state = self.state.clone();
+        let oid = table.oid;
+        let sql = table.copy_from_client();
+        let path = table.path.clone();
         self.running.spawn(Box::pin(async move {
             let mut tries = 1;
             loop {

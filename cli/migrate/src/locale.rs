@@ -84,7 +84,8 @@ pub(crate) async fn open_target(
     options: &Migrate,
     source: &Endpoint,
 ) -> anyhow::Result<(Endpoint, bool)> {
-    let (url, prompts) = (&options.to, !options.no_password);
+    let url = &options.to;
+    let prompts = !options.no_password;
     let may_start = !(options.status || options.abandon || options.finish || options.switch_back);
     match Endpoint::new("target", url, prompts).await {
         Err(error) if may_start && format!("{error:#}").contains("(SQLSTATE 3D000)") => {}
@@ -134,10 +135,12 @@ pub(crate) async fn check(
     target: &mut Connection,
     findings: &mut Findings,
 ) -> anyhow::Result<()> {
-    let (from, to) = (Locale::of(source).await?, Locale::of(target).await?);
+    let from = Locale::of(source).await?;
+    let to = Locale::of(target).await?;
     let recreate =
         "Drop the target database. The command then creates it with the source's locale.";
-    let (own, other) = (from.order().map(in_utf8), to.order());
+    let own = from.order().map(in_utf8);
+    let other = to.order();
     if own.as_deref() != other {
         let [own, other] = [from.order(), other]
             .map(|name| name.map_or("bytes".to_owned(), |name| format!("the locale {name}")));

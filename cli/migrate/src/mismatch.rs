@@ -62,7 +62,8 @@ fn identity(table: &Table) -> Vec<usize> {
 
 /// Names the row in a line of COPY data.
 pub(crate) fn row_name(table: &Table, line: &[u8]) -> String {
-    let (values, mut named) = (Vec::from_iter(fields(line)), identity(table));
+    let values = Vec::from_iter(fields(line));
+    let mut named = identity(table);
     if table.key.is_empty() {
         named.truncate(SHOWN_COLUMNS);
     }
@@ -107,7 +108,8 @@ impl Search<'_> {
 
     /// Returns a sentence about one row that differs.
     async fn run(&self, from: &mut Connection, to: &mut Connection) -> anyhow::Result<String> {
-        let (identity, servers) = (identity(self.table), [from.name, to.name]);
+        let identity = identity(self.table);
+        let servers = [from.name, to.name];
         let mut sums = vec![[0_u64; 2]; BUCKETS];
         for (side, server) in [&mut *from, &mut *to].into_iter().enumerate() {
             let add = |line: &[u8]| {

@@ -41,7 +41,8 @@ impl fmt::Display for InUse {
 pub(crate) async fn drop_outdated(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { job, target, state, definitions, partitions, .. } = migration;
     let outdated = &partitions.outdated;
-    let (mut late, mut last) = (LATE.read_list(target).await?, FINAL.read_list(target).await?);
+    let mut late = LATE.read_list(target).await?;
+    let mut last = FINAL.read_list(target).await?;
     let checks = SET_ASIDE.read(target).await?;
     state.begin(target).await?;
     for oid in outdated {
@@ -138,9 +139,11 @@ pub(crate) async fn adopt(migration: &mut Migration<'_>) -> anyhow::Result<()> {
         target.run(sql).await.with_context(|| format!("cannot run {}", dump::summary(sql)))?;
     }
     definitions.store(target).await?;
-    let (late, last) = (LATE.read_list(target).await?, FINAL.read_list(target).await?);
+    let late = LATE.read_list(target).await?;
+    let last = FINAL.read_list(target).await?;
     if state.phase == Phase::Follow {
-        (state.phase, state.step) = (Phase::Constraints, late.len());
+        state.phase = Phase::Constraints;
+        state.step = late.len();
     }
     LATE.write_list(target, [late, schema.late].concat()).await?;
     FINAL.write_list(target, [last, schema.last].concat()).await?;

@@ -33,7 +33,8 @@ pub(crate) async fn follow(migration: &mut Migration<'_>) -> anyhow::Result<Requ
         );
         READER.call_once(|| drop(std::thread::spawn(read_confirmation)));
     }
-    let (mut reported, mut looked) = (Instant::now(), Instant::now());
+    let mut reported = Instant::now();
+    let mut looked = Instant::now();
     while !is_confirmed() {
         follower.advance(migration, None).await?;
         follower.report(migration, &mut reported).await?;
@@ -59,7 +60,8 @@ fn has_terminal() -> bool {
         return std::io::stdin().is_terminal() && !is_background;
     };
     let fields: Vec<_> = status.rsplit(')').take(1).flat_map(str::split_whitespace).collect();
-    let (own_group, foreground_group) = (fields.get(2), fields.get(5));
+    let own_group = fields.get(2);
+    let foreground_group = fields.get(5);
     std::io::stdin().is_terminal() && own_group == foreground_group
 }
 

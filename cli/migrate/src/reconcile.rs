@@ -117,7 +117,8 @@ impl<'a> Present<'a> {
                 continue;
             }
             let mut writer = job.connect_to_target().await?;
-            let (mut batch, mut bytes) = (Batch::default(), 0);
+            let mut batch = Batch::default();
+            let mut bytes = 0;
             target.open_stream(&table.copy_to_client()).await?;
             while let Some(line) = target.read_stream().await? {
                 if self.hash_in(&line, part).is_some_and(|hash| surplus.take(hash)) {

@@ -46,7 +46,8 @@ pub(crate) async fn overcome(
     let Migration { job, source, target, state, tables, .. } = migration;
     let Some(refused) = error.downcast_mut::<Refused>() else { return Err(error) };
     refused.is_final = true;
-    let (oid, is_change) = (refused.table, refused.is_change);
+    let oid = refused.table;
+    let is_change = refused.is_change;
     let Some(table) = tables.iter().find(|table| table.oid == oid) else { return Err(error) };
     if is_failed_check(&error) {
         state.begin(target).await?;

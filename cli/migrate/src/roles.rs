@@ -96,7 +96,8 @@ impl Work<'_> {
     /// Refuses each role of the target that has more rights than the source's role of its name,
     /// whose members and code would gain them. Returns whether there is none.
     async fn check_namesakes(&mut self) -> anyhow::Result<bool> {
-        let (source, mut is_safe) = (rights(self.source).await?, true);
+        let source = rights(self.source).await?;
+        let mut is_safe = true;
         for (name, held) in rights(self.target).await? {
             let Some(allowed) = source.get(&name) else { continue };
             if self.carried.roles.contains(&name)
@@ -105,7 +106,8 @@ impl Work<'_> {
             {
                 continue;
             }
-            let (role, more) = (quote(&name), list(held.difference(allowed)));
+            let role = quote(&name);
+            let more = list(held.difference(allowed));
             self.findings.refuse(
                 format!("Role {role} has more rights in the target than in the source: {more}."),
                 "Rename one of the two roles, or revoke those rights. The schema has not been checked.",
@@ -197,7 +199,8 @@ impl Work<'_> {
             if !self.carried.roles.contains(&member) {
                 continue;
             }
-            let (role, member) = (quote(&role), quote(&member));
+            let role = quote(&role);
+            let member = quote(&member);
             let grant = format!("GRANT {role} TO {member}");
             let undo = format!("REVOKE {role} FROM {member}");
             let admin = if is_admin == "t" { " WITH ADMIN OPTION" } else { "" };
@@ -221,7 +224,8 @@ impl Work<'_> {
     async fn database(&mut self) -> anyhow::Result<()> {
         let this = "pg_database WHERE datname = current_database()";
         let sql = format!("SELECT pg_get_userbyid(datdba), datconnlimit FROM {this}");
-        let (wanted, before) = (self.source.row(&sql).await?, self.target.row(&sql).await?);
+        let wanted = self.source.row(&sql).await?;
+        let before = self.target.row(&sql).await?;
         let database = self.database.clone();
         let alter = |[owner, limit]: [String; 2]| {
             let alter = format!("ALTER DATABASE {database}");

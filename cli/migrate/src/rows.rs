@@ -62,7 +62,9 @@ async fn copy_into(
     let work = async {
         from.open_stream(&table.copy_to_client()).await?;
         to.open_stream(destination).await?;
-        let (mut progress, mut data, mut rows) = (Progress::new("Copying", table), Vec::new(), 0);
+        let mut progress = Progress::new("Copying", table);
+        let mut data = Vec::new();
+        let mut rows = 0;
         while let Some(row) = from.read_stream().await? {
             data.extend_from_slice(&row);
             rows += 1;

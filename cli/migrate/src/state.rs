@@ -127,7 +127,8 @@ impl Items {
     }
 
     pub(crate) async fn remove(self, target: &mut Connection, name: &str) -> anyhow::Result<()> {
-        let (kind, name) = (self.0, literal(name));
+        let kind = self.0;
+        let name = literal(name);
         let sql = format!("DELETE FROM {SCHEMA}.item WHERE kind = '{kind}' AND name = {name}");
         target.run(&sql).await
     }
@@ -224,8 +225,9 @@ impl State {
         let [id, source, owner, phase, step, position, has_fallback] = target.row(&sql).await?;
         let phase = PHASES.iter().find(|(_, name)| *name == phase).context("unknown phase")?.0;
         ensure!(id.bytes().all(|byte| byte.is_ascii_hexdigit()), "invalid migration ID");
-        let (step, position, has_fallback) =
-            (step.parse()?, position.parse()?, has_fallback == "t");
+        let step = step.parse()?;
+        let position = position.parse()?;
+        let has_fallback = has_fallback == "t";
         let scope = Scope(EXCLUSIONS.read_list(target).await?.into_iter().collect());
         Ok(Some(State { id, source, owner, phase, step, position, has_fallback, scope }))
     }
@@ -282,7 +284,8 @@ impl State {
         phase: Phase,
     ) -> anyhow::Result<()> {
         self.begin(target).await?;
-        (self.phase, self.step) = (phase, 0);
+        self.phase = phase;
+        self.step = 0;
         self.commit(target).await
     }
 }

@@ -149,8 +149,9 @@ pub(crate) async fn read(source: &mut Connection, scope: &Scope) -> anyhow::Resu
                 "vector" | "halfvec" => Numbers::Vector,
                 _ => Numbers::Double,
             };
-            let (type_oid, modifier, is_virtual) =
-                (type_oid.parse()?, modifier.parse()?, generated == "v");
+            let type_oid = type_oid.parse()?;
+            let modifier = modifier.parse()?;
+            let is_virtual = generated == "v";
             let column = Column { name, type_name, type_oid, modifier, numbers, is_virtual };
             table.key.extend((is_key == "t").then_some(table.columns.len()));
             if generated.is_empty() { &mut table.columns } else { &mut table.generated }
@@ -161,7 +162,8 @@ pub(crate) async fn read(source: &mut Connection, scope: &Scope) -> anyhow::Resu
     for [oid, is_planned] in source.rows(include_str!("code.sql")).await? {
         let oid: u32 = oid.parse()?;
         if let Some(table) = tables.iter_mut().find(|table| table.oid == oid) {
-            (table.has_code, table.has_planned_code) = (true, is_planned == "t");
+            table.has_code = true;
+            table.has_planned_code = is_planned == "t";
         }
     }
     // The database's owner can set `role` for all its sessions, so `current_user` proves nothing.

@@ -46,7 +46,8 @@ pub(crate) fn write_field(value: &str, out: &mut Vec<u8>) {
 
 /// Returns the value of a field that COPY has written, or `None` for NULL.
 pub(crate) fn read_field(field: &str) -> Option<String> {
-    let (mut value, mut characters) = (String::new(), field.chars());
+    let mut value = String::new();
+    let mut characters = field.chars();
     while let Some(character) = characters.next() {
         value.push(match if character == '\\' { characters.next() } else { None } {
             None => character,
@@ -65,7 +66,9 @@ pub(crate) fn read_field(field: &str) -> Option<String> {
 
 /// Returns the names in a stored `search_path`.
 pub(crate) fn schema_names(value: &str) -> Vec<String> {
-    let (mut names, mut name, mut in_quotes) = (Vec::new(), String::new(), false);
+    let mut names = Vec::new();
+    let mut name = String::new();
+    let mut in_quotes = false;
     let mut characters = value.chars().peekable();
     while let Some(character) = characters.next() {
         match character {

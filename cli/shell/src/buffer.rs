@@ -66,7 +66,8 @@ pub(crate) fn send(
     let previous = open_target(shell, target)?.map(|target| shell.redirect.replace(target));
     let style = shell.style.clone();
     if is_expanded {
-        (shell.style.format, shell.style.expanded) = (crate::options::Format::Table, Expanded::On);
+        shell.style.format = crate::options::Format::Table;
+        shell.style.expanded = Expanded::On;
     }
     let outcome = run(shell, data);
     shell.style = style;
@@ -88,7 +89,8 @@ pub(crate) fn store(shell: &mut Shell<'_>, prefix: &str) -> anyhow::Result<bool>
 
 /// Repeats the last statement until Ctrl-C, an error or the given count.
 pub(crate) fn watch(shell: &mut Shell<'_>, words: &[&str]) -> anyhow::Result<bool> {
-    let (mut interval, mut count) = (WATCH_INTERVAL, u64::MAX);
+    let mut interval = WATCH_INTERVAL;
+    let mut count = u64::MAX;
     for word in words {
         let invalid = || format!("invalid \"{word}\": use \\watch [SECONDS] [count=N]");
         match word.split_once('=').unwrap_or(("i", word)) {

@@ -50,12 +50,14 @@ pub(crate) fn run(
 }
 
 fn load(shell: &mut Shell<'_>, text: &str, stream: Stream) -> anyhow::Result<bool> {
-    let (progress, total) = (Progress::new(true), stream.file.metadata()?.len());
+    let progress = Progress::new(true);
+    let total = stream.file.metadata()?.len();
     let (mut input, is_converted) = lines::open(BufReader::new(stream.file.try_clone()?), None)?;
     if is_converted {
         lines::check_converted_copy(text)?;
     }
-    let (mut stream, mut sent) = (Some(stream), 0);
+    let mut stream = Some(stream);
+    let mut sent = 0;
     let mut data = || {
         let mut chunk = Vec::new();
         input.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk)?;
@@ -80,7 +82,8 @@ fn load(shell: &mut Shell<'_>, text: &str, stream: Stream) -> anyhow::Result<boo
 }
 
 fn save(shell: &mut Shell<'_>, text: &str, stream: Stream) -> anyhow::Result<bool> {
-    let (mut out, progress) = (BufWriter::new(stream), Progress::new(true));
+    let mut out = BufWriter::new(stream);
+    let progress = Progress::new(true);
     let is_done = statement::run_with(shell, text, &mut no_data, Some(&mut out), &progress)?;
     let mut stream = out.into_inner().map_err(|error| error.into_error())?;
     if is_done {
@@ -119,7 +122,8 @@ fn file_name(text: &str) -> Option<(String, &str)> {
     let text = Some(text.trim_start()).filter(|text| !text.is_empty())?;
     let (name, end) = match split::token(text, 0) {
         (Token::String | Token::QuotedName, end) if !text.starts_with('$') => {
-            let (quote, end) = (&text[..1], end?);
+            let quote = &text[..1];
+            let end = end?;
             (text[1..end - 1].replace(&quote.repeat(2), quote), end)
         }
         _ => {

@@ -29,7 +29,8 @@ pub(crate) struct Interrupt {
 impl Interrupt {
     /// Installs the signal handlers.
     pub(crate) fn listen() -> io::Result<Interrupt> {
-        let (idle, raised) = (Arc::new(AtomicBool::new(true)), Arc::default());
+        let idle = Arc::new(AtomicBool::new(true));
+        let raised = Arc::default();
         flag::register_conditional_default(SIGINT, Arc::clone(&idle))?;
         flag::register_conditional_shutdown(SIGINT, EXIT_CODE, Arc::clone(&raised))?;
         let handler = flag::register(SIGINT, Arc::clone(&raised))?;

@@ -126,7 +126,8 @@ pub fn run<'a>(
     statements: &Statements,
     demo: Option<&'a mut dyn DemoCluster>,
 ) -> anyhow::Result<ExitCode> {
-    let (is_interactive, is_terminal) = (statements.is_interactive(), io::stdout().is_terminal());
+    let is_interactive = statements.is_interactive();
+    let is_terminal = io::stdout().is_terminal();
     let format = statements.format.unwrap_or(if is_terminal { Format::Table } else { Format::Tsv });
     let mut shell = Shell {
         runtime,
@@ -195,7 +196,8 @@ fn run_source(shell: &mut Shell<'_>, source: &mut Source<'_>) -> anyhow::Result<
         source.item_line = source.line();
         shell.must_stop = false;
         let is_typed = shell.is_interactive && source.item_line.is_none();
-        let (mut typed, mut inline) = (typed_data::reader(), source.data());
+        let mut typed = typed_data::reader();
+        let mut inline = source.data();
         let data: statement::CopyData<'_> = if is_typed { &mut typed } else { &mut inline };
         let outcome = match item {
             Item::Statement(text) => {

@@ -44,7 +44,9 @@ pub(crate) fn connect_to(shell: &mut Shell<'_>, words: &[&str]) -> anyhow::Resul
 
 /// Describes a connection.
 pub(crate) fn describe(client: &Client) -> String {
-    let (database, user, server) = (&client.database, client.config.user(), &client.server);
+    let database = &client.database;
+    let user = client.config.user();
+    let server = &client.server;
     let encryption = client.encryption().unwrap_or_else(|| "not encrypted".to_owned());
     format!("Connected to database \"{database}\" as user \"{user}\" at {server} ({encryption}).\n")
 }

@@ -163,10 +163,12 @@ fn demo(shell: &mut Shell<'_>, words: &[&str]) -> anyhow::Result<()> {
     let demo = shell.demo.as_mut().context("\\demo works only in \"meridian demo\"")?;
     if let ["connect", target] = words {
         let address = demo.address(target)?;
-        let (host, port) = (address.ip().to_string(), address.port().to_string());
+        let host = address.ip().to_string();
+        let port = address.port().to_string();
         return login::connect_to(shell, &["-", "-", &host, &port]);
     }
-    let (text, servers) = (demo.command(words)?, demo.servers());
+    let text = demo.command(words)?;
+    let servers = demo.servers();
     pager::show(shell, &text)?;
     if servers.contains(&(shell.client.server.clone(), false)) {
         reconnect::recover(shell, &anyhow!("its node was killed"), None);

@@ -136,7 +136,8 @@ fn describe_job(job: &Row, user: &str) -> Option<String> {
     else {
         return None;
     };
-    let (step, rows) = (step.as_ref().unwrap_or(status), HumanCount(rows.parse().ok()?));
+    let step = step.as_ref().unwrap_or(status);
+    let rows = HumanCount(rows.parse().ok()?);
     let is_own = owner == user && !matches!(kind.as_str(), "ROW LEVEL TTL" | "SCHEDULED STATEMENT");
     // `fraction_completed` is null for work of unknown size.
     let fraction = rest.get(5).and_then(|fraction| fraction.as_ref()?.parse::<f64>().ok());

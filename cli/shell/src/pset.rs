@@ -56,7 +56,8 @@ pub(crate) fn list(shell: &Shell<'_>) -> String {
 
 /// Returns a setting's label and value.
 fn get(shell: &Shell<'_>, name: &str) -> (&'static str, String) {
-    let (style, switch) = (&shell.style, |is_on| if is_on { "on" } else { "off" }.to_owned());
+    let style = &shell.style;
+    let switch = |is_on| if is_on { "on" } else { "off" }.to_owned();
     match name {
         "expanded" if style.expanded == Expanded::Auto => ("Expanded display", "auto".to_owned()),
         "expanded" => ("Expanded display", switch(style.expanded == Expanded::On)),

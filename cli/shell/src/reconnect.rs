@@ -59,7 +59,8 @@ impl Failover {
         self.refreshed = Some(Instant::now());
         // Without keepalives, a dead machine only takes longer to notice.
         let _ = client.enable_keepalive();
-        let (config, known) = (client.sibling(), self.discovered.clone());
+        let config = client.sibling();
+        let known = self.discovered.clone();
         runtime.spawn(async move {
             let Ok(Ok(mut found)) = timeout(ATTEMPT_TIMEOUT, discover(config)).await else {
                 return;
@@ -168,8 +169,10 @@ impl Loss {
 
 /// Replaces the shell's connection.
 pub(crate) fn adopt(shell: &mut Shell<'_>, client: Client) {
-    (shell.client, shell.search_path) = (client, None);
-    (shell.failover.is_disconnected, shell.failover.refreshed) = (false, None);
+    shell.client = client;
+    shell.search_path = None;
+    shell.failover.is_disconnected = false;
+    shell.failover.refreshed = None;
 }
 
 fn reconnect(shell: &mut Shell<'_>) -> bool {
@@ -204,7 +207,8 @@ async fn first_available(
     mut config: Config,
     candidates: &[(&Server, Option<&str>)],
 ) -> anyhow::Result<Client> {
-    let (begun, mut failure) = (Instant::now(), anyhow!("no node is running"));
+    let begun = Instant::now();
+    let mut failure = anyhow!("no node is running");
     while !candidates.is_empty() && begun.elapsed() < RETRY_FOR {
         for &(server, cluster) in candidates {
             config.servers = vec![server.clone()];

@@ -156,7 +156,8 @@ impl<'a> Source<'a> {
         if self.is_converted.is_none() {
             let input = std::mem::replace(&mut self.more, Box::new(io::empty()));
             let (more, is_converted) = lines::open(input, self.encoding).context(FAILED)?;
-            (self.more, self.is_converted) = (more, Some(is_converted));
+            self.more = more;
+            self.is_converted = Some(is_converted);
         }
         let line = lines::read(&mut *self.more).context(FAILED)?;
         self.line += u64::from(!line.is_empty());

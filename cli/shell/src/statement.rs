@@ -36,7 +36,8 @@ pub(crate) fn run_with(
         return Ok(false);
     }
     let mut out = pager::Output::open(shell)?;
-    let (is_direct, is_interactive) = (out.is_direct(), shell.is_interactive);
+    let is_direct = out.is_direct();
+    let is_interactive = shell.is_interactive;
     let mut printer = Printer::new(shell.style.clone(), &mut out);
     let mut write_error = None;
     let mut on_event = |event| {

@@ -73,7 +73,8 @@ impl Variables {
     /// Splits a command's arguments at white space. As in psql, single quotes are removed and allow
     /// backslash escapes, and double quotes are kept.
     pub(crate) fn arguments(&self, mut text: &str) -> anyhow::Result<Vec<String>> {
-        let (mut words, mut word) = (Vec::new(), None::<String>);
+        let mut words = Vec::new();
+        let mut word = None::<String>;
         while let Some(first) = text.chars().next() {
             let (part, length) = match first {
                 _ if first.is_whitespace() => {
@@ -99,7 +100,8 @@ impl Variables {
 
 /// Returns the value and the length of the string that `text` starts with.
 fn single_quoted(text: &str) -> Option<(String, usize)> {
-    let (mut value, mut chars) = (String::new(), text.char_indices().skip(1).peekable());
+    let mut value = String::new();
+    let mut chars = text.char_indices().skip(1).peekable();
     loop {
         let next = match chars.next()? {
             (at, '\'') if chars.next_if(|next| next.1 == '\'').is_none() => {

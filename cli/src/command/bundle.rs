@@ -37,7 +37,8 @@ pub(super) fn run(runtime: &Runtime, args: &Bundle) -> anyhow::Result<ExitCode> 
     let (address, tls): (Address, _) =
         (args.rpc_addr.parse()?, credentials::for_operator(&args.operator)?);
     let ask = |node| runtime.block_on(diagnostics(address, node, tls.as_ref()));
-    let (mut summary, mut collected) = (format!("Collected at {now} through {address}.\n"), 0);
+    let mut summary = format!("Collected at {now} through {address}.\n");
+    let mut collected = 0;
     for node in ask(None)?.nodes {
         let line = match ask(Some(node)) {
             Ok(reply) => {

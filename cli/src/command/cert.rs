@@ -71,7 +71,8 @@ fn ensure_absent(directory: &CertsDir, name: &str, advice: &str) -> anyhow::Resu
 
 fn save(directory: &CertsDir, name: &str, credential: &Credential) -> anyhow::Result<()> {
     directory.save(name, credential)?;
-    let (certificate, key) = (directory.certificate(name), directory.key(name));
+    let certificate = directory.certificate(name);
+    let key = directory.key(name);
     eprintln!("wrote {} and {}", certificate.display(), key.display());
     Ok(())
 }

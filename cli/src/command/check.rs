@@ -85,7 +85,8 @@ async fn accept_loss(
         if after.lost.is_empty() {
             eprintln!("n{id} has given up its lost data");
         }
-        (found.damaged, found.lost) = (after.damaged, after.lost);
+        found.damaged = after.damaged;
+        found.lost = after.lost;
     }
     Ok(())
 }
@@ -111,7 +112,8 @@ async fn check_all(
                 total.ranges += result.ranges;
                 total.compared.extend(result.compared);
                 total.findings.extend(result.findings);
-                (total.damaged, total.lost) = (result.damaged, result.lost);
+                total.damaged = result.damaged;
+                total.lost = result.lost;
             }
             Err(why) => node.result = Err(why),
         }

@@ -65,7 +65,8 @@ impl FirstLogin {
     pub(super) fn shell_command(&self, port: u16) -> Option<String> {
         let directory = &self.security.tls.options().directory;
         let path = std::path::absolute(&directory.0).ok()?.display().to_string();
-        let (path, url) = (quoted(&path), quoted(&self.address(port)));
+        let path = quoted(&path);
+        let url = quoted(&self.address(port));
         let has_key = directory.key(CertsDir::OPERATOR).exists();
         has_key.then(|| format!("meridian sql --certs-dir {path} --url {url}"))
     }
@@ -118,7 +119,8 @@ fn next_addresses(process: &Process<Sessions>) -> String {
     let own = process.rpc_address().to_string().replace("localhost:", "127.0.0.1:");
     let local = own.parse().ok().filter(|own: &SocketAddr| own.ip().is_loopback());
     let Some(rpc) = local else { return "--sql-addr HOST:26257 --rpc-addr HOST:26357".to_owned() };
-    let (ip, own) = (rpc.ip(), [process.sql_address().port(), rpc.port()]);
+    let ip = rpc.ip();
+    let own = [process.sql_address().port(), rpc.port()];
     let after = |port: u16, taken: &[u16]| {
         let next = (port..=u16::MAX).find(|next| !own.contains(next) && !taken.contains(next));
         SocketAddr::new(ip, next.unwrap_or(0))
@@ -132,7 +134,8 @@ fn next_addresses(process: &Process<Sessions>) -> String {
 fn show_token(process: &Process<Sessions>, security: &Security) {
     let path = security.secrets.token_path();
     let Ok(token) = read_secret(&path) else { return };
-    let (addresses, own) = (next_addresses(process), process.rpc_address());
+    let addresses = next_addresses(process);
+    let own = process.rpc_address();
     let join = format!("meridian start --store DIR {addresses} --join {own}");
     show(
         &format!("A join token, valid for 24 hours, is in {}", path.display()),

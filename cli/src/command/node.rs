@@ -98,7 +98,8 @@ impl Drain<'_> {
     /// Shows the obstacles and pauses, or fails if the time is up.
     async fn wait_for(&mut self, obstacles: Vec<String>, pause: Duration) -> anyhow::Result<()> {
         if self.begun.elapsed() >= self.wait {
-            let (node, obstacles) = (self.node, obstacles.join("; "));
+            let node = self.node;
+            let obstacles = obstacles.join("; ");
             bail!("n{node} is not safe to stop: {obstacles}. Try again later, or use --force");
         }
         self.reasons.show(obstacles);
@@ -197,7 +198,8 @@ async fn await_targets(
     wait: Duration,
     tls: Option<&Connector>,
 ) -> anyhow::Result<()> {
-    let (begun, mut reasons) = (Instant::now(), Reasons::default());
+    let begun = Instant::now();
+    let mut reasons = Reasons::default();
     loop {
         let blocking = check_removal(address, node, tls).await?.blocking;
         if blocking.is_empty() {
@@ -225,7 +227,8 @@ async fn decommission(
     await_targets(address, node, wait, tls).await?;
     change_node(address, node, Change::Leave, tls).await?;
     let mut reasons = Reasons::default();
-    let (mut left, mut since) = (None, Instant::now());
+    let mut left = None;
+    let mut since = Instant::now();
     loop {
         // Tolerate a temporary loss of quorum.
         let nodes = node_infos(address, tls).await.unwrap_or_default();
@@ -233,7 +236,8 @@ async fn decommission(
         match now {
             Some(0) => break,
             Some(replicas) if now != left => {
-                (left, since) = (now, Instant::now());
+                left = now;
+                since = Instant::now();
                 eprintln!("n{node} has {replicas} replicas");
             }
             _ => {}

@@ -27,7 +27,8 @@ pub(crate) fn run(runtime: &Runtime, args: Recover) -> anyhow::Result<ExitCode> 
         eprintln!("Dry run: no store was written.");
         return Ok(ExitCode::SUCCESS);
     };
-    let (store, flag) = (options.destination.display(), if is_secure { "" } else { " --insecure" });
+    let store = options.destination.display();
+    let flag = if is_secure { "" } else { " --insecure" };
     eprintln!("Wrote {store}, the only store of the new cluster {cluster_id:016x}.");
     eprintln!("Versions kept: {}", copied.kept);
     if copied.discarded > 0 {

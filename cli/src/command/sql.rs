@@ -59,8 +59,10 @@ fn run_at(runtime: &Runtime, url: &str, sql: &Sql) -> anyhow::Result<ExitCode> {
 
 /// Takes the TLS parameters that the URL omits from a directory, in place of their variables.
 fn with_certificates(url: &str, directory: &Path, user: &str) -> anyhow::Result<Config> {
-    let (directory, client) = (CertsDir(directory.to_owned()), format!("client.{user}"));
-    let (ca, own) = (directory.certificate(CertsDir::CA), directory.certificate(&client));
+    let directory = CertsDir(directory.to_owned());
+    let client = format!("client.{user}");
+    let ca = directory.certificate(CertsDir::CA);
+    let own = directory.certificate(&client);
     ensure!(ca.try_exists()?, "{} does not exist: check --certs-dir", ca.display());
     Config::new(url, |name| match name {
         "PGSSLMODE" => Some("verify-full".to_owned()),

@@ -155,7 +155,8 @@ async fn serve(
             () = parent_ended(&launch) => Ok(()),
         }
     });
-    let (has_ports, skips_fsync) = (options.ports.is_some(), options.range_options.skips_fsync);
+    let has_ports = options.ports.is_some();
+    let skips_fsync = options.range_options.skips_fsync;
     let mut process = tokio::select! {
         biased;
         ended = &mut end => {
@@ -188,7 +189,8 @@ async fn serve(
         }
     };
     let env = process.node().node().env();
-    let (sql, rpc) = (process.sql_address(), process.rpc_address().to_string());
+    let sql = process.sql_address();
+    let rpc = process.rpc_address().to_string();
     let tcp = login.as_ref().map_or_else(|| url(sql), |login| login.url(sql.port()));
     // A secure node publishes the URL with which a client certificate works.
     let published = socket.as_ref().filter(|_| login.is_none()).unwrap_or(&tcp);

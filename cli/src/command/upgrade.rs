@@ -53,7 +53,8 @@ fn node_table(status: &UpgradeStatus) -> String {
             Some(of) => [of.supported.to_string(), of.active.to_string(), of.required.to_string()],
             None => ["unreachable", "-", "-"].map(str::to_owned),
         };
-        let (id, address) = (node.node_id.to_string(), node.address.clone());
+        let id = node.node_id.to_string();
+        let address = node.address.clone();
         rows.push([id, address, node.build.clone(), supports, active, requires]);
     }
     align(&rows)

@@ -65,10 +65,12 @@ impl ConfigFile {
         command: &Command,
         path: &[&str],
     ) -> anyhow::Result<()> {
-        let (flags, section) = (flags_within(command), path.join("."));
+        let flags = flags_within(command);
+        let section = path.join(".");
         let within = if path.is_empty() { String::new() } else { format!(" in [{section}]") };
         for (key, value) in table {
-            let (position, key) = (source.position(key.span().start), key.get_ref());
+            let position = source.position(key.span().start);
+            let key = key.get_ref();
             let name = key.replace('_', "-");
             let inner = value.get_ref().as_table();
             if let (Some(inner), Some(subcommand)) = (inner, command.find_subcommand(&name)) {

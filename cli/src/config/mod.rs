@@ -67,7 +67,9 @@ fn configured_arguments(
         return Ok(Vec::new());
     };
     root.build();
-    let (mut command, mut matches, mut path) = (&root, &matches, Vec::new());
+    let mut command = &root;
+    let mut matches = &matches;
+    let mut path = Vec::new();
     while let Some((name, inner)) = matches.subcommand() {
         command = command.find_subcommand(name).expect("clap matched this subcommand");
         matches = inner;

@@ -41,7 +41,8 @@ impl Visit for Fields {
 pub(super) fn json_line(level: Level, target: &str, Fields(mut fields): Fields) -> String {
     let time = Utc::now().to_rfc3339_opts(SecondsFormat::Micros, true);
     let message = fields.remove("message").unwrap_or_default();
-    let (target, fields) = (Value::from(target), Value::from(fields));
+    let target = Value::from(target);
+    let fields = Value::from(fields);
     format!(
         "{{\"timestamp\":\"{time}\",\"level\":\"{level}\",\"target\":{target},\
          \"message\":{message},\"fields\":{fields}}}\n"

@@ -13,7 +13,8 @@ impl Log for Forwarder {
     }
 
     fn log(&self, record: &Record<'_>) {
-        let (source, message) = (record.target(), record.args());
+        let source = record.target();
+        let message = record.args();
         match record.level() {
             Level::Error => tracing::error!(target: "library", "{source}: {message}"),
             Level::Warn => tracing::warn!(target: "library", "{source}: {message}"),

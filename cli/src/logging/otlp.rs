@@ -106,7 +106,9 @@ fn traceparent(text: &str) -> Option<(u128, u64, bool)> {
     let mut parts = text.strip_prefix("00-")?.split('-');
     let mut next =
         |digits| u128::from_str_radix(parts.next().filter(|part| part.len() == digits)?, 16).ok();
-    let (trace, parent, flags) = (next(32)?, u64::try_from(next(16)?).ok()?, next(2)?);
+    let trace = next(32)?;
+    let parent = u64::try_from(next(16)?).ok()?;
+    let flags = next(2)?;
     (trace != 0 && parent != 0).then_some((trace, parent, flags & 1 == 1))
 }
 
@@ -134,7 +136,8 @@ pub(super) fn start(
     let (queue, mut spans) = mpsc::channel(QUEUE_SPANS);
     let layer = SpanLayer { ratio, queue, dropped: Arc::default() };
     let stop = CancellationToken::new();
-    let (stopped, dropped) = (stop.clone(), layer.dropped.clone());
+    let stopped = stop.clone();
+    let dropped = layer.dropped.clone();
     let task = runtime.spawn(async move {
         let mut warned = None::<Instant>;
         loop {
@@ -200,8 +203,8 @@ fn encode(batch: Vec<Span>) -> String {
 }
 
 fn encode_span(span: Span) -> Value {
-    let (start, fields) =
-        (span.start.duration_since(UNIX_EPOCH).unwrap_or_default(), span.fields.0);
+    let start = span.start.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let fields = span.fields.0;
     let name = fields.get("db.operation.name").cloned().unwrap_or(span.name.into());
     let status = if fields.contains_key("error.type") { STATUS_ERROR } else { 0 };
     let attributes: Vec<_> =

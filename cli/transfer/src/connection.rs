@@ -144,7 +144,8 @@ pub(crate) async fn table_columns(
             oid::FLOAT8 => Some(Precision::Double),
             _ => scale.map(Precision::Places),
         };
-        let (target, is_generated) = (Target::of_type(type_name), !generated.is_empty());
+        let target = Target::of_type(type_name);
+        let is_generated = !generated.is_empty();
         let holds_zones = type_name.ends_with(" with time zone[]")
             || ["tstzrange", "tstzmultirange"].contains(&type_name.trim_end_matches("[]"));
         let name = name.clone();

@@ -89,7 +89,8 @@ type Written = anyhow::Result<Option<Change>>;
 impl Conversion {
     /// Returns the conversion for values in SQL's own notation.
     pub(crate) fn standard(kind: Kind) -> Self {
-        let (mark, order) = (DecimalMark::Point, DateOrder::Ymd);
+        let mark = DecimalMark::Point;
+        let order = DateOrder::Ymd;
         Conversion {
             kind,
             mark,
@@ -169,7 +170,8 @@ impl Conversion {
     /// Writes a time that is given as a number. A column without a zone gets it in UTC.
     fn write_count(self, unit: TimeUnit, count: Count, text: &str, out: &mut String) -> Written {
         let time = unit.time(count).with_context(|| {
-            let (value, unit) = (shown(text), unit.name());
+            let value = shown(text);
+            let unit = unit.name();
             format!("{value} is no time in {unit}. Pass the right --time-unit")
         })?;
         let offset = if self.kind == Kind::TimestampTz { "+00" } else { "" };

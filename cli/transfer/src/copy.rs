@@ -21,7 +21,8 @@ pub(crate) async fn send(
     source: &Source<'_>,
     mappings: &[Mapping],
 ) -> anyhow::Result<u64> {
-    let (rows, changes) = (source.rows()?, BTreeMap::new());
+    let rows = source.rows()?;
+    let changes = BTreeMap::new();
     let mut encoder = Encoder { source, mappings, rows, count: 0, changes };
     if source.options.dry_run {
         while encoder.next_chunk()?.is_some() {}
@@ -69,7 +70,8 @@ impl Encoder<'_> {
                     "; --offset-sign posix reverses that, as COPY does",
                 ),
             };
-            let (name, place) = (shown(&self.mappings[*at].name), self.source.place(*first_line));
+            let name = shown(&self.mappings[*at].name);
+            let place = self.source.place(*first_line);
             eprintln!(
                 "note: column {name} {what} {}, first on {place}{remedy}",
                 counted(*count, "value")
@@ -93,11 +95,13 @@ impl Encoder<'_> {
     }
 
     fn next_chunk(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
-        let (mut out, mut row) = (String::with_capacity(2 * CHUNK_BYTES), Record::default());
+        let mut out = String::with_capacity(2 * CHUNK_BYTES);
+        let mut row = Record::default();
         while out.len() < CHUNK_BYTES && self.rows.read(&mut row)? {
             let start = out.len();
             for (at, Mapping { index, name, conversion, .. }) in self.mappings.iter().enumerate() {
-                let (field, options) = (row.field(*index), self.source.options);
+                let field = row.field(*index);
+                let options = self.source.options;
                 let place = || {
                     let place = self.source.exact_place(row.line, self.count + 1);
                     format!("{place}, column {}", shown(name))
@@ -129,7 +133,8 @@ async fn copy(
     encoder: &mut Encoder<'_>,
 ) -> anyhow::Result<u64> {
     let bar = progress::bar("importing", Some(encoder.rows.progress().1));
-    let (mut copied, mut file_error) = (0, None);
+    let mut copied = 0;
+    let mut file_error = None;
     let on_event = |event| {
         if let Event::Complete(tag) = event {
             copied = tag.trim_start_matches("COPY ").parse()?;
@@ -170,7 +175,8 @@ fn place_of(context: &str, source: &Source<'_>) -> Option<String> {
         context.lines().find(|line| line.starts_with("COPY "))?.split_once(", line ")?;
     let position = rest.split(':').next()?;
     let (number, column) = position.split_at(position.find(',').unwrap_or(position.len()));
-    let (mut rows, mut row) = (source.rows().ok()?, Record::default());
+    let mut rows = source.rows().ok()?;
+    let mut row = Record::default();
     let number: u64 = number.parse().ok()?;
     for _ in 0..number {
         rows.read(&mut row).ok()?;

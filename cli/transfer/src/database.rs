@@ -64,7 +64,9 @@ pub(crate) async fn load(
     if schema.needs_citext() && !options.dry_run {
         provide_citext(client).await?;
     }
-    let (mut counts, mut steps, mut foreign_keys) = (Vec::new(), Vec::new(), Vec::new());
+    let mut counts = Vec::new();
+    let mut steps = Vec::new();
+    let mut foreign_keys = Vec::new();
     let mut left_out = std::mem::take(&mut schema.left_out);
     for table in &schema.tables {
         let definition = Definition::of(table, options, &mut left_out);
@@ -126,7 +128,8 @@ async fn name_tables(
 /// numbers that are times.
 fn mapping(table: &Table, index: usize) -> Mapping {
     let column = &table.columns[index];
-    let (name, sql_type) = (column.name.clone(), column.kind.name().to_owned());
+    let name = column.name.clone();
+    let sql_type = column.kind.name().to_owned();
     let kind = match (column.time_unit, column.kind) {
         (None, _) => Kind::Text,
         (Some(_), Type::TimestampTz) => Kind::TimestampTz,

@@ -87,8 +87,10 @@ impl<'t> DateTime<'t> {
     pub(crate) fn parse(text: &'t str, order: DateOrder) -> Option<Self> {
         let rest = &mut { text };
         let is_gap = |c: &char| matches!(c, '-' | '/' | '.' | ',' | ' ');
-        let (first, gap) = (take(rest, char::is_ascii_alphanumeric), take(rest, is_gap));
-        let (second, next_gap) = (take(rest, char::is_ascii_alphanumeric), take(rest, is_gap));
+        let first = take(rest, char::is_ascii_alphanumeric);
+        let gap = take(rest, is_gap);
+        let second = take(rest, char::is_ascii_alphanumeric);
+        let next_gap = take(rest, is_gap);
         let third = take(rest, char::is_ascii_digit);
         let is_numeric = is_digits(first) && is_digits(second);
         if is_numeric && (gap != next_gap || !matches!(gap, "-" | "/" | "." | ". ")) {
@@ -127,7 +129,8 @@ impl<'t> DateTime<'t> {
         let number = |rest: &mut &str| two_digits(take(rest, char::is_ascii_digit));
         let mut hour = number(rest)?;
         *rest = rest.strip_prefix(':')?;
-        let (minute, mut second) = (number(rest)?, 0);
+        let minute = number(rest)?;
+        let mut second = 0;
         if eat(rest, ":") {
             second = number(rest)?;
             if eat(rest, ".") || eat(rest, ",") {

@@ -47,8 +47,8 @@ async fn export(options: &Export) -> anyhow::Result<u64> {
     let directory =
         path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
     ensure!(directory.is_dir(), "the directory {} does not exist", directory.display());
-    let (mut interrupt, mut terminate) =
-        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut file = tempfile::Builder::new()
         .prefix(".meridian-export-")
         .permissions(existing.map_or(Permissions::from_mode(0o666), |found| found.permissions()))
@@ -129,7 +129,8 @@ async fn copy(
     bar: &ProgressBar,
     mut on_row: impl FnMut(&Record) -> anyhow::Result<()>,
 ) -> anyhow::Result<u64> {
-    let (mut row, mut count) = (Record::default(), 0_u64);
+    let mut row = Record::default();
+    let mut count = 0_u64;
     let on_event = |event| {
         let Event::Copy(data) = event else { return Ok(()) };
         // A server's CopyData message holds whole rows.
@@ -156,7 +157,8 @@ async fn copy(
 }
 
 fn unescape(field: &str) -> String {
-    let (mut text, mut characters) = (String::with_capacity(field.len()), field.chars());
+    let mut text = String::with_capacity(field.len());
+    let mut characters = field.chars();
     while let Some(character) = characters.next() {
         let escaped = if character == '\\' { characters.next() } else { None };
         text.push(match escaped {

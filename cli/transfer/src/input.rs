@@ -53,7 +53,9 @@ pub(crate) struct Input {
 
 impl Input {
     pub(crate) fn open(options: &Import) -> anyhow::Result<Input> {
-        let (mut path, mut name, mut spool) = (options.path.clone(), options.path.clone(), None);
+        let mut path = options.path.clone();
+        let mut name = options.path.clone();
+        let mut spool = None;
         let is_stdin = path.as_os_str() == "-";
         ensure!(is_stdin || !path.is_dir(), "this is a directory: import its files one by one");
         if is_stdin || !path.metadata()?.is_file() {
@@ -155,7 +157,8 @@ fn decoder(method: &str, file: File) -> io::Result<Option<Box<dyn Read>>> {
 /// Decompresses everything first, so that a wrong checksum stops the import before any guess.
 fn expand(decoder: &mut dyn Read, method: &str, limit: Limit) -> anyhow::Result<Spool> {
     let mut copy = Spool::new()?;
-    let (mut block, mut total) = (vec![0; BLOCK_BYTES], 0);
+    let mut block = vec![0; BLOCK_BYTES];
+    let mut total = 0;
     loop {
         let length = decoder.read(&mut block).with_context(|| {
             format!("the {method} data is damaged, incomplete or uses an unsupported feature")

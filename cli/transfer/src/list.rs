@@ -7,7 +7,8 @@ const MAX_DEPTH: usize = 6;
 
 /// Returns the SQL array for a list, or `None` if the text is no list.
 pub(crate) fn to_array(text: &str) -> Option<String> {
-    let (mut rest, mut out) = (text, String::new());
+    let mut rest = text;
+    let mut out = String::new();
     list(&mut rest, 1, &mut out)?;
     rest.is_empty().then_some(out)
 }
@@ -71,7 +72,8 @@ fn item<'t>(rest: &mut &'t str, depth: usize) -> Option<Item<'t>> {
 /// Reads a quoted string with the escapes of Python and JSON.
 fn string(rest: &mut &str, quote: char) -> Option<String> {
     let text = *rest;
-    let (mut chars, mut units) = (text[1..].chars(), Vec::<u16>::new());
+    let mut chars = text[1..].chars();
+    let mut units = Vec::<u16>::new();
     loop {
         let c = match chars.next()? {
             c if c == quote => break,

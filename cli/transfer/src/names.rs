@@ -14,7 +14,9 @@ pub(crate) fn quote(name: &str) -> String {
 
 /// Quotes a table name. As in SQL, a period ends the schema, and double quotes keep the case.
 pub(crate) fn quote_table(name: &str) -> anyhow::Result<String> {
-    let (mut parts, mut part, mut in_quotes) = (Vec::new(), String::new(), false);
+    let mut parts = Vec::new();
+    let mut part = String::new();
+    let mut in_quotes = false;
     let mut characters = name.trim().chars().peekable();
     while let Some(character) = characters.next() {
         match character {
@@ -53,7 +55,8 @@ fn loose_key(name: &str) -> String {
 impl Known {
     pub(crate) fn new(names: impl IntoIterator<Item = String>) -> Known {
         let names: Vec<_> = names.into_iter().collect();
-        let (mut exact, mut similar) = (BTreeMap::new(), BTreeMap::new());
+        let mut exact = BTreeMap::new();
+        let mut similar = BTreeMap::new();
         for (at, name) in names.iter().enumerate() {
             exact.entry(name.clone()).or_insert(at);
             similar.entry(loose_key(name)).and_modify(|only| *only = None).or_insert(Some(at));

@@ -69,7 +69,8 @@ pub(crate) fn plan(
     let proves = |mark| {
         numbers().filter_map(|mapping| profiles.get(mapping.index)).any(|found| found.proves(mark))
     };
-    let (has_point, has_comma) = (proves(DecimalMark::Point), proves(DecimalMark::Comma));
+    let has_point = proves(DecimalMark::Point);
+    let has_comma = proves(DecimalMark::Comma);
     let context = MarkContext { usual, has_point, has_comma };
     let by_grouping = numbers()
         .find_map(|it| profiles.get(it.index)?.mark_by_grouping(it.conversion.kind, context));
@@ -91,7 +92,8 @@ pub(crate) fn plan(
                 profiles = survey(source, headings.len(), table.is_some())?.profiles;
             }
         }
-        let (profile, place) = (&profiles[*index], || format!("column {}", shown(name)));
+        let profile = &profiles[*index];
+        let place = || format!("column {}", shown(name));
         if kind.is_number() {
             let mark = options.decimal.map_or_else(|| profile.decimal_mark(kind, context), Ok);
             let mark =
@@ -143,9 +145,13 @@ struct Survey {
 /// full-width digits are meant as a number or date, or `GMT+2` as an offset.
 fn survey(source: &Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<Survey> {
     let mut profiles: Vec<_> = (0..width).map(|_| Profile::default()).collect();
-    let (mut rows, mut row, mut last) = (source.rows()?, Record::default(), Record::default());
-    let (bar, mut count) = (progress::bar("checking", Some(rows.progress().1)), 0_u64);
-    let (options, mut backslashes) = (source.options, Backslashes::default());
+    let mut rows = source.rows()?;
+    let mut row = Record::default();
+    let mut last = Record::default();
+    let bar = progress::bar("checking", Some(rows.progress().1));
+    let mut count = 0_u64;
+    let options = source.options;
+    let mut backslashes = Backslashes::default();
     while rows.read(&mut row)? {
         backslashes.add(&row);
         for (profile, field) in profiles.iter_mut().zip(row.fields()) {
@@ -260,7 +266,9 @@ fn map_to_table(
         let found = known.find(&heading).or_else(as_created).map(|at| &table[at]);
         let Some(TableColumn { name, kind, precision, target, is_generated, holds_zones }) = found
         else {
-            let (number, heading, known) = (index + 1, shown(&heading), known.names());
+            let number = index + 1;
+            let heading = shown(&heading);
+            let known = known.names();
             if skips_unknown {
                 eprintln!("note: skipped column {number}, {heading}, which the table lacks");
                 continue;
@@ -313,7 +321,8 @@ fn map_to_new_table(
         Pass --columns with a - for each column to skip",
         wanted.len()
     );
-    let (mut mappings, mut new_names) = (Vec::new(), NewNames::default());
+    let mut mappings = Vec::new();
+    let mut new_names = NewNames::default();
     let lists = list_context(source, profiles);
     for (index, heading) in wanted {
         let (name, mut kind, sql_type) = match &source.structure {
@@ -345,7 +354,8 @@ fn map_to_new_table(
             );
         }
         if let Some((unit, value)) = profiles.get(index).and_then(Profile::common_unit) {
-            let (name, unit) = (shown(&name), shown(unit));
+            let name = shown(&name);
+            let unit = shown(unit);
             eprintln!(
                 "note: column {name} is text because its numbers have a unit, as in {value}; \
                 --unit {unit} leaves that out"

@@ -29,7 +29,8 @@ pub(crate) fn queries(scale: f64) -> Vec<Query> {
         Query::new(name, sized(&script, scale))
     };
     let export = |filter| format!("COPY (SELECT * FROM source WHERE {filter}) TO STDOUT");
-    let (all, odd) = (export("true"), export("id % 2 = 1"));
+    let all = export("true");
+    let odd = export("id % 2 = 1");
     let even = "INSERT INTO t SELECT * FROM source WHERE id % 2 = 0";
     let delete = "DELETE FROM t WHERE id % 10 < 3";
     vec![

@@ -119,7 +119,8 @@ impl Connection {
         text: &str,
         copied: &mut Vec<u8>,
     ) -> anyhow::Result<Rows> {
-        let (mut rows, mut output) = (Rows::new(), Vec::new());
+        let mut rows = Rows::new();
+        let mut output = Vec::new();
         let on_event = |event| {
             match event {
                 Event::Row(row) => rows.push(row),
@@ -161,7 +162,8 @@ impl Connection {
             self.client.prepare(&name, text).await.map_err(error)?;
             self.prepared.insert(text.to_owned(), name);
         }
-        let (name, mut rows) = (&self.prepared[text], Rows::new());
+        let name = &self.prepared[text];
+        let mut rows = Rows::new();
         self.client.execute(name, parameters, collect(&mut rows)).await.map_err(error)?;
         Ok(rows)
     }
@@ -191,7 +193,8 @@ impl Connection {
         rows: impl Iterator<Item = impl ToString>,
     ) -> anyhow::Result<()> {
         let statement = format!("COPY {table} FROM STDIN (DELIMITER '|')");
-        let (mut rows, mut count) = (rows.peekable(), 0_u64);
+        let mut rows = rows.peekable();
+        let mut count = 0_u64;
         let next_chunk = || {
             let mut data = Vec::new();
             while data.len() < CHUNK_BYTES

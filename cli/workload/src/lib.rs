@@ -63,8 +63,11 @@ pub fn run(runtime: &Runtime, workload: Workload) -> anyhow::Result<ExitCode> {
 }
 
 async fn load(server: &Server, init: &Init) -> anyhow::Result<()> {
-    let (kind, scale, start) = (init.target.workload, init.scale, Instant::now());
-    let (schema, mut db) = (kind.schema(), server.connect().await?);
+    let kind = init.target.workload;
+    let scale = init.scale;
+    let start = Instant::now();
+    let schema = kind.schema();
+    let mut db = server.connect().await?;
     if init.drop {
         db.query(&format!("DROP SCHEMA IF EXISTS {schema} CASCADE")).await?;
     }

@@ -73,7 +73,8 @@ pub(crate) async fn tpcb(
     aid: u64,
     branches: u64,
 ) -> anyhow::Result<()> {
-    let (bid, tid) = (rng.u64(1..=branches), rng.u64(1..=10 * branches));
+    let bid = rng.u64(1..=branches);
+    let tid = rng.u64(1..=10 * branches);
     let delta = rng.i32(-5000..=5000);
     db.execute("BEGIN", &[]).await?;
     db.execute("UPDATE accounts SET abalance = abalance + $1 WHERE aid = $2", &[&delta, &aid])

@@ -26,9 +26,11 @@ impl Processes {
         let directory = tempfile::tempdir().context("cannot create a directory for the stores")?;
         let mut all =
             Processes { urls: Vec::new(), children: Vec::new(), ports: Vec::new(), directory };
-        let (mut next_port, mut founder) = (first_port, None);
+        let mut next_port = first_port;
+        let mut founder = None;
         for _ in 0..size {
-            let (sql, rpc) = (all.address(&mut next_port)?, all.address(&mut next_port)?);
+            let sql = all.address(&mut next_port)?;
+            let rpc = all.address(&mut next_port)?;
             all.add(&sql, &rpc, founder.as_slice())?;
             founder.get_or_insert(rpc);
         }

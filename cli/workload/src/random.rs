@@ -15,7 +15,8 @@ pub(crate) fn text(rng: &mut Rng, length: RangeInclusive<usize>) -> String {
 /// Returns a rank below `count` by a continuous approximation of Zipf's distribution.
 pub(crate) fn zipf(rng: &mut Rng, count: u64) -> u64 {
     let power = 1.0 - SKEW;
-    let (low, high) = (0.5_f64.powf(power), (count as f64 + 0.5).powf(power));
+    let low = 0.5_f64.powf(power);
+    let high = (count as f64 + 0.5).powf(power);
     ((low + rng.f64() * (high - low)).powf(power.recip()).round() as u64).clamp(1, count) - 1
 }
 

@@ -57,13 +57,14 @@ struct Cost {
 
 /// Measures all sizes and prints the report.
 pub(crate) async fn run(options: &Scale) -> anyhow::Result<()> {
-    let (rates, workloads) = (options.rate.len(), options.workloads.len());
+    let rates = options.rate.len();
+    let workloads = options.workloads.len();
     ensure!(
         rates == 1 || rates == workloads,
         "--rate has {rates} values for {workloads} workloads"
     );
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let mut costs = Vec::new();
     for &size in &options.sizes {
         // Dropping the measurement stops its nodes and deletes their stores.
@@ -150,7 +151,8 @@ async fn load(db: &mut Connection, data: Data, options: &Scale) -> anyhow::Resul
 /// Waits until leases and replicas have stopped moving. The moves that follow a load take up to a
 /// minute, and only clusters would pay for them.
 async fn settle(db: &mut Connection) -> anyhow::Result<()> {
-    let (deadline, mut before) = (Instant::now() + SETTLE_TIMEOUT, Rows::new());
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    let mut before = Rows::new();
     while Instant::now() < deadline {
         let mut placement = db.query("SHOW RANGES").await?;
         for range in &mut placement {
@@ -170,7 +172,8 @@ async fn settle(db: &mut Connection) -> anyhow::Result<()> {
 /// Waits until the nodes have finished their background work, such as compactions, and have then
 /// been idle for a number of intervals.
 async fn wait_until_idle(nodes: &Processes, intervals: u32) -> anyhow::Result<()> {
-    let (deadline, mut idle) = (Instant::now() + SETTLE_TIMEOUT, 0);
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    let mut idle = 0;
     while Instant::now() < deadline {
         let before = nodes.cpu_seconds()?;
         sleep(IDLE_INTERVAL).await;
@@ -222,7 +225,8 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         }
         let statements = if matches!(workload, ScaleWorkload::Tpcb) { TPCB_STATEMENTS } else { 1 };
         let period = Duration::from_secs((CLIENTS_PER_NODE * statements).into()) / rate;
-        let (job, driver) = (job_of(workload, &nodes), driver_of(workload, data).map(Arc::new));
+        let job = job_of(workload, &nodes);
+        let driver = driver_of(workload, data).map(Arc::new);
         if let Some(driver) = &driver {
             for (number, client) in (0_u32..).zip(&mut clients) {
                 client.driver = driver.clone();
@@ -246,7 +250,8 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
             }
         }
         let workers = unpaced.as_mut().unwrap_or(&mut clients);
-        let (before, start) = (nodes.cpu_seconds()?, Instant::now());
+        let before = nodes.cpu_seconds()?;
+        let start = Instant::now();
         let count = match &job {
             Some(statement) => {
                 db.query(statement).await?;

@@ -37,9 +37,12 @@ pub(crate) async fn load(db: &mut Connection, scale: f64) -> anyhow::Result<()> 
     .await?;
     let rng = &mut Rng::with_seed(u64::MAX);
     let row = |id| {
-        let (owner, kind, city) = (rng.u32(..2_000), rng.u32(..10), rng.u32(..100));
+        let owner = rng.u32(..2_000);
+        let kind = rng.u32(..10);
+        let city = rng.u32(..100);
         let meta = format!(r#"{{"owner": {owner}, "kind": {kind}, "at": {{"city": {city}}}}}"#);
-        let (tags, body) = (words(rng, 3, ANY, ","), words(rng, 20, ANY, " "));
+        let tags = words(rng, 3, ANY, ",");
+        let body = words(rng, 20, ANY, " ");
         format!("{id}|{}|{meta}|{{{tags}}}|{body}", title(id))
     };
     db.copy("doc", (0..scaled(ROWS, scale)).map(row)).await?;

@@ -67,7 +67,8 @@ async fn consume(
         escape_literal(&escape_identifier(&options.publication))
     );
     let mut tally = Tally { lags: Histogram::new(3)?, changes: 0, elapsed: Duration::ZERO };
-    let (start, mut position) = (Instant::now(), Lsn(0));
+    let start = Instant::now();
+    let mut position = Lsn(0);
     stream.open_stream(&command).await.map_err(error)?;
     let mut ticks = tokio::time::interval(CONFIRM_INTERVAL);
     while end.is_none_or(|end| position < end) {
@@ -88,7 +89,8 @@ async fn consume(
             Outline::Commit(lsn, time) => {
                 let now = (SystemTime::UNIX_EPOCH + POSTGRES_EPOCH).elapsed()?.as_micros() as i64;
                 tally.lags += u64::try_from(now - time).unwrap_or(0);
-                (position, tally.elapsed) = (lsn, start.elapsed());
+                position = lsn;
+                tally.elapsed = start.elapsed();
             }
             Outline::Keepalive(lsn, wants_status) => {
                 position = position.max(lsn);

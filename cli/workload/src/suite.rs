@@ -52,7 +52,8 @@ pub(crate) async fn run(
         Kind::Bulk => 0,
         _ => 3,
     });
-    let (mut connections, mut results) = (Vec::new(), Vec::new());
+    let mut connections = Vec::new();
+    let mut results = Vec::new();
     for server in servers {
         connections.push((server.label, server.connect().await?));
     }
@@ -72,9 +73,11 @@ async fn time(
 ) -> anyhow::Result<Vec<Timing>> {
     let mut runs = vec![Vec::new(); connections.len()];
     for run in 0..=repeat {
-        let (texts, mut answers) = (query.instances(run, &mut rng), Vec::new());
+        let texts = query.instances(run, &mut rng);
+        let mut answers = Vec::new();
         for ((label, db), runs) in connections.iter_mut().zip(&mut runs) {
-            let (mut rows, mut elapsed) = (Rows::new(), Duration::ZERO);
+            let mut rows = Rows::new();
+            let mut elapsed = Duration::ZERO;
             for text in &texts {
                 let (answer, time) = run_once(db, text).await.context(*label)?;
                 rows.extend(answer);
@@ -100,7 +103,9 @@ async fn run_once(db: &mut Connection, text: &str) -> anyhow::Result<(Rows, Dura
     }
     let is_script = text.contains(TIMED);
     let statements = if is_script { text.split(";\n").collect() } else { vec![text] };
-    let (mut rows, mut copied, mut elapsed) = (Rows::new(), Vec::new(), Duration::ZERO);
+    let mut rows = Rows::new();
+    let mut copied = Vec::new();
+    let mut elapsed = Duration::ZERO;
     for statement in statements {
         let start = Instant::now();
         let answer = db.query_with_copy(statement, &mut copied).await?;
@@ -116,7 +121,8 @@ fn compare(target: &Rows, peer: &Rows) -> anyhow::Result<()> {
     if let Some(at) = target.iter().zip(peer).position(|(target, peer)| target != peer) {
         bail!("answers differ in row {}: target {:?}, peer {:?}", at + 1, target[at], peer[at]);
     }
-    let (target, peer) = (target.len(), peer.len());
+    let target = target.len();
+    let peer = peer.len();
     ensure!(target == peer, "answers differ: target has {target} rows, peer {peer}");
     Ok(())
 }

@@ -48,7 +48,8 @@ pub(crate) async fn anywhere(server: &Server) -> anyhow::Result<Vec<Client>> {
 
 /// Connects each tenant's clients to its leaseholder. The server lists the nodes in the order of IDs.
 pub(crate) async fn at_leaseholders(server: &Server) -> anyhow::Result<Vec<Client>> {
-    let (mut db, mut clients) = (server.connect().await?, Vec::new());
+    let mut db = server.connect().await?;
+    let mut clients = Vec::new();
     for tenant in 0..TENANTS {
         let query = format!(
             "SELECT node FROM meridian_table_ranges('tenant_accounts_{tenant}') r (part, node)"

@@ -112,7 +112,8 @@ impl Worker {
 
     /// Runs the operation that `rng` selects, so a retry with a copy of it repeats the operation.
     async fn attempt(&mut self, mut rng: Rng) -> anyhow::Result<&'static str> {
-        let (db, rng) = (&mut self.db, &mut rng);
+        let db = &mut self.db;
+        let rng = &mut rng;
         match &*self.driver {
             Driver::Kv { scale, read_percent } => {
                 kv::operation(db, rng, *scale, *read_percent).await
@@ -159,7 +160,9 @@ impl Worker {
                 }
                 *at += *period;
             }
-            let (start, rng, earlier) = (Instant::now(), self.rng.fork(), tally.retries);
+            let start = Instant::now();
+            let rng = self.rng.fork();
+            let earlier = tally.retries;
             let operation = loop {
                 match self.attempt(rng.clone()).await {
                     Err(error) if is_retryable(&error) && tally.retries - earlier < MAX_RETRIES => {
@@ -184,7 +187,8 @@ async fn connect(server: &Server, scale: f64, run: &Run) -> anyhow::Result<Vec<W
         Kind::Vector => Driver::Vector,
         _ => Driver::Kv { scale, read_percent: run.read_percent },
     });
-    let (mut workers, mut rng) = (Vec::new(), Rng::with_seed(run.seed));
+    let mut workers = Vec::new();
+    let mut rng = Rng::with_seed(run.seed);
     for number in 0..run.clients {
         let db = server.connect_client(number).await?;
         let step = run.rate.map(|rate| Duration::from_secs(1) / rate);
@@ -202,7 +206,8 @@ async fn connect(server: &Server, scale: f64, run: &Run) -> anyhow::Result<Vec<W
 }
 
 pub(crate) async fn round(workers: &mut Vec<Worker>, seconds: u32) -> anyhow::Result<Tally> {
-    let (start, mut total) = (Instant::now(), Tally::default());
+    let start = Instant::now();
+    let mut total = Tally::default();
     let end = start + Duration::from_secs(seconds.into());
     let mut tasks: JoinSet<_> = workers.drain(..).map(|worker| worker.run_until(end)).collect();
     while let Some(outcome) = tasks.join_next().await {

@@ -32,7 +32,8 @@ pub(crate) async fn search(db: &mut Connection, rng: &mut Rng) -> anyhow::Result
 
 /// Returns the share of the true nearest neighbours that searches find.
 pub(crate) async fn recall(db: &mut Connection, mut rng: Rng) -> anyhow::Result<f64> {
-    let (mut hits, mut total) = (0, 0);
+    let mut hits = 0;
+    let mut total = 0;
     for _ in 0..RECALL_QUERIES {
         let query = vector(&mut rng);
         let exact = db.execute(EXACT, &[&query]).await?;

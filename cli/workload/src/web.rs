@@ -40,7 +40,8 @@ pub(crate) async fn run(
     scale: f64,
     request: Option<Request>,
 ) -> anyhow::Result<&'static str> {
-    let (user, post) = (rng.u64(1..=scaled(USERS, scale)), rng.u64(1..=scaled(POSTS, scale)));
+    let user = rng.u64(1..=scaled(USERS, scale));
+    let post = rng.u64(1..=scaled(POSTS, scale));
     let all = Request::value_variants();
     let (name, statement, key, rows) = match request.unwrap_or(all[rng.usize(..all.len())]) {
         Request::Read => ("read", "SELECT * FROM posts WHERE id = $1", post, 1),

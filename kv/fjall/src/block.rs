@@ -65,12 +65,14 @@ impl BlockCursor {
     pub(crate) fn new(block: Block, from: Option<&[u8]>) -> Option<Self> {
         let data: &[u8] = &block.data;
         let trailer: &[u8; TRAILER_BYTES] = data.last_chunk()?;
-        let (restart_interval, width) = (trailer[0], usize::from(trailer[1]));
+        let restart_interval = trailer[0];
+        let width = usize::from(trailer[1]);
         let mut at = 0;
         if let Some(from) = from {
             let count = little_endian(&trailer[2..6]);
             let offsets = data.get(little_endian(&trailer[6..10])..)?.get(..count * width)?;
-            let (mut low, mut high) = (0, count);
+            let mut low = 0;
+            let mut high = count;
             while low < high {
                 let middle = low.midpoint(high);
                 let restart = little_endian(&offsets[middle * width..][..width]);

@@ -237,7 +237,8 @@ impl Shared {
     }
 
     fn keep_up(&self) {
-        let (mut files, mut pause) = (WriteBack::new(&self.space), POLL);
+        let mut files = WriteBack::new(&self.space);
+        let mut pause = POLL;
         while !self.is_stopped.load(Ordering::SeqCst) {
             let released = self.state.release(&self.db, &self.space).map_err(failure);
             pause = match released.and_then(|()| Ok(files.step(&self.space)?)) {
@@ -285,7 +286,8 @@ impl Shared {
 
     /// Runs the most urgent compaction whose tables no other thread uses.
     fn compact_due(&self, tables: u8, leaves_top: bool) -> fjall::Result<()> {
-        let (tree, levels) = (&self.space.tree, self.levels());
+        let tree = &self.space.tree;
+        let levels = self.levels();
         let before = tree.current_version().id();
         for (due, fullness) in levels.due(tables) {
             let strategy = Arc::new(levels.strategy(due, tables));

@@ -197,12 +197,13 @@ impl FjallEngine {
             opened => opened?,
         };
         let space = db.keyspace(KEYSPACE, || keyspace_options(options)).map_err(failure)?;
-        let (hot, suspects) = (Arc::default(), Arc::new(Suspects::new(&space)));
+        let hot = Arc::default();
+        let suspects = Arc::new(Suspects::new(&space));
         let threads = options.compaction_threads;
         let compactor =
             Compactor::start(&db, &space, &suspects, meter, threads, options.has_assertions)?;
-        let (applying, visible) =
-            (Mutex::new(LastBatch::recovered(sequence)), ShardedLock::default());
+        let applying = Mutex::new(LastBatch::recovered(sequence));
+        let visible = ShardedLock::default();
         let rows = Arc::new(RowCache::new(options.caches.rows / 4 * 3));
         let unflushed = UnflushedKeys::new(options.caches.rows / 64, &space.tree.active_memtable());
         let pressure =

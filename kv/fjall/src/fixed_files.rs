@@ -17,8 +17,8 @@ pub(crate) struct FixedFiles(Vec<(PathBuf, Vec<u8>)>);
 impl FixedFiles {
     /// Reads the files of the store that has just been opened in `dir`.
     pub(crate) fn read(dir: &Path) -> io::Result<FixedFiles> {
-        let (mut files, mut paths) =
-            (Vec::new(), vec![dir.join("version"), dir.join(OPTIONS_KEYSPACE)]);
+        let mut files = Vec::new();
+        let mut paths = vec![dir.join("version"), dir.join(OPTIONS_KEYSPACE)];
         while let Some(path) = paths.pop() {
             if path.is_dir() {
                 for entry in fs::read_dir(path)? {

@@ -57,7 +57,8 @@ impl Pressure {
     ) -> fjall::Result<Self> {
         // A store that opens with oversized journals must be able to flush them.
         let journal_limit = db.journal_disk_space()? + JOURNAL_LIMIT_FACTOR * journal_bytes;
-        let (rate, is_behind) = (AtomicU64::new(0), AtomicBool::new(false));
+        let rate = AtomicU64::new(0);
+        let is_behind = AtomicBool::new(false);
         let memtable_bytes = memtable_bytes.min(MEMTABLE_BYTES);
         Ok(Pressure { memtable_bytes, journal_limit, rate, is_behind })
     }
@@ -127,7 +128,8 @@ impl Pressure {
 /// The writers' rate when `room` of `full` bytes remain. It falls with the square of the room, which
 /// therefore lasts through a compaction of any length.
 fn rate(room: u64, full: u64) -> u64 {
-    let (room, full) = (room as f64, full as f64);
+    let room = room as f64;
+    let full = full as f64;
     ((room * room / full / L0_HORIZON.as_secs_f64()) as u64).max(1)
 }
 

@@ -92,7 +92,8 @@ impl TableFile {
         if !repair.corrected.is_empty() {
             repair.write(&path, repair.corrected.iter())?;
         }
-        let (mut highest, mut sentinel) = (0, None);
+        let mut highest = 0;
+        let mut sentinel = None;
         for at in &blocks.extents {
             for entry in repair.items(at.clone(), blocks.codec).unwrap_or_default() {
                 highest = highest.max(entry.key.seqno);
@@ -137,7 +138,8 @@ fn read_tables(keyspace: &Path, loss: &mut Option<String>) -> Result<Vec<TableFi
         None if files.is_empty() => {}
         None => *loss = Some("the list of table files is destroyed".to_owned()),
     }
-    let (mut tables, mut newest) = (Vec::new(), 0);
+    let mut tables = Vec::new();
+    let mut newest = 0;
     for (id, path) in files {
         let mut table = TableFile::read(path)?;
         table.base = match &listed {
@@ -174,7 +176,8 @@ fn find_manifest(
 }
 
 fn parse_manifest(manifest: &[u8]) -> Option<BTreeMap<TableId, SeqNo>> {
-    let (mut rest, mut tables) = (manifest.get(section(manifest, b"tables")?)?, BTreeMap::new());
+    let mut rest = manifest.get(section(manifest, b"tables")?)?;
+    let mut tables = BTreeMap::new();
     for _level in 0..rest.try_get_u8().ok()? {
         for _run in 0..rest.try_get_u8().ok()? {
             for _table in 0..rest.try_get_u32_le().ok()? {
@@ -222,7 +225,8 @@ impl Journal {
         let mut rest = &bytes[..end_of_data(bytes)];
         while !rest.is_empty() {
             let Some((next, behind)) = batch(rest) else {
-                (self.is_interrupted, rest) = (true, &rest[1..]);
+                self.is_interrupted = true;
+                rest = &rest[1..];
                 continue;
             };
             rest = behind;
@@ -271,7 +275,9 @@ fn merge(mut sources: Vec<Entries<'_>>, copy: &dyn Engine) -> Result<(), EngineE
     for source in 0..count {
         heads.extend(next(source)?);
     }
-    let (mut batch, mut bytes, mut last) = (EngineBatch::default(), 0, None);
+    let mut batch = EngineBatch::default();
+    let mut bytes = 0;
+    let mut last = None;
     while let Some((Reverse(key), _, source, value)) = heads.pop() {
         heads.extend(next(source)?);
         let is_newest = last.replace(key.clone()).is_none_or(|last| last != key);

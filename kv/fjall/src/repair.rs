@@ -201,7 +201,9 @@ impl Chain {
             if !is_linked || self.last >= Some(sequence) || sequence > SEQUENCE_MAX {
                 return Err(damaged(path, bytes.len() - rest.len()));
             }
-            (self.last, is_adjacent, rest) = (Some(sequence), true, behind);
+            self.last = Some(sequence);
+            is_adjacent = true;
+            rest = behind;
         }
         Ok(JournalScan { valid: bytes.len() - rest.len(), torn: end_of_data(rest) > 0 })
     }
@@ -213,7 +215,8 @@ pub(crate) fn batch(mut rest: &[u8]) -> Option<(Batch<'_>, &[u8])> {
         return None;
     }
     let count = rest.try_get_u32_le().ok()?;
-    let (sequence, mut link) = (rest.try_get_u64_le().ok()?, None);
+    let sequence = rest.try_get_u64_le().ok()?;
+    let mut link = None;
     let items = rest;
     for _ in 0..count {
         let Item { key, stored, .. } = item(&mut rest)?;

@@ -57,7 +57,8 @@ impl RowCache {
     pub(crate) fn new(bytes: u64) -> Self {
         let bytes = bytes / SHARDS as u64;
         RowCache(std::array::from_fn(|_| {
-            let (hasher, lifecycle) = (BuildHasherDefault::new(), DefaultLifecycle::default());
+            let hasher = BuildHasherDefault::new();
+            let lifecycle = DefaultLifecycle::default();
             let rows = Cache::with(bytes, ByBytes, hasher, lifecycle);
             RwLock::new(Shard { rows, written: [0; STRIPES] })
         }))
@@ -139,7 +140,8 @@ impl RowCache {
         batch: u64,
         keys: &[&[u8]],
     ) -> (Vec<u8>, Vec<Option<Range<usize>>>) {
-        let (mut values, mut places) = (Vec::new(), Vec::with_capacity(keys.len()));
+        let mut values = Vec::new();
+        let mut places = Vec::with_capacity(keys.len());
         for group in keys.chunks(READ_TOGETHER) {
             let hashes: Vec<u64> = group.iter().map(|key| xxh3_64(key)).collect();
             let used = hashes.iter().fold(0_u32, |used, hash| used | (1 << shard_of(*hash)));
@@ -246,7 +248,8 @@ pub(crate) fn fits(key: &[u8], value: &[u8]) -> bool {
 impl Row {
     /// Returns `None` if the row is too large.
     fn new(since: u64, key: &[u8], value: Option<&[u8]>) -> Option<Row> {
-        let (has_value, value) = (value.is_some(), value.unwrap_or_default());
+        let has_value = value.is_some();
+        let value = value.unwrap_or_default();
         fits(key, value).then(|| {
             let bytes = [key, value].concat().into();
             Row { since, bytes, key_len: key.len() as u16, has_value }

@@ -119,7 +119,8 @@ impl Chunk {
 impl SpanCache {
     /// Creates a cache with a capacity of `bytes`.
     pub(crate) fn new(bytes: u64) -> Self {
-        let (capacity, misses) = (bytes as usize, (0..MISSES).map(|_| 0.into()).collect());
+        let capacity = bytes as usize;
+        let misses = (0..MISSES).map(|_| 0.into()).collect();
         SpanCache(ShardedLock::new(State { capacity, misses, ..State::default() }))
     }
 
@@ -129,7 +130,9 @@ impl SpanCache {
         if state.batch < applied {
             // The cache has missed a batch (FJALL-SPANS-3).
             state.chunks.clear();
-            (state.bytes, state.batch, state.forgotten) = (0, applied, applied);
+            state.bytes = 0;
+            state.batch = applied;
+            state.forgotten = applied;
         }
         state
     }
@@ -208,7 +211,8 @@ impl SpanCache {
             }
             state.chunks.range::<Bytes, _>(start..).next().map(|(next, _)| next.clone())
         };
-        let (mut rows, mut reached) = (Rows::default(), None);
+        let mut rows = Rows::default();
+        let mut reached = None;
         read(&mut |key: &[u8], value: &[u8]| {
             reached = next.as_ref().filter(|next| next[..] <= *key).cloned();
             let is_full = rows.len() == AHEAD_ROWS || rows.bytes() >= AHEAD_BYTES;
@@ -234,7 +238,8 @@ impl SpanCache {
         visit: &mut Visit<'_>,
         read: &mut impl FnMut(Range<Bytes>, &mut Visit<'_>) -> Result<(), EngineError>,
     ) -> Result<ControlFlow<()>, EngineError> {
-        let (mut rows, mut flow) = (Rows::default(), ControlFlow::Continue(()));
+        let mut rows = Rows::default();
+        let mut flow = ControlFlow::Continue(());
         // `rows` has every entry so far.
         let mut is_whole = admission != Admission::Never;
         read(part.clone(), &mut |key, value| {
@@ -308,7 +313,8 @@ impl State {
                 if !chunk.is_used.load(Relaxed) {
                     chunk.is_used.store(true, Relaxed);
                 }
-                let (has_before, has_after) = (from < start, *end < chunk.end);
+                let has_before = from < start;
+                let has_after = *end < chunk.end;
                 let source = match chunk.since <= batch {
                     true => Source::Cache { rows: chunk.rows.clone(), has_before, has_after },
                     false => Source::Engine(Admission::Never),
@@ -351,7 +357,8 @@ impl State {
         if let Some((left_start, left)) = left.filter(|(_, left)| left.end == start)
             && let Some(joined) = left.join(&chunk)
         {
-            (start, chunk) = (left_start.clone(), joined);
+            start = left_start.clone();
+            chunk = joined;
             self.remove(&start);
         }
         if let Some(joined) = self.chunks.get(&chunk.end).and_then(|right| chunk.join(right)) {

@@ -180,7 +180,8 @@ pub(crate) fn section(file: &[u8], name: &[u8]) -> Option<Range<usize>> {
     // A magic (4) and a count (4) precede the entries.
     let mut rest = contents(file, 0)?.get(8..)?;
     loop {
-        let (start, len) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);
+        let start = rest.try_get_u64_le().ok()?;
+        let len = rest.try_get_u64_le().ok()?;
         let name_len = rest.try_get_u16_le().ok()?;
         if rest.split_off(..usize::from(name_len))? == name {
             return Some(start as usize..start.checked_add(len)? as usize);
@@ -337,7 +338,9 @@ impl Repair {
     /// Finds the data blocks by their headers, without the index and the tail.
     pub(crate) fn data_blocks(&mut self) -> DataBlocks {
         let end = section(&self.bytes, b"data").map(|data| data.end);
-        let (mut extents, mut start, mut is_whole) = (Vec::new(), 0, true);
+        let mut extents = Vec::new();
+        let mut start = 0;
+        let mut is_whole = true;
         // Either the table of contents or the header of the first index block marks the end.
         while extents.is_empty() || Some(start) != end {
             start = match self.block_at(start) {
@@ -379,7 +382,8 @@ impl Repair {
     fn rebuild_index(&mut self, table: &Table) -> Option<Vec<KeyedBlockHandle>> {
         let handle =
             |at: &Range<usize>| BlockHandle::new(BlockOffset(at.start as u64), at.len() as u32);
-        let (mut data, mut start) = (Vec::new(), 0);
+        let mut data = Vec::new();
+        let mut start = 0;
         for _ in 0..table.metadata.data_block_count {
             let (at, _) = self.block_at(start)?;
             let last = self.items(at.clone(), table.metadata.data_block_compression)?.pop()?.key;
@@ -403,7 +407,8 @@ impl Repair {
             }
             return Some(data);
         }
-        let (mut top, mut start) = (Vec::new(), partitions.start);
+        let mut top = Vec::new();
+        let mut start = partitions.start;
         while start < partitions.end {
             let (at, _) = self.block_at(start)?;
             let last = self.handles(table, at.clone())?.pop()?;
@@ -452,8 +457,8 @@ pub(crate) fn rewrite_damaged(keyspace: &Path, is_thorough: bool) -> Result<(), 
         };
         let offset = entry.metadata()?.len().saturating_sub(CONTENTS_MAX);
         let opens = || {
-            let (checksum, cache) =
-                (Checksum::from_raw(0), Arc::new(Cache::with_capacity_bytes(0)));
+            let checksum = Checksum::from_raw(0);
+            let cache = Arc::new(Cache::with_capacity_bytes(0));
             Table::recover(path.clone(), checksum, 0, 0, cache, None, true, true).is_ok()
         };
         let is_intact =
@@ -468,7 +473,8 @@ pub(crate) fn rewrite_damaged(keyspace: &Path, is_thorough: bool) -> Result<(), 
 
 /// Returns false if a data block is damaged too.
 fn rewrite(keyspace: &Path, path: &Path, id: TableId) -> Result<bool, fjall::Error> {
-    let (mut repair, new) = (Repair::read(path)?, keyspace.join("rewritten"));
+    let mut repair = Repair::read(path)?;
+    let new = keyspace.join("rewritten");
     let DataBlocks { extents, codec, is_whole: true } = repair.data_blocks() else {
         return Ok(false);
     };

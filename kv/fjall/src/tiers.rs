@@ -124,7 +124,8 @@ impl Shape {
 
     /// Returns the fold that is due. See FJALL-TIERS-1 for the caller's duty.
     pub(crate) fn fold(&self, due_tables: u8, is_loading: bool) -> Option<Fold> {
-        let (base, upper) = (self.base(), self.upper());
+        let base = self.base();
+        let upper = self.upper();
         let tiers = &upper[..upper.partition_point(|(number, _)| *number < base)];
         let is_used = |number: u8| upper.iter().any(|(used, _)| *used == number);
         if let Some((number, _)) = tiers.iter().rfind(|(number, _)| !is_used(number + 1)) {

@@ -69,7 +69,8 @@ impl View {
         latest: &LatestState,
     ) -> View {
         // The tables are read second, so they have any memtable that a flush has removed meanwhile.
-        let (memtables, state) = (known.unflushed(space), latest.get(space));
+        let memtables = known.unflushed(space);
+        let state = latest.get(space);
         let sources = memtables.and_then(|it| Sources::capture(space, it, state.clone(), seqno));
         View { sources, state, seqno }
     }

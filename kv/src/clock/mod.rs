@@ -312,7 +312,9 @@ impl Clock {
             if steady.jump.take().is_some() {
                 tracing::warn!(jump_ms, "following the wall clock again after a jump");
             }
-            (steady.anchor_ms, steady.anchor_at, steady.confirmed) = (wall, at, false);
+            steady.anchor_ms = wall;
+            steady.anchor_at = at;
+            steady.confirmed = false;
             return wall;
         }
         if steady.jump.is_none() {
@@ -361,7 +363,9 @@ impl Clock {
         if steady.peers.confirm_wall(jump_ms, since, now, self.0.max_offset) {
             tracing::warn!(jump_ms, "following a wall clock jump confirmed by a majority");
             steady.anchor_ms = steady_ms.saturating_add_signed(jump_ms);
-            (steady.anchor_at, steady.jump, steady.confirmed) = (now, None, false);
+            steady.anchor_at = now;
+            steady.jump = None;
+            steady.confirmed = false;
             steady.peers.forget();
         } else {
             steady.confirmed = steady.peers.confirm(since, now, self.0.max_offset);
@@ -381,7 +385,8 @@ impl Clock {
         }
         let mut steady = self.steady();
         let steady_ms = self.follow(&mut steady);
-        let (peers, now) = (&steady.peers, steady.read_at);
+        let peers = &steady.peers;
+        let now = steady.read_at;
         if steady.jump.is_none() && !peers.has_disagreement() {
             self.0.calm.store(moment(steady_ms, now), Ordering::SeqCst);
         }
@@ -487,7 +492,8 @@ impl Clock {
 
     /// `future`'s output, or `None` when `limit` of this node's time passes first.
     pub async fn timeout<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-        let (mut future, start) = (std::pin::pin!(future), self.monotonic());
+        let mut future = std::pin::pin!(future);
+        let start = self.monotonic();
         // Most futures are ready immediately and need no timer.
         let mut timer = None;
         std::future::poll_fn(|cx| {

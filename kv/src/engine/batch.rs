@@ -70,7 +70,8 @@ impl EngineBatch {
         mutation: &impl Fn(Mutant) -> bool,
     ) -> Result<Vec<FailedCopy>, EngineError> {
         let mut written = WrittenSources::new(self.copies.iter().map(|(_, source)| source));
-        let (mut copies, mut bulk) = (self.copies.iter().peekable(), self.bulk.iter().peekable());
+        let mut copies = self.copies.iter().peekable();
+        let mut bulk = self.bulk.iter().peekable();
         let mut failed = Vec::new();
         for (at, op) in self.ops.iter_mut().enumerate() {
             if copies.peek().is_none() {
@@ -98,7 +99,8 @@ impl EngineBatch {
                 }
             }
         }
-        (self.copies, self.copied_bytes) = (Vec::new(), 0);
+        self.copies = Vec::new();
+        self.copied_bytes = 0;
         Ok(failed)
     }
 
@@ -156,7 +158,9 @@ impl EngineBatch {
             return Ok(self.ops);
         }
         let view = engine.snapshot();
-        let (mut points, mut taken, mut all) = (self.ops.into_iter(), 0, Vec::new());
+        let mut points = self.ops.into_iter();
+        let mut taken = 0;
+        let mut all = Vec::new();
         for (position, op) in self.bulk {
             all.extend(points.by_ref().take(position - taken));
             taken = position;

@@ -68,7 +68,8 @@ impl BulkOp {
     ) -> Result<(), EngineError> {
         match self {
             BulkOp::Ingest { run, value_prefix } => {
-                let (mut engine_key, mut stored) = (Vec::new(), value_prefix.to_vec());
+                let mut engine_key = Vec::new();
+                let mut stored = value_prefix.to_vec();
                 run.try_for_each(|key, value| {
                     keys::engine_key_into(Space::Data, key, &mut engine_key);
                     stored.truncate(value_prefix.len());
@@ -133,7 +134,9 @@ impl<'b> Group<'b> {
                 }
             }
         }
-        let (mut engine_key, mut written, mut stored) = (Vec::new(), Vec::new(), Vec::new());
+        let mut engine_key = Vec::new();
+        let mut written = Vec::new();
+        let mut stored = Vec::new();
         while let Some(least) =
             (0..cursors.len()).min_by_key(|at| (&cursors[*at].0.key, cursors[*at].1))
         {

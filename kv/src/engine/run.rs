@@ -40,7 +40,8 @@ impl Run {
         &self,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (mut rest, mut key) = (&self.pairs[..], Vec::new());
+        let mut rest = &self.pairs[..];
+        let mut key = Vec::new();
         while !rest.is_empty() {
             let value = next_pair(&mut rest, &mut key).ok_or_else(malformed)?;
             visit(&key, value)?;
@@ -50,8 +51,10 @@ impl Run {
 
     /// Returns true if the pairs match the other fields and are within the given lengths.
     pub fn is_valid(&self, key_max: usize, value_max: usize) -> bool {
-        let (mut rest, mut key) = (&self.pairs[..], Vec::new());
-        let (mut count, mut bytes) = (0, 0);
+        let mut rest = &self.pairs[..];
+        let mut key = Vec::new();
+        let mut count = 0;
+        let mut bytes = 0;
         while !rest.is_empty() {
             let Some(value) = next_pair(&mut rest, &mut key) else { return false };
             if key.len() > key_max || value.len() > value_max || count == 0 && key != self.start {
@@ -69,7 +72,8 @@ impl Run {
         &self,
         mut starts_piece: impl FnMut(&[u8]) -> bool,
     ) -> Result<Vec<Run>, EngineError> {
-        let (mut pieces, mut piece) = (Vec::new(), RunBuilder::default());
+        let mut pieces = Vec::new();
+        let mut piece = RunBuilder::default();
         self.try_for_each(|key, value| {
             if starts_piece(key) {
                 pieces.extend(std::mem::take(&mut piece).finish());

@@ -260,7 +260,8 @@ struct Controller {
 impl Controller {
     async fn run(self) {
         let pacer = &self.pacer;
-        let (mut calm, mut quiet) = (CALM_MIN, 0);
+        let mut calm = CALM_MIN;
+        let mut quiet = 0;
         while quiet < QUIET_INTERVALS && pacer.is_enabled() {
             self.clock.sleep(self.aligned(calm, calm)).await;
             calm = (2 * calm).min(CALM_MAX);
@@ -284,7 +285,10 @@ impl Controller {
         pacer.set_mode(Mode::Throttled);
         // The running slices end, and the requests that they delayed are served.
         self.clock.sleep(PROBE / 2).await;
-        let (mut pause, mut quiet, mut was_busy, mut credit) = (PROBE, 0, false, 0);
+        let mut pause = PROBE;
+        let mut quiet = 0;
+        let mut was_busy = false;
+        let mut credit = 0;
         // When the next burst would begin without alignment.
         let mut due = self.clock.monotonic() + PROBE;
         while quiet < QUIET_INTERVALS && pacer.is_enabled() {
@@ -322,7 +326,8 @@ impl Controller {
     }
 
     async fn is_busy_during(&self, pause: Duration) -> bool {
-        let (pacer, micros) = (&self.pacer, pause.as_micros() as u64);
+        let pacer = &self.pacer;
+        let micros = pause.as_micros() as u64;
         pacer.short.store(0, Relaxed);
         self.clock.sleep(pause).await;
         pacer.paused_micros.fetch_add(micros, Relaxed);

@@ -247,7 +247,8 @@ impl RaftEngineLog {
     }
 
     fn purge_now(&self) -> Result<(), LogError> {
-        let (dir, written) = (Path::new(self.engine.path()), self.writer().written);
+        let dir = Path::new(self.engine.path());
+        let written = self.writer().written;
         let mut policy = self.shrink_policy.lock().expect("no purge follows a panic");
         if policy.is_due(dir, written) {
             // The scrub deals with a damaged entry, on which the copying would panic.
@@ -263,7 +264,8 @@ impl RaftEngineLog {
         let mut writer = self.writer();
         let mut records = sentinel()?;
         self.files.guard(|| self.engine.write(&mut records, true))??;
-        (writer.is_unsynced, writer.is_purging) = (false, true);
+        writer.is_unsynced = false;
+        writer.is_purging = true;
         drop(writer);
         self.claim_cache()?;
         let laggards = self.files.guard(|| self.engine.purge_expired_files())??;

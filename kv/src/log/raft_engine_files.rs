@@ -117,7 +117,9 @@ impl Files {
         file: <DefaultFileSystem as FileSystem>::Handle,
     ) -> Result<LogFile> {
         let full_sync = cfg!(target_vendor = "apple").then(|| File::open(path)).transpose()?;
-        let (file, synced, failed) = (Arc::new(file), self.synced.clone(), self.failed.clone());
+        let file = Arc::new(file);
+        let synced = self.synced.clone();
+        let failed = self.failed.clone();
         Ok(LogFile {
             file,
             full_sync,
@@ -228,7 +230,8 @@ impl Write for Appender {
 
 impl Appender {
     fn zero(&mut self, until: usize) -> Result<()> {
-        let (at, until) = (&mut self.fresh.0, until.min(self.fresh.1));
+        let at = &mut self.fresh.0;
+        let until = until.min(self.fresh.1);
         self.file.seek(SeekFrom::Start(*at as u64))?;
         while *at < until {
             let bytes = (PAGE - *at % PAGE).min(until - *at);

@@ -59,7 +59,8 @@ pub(super) fn repair(dir: &Path) -> Result<(), LogError> {
         let synced = Synced::read(dir, queue).unwrap_or_default();
         let newest = list(dir, queue)?.pop_last();
         if newest.as_ref().map_or(0, |(file, _)| *file) < synced.file {
-            let (file, dir) = (synced.file, shown(dir));
+            let file = synced.file;
+            let dir = shown(dir);
             return Err(LogError::Corrupt(format!("log file {file} is missing from {dir}")));
         }
         let Some((file, path)) = newest else { continue };
@@ -145,7 +146,8 @@ pub(super) fn examine(bytes: &[u8], signature: u32) -> Option<(usize, bool)> {
 fn split_batch(bytes: &[u8]) -> Option<[&[u8]; 3]> {
     let mut header = bytes;
     let word = header.try_get_u64().ok()?;
-    let (length, compression) = ((word >> 8) as usize, word as u8);
+    let length = (word >> 8) as usize;
+    let compression = word as u8;
     let footer = header.try_get_u64().ok()? as usize;
     // raft-engine supports only uncompressed (0) and LZ4 (1).
     if compression > 1 {

@@ -109,7 +109,8 @@ impl Tally {
     /// Forms and ends bonds (AFFINITY-1 and AFFINITY-2). `commits_of` returns the commits of
     /// another range.
     fn update_bonds(&mut self, now: Duration, commits_of: &dyn Fn(RangeId) -> Option<u64>) {
-        let (samples, commits) = (self.samples, self.commits.max(1));
+        let samples = self.samples;
+        let commits = self.commits.max(1);
         let is_old = now >= self.first_at + AGE_MIN;
         for partner in &mut self.partners {
             // The share of the commits with the partner, less the share of those without it.
@@ -201,7 +202,8 @@ impl Affinity {
             let is_active = now < tally.last_at + IDLE_AFTER;
             let bonds = tally.partners.iter().filter(|partner| is_active && partner.has_bond);
             for other in bonds.filter_map(|partner| position(partner.range)) {
-                let (own, theirs) = (root(&mut parents, at), root(&mut parents, other));
+                let own = root(&mut parents, at);
+                let theirs = root(&mut parents, other);
                 parents[own.max(theirs)] = own.min(theirs);
             }
         }

@@ -107,7 +107,8 @@ pub(crate) fn load_cut(
 /// Takes the first key of each sampled request's database. Returns those at which to split, ascending.
 pub(crate) fn database_cuts(mut starts: Vec<Bytes>) -> Vec<Bytes> {
     starts.sort_unstable();
-    let (least, mut last) = (starts.len().div_ceil(DATABASE_RANGES_MAX), 0);
+    let least = starts.len().div_ceil(DATABASE_RANGES_MAX);
+    let mut last = 0;
     let mut cuts = Vec::new();
     for (at, pair) in (1..).zip(starts.windows(2)) {
         if pair[0] != pair[1] && at - last >= least && starts.len() - at >= least {

@@ -142,7 +142,8 @@ impl Fleet {
         let mut numbers: BTreeMap<&str, u32> = BTreeMap::new();
         let mut by_place: BTreeMap<&Locality, usize> = BTreeMap::new();
         let mut groups = Vec::new();
-        let (mut regions, mut zones) = (BTreeMap::new(), BTreeMap::new());
+        let mut regions = BTreeMap::new();
+        let mut zones = BTreeMap::new();
         let mut candidates = Vec::with_capacity(hosts.len());
         for host in hosts {
             let group = *by_place.entry(&host.locality).or_insert_with(|| {
@@ -151,7 +152,8 @@ impl Fleet {
                     let next = numbers.len() as u32 + 1;
                     *number = *numbers.entry(tier).or_insert(next);
                 }
-                let (place, takers) = (host.locality.clone(), BTreeSet::new());
+                let place = host.locality.clone();
+                let takers = BTreeSet::new();
                 let own = groups.len();
                 let region = host.locality.region().map(|name| *regions.entry(name).or_insert(own));
                 let zone =
@@ -159,11 +161,14 @@ impl Fleet {
                 groups.push(Group { place, tiers, region, zone, takers });
                 groups.len() - 1
             });
-            let (node, is_up, stays) = (host.node, host.is_up, host.stays);
+            let node = host.node;
+            let is_up = host.is_up;
+            let stays = host.stays;
             let is_taker = is_up && stays && host.has_room;
             candidates.push(Candidate { node, is_up, stays, group, is_taker, weight: 0, takes: 0 });
         }
-        let (by_node, balance) = (CandidateIndex::of(hosts), Balance::new(hosts.len()));
+        let by_node = CandidateIndex::of(hosts);
+        let balance = Balance::new(hosts.len());
         Fleet { candidates, by_node, groups, full: u64::MAX, balance }
     }
 
@@ -184,7 +189,8 @@ impl Fleet {
         let candidate = &mut self.candidates[at];
         let before = candidate.weight;
         change(candidate);
-        let (group, after) = (candidate.group, candidate.weight);
+        let group = candidate.group;
+        let after = candidate.weight;
         if before != after && self.groups[group].takers.remove(&(before, at)) {
             self.groups[group].takers.insert((after, at));
         }
@@ -233,7 +239,8 @@ impl Fleet {
         let shares = some.map(share).collect();
         let takers = self.groups.iter().zip(&allowed).filter(|(_, allowed)| **allowed);
         let takers = takers.map(|(group, _)| group.takers.len()).sum();
-        let (replicas, voters) = (terms.replicas, terms.votes());
+        let replicas = terms.replicas;
+        let voters = terms.votes();
         let mut fit = Fit {
             replicas,
             voters,
@@ -335,7 +342,8 @@ impl Fleet {
         from: usize,
         to: usize,
     ) -> bool {
-        let (before, after) = (self.candidates[from].group, self.candidates[to].group);
+        let before = self.candidates[from].group;
+        let after = self.candidates[to].group;
         if fit.shares.is_empty() {
             let others = candidates.iter().filter(|candidate| **candidate != from);
             let near = |group| {

@@ -167,7 +167,8 @@ impl<'r> Round<'r> {
     fn enter(&mut self, view: RangeView<'r>, restraints: &Restraints) {
         let Some(node) = view.stats.holder else { return };
         let Some(holder) = self.by_node.find(node) else { return };
-        let (range, rates) = (view.range, view.stats.rates);
+        let range = view.range;
+        let rates = view.stats.rates;
         let load = rates.lease_load();
         let is_listed = range.replicas.len() > 1
             && range.replicas.iter().any(|member| member.node() == node)
@@ -309,7 +310,8 @@ impl<'r> Round<'r> {
 
     /// Returns the transfer of a lease to the lightest node for which that is worthwhile.
     fn lighter(&self, goal: Goal, at: usize) -> Option<Transfer> {
-        let (lease, scale) = (&self.leases[at], self.scale(goal));
+        let lease = &self.leases[at];
+        let scale = self.scale(goal);
         let helps = |to: &usize| {
             scale.is_worthwhile(scale.of(lease.holder), scale.of(*to), lease.weight(goal))
                 && self.tolerates(goal, &[Transfer { at, to: *to }])
@@ -429,7 +431,8 @@ impl<'r> Round<'r> {
             if let Some(group) = lease.group {
                 self.groups.shift(group, from, to);
             }
-            let (from, to) = (self.hosts[from].node, self.hosts[to].node);
+            let from = self.hosts[from].node;
+            let to = self.hosts[to].node;
             self.moves.push(LeaseMove { range: lease.view.range.id(), from, to, why });
         }
     }

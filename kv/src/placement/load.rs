@@ -76,7 +76,8 @@ impl Usage {
 
     /// Returns the rates `elapsed` into a linear transition of one [`WINDOW`] to `next`.
     fn fading_to(self, next: Usage, elapsed: Duration) -> Usage {
-        let (done, all) = (millis(elapsed.min(WINDOW)), millis(WINDOW));
+        let done = millis(elapsed.min(WINDOW));
+        let all = millis(WINDOW);
         self.zip(next, |old, new| {
             let sum = old.saturating_mul(all - done).saturating_add(new.saturating_mul(done));
             sum.saturating_add(all / 2) / all
@@ -120,12 +121,14 @@ impl Meter {
     pub fn sample(&mut self, now: Duration, counters: Usage) {
         let interval = now.saturating_sub(self.at).max(Duration::from_millis(1));
         self.covered = (self.covered + interval).min(WINDOW).max(interval);
-        let (kept, all) = (millis(self.covered - interval), millis(self.covered));
+        let kept = millis(self.covered - interval);
+        let all = millis(self.covered);
         let added = counters.zip(self.counters, u64::saturating_sub);
         self.averages = self.averages.zip(added, |average, added| {
             average.saturating_mul(kept).saturating_add(added.saturating_mul(1_000_000)) / all
         });
-        (self.at, self.counters) = (now, counters);
+        self.at = now;
+        self.counters = counters;
     }
 
     /// Makes the next sample replace the averages, which a split or merge has outdated.

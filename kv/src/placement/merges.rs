@@ -43,7 +43,8 @@ pub(crate) fn mark_neighbours(
         view.stays_with_neighbours = are_few && INITIAL_RANGES.contains(&view.range.id());
     }
     for at in 1..views.len() {
-        let (left, right) = (&views[at - 1], &views[at]);
+        let left = &views[at - 1];
+        let right = &views[at];
         let requests = left.stats.rates.requests.saturating_add(right.stats.rates.requests);
         let bytes = left.stats.bytes.saturating_add(right.stats.bytes);
         // A leaseholder sees only neighbours of which it has a replica.

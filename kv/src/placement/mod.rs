@@ -279,7 +279,8 @@ pub fn plan(
     let mut candidates = Vec::with_capacity(resting.capacity() * policy.replicas);
     let mut terms: Vec<&Arc<ResolvedZoneConfig>> = Vec::new();
     for view in ranges {
-        let (weight, places) = (replicas::weight(view), moving.get(&view.range.id()));
+        let weight = replicas::weight(view);
+        let places = moving.get(&view.range.id());
         let requests = view.stats.rates.requests.saturating_mul(view.terms.replicas as u64);
         let position = places.is_none().then_some(resting.len());
         let share = fleet.balance.enter((replicas::load(view), requests), view.table, position);

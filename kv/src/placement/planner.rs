@@ -166,8 +166,10 @@ impl Planner {
 /// Returns true if a node's leases or its replicas' writes have clearly more than the mean load.
 fn has_overload(hosts: &[Host], ranges: &[RangeView<'_>]) -> bool {
     let by_node = CandidateIndex::of(hosts);
-    let (mut leases, mut replicas) = (Scale::dense(hosts.len()), Scale::dense(hosts.len()));
-    let (mut requests, mut entries) = (0_u64, 0_u64);
+    let mut leases = Scale::dense(hosts.len());
+    let mut replicas = Scale::dense(hosts.len());
+    let mut requests = 0_u64;
+    let mut entries = 0_u64;
     for RangeView { range, stats, .. } in ranges {
         if let Some(holder) = stats.holder.and_then(|node| by_node.find(node)) {
             leases.add(holder, stats.rates.lease_load());

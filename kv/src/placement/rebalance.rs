@@ -127,7 +127,8 @@ impl<'r> Rebalance<'r> {
         if givers.is_empty() {
             return;
         }
-        let (cases, held) = (self.cases, self.holdings(goal, &givers));
+        let cases = self.cases;
+        let held = self.holdings(goal, &givers);
         let why = match goal {
             Goal::Load => MoveReason::Load,
             Goal::Table(_) => MoveReason::Table,
@@ -149,7 +150,8 @@ impl<'r> Rebalance<'r> {
             // gain load.
             let from = givers[giver];
             let found = queues[giver].find_map(|at| {
-                let (case, id) = (&cases[at], cases[at].range.id());
+                let case = &cases[at];
+                let id = cases[at].range.id();
                 let to = self.lighter(goal, case, from, &openings)?;
                 self.moves.iter().all(|planned| planned.range != id).then_some((case, to))
             });
@@ -170,7 +172,8 @@ impl<'r> Rebalance<'r> {
         from: usize,
         openings: &[Vec<(u64, usize)>],
     ) -> Option<usize> {
-        let (fleet, has) = (&self.fleet, self.total(goal, from));
+        let fleet = &self.fleet;
+        let has = self.total(goal, from);
         let weight = match goal {
             Goal::Load => case.share.load,
             Goal::Table(_) => UNIT,

@@ -116,7 +116,8 @@ impl Fleet {
         if case.candidates.iter().any(|candidate| !self.is_allowed(case.fit, *candidate)) {
             return Some(MoveReason::Misplaced);
         }
-        let (score, ideal) = (self.score(case.fit, case.candidates), case.fit.ideal);
+        let score = self.score(case.fit, case.candidates);
+        let ideal = case.fit.ideal;
         if case.candidates.len() < case.fit.replicas {
             return None;
         }
@@ -227,7 +228,8 @@ impl Fleet {
                     .filter(|other| *other != candidate);
                 let others: Vec<usize> = others.collect();
                 let node = self.candidate(candidate);
-                let (weight, id) = (Reverse(node.weight), Reverse(node.node));
+                let weight = Reverse(node.weight);
+                let id = Reverse(node.node);
                 (will_vote(member), node.is_up, self.score(fit, &others), weight, id)
             };
             let first = (0..keep.len()).min_by_key(price)?;
@@ -284,8 +286,8 @@ impl Fleet {
                 let candidate =
                     self.taker(case.fit, &with, &[case.candidates, chosen].concat(), true)?;
                 with.push(candidate);
-                let (score, weight) =
-                    (self.score(case.fit, &with), self.candidate(chosen[at]).weight);
+                let score = self.score(case.fit, &with);
+                let weight = self.candidate(chosen[at]).weight;
                 (score < now).then_some((score, Reverse(weight), at, candidate))
             };
             let Some((.., at, candidate)) = (0..chosen.len()).filter_map(swap).min() else {

@@ -66,7 +66,8 @@ impl Fleet {
                 nodes.push(*node);
                 let cost = self.cost(fit, &nodes, voters);
                 nodes.pop();
-                let (host, is_new) = (self.candidate(*node), !now.nodes.contains(node));
+                let host = self.candidate(*node);
+                let is_new = !now.nodes.contains(node);
                 let changes_role = now.voting().contains(node) != votes;
                 (cost, is_new, changes_role, !host.is_up, self.is_busy(*node), host.weight, *node)
             });
@@ -92,7 +93,8 @@ impl Fleet {
 
     /// Returns the range's new targets, or `None` if it must wait or cannot improve.
     pub(super) fn places_by_role(&self, case: &RangeInputs<'_>) -> Option<Vec<ReplicaTarget>> {
-        let (fit, now) = (case.fit, Roles::of(case));
+        let fit = case.fit;
+        let now = Roles::of(case);
         let cost = self.cost_of(fit, &now);
         // Fewer voters are better than a majority in one region, but the count never drops
         // (KV-PLACEMENT-1).

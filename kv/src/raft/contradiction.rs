@@ -16,10 +16,13 @@ pub(super) fn find(raft: &Raft<GroupStorage>, message: &RaftMessage) -> Option<F
     if message.term < raft.term {
         return None;
     }
-    let (log, range, leader) = (&raft.raft_log, message.range_id, message.from_node);
+    let log = &raft.raft_log;
+    let range = message.range_id;
+    let leader = message.from_node;
     // A heartbeat's commit index never exceeds what its receiver has acknowledged.
     if message.kind == MessageType::MsgHeartbeat.value() && message.commit > log.last_index() {
-        let (acknowledged, last) = (message.commit, log.last_index());
+        let acknowledged = message.commit;
+        let last = log.last_index();
         let what = format!(
             "the store is outdated: it acknowledged entry {acknowledged} of r{range} to n{leader}, \
              but its log ends at {last}"

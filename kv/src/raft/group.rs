@@ -190,7 +190,8 @@ impl<W> Group<W> {
 
     /// A deliberate bug: disables pre-vote and check-quorum.
     pub(crate) fn elect_unchecked(&mut self) {
-        (self.node.raft.pre_vote, self.node.raft.check_quorum) = (false, false);
+        self.node.raft.pre_vote = false;
+        self.node.raft.check_quorum = false;
     }
 
     /// Returns the current hard state. Its commit index may cover entries still being written.
@@ -311,7 +312,8 @@ impl<W> Group<W> {
     pub fn propose(&mut self, data: Bytes, waiter: W, at_once: bool) -> Result<u64, W> {
         // `RawNode::propose` would turn the data into a vector and back.
         let entries = vec![Entry { data, ..Entry::default() }].into();
-        let (msg_type, from) = (MessageType::MsgPropose, self.node.raft.id);
+        let msg_type = MessageType::MsgPropose;
+        let from = self.node.raft.id;
         let message = Message { msg_type, from, entries, ..Message::default() };
         if !self.is_leader() || self.node.raft.step(message).is_err() {
             return Err(waiter);
@@ -398,7 +400,8 @@ impl<W> Group<W> {
 
     /// True iff this replica has applied its whole log, and nothing of it is under way.
     pub(crate) fn is_settled(&self) -> bool {
-        let (raft, log) = (&self.node.raft, &self.node.raft.raft_log);
+        let raft = &self.node.raft;
+        let log = &self.node.raft.raft_log;
         let is_free = self.pending.is_empty() && self.withheld.is_none() && self.changing.is_none();
         is_free
             && !self.is_writing()
@@ -500,7 +503,8 @@ impl<W> Group<W> {
 
     /// Sends few appends at a time to the followers that lack more than `lag_max` entries.
     pub(crate) fn pace_laggards(&mut self, lag_max: u64) {
-        let (first, last) = (self.truncated_index(), self.node.raft.raft_log.committed);
+        let first = self.truncated_index();
+        let last = self.node.raft.raft_log.committed;
         let all = self.node.raft.mut_prs().iter_mut();
         for (_, progress) in all.filter(|(id, _)| !self.paused.contains(&ReplicaId(**id))) {
             let lags = last.saturating_sub(progress.matched.max(first)) > lag_max;
@@ -767,7 +771,8 @@ impl<W> Group<W> {
     /// Returns the waiters of this leader's proposals committed since the last call, even if not
     /// yet written locally and so not delivered.
     pub(crate) fn newly_committed(&mut self) -> impl Iterator<Item = &mut W> {
-        let (term, committed) = (self.node.raft.term, self.node.raft.raft_log.committed);
+        let term = self.node.raft.term;
+        let committed = self.node.raft.raft_log.committed;
         let is_leader = self.is_leader();
         let from = (self.notified_index + 1).min(committed);
         self.notified_index = committed;

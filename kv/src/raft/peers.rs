@@ -54,7 +54,8 @@ impl Peers {
             Address { node: NodeId(message.from_node), store: StoreId(message.from_store) };
         let id = ReplicaId(message.from);
         if let Some(peer) = self.known.get_mut(&id) {
-            (peer.last_message, peer.last_live) = (tick, tick);
+            peer.last_message = tick;
+            peer.last_live = tick;
         } else if self.known.len() < KNOWN_PEERS_MAX {
             self.known.insert(id, Peer { address, last_message: tick, last_live: tick });
         }

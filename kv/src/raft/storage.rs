@@ -204,7 +204,8 @@ impl GroupStorage {
 
 impl Storage for GroupStorage {
     fn initial_state(&self) -> raft::Result<RaftState> {
-        let (hard_state, conf_state) = (self.hard_state.clone(), self.conf_state.clone());
+        let hard_state = self.hard_state.clone();
+        let conf_state = self.conf_state.clone();
         Ok(RaftState { hard_state, conf_state })
     }
 
@@ -258,7 +259,8 @@ impl Storage for GroupStorage {
         // Only metadata: the store builds and sends a snapshot at this index or later.
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
-        (metadata.index, metadata.term) = (index, term);
+        metadata.index = index;
+        metadata.term = term;
         metadata.set_conf_state(self.conf_state.clone());
         Ok(snapshot)
     }

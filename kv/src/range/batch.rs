@@ -172,7 +172,8 @@ impl WriteBatch {
         let len_min = if self.repeated.len() > SHORT_COPIES_MAX { LONG_BYTES } else { 0 };
         let is_cheap = |part: &Repeated| part.len >= len_min && (part.is_recent || !has_followers);
         let allowed = self.repeated.iter().filter(|(_, part)| is_cheap(part));
-        let (mut allowed, mut written) = (allowed.peekable(), BTreeSet::new());
+        let mut allowed = allowed.peekable();
+        let mut written = BTreeSet::new();
         for (at, BatchOp { space, key, suffix, value, copied }) in self.ops.iter_mut().enumerate() {
             let key: &Bytes = key;
             // A request that names a key twice writes it twice, both times from the same snapshot.

@@ -113,7 +113,9 @@ impl RangeState {
         if let CommandKind::Batch(changes) = &kind
             && !self.segments.all.is_empty()
         {
-            let (ops, bulk, mut size) = (&changes.ops, changes.bulk.as_ref(), self.applied.size);
+            let ops = &changes.ops;
+            let bulk = changes.bulk.as_ref();
+            let mut size = self.applied.size;
             size += changes.growth.unwrap_or_default();
             let sizes = (self.applied.size.total(), size.total());
             let has_risen = !mutation(Mutant::SegmentBoundKept)

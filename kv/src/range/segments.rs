@@ -65,7 +65,8 @@ impl Segments {
     pub(crate) fn of(parts: &[(Bytes, u64)], end: &Bytes, size: u64, index: u64) -> Segments {
         let total: u64 = parts.iter().map(|(_, bytes)| bytes).sum();
         let full = total.div_ceil(total.div_ceil(size).clamp(1, SEGMENTS_MAX)).max(1);
-        let (mut all, mut bytes) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut bytes = 0;
         for (first, part) in parts {
             if bytes >= full {
                 let end = first.slice(..first.len().min(KEY_BYTES_MAX));
@@ -118,7 +119,8 @@ impl Segments {
             if let Some(bound) = segment.and_then(|it| it.write_bound.as_mut())
                 && *bound < ts
             {
-                (*bound, has_risen) = (raised, true);
+                *bound = raised;
+                has_risen = true;
             }
         };
         for op in ops.iter().filter(|op| op.space == Space::Data as u32 && op.value.is_some()) {
@@ -168,7 +170,8 @@ impl Segments {
         (start, end): (&Bytes, &Bytes),
         ts: Timestamp,
     ) -> Vec<(Bytes, Bytes)> {
-        let (mut parts, mut from) = (Vec::new(), start);
+        let mut parts = Vec::new();
+        let mut from = start;
         for at in self.positions((start, end)) {
             let to = self.all.get(at).map_or(end, |segment| end.min(&segment.end));
             if self.bound_at(at).is_none_or(|bound| bound > ts.raw()) {
@@ -190,10 +193,12 @@ impl Segments {
     /// Returns the spans and estimated sizes in a range that now has these bounds and `bytes`
     /// (SEGMENTS-1).
     pub fn within(&self, range: &RangeDescriptor, mut bytes: u64) -> Vec<(Range<Bytes>, u64)> {
-        let (mut spans, mut start) = (Vec::new(), range.start.clone());
+        let mut spans = Vec::new();
+        let mut start = range.start.clone();
         for segment in &self.all {
             if start < segment.end && segment.end < range.end {
-                let (end, own) = (segment.end.clone(), segment.bytes.min(bytes));
+                let end = segment.end.clone();
+                let own = segment.bytes.min(bytes);
                 spans.push((std::mem::replace(&mut start, end.clone())..end, own));
                 bytes -= own;
             }

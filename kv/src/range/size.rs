@@ -109,15 +109,19 @@ impl SizeScan {
     ) -> SizeScan {
         let span = |space| (space, keys::engine_span(space, &range.start, &range.end));
         let left = vec![span(Space::Lock), span(Space::History), span(Space::Data)];
-        let (parts, intent_parts) = (Vec::new(), Vec::new());
+        let parts = Vec::new();
+        let intent_parts = Vec::new();
         SizeScan { view, left, size: Size::default(), part_bytes, parts, intent_parts, at: 0 }
     }
 
     /// Scans up to `versions` entries, and as many KiB. Returns false when finished.
     pub fn slice(&mut self, versions: usize) -> Result<bool, EngineError> {
         let Some((space, span)) = self.left.pop() else { return Ok(false) };
-        let (view, end) = (self.view.clone(), span.end.clone());
-        let (mut key, mut left, mut next) = (Vec::new(), versions.max(1), None);
+        let view = self.view.clone();
+        let end = span.end.clone();
+        let mut key = Vec::new();
+        let mut left = versions.max(1);
+        let mut next = None;
         view.visit(span, false, &mut |engine_key, value| {
             let suffix = keys::decode_engine_key_into(engine_key, &mut key)
                 .ok_or_else(|| EngineError::Corrupt(format!("undecodable key {engine_key:?}")))?;

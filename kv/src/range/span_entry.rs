@@ -56,7 +56,8 @@ impl SpanEntry {
     /// Clips the entry to a half-open span, if they overlap.
     pub(super) fn clipped(&self, from: &Bytes, to: &Bytes) -> Option<SpanEntry> {
         let clip = |(start, end): (&Bytes, &Bytes)| {
-            let (start, end) = (start.max(from).clone(), end.min(to).clone());
+            let start = start.max(from).clone();
+            let end = end.min(to).clone();
             (start < end).then_some((start, end))
         };
         let (start, end) = clip((&self.start, &self.end))?;

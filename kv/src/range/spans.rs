@@ -130,7 +130,8 @@ impl SpanEntries {
             Space::Erased => {
                 // Copy, to avoid pinning the message buffer.
                 let own = |part: &Bytes| Bytes::copy_from_slice(part);
-                let (start, suffix) = (own(&op.key), own(&op.suffix));
+                let start = own(&op.key);
+                let suffix = own(&op.suffix);
                 let spans = Arc::make_mut(self);
                 match &op.value {
                     Some(stored) => spans.put(SpanEntry::of(start, suffix, own(stored))?),
@@ -163,7 +164,8 @@ impl SpanEntries {
 
     /// Marks a half-open span as changed in all entries that overlap it.
     fn note_change(&mut self, start: &[u8], end: &[u8]) {
-        let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        let start = Bytes::copy_from_slice(start);
+        let end = Bytes::copy_from_slice(end);
         for entry in self.entries.iter_mut().filter(|e| e.start < end && start < e.end) {
             let start = start.clone().max(entry.start.clone());
             let end = end.clone().min(entry.end.clone());

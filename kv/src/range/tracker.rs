@@ -117,7 +117,8 @@ impl Tracker {
     /// Undoes [`Tracker::revoke`] after a transfer has definitely failed.
     pub fn restore(&self, lease: u64) {
         // If another was revoked meanwhile, that stays.
-        let (before, order) = (lease.saturating_sub(1), Ordering::SeqCst);
+        let before = lease.saturating_sub(1);
+        let order = Ordering::SeqCst;
         let _ = self.revoked.compare_exchange(lease, before, order, order);
     }
 

@@ -64,7 +64,8 @@ impl Distances {
         if let Some(bound) = bound
             && (now >= peer.valid_until || bound < peer.smoothed)
         {
-            (peer.smoothed, peer.valid_until) = (bound, now + MEASUREMENT_LIFETIME);
+            peer.smoothed = bound;
+            peer.valid_until = now + MEASUREMENT_LIFETIME;
         }
     }
 

@@ -37,7 +37,8 @@ impl SharedCall {
         spacing: Duration,
         operation: Arc<Operation>,
     ) -> Self {
-        let (env, weak) = (reports.0.env.clone(), Arc::downgrade(&operation));
+        let env = reports.0.env.clone();
+        let weak = Arc::downgrade(&operation);
         let rounds = Rounds::<Bytes, Bytes>::default();
         reports.register(name, move |input| {
             let weak = weak.clone();

@@ -38,10 +38,12 @@ impl SharedPoll {
     }
 
     fn register(reports: &Reports, name: &'static str, period: Duration, read: Arc<Read>) -> Self {
-        let (env, weak) = (reports.0.env.clone(), Arc::downgrade(&read));
+        let env = reports.0.env.clone();
+        let weak = Arc::downgrade(&read);
         let rounds = Rounds::<(), Bytes>::default();
         reports.register(name, move |_| {
-            let (clock, weak) = (env.clock.clone(), weak.clone());
+            let clock = env.clock.clone();
+            let weak = weak.clone();
             let value = rounds.join(&env, period, (), move |_| {
                 Box::pin(async move {
                     let reading = weak.upgrade().map(|read| read())?;
@@ -60,7 +62,8 @@ impl SharedPoll {
     }
 
     async fn wait(&self, seen: &[u8]) {
-        let (env, period) = (&self.reports.0.env, self.period);
+        let env = &self.reports.0.env;
+        let period = self.period;
         loop {
             // The meta range's replicas must learn of new zone configurations in time even if a
             // delegate fails (HORIZON-3). They are few.
@@ -69,7 +72,8 @@ impl SharedPoll {
             let Some(tree) = self.reports.tree().filter(|_| !has_meta) else {
                 return env.clock.pace(period).await;
             };
-            let (delegate, end) = (tree.delegate(env.node_id), env.clock.monotonic() + period);
+            let delegate = tree.delegate(env.node_id);
+            let end = env.clock.monotonic() + period;
             env.clock.sleep(period / 2).await;
             match self.reports.ask(delegate, self.name, Bytes::new(), period * 3 / 2).await {
                 Ok(value) if *value == *seen => {}

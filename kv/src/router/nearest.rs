@@ -45,7 +45,8 @@ impl<P: Protocol> Router<P> {
                 return;
             }
         }
-        let (router, key) = (self.clone(), range.start.clone());
+        let router = self.clone();
+        let key = range.start.clone();
         let lookup = async move {
             router.ask_directory(&key, router.deadline(), |_| true).await;
         };

@@ -19,7 +19,8 @@ impl<P: Protocol> Router<P> {
             return;
         }
         let Some(key) = first_gap(&self.state().directory) else { return };
-        let (router, deadline) = (self.clone(), env.clock.monotonic() + 2 * LOOKUP_TIMEOUT);
+        let router = self.clone();
+        let deadline = env.clock.monotonic() + 2 * LOOKUP_TIMEOUT;
         let fill = async move {
             router.ask_directory(&key, deadline, |known| known.lookup(&key).is_some()).await;
         };

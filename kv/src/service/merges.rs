@@ -60,7 +60,8 @@ impl MergeCandidate {
         let requests_max = requests_max.saturating_mul(waited.as_secs().max(1));
         let now = env.clock.monotonic();
         self.brought.retain(|_, since| now.saturating_sub(*since) < RESPITE);
-        let (idle, begun) = (std::mem::take(&mut self.idle), std::mem::take(&mut self.begun));
+        let idle = std::mem::take(&mut self.idle);
+        let begun = std::mem::take(&mut self.begun);
         let mut ripe = Vec::new();
         for pair in store.small_pairs(env.clock.now().wall_ms()) {
             let rate = |(range, now): &(RangeId, u64)| {
@@ -103,7 +104,8 @@ impl<P: Protocol> Service<P> {
     pub async fn merge_loop(self, env: Env, config: StoreConfig) {
         let shared = self.store.shared();
         let mut looks = MergeCandidate::default();
-        let (mut waited, mut unfinished) = (Duration::ZERO, RangeScanner::default());
+        let mut waited = Duration::ZERO;
+        let mut unfinished = RangeScanner::default();
         loop {
             let since = env.clock.monotonic();
             // Wake on acquiring a lease with a pending merge, whose right range may be unavailable.

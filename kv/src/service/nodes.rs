@@ -213,7 +213,8 @@ impl<P: Protocol> Service<P> {
 
     /// Sends a node's status report to the leaseholder, with all others of this interval.
     fn pass_report_on(&self, request: NodesRequest) -> BoxFuture<'static, Option<NodesAnswer>> {
-        let (env, router) = (self.router.env(), self.router.clone());
+        let env = self.router.env();
+        let router = self.router.clone();
         self.node_reports.delegated.join(env, REPORT_INTERVAL, request, move |requests| {
             let known_revision = requests.iter().map(|one| one.known_revision).min().unwrap_or(0);
             let mut more_reports = Vec::new();
@@ -478,7 +479,8 @@ impl<P: Protocol> Service<P> {
         let since = *self.node_reports.received().since.get_or_insert(now);
         let silent_after =
             (policy.dead_after / SILENT_PART).clamp(*SILENT_AFTER.start(), *SILENT_AFTER.end());
-        let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
+        let nodes = self.store.nodes();
+        let directory = self.store.shared().directory();
         let mut all = BTreeSet::new();
         let seen = Arc::downgrade(&directory);
         if !self.node_reports.received().directory.ptr_eq(&seen) {

@@ -109,7 +109,8 @@ impl LastRound {
             && hosts == self.hosts;
         self.skipped = if is_same { self.skipped + 1 } else { 0 };
         if !is_same {
-            (self.hosts, self.directory) = (hosts.to_vec(), directory.clone());
+            self.hosts = hosts.to_vec();
+            self.directory = directory.clone();
             self.rules = rules.clone();
         }
         is_same
@@ -121,7 +122,8 @@ impl<P: Protocol> Service<P> {
     pub async fn placement_loop(self, env: Env, policy: Policy, config: StoreConfig) {
         let moving = ActiveMoves::default();
         let mut planner = Planner::default();
-        let (mut last, mut rejoins) = (LastRound::default(), Rejoins::default());
+        let mut last = LastRound::default();
+        let mut rejoins = Rejoins::default();
         loop {
             env.clock.pace(INTERVAL).await;
             if self.store.held_range(META_RANGE).is_none() {
@@ -136,8 +138,10 @@ impl<P: Protocol> Service<P> {
             let Ok(Some(responsive)) = self.live_nodes(&env, &policy).await else { continue };
             let Some(rules) = self.store.shared().zone_configs() else { continue };
             let in_progress = moving.ranges().clone();
-            let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
-            let (draining, now_ms) = (self.node_reports.draining(), env.clock.now().wall_ms());
+            let nodes = self.store.nodes();
+            let directory = self.store.shared().directory();
+            let draining = self.node_reports.draining();
+            let now_ms = env.clock.now().wall_ms();
             let hosts = hosts(&nodes, &responsive, &draining, now_ms, &policy);
             moving.hosts().clone_from(&hosts);
             if last.is_calm(&hosts, &directory, &rules) {
@@ -224,11 +228,15 @@ impl<P: Protocol> Service<P> {
         moving: &ActiveMoves,
     ) {
         let (small, large) = if left.1 < right.1 { (left.0, right.0) } else { (right.0, left.0) };
-        let (places, start, left) = (places_of(large), small.start.clone(), left.0.clone());
+        let places = places_of(large);
+        let start = small.start.clone();
+        let left = left.0.clone();
         let planned = Move { range: small.id(), places: places.clone(), why: MoveReason::Merges };
         let colocate = (places != places_of(small))
             .then(|| self.clone().move_range(env.clone(), start, planned, moving.clone()));
-        let (service, moving, small) = (self.clone(), moving.clone(), small.id());
+        let service = self.clone();
+        let moving = moving.clone();
+        let small = small.id();
         let large = moving.mark(large.id(), places.clone());
         let work = async move {
             if let Some(colocate) = colocate {
@@ -256,7 +264,8 @@ impl<P: Protocol> Service<P> {
         let busy = moving.mark(range, places.clone());
         async move {
             tracing::info!(%range, to = ?nodes_of(&places), ?why, "replicas move");
-            let (now, directory) = (env.clock.monotonic(), self.store.shared().directory());
+            let now = env.clock.monotonic();
+            let directory = self.store.shared().directory();
             let bytes = self.node_reports.with_stats(&directory, |all| all.of(range, now).bytes);
             let deadline = now + MOVE_MAX * (1 + (bytes >> 30) as u32);
             // Keep retrying beyond a single request (SERVICE-PLACEMENT-5).

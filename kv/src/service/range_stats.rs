@@ -125,7 +125,9 @@ impl ReportedStats {
         if sequence >= known.sequence {
             let rates = Usage { requests, foreign, entries, read, written };
             known.estimate.record(rates, sequence > known.sequence, now);
-            (known.sequence, known.holder, known.bytes) = (sequence, Some(node), bytes);
+            known.sequence = sequence;
+            known.holder = Some(node);
+            known.bytes = bytes;
         }
     }
 

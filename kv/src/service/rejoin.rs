@@ -39,7 +39,8 @@ impl Rejoins {
     /// Notes an attempt.
     pub(super) fn postpone(&mut self, right: RangeId, now: Duration) {
         if let Some(Rejoin { due, respite }) = self.0.get_mut(&right) {
-            (*due, *respite) = (now + *respite, RESPITE_MAX.min(*respite * 2));
+            *due = now + *respite;
+            *respite = RESPITE_MAX.min(*respite * 2);
         }
     }
 }
@@ -69,7 +70,8 @@ impl<P: Protocol> Service<P> {
         rules: LoadRules,
     ) -> Vec<[(&'r RangeDescriptor, u64); 2]> {
         let now = self.store.clock().monotonic();
-        let (before, mut pairs) = (std::mem::take(&mut rejoins.0), Vec::new());
+        let before = std::mem::take(&mut rejoins.0);
+        let mut pairs = Vec::new();
         let is_joinable = |left: &RangeView<'r>, right: &RangeView<'r>| {
             left.stats.holder.and(right.stats.holder).is_some()
                 && self.may_rejoin(left.range, right.range, left.stats.bytes + right.stats.bytes)
@@ -78,7 +80,8 @@ impl<P: Protocol> Service<P> {
             let ids: Vec<RangeId> = run.iter().map(|view| view.range.id()).collect();
             for at in 1..run.len() {
                 let [left, right] = &mut run[at - 1..=at] else { continue };
-                let (one, other) = (left.stats, right.stats);
+                let one = left.stats;
+                let other = right.stats;
                 // A row and its index entries may have other ranges between them.
                 let (lower, upper) = ids.split_at(at);
                 let near = (&lower[at.saturating_sub(REACH)..], &upper[..upper.len().min(REACH)]);
@@ -89,7 +92,8 @@ impl<P: Protocol> Service<P> {
                 ) else {
                     continue;
                 };
-                (left.stays_with_neighbours, right.stays_with_neighbours) = (true, true);
+                left.stays_with_neighbours = true;
+                right.stays_with_neighbours = true;
                 let new = Rejoin { due: now + PATIENCE, respite: RESPITE };
                 let mut rejoin = before.get(&ids[at]).copied().unwrap_or(new);
                 // After an attempt, the respite holds for any reason.

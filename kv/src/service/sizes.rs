@@ -53,10 +53,13 @@ impl<P: Protocol> Service<P> {
         checks: &mut SizeChecks,
         changed: &[Arc<Published>],
     ) -> Vec<RangeId> {
-        let (mut again, mut counted, mut large) = (Vec::new(), Vec::new(), Vec::new());
+        let mut again = Vec::new();
+        let mut counted = Vec::new();
+        let mut large = Vec::new();
         let before = std::mem::take(&mut checks.sizes);
         for replica in self.store.held_with_keys(changed) {
-            let (range, bytes) = (replica.descriptor.id(), replica.size.total());
+            let range = replica.descriptor.id();
+            let bytes = replica.size.total();
             let limits = self.store.size_limits(&replica.descriptor.start);
             let segments = self.store.segments(replica);
             checks.sizes.extend(segments.as_ref().map(|_| (range, bytes)));
@@ -120,7 +123,8 @@ impl<P: Protocol> Service<P> {
         };
         let (state, view) = self.store.view(range).map_err(broken)?;
         let Some(state) = state else { return Ok(()) };
-        let (bounds, shared) = (&state.descriptor, self.store.shared());
+        let bounds = &state.descriptor;
+        let shared = self.store.shared();
         let limits = self.store.size_limits(&bounds.start);
         let mut scan = SizeScan::new(view.clone(), bounds, limits.segment / PARTS);
         // Another leaseholder may have corrected the size meanwhile, which must not happen twice.
@@ -138,7 +142,8 @@ impl<P: Protocol> Service<P> {
             unchanged()?;
             env.pace().await;
         }
-        let (size, load) = (scan.size().total(), unchanged()?.load.clone());
+        let size = scan.size().total();
+        let load = unchanged()?.load.clone();
         let mut cuts: Vec<_> = scan.cuts().iter().map(|key| self.policy.boundary(key)).collect();
         cuts.retain(|key| *key > bounds.start);
         let mut key = match cuts.first().filter(|_| limits.keeps_database && size > limits.segment)

@@ -77,7 +77,8 @@ impl<P: Protocol> Service<P> {
     /// Keeps the ranges that this node holds within their bounds.
     pub async fn split_loop(self, env: Env, config: StoreConfig) {
         let mut busy = BTreeMap::new();
-        let (shared, mut looks) = (self.store.shared(), RangeScanner::default());
+        let shared = self.store.shared();
+        let mut looks = RangeScanner::default();
         let mut sizes = SizeChecks::default();
         loop {
             env.clock.pace(config.split_interval).await;
@@ -103,7 +104,8 @@ impl<P: Protocol> Service<P> {
     }
 
     pub(super) fn load_rules(&self, config: &StoreConfig) -> LoadRules {
-        let (overrides, nodes) = (self.store.shared().overrides(), self.store.nodes());
+        let overrides = self.store.shared().overrides();
+        let nodes = self.store.nodes();
         let members = nodes.iter().filter(|it| it.membership_status() == MembershipStatus::Member);
         LoadRules {
             rate: overrides.range_requests_max.unwrap_or(config.range_requests_max),
@@ -160,7 +162,8 @@ impl<P: Protocol> Service<P> {
         let keeps_database = self.store.size_limits(&range.start).keeps_database;
         let is_short = looks.show_shortage();
         let traffic = looks.traffic(if is_short { OVERLOADED_LOOKS } else { BUSY_LOOKS });
-        let (sample, rate) = (&traffic.requests, rate_of(&traffic));
+        let sample = &traffic.requests;
+        let rate = rate_of(&traffic);
         let databases = sample
             .iter()
             .filter(|_| keeps_database)

@@ -86,17 +86,21 @@ impl BufferedAppends {
         if self.messages.is_empty() {
             return more;
         }
-        (self.bytes, self.entries, self.committed) = (0, 0, 0);
+        self.bytes = 0;
+        self.entries = 0;
+        self.committed = 0;
         self.held_at.clear();
         join_appends(self.messages.drain(..).chain(more), HELD_BYTES_MAX)
     }
 
     /// Counts a turn, which may begin a period (APPEND-BATCHING-5).
     fn count_turn(&mut self, now: Duration, base_period: Duration) {
-        let (age, longest) = (now.saturating_sub(self.began), base_period * MAX_STRETCH);
+        let age = now.saturating_sub(self.began);
+        let longest = base_period * MAX_STRETCH;
         if self.turns == 0 || age >= longest || (age >= base_period && self.turns >= PERIOD_TURNS) {
             self.was_busy = self.turns >= BUSY && age < 2 * longest;
-            (self.began, self.turns) = (now, 0);
+            self.began = now;
+            self.turns = 0;
         }
         self.turns = self.turns.saturating_add(1);
     }

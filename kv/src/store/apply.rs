@@ -141,7 +141,8 @@ type AllDone = SmallVec<[Done; 1]>;
 impl ApplierLock {
     /// Runs the apply loop until the store fails or the consensus loop ends.
     async fn run(self: Arc<Self>, mut tasks: Receiver<Work>, mut stages: Receiver<Stage>) {
-        let (mut was_work, mut portion_at) = (false, Duration::ZERO);
+        let mut was_work = false;
+        let mut portion_at = Duration::ZERO;
         loop {
             let next = self.next((&mut tasks, &mut stages), was_work, portion_at).await;
             let mut applier = self.applier.lock().await;
@@ -209,7 +210,8 @@ impl Applier {
         queue: &mut Receiver<Work>,
     ) -> Result<usize, EngineError> {
         let mut next = Some(first);
-        let (mut tasks, mut bytes) = (Vec::new(), 0);
+        let mut tasks = Vec::new();
+        let mut bytes = 0;
         while let Some(Work::Apply(task)) = next {
             bytes += task.bytes;
             tasks.push(task);
@@ -265,7 +267,8 @@ impl Applier {
         &mut self,
         tasks: impl IntoIterator<Item = ApplyTask>,
     ) -> Result<AllDone, EngineError> {
-        let (mut pass, mut done) = (Pass::default(), AllDone::new());
+        let mut pass = Pass::default();
+        let mut done = AllDone::new();
         for task in tasks {
             match self.gone.contains(&task.range) {
                 true => self.skip(task.bytes),
@@ -349,7 +352,8 @@ impl Applier {
                 // Take the snapshot at exactly this entry.
                 self.write(pass)?;
                 pass.touched.push(range);
-                let (view, now) = (self.engine.snapshot(), self.env.clock.monotonic());
+                let view = self.engine.snapshot();
+                let now = self.env.clock.monotonic();
                 self.shared.views().keep(range, entry.index, view, now);
                 continue;
             }
@@ -498,7 +502,8 @@ fn flipped(ops: Vec<EngineOp>) -> EngineBatch {
 /// Returns the local event for a lease change, if any.
 fn lease_event(holder: Holder, state: &RangeState, replaced: LeaseReplaced) -> Option<RangeEvent> {
     let lease = state.lease.clone().expect("a lease was just applied");
-    let (is_ours, previous) = (lease.is_held_by(holder), replaced.previous);
+    let is_ours = lease.is_held_by(holder);
+    let previous = replaced.previous;
     let is_extension = previous.as_ref().is_some_and(|p| p.sequence == lease.sequence);
     let previous_start = previous.as_ref().unwrap_or(&lease).start_ts();
     let previous_holder = previous.as_ref().map_or(0, |previous| previous.incarnation);

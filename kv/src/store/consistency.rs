@@ -179,10 +179,12 @@ impl StoreHandle {
             let Some((span, _)) = segments.find(|(span, _)| from < span.end) else {
                 return Ok(Comparison::default());
             };
-            (part.start, part.end) = (span.start.max(from), span.end);
+            part.start = span.start.max(from);
+            part.end = span.end;
         }
         for span in snapshot::spans(&part) {
-            let (mut from, mut entries_max) = (span.start, BATCH_SIZE);
+            let mut from = span.start;
+            let mut entries_max = BATCH_SIZE;
             while from < span.end && !others.is_empty() && difference.keys.len() < KEYS_MAX {
                 self.shared.views().renew(range, self.env.clock.monotonic());
                 let here = digest(view, from.clone()..span.end.clone(), entries_max)?;

@@ -62,7 +62,8 @@ pub(super) fn fill(
 /// Reads a source in a damaged or lost block. The checksum decides whether the result is usable
 /// (COPY-2).
 fn read_damaged(engine: &dyn Engine, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-    let (mut value, mut repairs) = (None, 0);
+    let mut value = None;
+    let mut repairs = 0;
     engine.read_through(&mut |view| {
         value = match view.get(key) {
             Err(error) if error.is_confined() && repairs == REPAIRS_MAX => None,

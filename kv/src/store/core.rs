@@ -262,8 +262,10 @@ impl Replica {
     fn address(&self, own: Address, message: &mut RaftMessage) -> bool {
         let to = ReplicaId(message.to);
         let Some(address) = self.peers.address(to) else { return false };
-        (message.from_node, message.from_store) = (own.node.0, own.store.0);
-        (message.to_node, message.to_store) = (address.node.0, address.store.0);
+        message.from_node = own.node.0;
+        message.from_store = own.store.0;
+        message.to_node = address.node.0;
+        message.to_store = address.store.0;
         if message.is_append()
             && self.group.is_probing(to)
             && let Some(state) = &self.state
@@ -408,7 +410,8 @@ impl Core {
             self.excluded(range);
             return Ok(());
         };
-        let (id, conf) = (member.id(), state.descriptor.conf_state());
+        let id = member.id();
+        let conf = state.descriptor.conf_state();
         let is_newer = |other: &Replica| other.group.id() > id;
         if self.replicas.get(&range).is_some_and(is_newer) || self.replica_floor(range)? > id.0 {
             // It was removed since: UNINITIALISED-3.
@@ -416,7 +419,9 @@ impl Core {
             return Ok(());
         }
         let applied = (state.applied_index, state.applied_term);
-        let (log, recent, gate) = (self.log.clone(), self.recent.clone(), self.gate.clone());
+        let log = self.log.clone();
+        let recent = self.recent.clone();
+        let gate = self.gate.clone();
         let storage = GroupStorage::open(log, range, conf, applied, recent, gate)?;
         let group = Group::new(range, id, storage, applied.0, self.env.rng.clone())?;
         self.uninitialised.remove(&range);
@@ -596,7 +601,8 @@ impl Core {
         let outlook = self.outlook(now);
         self.slow = self.shared.health.peers_with(|peer| peer.is_slow);
         self.maintain_quiesced(&outlook);
-        let (mut due, mut idle) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut idle = Vec::new();
         self.awake.retain(|&range| {
             let Some(replica) = self.replicas.get_mut(&range) else { return false };
             // A fortified follower must not time out and campaign (STORE-LIVENESS-2).
@@ -706,7 +712,8 @@ impl Core {
                     self.excluded(range);
                     continue;
                 }
-                let (index, term) = (applied.state.applied_index, applied.state.applied_term);
+                let index = applied.state.applied_index;
+                let term = applied.state.applied_term;
                 let sequence = |state: &Published| state.lease.as_ref().map(|lease| lease.sequence);
                 let before = replica.state.as_ref().map(|state| sequence(state));
                 let changed_hands = before != Some(sequence(&applied.state));
@@ -786,12 +793,14 @@ impl Core {
         for range in active {
             if let Some(write) = self.reset(range)? {
                 effects.log.groups.push((range, write));
-                (effects.must_sync, effects.is_alone) = (true, true);
+                effects.must_sync = true;
+                effects.is_alone = true;
                 continue;
             }
             if let Some(write) = self.ending(range) {
                 effects.log.groups.push((range, write));
-                (effects.must_sync, effects.is_alone) = (true, true);
+                effects.must_sync = true;
+                effects.is_alone = true;
                 // Another replica of it may be here by now.
                 self.active.insert(range);
                 continue;
@@ -802,7 +811,8 @@ impl Core {
                 // (STORE-SNAPSHOT-8).
                 continue;
             }
-            let (mut write, first_task) = (None, effects.apply.len());
+            let mut write = None;
+            let first_task = effects.apply.len();
             // A replica that awaits a refill applies nothing, so that it does not overtake the
             // snapshot.
             let is_held = self.refills.holds(range);
@@ -828,7 +838,8 @@ impl Core {
                         } else if replica.address(self.own, &mut message) {
                             replica.send_fortifications(&mut message, promised_before);
                             self.refills.mark(range, replica, &mut message);
-                            let (node, to) = (NodeId(message.to_node), ReplicaId(message.to));
+                            let node = NodeId(message.to_node);
+                            let to = ReplicaId(message.to);
                             // Only appends that the quorum does not need may be delayed for
                             // batching.
                             if !(message.is_append() && replica.group.is_spare(to))
@@ -887,7 +898,8 @@ impl Core {
                 let write = write.get_or_insert_default();
                 write.durable_applied = Some(replica.durable);
                 if let Some((cut, term)) = replica.take_cut(&self.env) {
-                    (write.truncate_to, write.truncated_term) = (Some(cut), Some(term));
+                    write.truncate_to = Some(cut);
+                    write.truncated_term = Some(term);
                     replica.group.note_truncated(cut, term);
                 }
             }

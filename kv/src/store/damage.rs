@@ -130,7 +130,8 @@ pub(super) fn record(
     add: impl FnOnce(&mut SpanSet),
 ) -> Result<(), EngineError> {
     let _changing = shared.damage.changing();
-    let (mut lost, mut batch) = (shared.damage.lost().entries.clone(), EngineBatch::default());
+    let mut lost = shared.damage.lost().entries.clone();
+    let mut batch = EngineBatch::default();
     add(&mut lost);
     save(&lost, &mut batch);
     shared.damage.grow_to(lost);
@@ -159,7 +160,8 @@ pub(super) fn replaced(
         }
         return Ok(false);
     }
-    let (mut lost, mut batch) = (lost.entries.clone(), EngineBatch::default());
+    let mut lost = lost.entries.clone();
+    let mut batch = EngineBatch::default();
     keyed_spans(&range.start, &range.end).for_each(|span| lost.remove(&span));
     save(&lost, &mut batch);
     engine.apply(batch)?;
@@ -176,7 +178,8 @@ pub(super) fn forget(
     span: &Range<Bytes>,
 ) -> Result<(), EngineError> {
     let _changing = shared.damage.changing();
-    let (mut lost, mut batch) = (shared.damage.lost().entries.clone(), EngineBatch::default());
+    let mut lost = shared.damage.lost().entries.clone();
+    let mut batch = EngineBatch::default();
     keyed_spans(&span.start, &span.end).for_each(|span| lost.remove(&span));
     save(&lost, &mut batch);
     engine.apply(batch)?;

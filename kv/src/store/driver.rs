@@ -89,7 +89,8 @@ impl DriverLock {
         config: StoreConfig,
     ) -> Weak<Self> {
         let lock = Arc::new_cyclic(|lock| {
-            let (lock, beside) = (Weak::clone(lock), shared.clone());
+            let lock = Weak::clone(lock);
+            let beside = shared.clone();
             let wake_core = move || Self::offer_turn(Some(&lock), &beside);
             let (writes, writer) = writer((env.clone(), log.clone(), shared.clone()), wake_core);
             env.tasks.spawn_blocking_loop("log", Box::pin(writer));
@@ -115,7 +116,8 @@ impl DriverLock {
 
     /// Runs the consensus loop until the store fails or all input senders are dropped.
     async fn run(self: Arc<Self>, env: Env, shared: SharedRef, config: StoreConfig) {
-        let (tick, window) = (config.tick, config.commit_window);
+        let tick = config.tick;
+        let window = config.commit_window;
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
         let mut next_tick = env.clock.monotonic() + tick;
         let mut timer = env.clock.pace(tick);
@@ -254,7 +256,8 @@ impl Driver {
         let later = effects.messages.split_off(&self.env.node_id);
         for (node, messages) in later.into_iter().chain(effects.messages) {
             check_size(node, &messages)?;
-            let (now, is_awaited) = (self.env.clock.monotonic(), effects.awaited.contains(&node));
+            let now = self.env.clock.monotonic();
+            let is_awaited = effects.awaited.contains(&node);
             if let Some(messages) = self.append_batcher.offer(now, node, messages, is_awaited) {
                 self.env.transport.send_raft(node, messages);
             }

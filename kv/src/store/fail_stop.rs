@@ -84,10 +84,12 @@ impl FailStopEngine {
     }
 
     fn check_and_record(&self, choice: FileChoice) -> Result<Option<FileCheck>, EngineError> {
-        let (state, mut changing) = (&self.shared.damage, None);
+        let state = &self.shared.damage;
+        let mut changing = None;
         let checked = self.engine.check_file(choice, &mut |blocks: &[Range<Bytes>]| {
             changing = Some(state.changing());
-            let (mut lost, mut batch) = (state.lost().entries.clone(), EngineBatch::default());
+            let mut lost = state.lost().entries.clone();
+            let mut batch = EngineBatch::default();
             blocks.iter().for_each(|block| damage::add_block(&mut lost, block));
             damage::save(&lost, &mut batch);
             state.grow_to(lost);

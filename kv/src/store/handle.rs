@@ -397,7 +397,8 @@ impl StoreHandle {
     /// Builds this node's report, taking the static fields from `own`.
     pub(crate) fn report(&self, own: &NodeReport) -> NodeReport {
         let table = self.shared.table();
-        let (replicas, bytes) = (table.len() as u64, table.bytes());
+        let replicas = table.len() as u64;
+        let bytes = table.bytes();
         let leases = table.leases_of(self.holder);
         drop(table);
         NodeReport {

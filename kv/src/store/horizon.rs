@@ -104,7 +104,8 @@ impl HorizonPoller {
         shared: &SharedRef,
     ) -> BoxFuture<'static, Vec<(NodeId, Timestamp)>> {
         let spacing = if tree(env, shared).is_some() { SPACING } else { Duration::ZERO };
-        let (own, shared) = (env.clone(), shared.clone());
+        let own = env.clone();
+        let shared = shared.clone();
         let round = self.of_region.join(env, spacing, (), move |_| {
             Box::pin(async move { Some(ask_region(&own, &shared).await) })
         });
@@ -131,7 +132,8 @@ impl HorizonPoller {
         shared: &SharedRef,
         meta: RangeDescriptor,
     ) -> BoxFuture<'static, Option<Timestamp>> {
-        let (own, shared) = (env.clone(), shared.clone());
+        let own = env.clone();
+        let shared = shared.clone();
         self.through_tree.join(env, SPACING, (), move |_| {
             Box::pin(async move { ask_parent_or_poll(&own, &shared, &meta).await })
         })
@@ -139,7 +141,8 @@ impl HorizonPoller {
 }
 
 async fn ask_region(env: &Env, shared: &Shared) -> Vec<(NodeId, Timestamp)> {
-    let (region, mut calls) = (env.regions.own(), Vec::new());
+    let region = env.regions.own();
+    let mut calls = Vec::new();
     for node in shared.nodes().iter() {
         let is_live =
             node.membership_status() != MembershipStatus::Removed && node.silent_since_ms == 0;
@@ -191,7 +194,8 @@ async fn poll(
     fan_out: usize,
 ) -> Option<Timestamp> {
     let mut reports = vec![report(env, shared)?];
-    let (mut asked, mut missing) = (BTreeSet::from([env.node_id.0]), Vec::new());
+    let mut asked = BTreeSet::from([env.node_id.0]);
+    let mut missing = Vec::new();
     let mut abstaining = 0;
     loop {
         let named = reports
@@ -297,7 +301,8 @@ fn combine(reports: &[HorizonReport], missing: &[u64], abstaining: usize) -> Opt
 }
 
 fn report(env: &Env, shared: &Shared) -> Option<HorizonReport> {
-    let (clock, now) = (&env.clock, env.clock.now());
+    let clock = &env.clock;
+    let now = env.clock.now();
     if now < clock.restart_bound() || !clock.is_trusted() {
         return None;
     }
@@ -323,7 +328,9 @@ fn report(env: &Env, shared: &Shared) -> Option<HorizonReport> {
 /// The largest number of nodes that is a minority of every range, if this node has the directory.
 /// The directory can lag, so this also counts the sizes to which placement may be shrinking ranges.
 fn largest_minority(shared: &Shared) -> Option<u64> {
-    let (present, rules, nodes) = (shared.fewest_voters()?, shared.zone_configs()?, shared.nodes());
+    let present = shared.fewest_voters()?;
+    let rules = shared.zone_configs()?;
+    let nodes = shared.nodes();
     let staying =
         nodes.iter().filter(|node| node.membership_status() == MembershipStatus::Member).count();
     // No nodes are registered where placement is off.

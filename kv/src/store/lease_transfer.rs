@@ -254,7 +254,8 @@ impl StoreHandle {
         let ask = |replica: &Replica| {
             let body = Some(RequestBody::LeaseOffer(range.0));
             let call = self.env.transport.call(NodeId(replica.node_id), RpcRequest { body });
-            let (replica, clock) = (replica.clone(), self.env.clock.clone());
+            let replica = replica.clone();
+            let clock = self.env.clock.clone();
             let distance = self.env.regions.round_trip(replica.node(), clock.monotonic());
             async move {
                 let answer =
@@ -290,12 +291,14 @@ impl StoreHandle {
         self.shared.draining.store(true, Ordering::SeqCst);
         let clock = &self.env.clock;
         let end = clock.monotonic() + time_limit;
-        let (mut least, mut since) = (usize::MAX, clock.monotonic());
+        let mut least = usize::MAX;
+        let mut since = clock.monotonic();
         loop {
             let (held, led) = self.remaining_roles();
             let left = held.len() + led;
             if left < least {
-                (least, since) = (left, clock.monotonic());
+                least = left;
+                since = clock.monotonic();
             }
             let now = clock.monotonic();
             let is_over = now >= end || now >= since + DRAIN_STUCK;
@@ -326,7 +329,8 @@ impl StoreHandle {
         // A range without another voter cannot be moved, so waiting for it would only delay
         // shutdown.
         let shared = table.iter().filter(|(_, published)| may_lead(published) > 1);
-        let (mut held, mut led) = (Vec::new(), 0);
+        let mut held = Vec::new();
+        let mut led = 0;
         for (range, published) in shared {
             let leader = published.leader.and_then(|leader| published.descriptor.node_of(leader));
             led += usize::from(leader == Some(self.env.node_id));

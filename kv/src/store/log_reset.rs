@@ -72,7 +72,8 @@ impl LogReset {
     /// The contents of the new log. The engine must be synced before they are written.
     pub fn batch(&self) -> LogBatch {
         let restart = |RangeState { descriptor, applied, .. }: &RangeState| {
-            let (term, commit) = (applied.term + TERM_JUMP, applied.index);
+            let term = applied.term + TERM_JUMP;
+            let commit = applied.index;
             let write = GroupWrite {
                 reset: Some((applied.index, applied.term)),
                 hard_state: Some(HardState { term, commit, ..HardState::default() }),

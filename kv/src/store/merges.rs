@@ -173,7 +173,8 @@ impl StoreHandle {
         if right.is_plain() {
             return Ok(right);
         }
-        let (range, later) = (right.descriptor.id(), "its neighbour's lease is not extended");
+        let range = right.descriptor.id();
+        let later = "its neighbour's lease is not extended";
         let done = self.propose_command(range, CommandKind::SetGcThreshold(0)).await;
         done.map_err(|_| MergeError::Later(later))?;
         let right = self.shared.published(range).ok_or(MergeError::Placed)?;
@@ -312,7 +313,8 @@ impl StoreHandle {
         right: &Published,
         known: Option<u64>,
     ) -> Result<Box<dyn Send>, FreezeError> {
-        let (range, sequence) = (right.descriptor.id(), takes.sequence);
+        let range = right.descriptor.id();
+        let sequence = takes.sequence;
         // An earlier freeze may still be in flight, so this is no definite failure
         // (STORE-MERGES-2).
         if self.usable_lease(right, self.env.clock.now()).is_none()
@@ -393,7 +395,8 @@ impl StoreHandle {
             closed_ts: right.closed_ts.raw(),
         };
         if self.env.mutation(Mutant::MergeKeepsLease) {
-            (commit.lease_start, commit.lease_end) = (0, 0);
+            commit.lease_start = 0;
+            commit.lease_end = 0;
         }
         let kind = CommandKind::CommitMerge(commit);
         // The next iteration observes the outcome.

@@ -125,7 +125,8 @@ impl Store {
         // From here on, any I/O error stops the store.
         let engine = FailStopEngine::open(engine, shared.clone(), env.mutant)?;
         let engine = Arc::new(engine);
-        let (mut states, mut stored) = (BTreeMap::new(), Vec::new());
+        let mut states = BTreeMap::new();
+        let mut stored = Vec::new();
         // First finish interrupted snapshot installations (STORE-SNAPSHOT-3).
         let mut installed = Vec::new();
         for note in InstallNote::load_all(&*engine.snapshot())? {
@@ -174,7 +175,8 @@ impl Store {
         }
         bootstrap::renew_ident(&*engine, &ident)?;
         let log: Arc<dyn RaftLog> = Arc::new(FailStopLog { log, shared: shared.clone() });
-        let (own, shared_ref) = (ident.store(), shared.clone());
+        let own = ident.store();
+        let shared_ref = shared.clone();
         let mut core = Core::new(env.clone(), config.clone(), log.clone(), shared_ref, holder, own);
         let mut resets = BTreeSet::new();
         for InstallNote { descriptor, index, .. } in installed {
@@ -266,10 +268,12 @@ impl Store {
 
     /// Starts the loops. `observer` receives lease and split events from here on.
     pub fn start(mut self, observer: Arc<dyn RangeObserver>) {
-        let (shared, applier) = (self.handle.shared(), self.take_applier(observer));
+        let shared = self.handle.shared();
+        let applier = self.take_applier(observer);
         let (apply, apply_loop) = Dispatcher::new(applier, self.stages, &self.config);
         let purge = purge_loop(self.env.clone(), self.log.clone(), shared.clone());
-        let (env, engine) = (self.env.clone(), self.engine.clone());
+        let env = self.env.clone();
+        let engine = self.engine.clone();
         let send = send_loop(env, engine, shared.clone(), self.config.clone());
         self.env.tasks.spawn("snapshots", Box::pin(send));
         self.env.tasks.spawn("shed", Box::pin(shed_loop(self.handle.clone())));
@@ -288,8 +292,8 @@ impl Store {
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let room = disk_reserve_loop(self.env.clone(), self.engine.clone(), shared.clone());
         self.clock_bound.limit_support(&shared);
-        let (parts, core) =
-            ((self.env.clone(), self.log, shared.clone()), (self.core, self.inputs));
+        let parts = (self.env.clone(), self.log, shared.clone());
+        let core = (self.core, self.inputs);
         let _ =
             self.handle.driver_lock.set(DriverLock::start(parts, core, apply, self.config.clone()));
         let sync = sync_loop(

@@ -73,7 +73,8 @@ async fn run(
 
 /// Reclaims space until the store stops.
 pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
-    let (mut last_cleared, mut rest_until) = (0, Duration::ZERO);
+    let mut last_cleared = 0;
+    let mut rest_until = Duration::ZERO;
     while shared.failure.get().is_none() {
         env.clock.pace(LOOK).await;
         let removed = shared.removed.load(Ordering::Relaxed);

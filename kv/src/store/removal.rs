@@ -69,7 +69,8 @@ impl PendingRemovals {
 
     /// Queues the entries that a broken stream has written in place (STORE-SNAPSHOT-13).
     pub(crate) fn add_arrived(&mut self, mut descriptor: RangeDescriptor) {
-        let (range, record) = (descriptor.id(), arriving_key(descriptor.id()));
+        let range = descriptor.id();
+        let record = arriving_key(descriptor.id());
         let record = std::iter::once(record.clone()..keys::successor(&record));
         let wipes = record.chain(keyed_spans(&descriptor.start, &descriptor.end)).collect();
         // Without members, it also blocks the next snapshot for the same replica.

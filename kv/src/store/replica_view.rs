@@ -51,7 +51,8 @@ impl StoreHandle {
         if ts.raw() <= applied.gc_threshold {
             return Err(self.refuse(range, Some(&published), RangeErrorReason::BelowFloor));
         }
-        let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        let start = Bytes::copy_from_slice(start);
+        let end = Bytes::copy_from_slice(end);
         let spans = published.spans.clone();
         // The published bound would miss an intent that was resolved just before the snapshot.
         let bound = applied.write_bound.map(Timestamp::from_raw);

@@ -227,7 +227,8 @@ impl Scrubber {
     async fn check_now(&mut self, scope: &CheckScope) -> Result<(), EngineError> {
         let shared = self.store.shared();
         shared.damage.take_findings();
-        let (mut result, mut below) = (CheckResult::default(), u64::MAX);
+        let mut result = CheckResult::default();
+        let mut below = u64::MAX;
         while scope.only.is_empty()
             && let Some(file) = self.engine.check(FileChoice::Below(below))?
         {

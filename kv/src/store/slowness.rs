@@ -104,7 +104,8 @@ impl Detector {
             let is_relapse = now < self.last_slow + self.recovery + FORGOTTEN_AFTER;
             let doubled = if is_relapse { self.recovery * 2 } else { Duration::ZERO };
             self.recovery = doubled.clamp(RECOVERY.0, RECOVERY.1);
-            (self.slow, self.last_slow) = (Some(resource), now);
+            self.slow = Some(resource);
+            self.last_slow = now;
         }
         Speed {
             slowness: sorted.last().map_or(0, |(slowness, _)| *slowness),
@@ -162,7 +163,8 @@ fn network_delay(env: &Env, shared: &Shared) -> Duration {
 
 /// Measures and judges this node until the store stops.
 pub(super) async fn slowness_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
-    let (mut detector, mut backlog) = (Detector::default(), Backlog::default());
+    let mut detector = Detector::default();
+    let mut backlog = Backlog::default();
     let mut meter = Meter::begin(&shared, env.clock.monotonic());
     for timer in TIMERS_MS.map(Duration::from_millis).into_iter().cycle() {
         if shared.failure.get().is_some() {
@@ -171,7 +173,8 @@ pub(super) async fn slowness_loop(env: Env, engine: Arc<dyn Engine>, shared: Sha
         let neighbours = shared.supports().neighbours().len();
         if neighbours < 2 {
             // No majority can do without this node.
-            (detector, backlog) = (Detector::default(), Backlog::default());
+            detector = Detector::default();
+            backlog = Backlog::default();
             publish(&shared, Speed::default());
             env.clock.pace(ROUND).await;
             meter = Meter::begin(&shared, env.clock.monotonic());
@@ -183,7 +186,8 @@ pub(super) async fn slowness_loop(env: Env, engine: Arc<dyn Engine>, shared: Sha
         meter.timers += 1;
         meter.lateness += now.saturating_sub(due);
         if now >= meter.began + ROUND {
-            let (next, length) = (Meter::begin(&shared, now), now - meter.began);
+            let next = Meter::begin(&shared, now);
+            let length = now - meter.began;
             let behind = backlog.record(engine.write_rate(), length);
             detector.record(meter.end(&next, &env, &shared, behind), length);
             meter = next;

@@ -68,7 +68,8 @@ impl StallDetector {
             let (number, looks) = &mut self.periods[work as usize];
             let now = disk.busy_period(work);
             let same = now == *number && now.is_some();
-            (*number, *looks) = (now, if same { *looks + 1 } else { 0 });
+            *number = now;
+            *looks = if same { *looks + 1 } else { 0 };
             if *looks > oldest.1 {
                 oldest = (name, *looks);
             }

@@ -48,7 +48,8 @@ impl StoreHandle {
 
     /// Checks a peer's handshake. Stops this store if the handshake proves it outdated.
     pub fn admit_peer(&self, peer: NodeId, handshake: &Handshake) -> Result<(), Mismatch> {
-        let (own, theirs) = (self.versions(), handshake.versions.unwrap_or_default());
+        let own = self.versions();
+        let theirs = handshake.versions.unwrap_or_default();
         own.check_peer(&theirs).map_err(|error| Mismatch::Version(self.node(), error))?;
         theirs.check_peer(&own).map_err(|error| Mismatch::Version(peer, error))?;
         if let Err(error) = self.env.clock.retire_watermark() {

@@ -90,8 +90,10 @@ pub struct RangeStats {
 
 /// Returns the store's totals.
 pub fn totals(store: &StoreHandle) -> Totals {
-    let (shared, log) = (&store.shared, &store.shared.log_counters);
-    let (table, checked_ms) = (shared.table(), shared.scrub.completed_ms.load(Ordering::Relaxed));
+    let shared = &store.shared;
+    let log = &store.shared.log_counters;
+    let table = shared.table();
+    let checked_ms = shared.scrub.completed_ms.load(Ordering::Relaxed);
     Totals {
         replicas: table.len() as u64,
         leases: table.leases_of(store.holder),
@@ -163,9 +165,11 @@ pub fn usage(store: &StoreHandle) -> Vec<(RangeId, Usage)> {
 /// Describes the local replicas. The node that counts the meta range adds the directory's ranges
 /// that have no reachable voter, because no other node can count them.
 pub fn ranges(store: &StoreHandle) -> Vec<RangeStats> {
-    let (shared, up) = (&store.shared, reachable(store));
+    let shared = &store.shared;
+    let up = reachable(store);
     let local: Vec<Arc<Published>> = shared.table().by_key().cloned().collect();
-    let (zones, default) = (shared.zone_configs(), shared.default_zone_config());
+    let zones = shared.zone_configs();
+    let default = shared.default_zone_config();
     let nodes = store.nodes();
     let members = nodes.iter().filter(|node| node.membership_status() == MembershipStatus::Member);
     let members = members.count();

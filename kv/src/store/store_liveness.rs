@@ -94,7 +94,9 @@ pub fn ask(
         let until = env.clock.now().saturating_add(duration).raw();
         let body = Some(RequestBody::Support(SupportRequest { incarnation, until }));
         let call = env.transport.call(node, RpcRequest { body });
-        let (clock, shared, regions) = (env.clock.clone(), shared.clone(), env.regions.clone());
+        let clock = env.clock.clone();
+        let shared = shared.clone();
+        let regions = env.regions.clone();
         let start = clock.monotonic();
         if let Some(mut distances) = regions.distances() {
             distances.probe_sent(node, start);

@@ -50,14 +50,16 @@ fn descriptor(store: &StoreHandle, range: RangeId) -> RangeDescriptor {
 }
 
 fn lease(store: &StoreHandle) -> CommandKind {
-    let (node_id, incarnation) = (store.holder.node.0, store.holder.incarnation);
+    let node_id = store.holder.node.0;
+    let incarnation = store.holder.incarnation;
     let next =
         Lease { sequence: 1, replica_id: 1, node_id, incarnation, start: 1, expiration: u64::MAX };
     CommandKind::Lease(LeaseChange { next, ..LeaseChange::default() })
 }
 
 fn work(range: RangeId, index: u64, kind: CommandKind) -> Work {
-    let (max_lease_index, kind) = (index, Some(kind));
+    let max_lease_index = index;
+    let kind = Some(kind);
     let command = Command { lease_sequence: 1, max_lease_index, kind, ..Command::default() };
     let entry = Entry { index, term: 6, data: command.to_entry_data(), ..Entry::default() };
     Work::Apply(ApplyTask { range, entries: vec![(entry, None)], bytes: 1 })
@@ -66,7 +68,8 @@ fn work(range: RangeId, index: u64, kind: CommandKind) -> Work {
 /// Applies the commands in one pass, each as a task of its own, while another thread reads [`KEY`].
 fn race(range: RangeId, commands: fn(&StoreHandle) -> Vec<CommandKind>) {
     explore(SCHEDULES, move || {
-        let (mut store, observer) = (store().0, Arc::new(Observer::default()));
+        let mut store = store().0;
+        let observer = Arc::new(Observer::default());
         let handle = store.handle();
         let applier = store.take_applier(observer.clone());
         let (mut queue, apply_loop) =
@@ -140,7 +143,8 @@ fn a_paused_read_resumes_only_while_its_range_is_unchanged() {
         apply(CommandKind::Batch(batch(1).into()));
         assert_eq!(handle.resume_here(read, &next).is_some(), mutant.is_some());
 
-        let (read, tracker) = (paused(), published().tracker.clone());
+        let read = paused();
+        let tracker = published().tracker.clone();
         assert!(tracker.revoke(1) && tracker.drained().now_or_never().is_some());
         assert!(handle.resume_here(read, &next).is_none());
     }

@@ -117,7 +117,8 @@ pub(super) async fn flush(
     shared: &Shared,
     writes: &[Write],
 ) -> Result<Duration, LogError> {
-    let (must_sync, began) = (writes.iter().any(|write| write.must_sync), env.clock.monotonic());
+    let must_sync = writes.iter().any(|write| write.must_sync);
+    let began = env.clock.monotonic();
     log.flush(must_sync).await?;
     let time = env.clock.monotonic().saturating_sub(began);
     shared.log_counters.note(writes.iter().map(|it| it.bytes).sum(), must_sync.then_some(time));

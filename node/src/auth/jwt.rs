@@ -90,7 +90,8 @@ fn verified_claims(
     validation.set_audience(&[audience]);
     validation.set_required_spec_claims(&["iss", "aud"]);
     // The library would read the machine's clock. The caller checks the times by the injected one.
-    (validation.validate_exp, validation.validate_nbf) = (false, false);
+    validation.validate_exp = false;
+    validation.validate_nbf = false;
     signatures::install();
     let mut reason = "jwt.keys has no key for the JWT's algorithm and key ID";
     for key in keys.iter().filter(|key| key.may_have_signed(&header)) {

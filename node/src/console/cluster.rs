@@ -41,7 +41,8 @@ async fn ask_each(
     argument: Bytes,
     timeout: Duration,
 ) -> Answers {
-    let (reports, mut calls) = (console.monitor.node.db().reports(), Vec::new());
+    let reports = console.monitor.node.db().reports();
+    let mut calls = Vec::new();
     for node in nodes {
         calls.push(reports.ask(*node, name, argument.clone(), timeout));
     }
@@ -65,7 +66,8 @@ fn parse(answer: &Result<Bytes, ReportError>) -> Option<Value> {
 }
 
 async fn names(console: &Console) -> Reading<KeyNames> {
-    let (db, env) = (console.monitor.node.db().clone(), console.monitor.node.env());
+    let db = console.monitor.node.db().clone();
+    let env = console.monitor.node.env();
     let read = Box::pin(async move { KeyNames::load(&db).await.map_err(|error| error.message) });
     console.names.get(env, NAMES_MAX_AGE, read).await
 }
@@ -74,7 +76,8 @@ pub(super) async fn overview(console: &Console, viewer: &Viewer) -> Value {
     let (answers, backups) =
         tokio::join!(gather(console, None, SUMMARY, Bytes::new()), backups(console, viewer));
     let store = console.monitor.node.store();
-    let (known, up) = (store.nodes(), stats::reachable(store));
+    let known = store.nodes();
+    let up = stats::reachable(store);
     let nodes = answers.iter().map(|(id, answer)| {
         let node = known.get(*id).cloned().unwrap_or_default();
         json!({
@@ -149,7 +152,8 @@ fn time_of(point: &Value) -> u64 {
 /// cluster would be too many to measure and to read.
 pub(super) async fn latency(console: &Console, only: Option<NodeId>) -> Value {
     let store = console.monitor.node.store();
-    let (known, up) = (store.nodes(), stats::reachable(store));
+    let known = store.nodes();
+    let up = stats::reachable(store);
     let locality = |id: NodeId| known.get(id).map(|node| node.locality.clone()).unwrap_or_default();
     let mut all: Vec<(String, NodeId)> = Vec::new();
     all.extend(
@@ -180,8 +184,10 @@ fn sample(nodes: &[(String, NodeId)]) -> Vec<NodeId> {
 pub(super) async fn ranges(console: &Console, only: Option<NodeId>, filter: &str) -> Value {
     let (answers, names) =
         tokio::join!(gather(console, only, RANGES, Bytes::new()), names(console));
-    let (problem, names) = (names.problem, names.value.unwrap_or_default());
-    let (mut all, mut missing) = (RangesReport::default(), Vec::new());
+    let problem = names.problem;
+    let names = names.value.unwrap_or_default();
+    let mut all = RangesReport::default();
+    let mut missing = Vec::new();
     for (id, answer) in answers {
         let Some(report) = answer.ok().and_then(|bytes| RangesReport::decode(bytes).ok()) else {
             missing.push(id.0);

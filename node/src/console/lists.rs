@@ -101,7 +101,8 @@ pub(super) async fn sessions(console: &Console, viewer: &Viewer) -> Value {
 }
 
 pub(super) async fn jobs(console: &Console, viewer: &Viewer) -> Value {
-    let (monitor, db) = (&console.monitor, console.monitor.node.db().clone());
+    let monitor = &console.monitor;
+    let db = console.monitor.node.db().clone();
     let read = Box::pin(async move { list_schedules(&db).await.map_err(|error| error.message) });
     let schedules = console.schedules.get(monitor.node.env(), SCHEDULES_MAX_AGE, read);
     let engine = monitor.engine.clone();

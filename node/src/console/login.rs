@@ -86,7 +86,8 @@ impl Logins {
         self.current_roles().await;
         let result = self.check(user, password, client, began).await;
         self.record("console_login", user, client, result.as_ref().err());
-        let (grant, rng) = (result.map_err(|refusal| refusal.error)?, &self.node.env().rng);
+        let grant = result.map_err(|refusal| refusal.error)?;
+        let rng = &self.node.env().rng;
         let token = BASE64_URL_SAFE_NO_PAD.encode(random_bytes::<32>(|| rng.next_u64()));
         self.tokens().insert(&token, grant, Instant::now());
         Ok(token)
@@ -147,7 +148,8 @@ impl Logins {
             self.authenticator.judge_jwt(&connection, password)?;
             return Ok(Grant { user: user.to_owned(), proof: password.to_owned() });
         };
-        let (verifier, password) = (credential.verifier.clone(), password.to_owned());
+        let verifier = credential.verifier.clone();
+        let password = password.to_owned();
         let matches = tokio::task::spawn_blocking(move || verifier.matches(&password)).await;
         self.authenticator.judge(&connection, &credential, matches.unwrap_or(false))?;
         Ok(Grant { user: user.to_owned(), proof: credential.verifier.encode() })

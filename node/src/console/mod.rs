@@ -134,7 +134,8 @@ impl Console {
 
     /// Sets the session cookie, or deletes it.
     fn set_cookie(&self, token: Option<&str>) -> Response {
-        let (prefix, value) = (self.cookie_prefix(), token.unwrap_or("; Max-Age=0"));
+        let prefix = self.cookie_prefix();
+        let value = token.unwrap_or("; Max-Age=0");
         let cookie = format!("{prefix}{value}; Path=/; Secure; HttpOnly; SameSite=Strict");
         (StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response()
     }
@@ -227,7 +228,8 @@ async fn log_in(
             "expected a password and a user of at most 128 bytes",
         ));
     };
-    let (user, password) = (user.to_owned(), password.to_owned());
+    let user = user.to_owned();
+    let password = password.to_owned();
     let work = Box::pin(async move { logins.log_in(&user, &password, client).await });
     Ok(match console.monitor.run(&console.login_permits, work).await.ok_or(NOT_RUNNING)? {
         Ok(token) => console.set_cookie(Some(&token)),

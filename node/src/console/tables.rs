@@ -47,7 +47,8 @@ fn usage(prefixes: &[&[u8]], reports: &[(u64, TablesReport)]) -> Vec<Usage> {
     let mut all = vec![Usage::default(); prefixes.len()];
     for (node, report) in reports {
         for span in &report.spans {
-            let (start, end) = (span.start.as_slice(), span.end.as_slice());
+            let start = span.start.as_slice();
+            let end = span.end.as_slice();
             let first = prefixes.partition_point(|it| *it < start && !start.starts_with(it));
             let inside = first..prefixes.partition_point(|it| *it < end).max(first);
             let is_shared = inside.len() > 1;
@@ -86,7 +87,8 @@ fn span_of(info: &TableInfo) -> Range<Bytes> {
 
 /// Returns the last known sizes of the listed tables and databases.
 async fn sizes(console: &Console, list: &TableList) -> Arc<Sizes> {
-    let (node, known) = (&console.monitor.node, console.sizes.last().unwrap_or_default());
+    let node = &console.monitor.node;
+    let known = console.sizes.last().unwrap_or_default();
     let databases = list.databases.iter().map(|(_, span)| span.clone());
     let spans = [list.tables.iter().map(span_of).collect(), Vec::from_iter(databases)];
     // A new table need not wait for the next refresh.
@@ -150,11 +152,13 @@ fn details(info: &TableInfo, usage: &Usage, sizes: &Sizes) -> Value {
 /// Returns all databases and the busiest tables, or the details of the table with the ID `only`.
 /// Tables whose names contain `filter`, which is in lower case, are preferred.
 pub(super) async fn tables(console: &Console, only: Option<&str>, filter: &str) -> Value {
-    let (db, env) = (console.monitor.node.db().clone(), console.monitor.node.env());
+    let db = console.monitor.node.db().clone();
+    let env = console.monitor.node.env();
     let read = Box::pin(async move { list_tables(&db).await.map_err(|error| error.message) });
     let list = console.tables.get(env, NAMES_MAX_AGE, read);
     let (answers, list) = tokio::join!(gather(console, None, TABLES, Bytes::new()), list);
-    let (mut reports, mut missing) = (Vec::new(), Vec::new());
+    let mut reports = Vec::new();
+    let mut missing = Vec::new();
     for (id, answer) in answers {
         match answer.ok().and_then(|bytes| TablesReport::decode(bytes).ok()) {
             Some(report) => reports.push((id.0, report)),

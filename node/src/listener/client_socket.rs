@@ -54,7 +54,8 @@ impl ClientSocket {
         let duplicate = lock(&self.io).as_fd().try_clone_to_owned()?;
         *lock(&self.io) = TcpStream::from_std(duplicate.into())?;
         settings.iter_mut().for_each(watch::Receiver::mark_changed);
-        (self.allowance, self.settings) = (None, settings);
+        self.allowance = None;
+        self.settings = settings;
         self.follow_settings();
         Ok(())
     }

@@ -104,7 +104,8 @@ impl<F: SessionFactory> SqlListener<F> {
         let server = Arc::new(server.with_cancels(node.cancels().clone()));
         // The reserved sessions take their sockets from the share of the handshakes.
         let sockets = Arc::new(Semaphore::new(limits.sessions + files.sql_handshakes));
-        let (work, crowded) = (env.tasks.clone(), Arc::default());
+        let work = env.tasks.clone();
+        let crowded = Arc::default();
         let db = node.db().clone();
         LOGIN_TIMEOUT.show_default(db.settings(), DEFAULT_LOGIN_TIMEOUT.as_millis());
         let sizes =
@@ -227,8 +228,11 @@ impl<F: SessionFactory> Acceptor<F> {
     }
 
     fn greet(&self, io: Accepted, permit: OwnedSemaphorePermit) {
-        let (server, work) = (self.server.clone(), self.work.clone());
-        let (tls, db, crowded) = (self.tls.clone(), self.db.clone(), self.crowded.clone());
+        let server = self.server.clone();
+        let work = self.work.clone();
+        let tls = self.tls.clone();
+        let db = self.db.clone();
+        let crowded = self.crowded.clone();
         let greet = async move {
             let evicted = async {
                 tokio::time::sleep(CROWDED_TIMEOUT).await;
@@ -310,7 +314,8 @@ async fn handshake<F: SessionFactory>(
     };
     let ends = io.peer_addr().ok().zip(io.local_addr().ok());
     let addresses = ends.map(|(client, server)| Addresses { client, server });
-    let (socket, begun) = (ClientSocket::new(io), Instant::now());
+    let socket = ClientSocket::new(io);
+    let begun = Instant::now();
     let limit = LOGIN_TIMEOUT.duration(&db.settings().values()).unwrap_or(DEFAULT_LOGIN_TIMEOUT);
     let (stream, arrival) = match tls {
         None => (ClientStream::Left(socket), Arrival::default()),

@@ -91,7 +91,8 @@ async fn answer_requests(socket: &mut ClientSocket) -> io::Result<Option<BytesMu
     // A third party may have injected these bytes (CVE-2021-23214). Any that arrive later break
     // the TLS handshake.
     if received.len() > REQUEST_BYTES {
-        let (text, mut out) = ("received unencrypted data after SSL request", BytesMut::new());
+        let text = "received unencrypted data after SSL request";
+        let mut out = BytesMut::new();
         let error = SqlError::new(SqlState::PROTOCOL_VIOLATION, text);
         backend::error_response(&mut out, Severity::Fatal, &error);
         socket.write_all(&out).await?;

@@ -58,7 +58,8 @@ pub(crate) async fn bind(
     port: u16,
 ) -> io::Result<(OwnerListener, SocketFile)> {
     let path = directory.join(format!(".s.PGSQL.{port}"));
-    let (host, name) = (std::path::absolute(directory.name())?, std::path::absolute(path.name())?);
+    let host = std::path::absolute(directory.name())?;
+    let name = std::path::absolute(path.name())?;
     let listener = listen(&path, &name).await.map_err(|error| {
         io::Error::new(error.kind(), format!("cannot listen on {}: {error}", name.display()))
     })?;

@@ -42,7 +42,8 @@ impl<T> Default for Cached<T> {
 impl<T> State<T> {
     fn store(&mut self, began: Instant, value: Arc<T>) {
         if self.value.as_ref().is_none_or(|(other, _)| *other <= began) {
-            (self.value, self.error) = (Some((began, value)), None);
+            self.value = Some((began, value));
+            self.error = None;
         }
     }
 }
@@ -60,7 +61,8 @@ impl<T: Send + Sync + 'static> Cached<T> {
             let max_age = if state.error.is_some() { WAIT } else { max_age };
             let is_due = !state.is_reading && state.attempted.is_none_or(|at| now >= at + max_age);
             if is_due {
-                (state.is_reading, state.attempted) = (true, Some(now));
+                state.is_reading = true;
+                state.attempted = Some(now);
             }
             is_due
         });

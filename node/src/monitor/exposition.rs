@@ -63,7 +63,8 @@ impl Family<'_> {
     /// Makes the family a histogram of seconds, and adds one.
     pub(super) fn histogram(&mut self, labels: &[(&str, &'static str)], source: &Histogram) {
         self.0.set_field_type(MetricType::HISTOGRAM);
-        let (mut metric, mut total) = (labelled(labels), 0);
+        let mut metric = labelled(labels);
+        let mut total = 0;
         let histogram = metric.mut_histogram();
         for (bound, count) in BUCKET_MICROS.into_iter().zip(source.buckets) {
             total += count;

@@ -99,7 +99,8 @@ impl Sample {
 
 /// Estimates a quantile in seconds by linear interpolation within its bucket.
 fn quantile(buckets: &[u64], fraction: f64) -> Option<f64> {
-    let (mut rank, mut lower) = (buckets.iter().sum::<u64>() as f64 * fraction, 0.0);
+    let mut rank = buckets.iter().sum::<u64>() as f64 * fraction;
+    let mut lower = 0.0;
     for (index, count) in buckets.iter().map(|count| *count as f64).enumerate() {
         let upper = BUCKET_MICROS.get(index).map_or(lower, |micros| *micros as f64 / 1e6);
         if count > 0.0 && rank <= count {

@@ -32,8 +32,10 @@ pub(super) async fn scrape(monitor: &Monitor) -> Result<String, String> {
 
 #[rustfmt::skip]
 fn add_node(out: &mut Exposition, monitor: &Monitor) {
-    let (node, env) = (&monitor.node, monitor.node.env());
-    let (members, up) = (node.db().reports().nodes(), stats::reachable(node.store()));
+    let node = &monitor.node;
+    let env = monitor.node.env();
+    let members = node.db().reports().nodes();
+    let up = stats::reachable(node.store());
     let unreachable = members.iter().filter(|id| !up.contains(id)).count();
     out.add("meridian_build_info", "The binary's release and commit.")
         .by("build", &[(Binary::current().build.as_str(), 1)]);
@@ -128,7 +130,9 @@ fn add_slots(out: &mut Exposition, monitor: &Monitor) {
 #[rustfmt::skip]
 fn add_store(out: &mut Exposition, monitor: &Monitor) {
     let store = monitor.node.store();
-    let (totals, ranges, queued) = (stats::totals(store), monitor.range_counts(), store.queued_bytes());
+    let totals = stats::totals(store);
+    let ranges = monitor.range_counts();
+    let queued = store.queued_bytes();
     out.add_all(&[
         ("meridian_ranges", ranges.all, "Ranges that this node counts. Sum over all nodes."),
         ("meridian_ranges_unavailable", ranges.unavailable, "Counted ranges without a reachable majority."),

@@ -98,7 +98,8 @@ impl Monitor {
 
     /// Samples at multiples of the period, so that the points of all nodes line up.
     async fn sample(self: Arc<Self>) {
-        let (clock, store) = (&self.node.env().clock, self.node.store());
+        let clock = &self.node.env().clock;
+        let store = self.node.store();
         let period = SAMPLE_SECONDS * 1_000_000;
         let mut has_quorum = true;
         loop {
@@ -113,7 +114,8 @@ impl Monitor {
 
     /// Keeps the [`peer_history`] current.
     async fn copy_peers(self: Arc<Self>) {
-        let (env, client) = (self.node.env(), self.node.db().reports());
+        let env = self.node.env();
+        let client = self.node.db().reports();
         loop {
             env.clock.pace(COPY_PERIOD).await;
             let now = self.unix_now();
@@ -127,7 +129,8 @@ impl Monitor {
                     .collect()
             };
             // All at once, so that dead nodes do not delay the copies of the others.
-            let (watched, mut calls) = (peer_history::watched(&nodes, env.node_id), Vec::new());
+            let watched = peer_history::watched(&nodes, env.node_id);
+            let mut calls = Vec::new();
             for node in &watched {
                 let seconds = self.peers().missing(*node, now).to_string();
                 calls.push(client.ask(*node, reports::SERIES, seconds.into(), COPY_TIMEOUT));
@@ -146,7 +149,8 @@ impl Monitor {
     /// Records an outage in the event log. The node registry cannot, because it needs a majority.
     /// Returns whether all local ranges have a quorum.
     fn record_quorum(&self, had_quorum: bool) -> bool {
-        let (lost, events) = (self.report().lost_quorum, &self.engine.events);
+        let lost = self.report().lost_quorum;
+        let events = &self.engine.events;
         match (had_quorum, &lost) {
             (true, Some(lost)) => events.record("quorum_lost", "", lost),
             (false, None) => {

@@ -95,7 +95,8 @@ impl PeerHistory {
     /// Returns points of the last `seconds` by node. `starts` maps each wanted node's ID to the time
     /// from which the caller has its points already.
     pub(super) fn earlier(&self, seconds: u64, starts: &Value, now: u64) -> Value {
-        let (step, first) = (step_of(seconds), now.saturating_sub(seconds));
+        let step = step_of(seconds);
+        let first = now.saturating_sub(seconds);
         let copies = self.0.iter().filter_map(|(node, points)| {
             let end = starts[node.0.to_string()].as_u64()?;
             let last = points.back()?.0;

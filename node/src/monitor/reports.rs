@@ -123,7 +123,8 @@ async fn answer(monitor: &Monitor, name: &str, argument: &[u8]) -> Result<Bytes,
 }
 
 async fn round_trips(monitor: &Monitor) -> Value {
-    let (reports, mut pings) = (monitor.node.db().reports(), Vec::new());
+    let reports = monitor.node.db().reports();
+    let mut pings = Vec::new();
     for node in reports.nodes() {
         pings.push(async move {
             let mut shortest: Option<f64> = None;
@@ -144,7 +145,8 @@ async fn round_trips(monitor: &Monitor) -> Value {
 
 async fn summary(monitor: &Monitor) -> Value {
     let disk = monitor.storage().await.and_then(|storage| storage.1);
-    let (totals, ranges) = (stats::totals(monitor.node.store()), monitor.range_counts());
+    let totals = stats::totals(monitor.node.store());
+    let ranges = monitor.range_counts();
     let certificates = monitor
         .certificates()
         .into_iter()
@@ -154,7 +156,8 @@ async fn summary(monitor: &Monitor) -> Value {
         conflicts.map(|one| json!({ "role": one.role, "last": one.last, "remedy": one.remedy() }));
     let slots = sql::session::slot_statuses(&monitor.engine);
     let worst = slots.iter().max_by_key(|slot| (slot.state == "lost", slot.lag)).map(|slot| {
-        let (lag, left) = (slot.lag.as_secs_f64(), slot.retention_left.as_secs_f64());
+        let lag = slot.lag.as_secs_f64();
+        let left = slot.retention_left.as_secs_f64();
         json!({ "name": slot.name, "state": slot.state, "lag": lag, "left": left, "total": slots.len() })
     });
     let latest = monitor.history().series(3 * SAMPLE_SECONDS).pop();

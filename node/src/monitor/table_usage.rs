@@ -50,7 +50,8 @@ pub(crate) struct TableRate {
 pub(super) fn report(ranges: &[RangeStats], heat: &[HeatColumn]) -> TablesReport {
     let mut spans: Vec<SpanUsage> = Vec::new();
     for range in ranges.iter().filter(|range| range.is_counted_here) {
-        let (start, end) = (&range.descriptor.start[..], &range.descriptor.end[..]);
+        let start = &range.descriptor.start[..];
+        let end = &range.descriptor.end[..];
         let leaseholder = range.leaseholder.map(|node| node.0);
         let continues = spans.last().is_some_and(|last| {
             let table = table_of_key(&last.start);

@@ -62,7 +62,8 @@ pub async fn reset_log(store: &Path, force: bool) -> Result<PathBuf, RepairError
     // Holds the store's lock until the end.
     let (engine, store) = open_engine(store)?;
     let reset = LogReset::load(&engine)?;
-    let (current, new) = (store.join("log"), store.join("log.new"));
+    let current = store.join("log");
+    let new = store.join("log.new");
     match RaftEngineLog::open(&current).and_then(|log| reset.verify(&log)) {
         Ok(()) => return Err(RepairError::Intact),
         Err(error @ (LogError::Io(_) | LogError::Full(_))) if !force => return Err(error.into()),

@@ -226,7 +226,8 @@ impl CancelTable {
             key.extend(self.rng.next_u64().to_be_bytes());
         }
         key.truncate(key_bytes);
-        let (cancel, end) = (Arc::default(), Arc::default());
+        let cancel = Arc::default();
+        let end = Arc::default();
         let mut state = self.lock();
         let signals = Signals { cancel, end, is_closing: state.is_closing.clone() };
         // The loop ends because there are far fewer connections than pids.

@@ -29,7 +29,8 @@ pub(super) struct ValueFormat {
 
 impl ValueFormat {
     pub(super) fn new(aliases: RowAliases) -> Self {
-        let (scratch, row_limit) = (String::new(), usize::MAX);
+        let scratch = String::new();
+        let row_limit = usize::MAX;
         ValueFormat { text: TextFormat::UTC, scratch, encoding: Encoding::UTF8, row_limit, aliases }
     }
 

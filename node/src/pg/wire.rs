@@ -136,8 +136,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
         change: impl FnOnce(T) -> io::Result<U>,
     ) -> io::Result<Wire<U>> {
         let mut wire = Wire::new(change(self.reader.io.unsplit(self.writer.io))?);
-        (wire.reader.input, wire.reader.ended) = (self.reader.input, self.reader.ended);
-        (wire.writer.out, wire.writer.lost) = (self.writer.out, self.writer.lost);
+        wire.reader.input = self.reader.input;
+        wire.reader.ended = self.reader.ended;
+        wire.writer.out = self.writer.out;
+        wire.writer.lost = self.writer.lost;
         Ok(wire)
     }
 
@@ -253,7 +255,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
     }
 
     pub(super) fn end_replay(&mut self, SetAside { input, ended }: SetAside) {
-        (self.input, self.ended, self.hang_up) = (input, ended, None);
+        self.input = input;
+        self.ended = ended;
+        self.hang_up = None;
     }
 
     /// Puts a message back in front of the input.
@@ -370,7 +374,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
     /// Skips the next `bytes` of output. Returns a flag that is cleared if they have the `expected` hash.
     pub(super) fn skip(&mut self, bytes: u64, expected: u64) -> Arc<AtomicBool> {
         let flag = Arc::new(AtomicBool::new(true));
-        let (digest, is_unverified) = (DefaultHasher::new(), flag.clone());
+        let digest = DefaultHasher::new();
+        let is_unverified = flag.clone();
         self.repeated = Some(Box::new(Repeated { left: bytes, expected, digest, is_unverified }));
         flag
     }
@@ -411,7 +416,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
 
     pub(super) fn drop_output(&mut self) {
         self.out.clear();
-        (self.statement, self.mark, self.mark_left) = (0, 0, true);
+        self.statement = 0;
+        self.mark = 0;
+        self.mark_left = true;
     }
 
     async fn send(&mut self) -> io::Result<()> {
@@ -444,7 +451,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
 
     /// Marks the start of output that a retry may discard.
     pub(super) fn mark(&mut self) {
-        (self.mark, self.mark_left) = (self.out.len(), false);
+        self.mark = self.out.len();
+        self.mark_left = false;
     }
 
     /// Returns whether all output since the mark is unsent.

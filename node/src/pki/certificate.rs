@@ -38,7 +38,8 @@ impl CertificateInfo {
     pub fn parse(der: &CertificateDer<'_>) -> Result<CertificateInfo, PkiError> {
         let certificate = decode(der)?;
         let fields = certificate.tbs_certificate();
-        let (mut hosts, mut uris) = (Vec::new(), Vec::new());
+        let mut hosts = Vec::new();
+        let mut uris = Vec::new();
         let names = fields.get_extension::<SubjectAltName>().map_err(malformed)?;
         for name in names.into_iter().flat_map(|(_, names)| names.0) {
             match name {

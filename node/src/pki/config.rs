@@ -65,7 +65,8 @@ impl Trust {
 
     /// Checks that servers would accept this credential from a client.
     pub(super) fn check_client(&self, own: &Credential) -> Result<(), PkiError> {
-        let (leaf, rest) = (&own.chain[0], &own.chain[1..]);
+        let leaf = &own.chain[0];
+        let rest = &own.chain[1..];
         let verified = self.clients()?.verify_client_cert(leaf, rest, UnixTime::now());
         verified.map(drop).map_err(|why| PkiError(explain(&why)))
     }

@@ -61,8 +61,10 @@ impl CertsDir {
 
     /// Reads a certificate and its key, and checks that they match.
     pub(super) fn load(&self, name: &str) -> Result<Credential, PkiError> {
-        let (certificate, path) = (self.certificate(name), self.key(name));
-        let (chain, key) = (read_certificates(&certificate)?, read_key(&path)?);
+        let certificate = self.certificate(name);
+        let path = self.key(name);
+        let chain = read_certificates(&certificate)?;
+        let key = read_key(&path)?;
         let signing_key = any_supported_type(&key).map_err(|why| PkiError::at(&path, why))?;
         match CertifiedKey::new(chain.clone(), signing_key).keys_match() {
             Ok(()) => Ok(Credential { chain, key }),

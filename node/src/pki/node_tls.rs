@@ -79,7 +79,8 @@ struct Material {
 
 impl Material {
     fn files(directory: &CertsDir) -> [Option<Vec<u8>>; 4] {
-        let (ca, node) = (CertsDir::CA, CertsDir::NODE);
+        let ca = CertsDir::CA;
+        let node = CertsDir::NODE;
         [
             directory.certificate(ca),
             directory.key(ca),
@@ -355,7 +356,8 @@ impl NodeTls {
     pub(super) fn refresh(&self) -> Result<(), PkiError> {
         let _updating = self.updating.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(active) = self.active() else { return Ok(()) };
-        let (material, directory) = (&active.material, &self.directory());
+        let material = &active.material;
+        let directory = &self.directory();
         // Renewal comes first, so that a damaged file cannot prevent it.
         let fresh = active.created..active.created + self.options.lifetime.as_secs() / 2;
         let is_revoked = self.is_revoked(std::slice::from_ref(&active.sql.certificate));
@@ -448,7 +450,8 @@ impl NodeTls {
     /// A member for tests. Nodes with the same directory share a CA.
     #[cfg(test)]
     pub fn for_test(directory: &std::path::Path, cluster_id: u64, node: NodeId) -> Arc<NodeTls> {
-        let (directory, lifetime) = (CertsDir(directory.to_owned()), OPERATOR_LIFETIME);
+        let directory = CertsDir(directory.to_owned());
+        let lifetime = OPERATOR_LIFETIME;
         let hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
         let tls = NodeTls::open(TlsOptions { directory, hosts, lifetime, token: None }).unwrap();
         tls.bind(cluster_id, node).unwrap();

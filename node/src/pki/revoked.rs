@@ -128,7 +128,8 @@ impl RevocationList {
         let names = |kind: &str| -> BTreeSet<String> {
             text.lines().filter_map(|line| line.strip_prefix(kind)).map(str::to_owned).collect()
         };
-        let (certificates, tokens) = (names("certificate "), names("token "));
+        let certificates = names("certificate ");
+        let tokens = names("token ");
         self.0.send_replace(List { changes: 0, certificates, tokens });
         Ok(())
     }

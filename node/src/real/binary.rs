@@ -19,7 +19,8 @@ impl Binary {
     /// Describes this build. `commit` may be empty. With a `cap`, the process acts as an earlier
     /// binary that supports no later version.
     pub fn new(commit: &str, cap: Option<ClusterVersion>) -> Binary {
-        let (oldest, newest) = (VersionRange::BUILD.oldest(), VersionRange::BUILD.newest());
+        let oldest = VersionRange::BUILD.oldest();
+        let newest = VersionRange::BUILD.newest();
         let separator = if commit.is_empty() { "" } else { "+" };
         Binary {
             build: format!("{}{separator}{commit}", env!("CARGO_PKG_VERSION")),

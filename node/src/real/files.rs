@@ -45,7 +45,8 @@ impl FileBudget {
         let limit = rlimit::increase_nofile_limit(WANTED as u64)
             .or_else(|_| rlimit::Resource::NOFILE.get_soft())?;
         let budget = FileBudget::within(usize::try_from(limit).unwrap_or(WANTED) / nodes.max(1));
-        let (sessions, usual) = (budget.sessions, Limits::recommended().sessions);
+        let sessions = budget.sessions;
+        let usual = Limits::recommended().sessions;
         if sessions < usual && nodes == 1 {
             tracing::warn!(
                 "the limit of {limit} open files allows {sessions} sessions instead of {usual}: \

@@ -68,7 +68,8 @@ pub(crate) async fn follow(
             Some(shared.list.changes().to_be_bytes().to_vec().into())
         })
     });
-    let (mut saved, mut is_failing) = (0, false);
+    let mut saved = 0;
+    let mut is_failing = false;
     loop {
         if let Some(id) = first_token.take().filter(|id| id.expires > unix_now()) {
             let added = credentials::apply(node.db(), Change::AddToken(record_of(&id)), unix_now());
@@ -79,7 +80,8 @@ pub(crate) async fn follow(
         }
         let changes = revocations.list.changes();
         if changes != saved {
-            let (list, file) = (revocations.list.clone(), file.clone());
+            let list = revocations.list.clone();
+            let file = file.clone();
             match tokio::task::spawn_blocking(move || list.save(&file)).await {
                 Ok(Ok(())) => (saved, is_failing) = (changes, false),
                 Ok(Err(why)) if !std::mem::replace(&mut is_failing, true) => {

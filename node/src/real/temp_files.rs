@@ -44,7 +44,8 @@ impl TempStorage for Directory {
     fn create(&self) -> io::Result<Box<dyn RawFile>> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
         let number = self.created.fetch_add(1, Ordering::Relaxed);
-        let (path, slot) = (self.path.join(number.to_string()), &self.slots[number % OPEN_FILES]);
+        let path = self.path.join(number.to_string());
+        let slot = &self.slots[number % OPEN_FILES];
         let _open = slot.lock().unwrap_or_else(PoisonError::into_inner);
         File::create(&path)?;
         Ok(Box::new(DiskFile { path, slot: Arc::clone(slot) }))

@@ -35,7 +35,8 @@ impl Slot {
     pub(super) fn end(&self) -> bool {
         let mut waiting = self.waiting();
         waiting.ended = true;
-        let (call, caller) = (waiting.call.take(), waiting.caller.take());
+        let call = waiting.call.take();
+        let caller = waiting.caller.take();
         drop(waiting);
         let is_dropped = call.is_some();
         // Drop outside the lock: the destructor may access the scope or this slot.
@@ -67,7 +68,8 @@ impl Call {
                 return None;
             }
             state.next_id += 1;
-            let (id, slot) = (state.next_id, Arc::new(Slot::default()));
+            let id = state.next_id;
+            let slot = Arc::new(Slot::default());
             state.calls.insert(id, slot.clone());
             self.entered = Some((id, slot));
         }
@@ -181,7 +183,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_end_of_the_scope_drops_calls_and_wakes_their_callers() {
-        let (scope, alive) = (scope(), Arc::new(()));
+        let scope = scope();
+        let alive = Arc::new(());
         let waiting = tokio::spawn(scope.enter(endless(&alive)));
         let mut idle = scope.enter(endless(&alive));
         assert!(futures::poll!(&mut idle).is_pending());
@@ -198,7 +201,8 @@ mod tests {
 
     #[tokio::test]
     async fn dropping_the_caller_drops_the_call() {
-        let (scope, alive) = (scope(), Arc::new(()));
+        let scope = scope();
+        let alive = Arc::new(());
         let mut call = scope.enter(endless(&alive));
         assert!(futures::poll!(&mut call).is_pending());
         drop(call);
@@ -211,7 +215,8 @@ mod tests {
     #[tokio::test]
     async fn a_call_that_ends_its_own_scope_is_dropped_when_it_has_been_polled() {
         let scope = scope();
-        let (ender, alive) = (scope.clone(), Arc::new(()));
+        let ender = scope.clone();
+        let alive = Arc::new(());
         let inside = alive.clone();
         let call = async move {
             tokio::task::yield_now().await;

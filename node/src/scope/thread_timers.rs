@@ -48,7 +48,8 @@ impl Executor {
     /// Fires timers until the task is woken.
     fn park(&self) {
         loop {
-            let (now, mut timers) = (Instant::now(), self.timers());
+            let now = Instant::now();
+            let mut timers = self.timers();
             let due = timers.waiting.first_entry().filter(|first| first.key().0 <= now);
             let due = due.map(|first| first.remove());
             let next = timers.waiting.keys().next().map(|(deadline, _)| *deadline);
@@ -68,7 +69,8 @@ pub(super) fn run(runtime: &Handle, task: impl Future<Output = ()>) {
     let (is_woken, timers) = Default::default();
     let executor = Arc::new(Executor { thread: thread::current(), is_woken, timers });
     CURRENT.set(Some(executor.clone()));
-    let (mut task, waker) = (pin!(task), Waker::from(executor.clone()));
+    let mut task = pin!(task);
+    let waker = Waker::from(executor.clone());
     let mut cx = Context::from_waker(&waker);
     // `block_on` supplies tokio's context, and the budget that makes a busy task yield.
     while runtime.block_on(async { task.as_mut().poll(&mut cx).is_pending() }) {

@@ -11,7 +11,8 @@ const POLL: Duration = Duration::from_micros(500);
 /// Waits for the node's leases, and ends the claims of its earlier processes. Does nothing on a node
 /// of a larger cluster.
 pub(crate) async fn prepare(node: &Node) {
-    let (clock, store) = (&node.env().clock, node.store());
+    let clock = &node.env().clock;
+    let store = node.store();
     let begun = clock.monotonic();
     while clock.alone_since().is_some() && store.failure().is_none() {
         if store.held_ranges().len() == store.descriptors().len() {

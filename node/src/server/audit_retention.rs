@@ -41,7 +41,8 @@ fn for_each_event(
     mut visit: impl FnMut(Share, &str) -> io::Result<()>,
 ) -> io::Result<()> {
     for path in paths.into_iter().filter(|path| path.exists()) {
-        let (mut reader, mut line) = (BufReader::new(File::open(path)?), Vec::new());
+        let mut reader = BufReader::new(File::open(path)?);
+        let mut line = Vec::new();
         while reader.read_until(b'\n', &mut line)? > 0 {
             // A crash may have left an incomplete line.
             if let Some(text) = str::from_utf8(&line).ok().filter(|text| text.ends_with("}\n")) {

@@ -45,7 +45,8 @@ pub(crate) async fn track_addresses(
     node.store().scrub_with(move || scrubbed.upgrade()?.lock().expect("lock poisoned").repair());
     let tls = connector.as_ref();
     let own = node.env().node_id;
-    let (mut revision, mut turn) = (0, 0);
+    let mut revision = 0;
+    let mut turn = 0;
     let mut advertised_by: BTreeSet<NodeId> = BTreeSet::new();
     loop {
         let before = membership.clone();

@@ -119,7 +119,8 @@ pub struct RangeOptions {
 
 impl Default for RangeOptions {
     fn default() -> Self {
-        let (garbage_age, placement) = (GarbageConfig::default().age, Policy::default());
+        let garbage_age = GarbageConfig::default().age;
+        let placement = Policy::default();
         RangeOptions {
             range_bytes_max: None,
             range_requests_max: None,
@@ -137,17 +138,20 @@ impl RangeOptions {
         let RangeOptions { range_bytes_max, range_requests_max, .. } = *self;
         let mut store = StoreConfig::recommended();
         if let Some(bytes) = range_bytes_max {
-            (store.range_bytes_max, store.segments_max) = (bytes, 1);
+            store.range_bytes_max = bytes;
+            store.segments_max = 1;
         }
         if let Some(rate) = range_requests_max {
-            (store.range_requests_max, store.load_split) = (rate, LoadSplit::Always);
+            store.range_requests_max = rate;
+            store.load_split = LoadSplit::Always;
         }
         let garbage = GarbageConfig::with_age(self.garbage_age);
         let mut txn = txn::db::Config::default();
         txn.memory.column_bytes = self.engine.caches.columns;
         txn.memory.cleanup_answer_period = Duration::from_millis(30);
         let cores = crate::real::machine::cores();
-        (txn.memory.scan_tasks, txn.memory.shards) = (cores.clamp(2, 8), cores);
+        txn.memory.scan_tasks = cores.clamp(2, 8);
+        txn.memory.shards = cores;
         NodeConfig {
             txn,
             garbage,
@@ -226,7 +230,8 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         let connector = tls.as_ref().map(NodeTls::connector);
         let Ports { sql: sql_address, rpc: mut listens } =
             options.ports.unwrap_or(Ports { sql: NO_PORT, rpc: NO_PORT });
-        let (mut rpc, mut held) = (None, None);
+        let mut rpc = None;
+        let mut held = None;
         if options.ports.is_some() {
             listens = rpc.insert(bind(listens).await?).local_addr()?;
             // Reserve the port before joining, so the cluster does not admit a node that cannot
@@ -492,8 +497,8 @@ pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
             _ => bind(any_port(sql_address)).await?,
         };
         let store = lock.store().clone();
-        let (place, mut config) =
-            ((id, membership.clone(), BTreeSet::new()), range_options.config());
+        let place = (id, membership.clone(), BTreeSet::new());
+        let mut config = range_options.config();
         config.own.locality = locality(id.0);
         let prepare = async |node: &Node| sessions(node, &store);
         let process = start(
@@ -525,7 +530,8 @@ fn membership_of(
         let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
         let member = |file: &StoreFile| Member::at(nowhere.into(), file.store_id());
         let members = files.iter().map(|(id, file)| (*id, member(file))).collect();
-        let (joined, version) = (BTreeMap::new(), Binary::current().supported.newest());
+        let joined = BTreeMap::new();
+        let version = Binary::current().supported.newest();
         return Ok(Membership { cluster_id: rng.next_u64().max(1), members, joined, version });
     };
     if known.members.len() != files.len() {

@@ -58,8 +58,8 @@ pub(super) async fn refuse_if_used(node: &Node, lost: &[KeySpan]) -> Result<(), 
 }
 
 async fn read_catalog(node: &Node) -> Result<SalvagedCatalog, String> {
-    let (mut catalog, mut txn) =
-        (SalvagedCatalog::default(), node.db().begin(TxnOptions::default()));
+    let mut catalog = SalvagedCatalog::default();
+    let mut txn = node.db().begin(TxnOptions::default());
     let mut rest = sql::row::prefix_span(&[SYSTEM_PREFIX]);
     loop {
         let page = txn.scan(rest.start, rest.end.clone(), PAGE_KEYS).await;

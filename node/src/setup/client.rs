@@ -65,7 +65,8 @@ pub async fn init(address: Address, tls: Option<&Connector>) -> Result<Membershi
             }
             _ => InitError::Refused(status.message().to_owned()),
         })?;
-    let (begun, members) = (Instant::now(), tls.map(Connector::for_members));
+    let begun = Instant::now();
+    let members = tls.map(Connector::for_members);
     for address in membership.addresses().into_values() {
         while !probe(address, members.as_ref()).await.is_ok_and(|reply| reply.serving) {
             if begun.elapsed() > SERVING_TIMEOUT {

@@ -152,7 +152,8 @@ impl StoreFile {
     }
 
     fn replace(&mut self, state: StoreState) -> io::Result<()> {
-        let (path, new) = (self.directory.join(NAME), self.directory.join("meridian.store.new"));
+        let path = self.directory.join(NAME);
+        let new = self.directory.join("meridian.store.new");
         // Another user's process may have left this file behind.
         let _ = fs::remove_file(&new);
         let mut file = File::create(&new)?;

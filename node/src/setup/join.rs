@@ -126,7 +126,8 @@ fn check(
         return Err(SetupError::Refused(what));
     }
     let offset_ms = MAX_OFFSET.as_millis() as u64;
-    let (first, last) = (asked_ms.start() - offset_ms, asked_ms.end() + offset_ms);
+    let first = asked_ms.start() - offset_ms;
+    let last = asked_ms.end() + offset_ms;
     if !(first..=last).contains(&reply.clock_ms) {
         let off = reply.clock_ms.abs_diff(*asked_ms.end());
         let what = format!(

@@ -41,7 +41,8 @@ impl SetupListener {
         loop {
             let permit = self.permits.clone().acquire_owned().await.expect("it is never closed");
             let io = guard::accept(&listener).await;
-            let (server, tls) = (server.clone(), self.tls.clone());
+            let server = server.clone();
+            let tls = self.tls.clone();
             let task = async move {
                 if let Err(error) = serve_connection(io, server, tls).await {
                     tracing::debug!(%error, "connection ended");
@@ -65,7 +66,8 @@ async fn serve_connection(
     server: SetupServer<impl Setup>,
     tls: Option<Arc<NodeTls>>,
 ) -> std::io::Result<()> {
-    let (connection, requests) = (Connection::default(), Arc::new(Notify::new()));
+    let connection = Connection::default();
+    let requests = Arc::new(Notify::new());
     let arrived = requests.clone();
     let served = connection.serve(io, tls.as_deref(), move |request| {
         arrived.notify_one();

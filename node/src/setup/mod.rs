@@ -191,7 +191,8 @@ impl Membership {
         let without_proxies = |members: &BTreeMap<NodeId, Member>| {
             members.iter().map(|(id, m)| (*id, Member::at(m.advertised, m.store_id))).collect()
         };
-        let (members, joined) = (without_proxies(&self.members), without_proxies(&self.joined));
+        let members = without_proxies(&self.members);
+        let joined = without_proxies(&self.joined);
         Membership { cluster_id: self.cluster_id, members, joined, version: self.version }
     }
 
@@ -213,7 +214,8 @@ impl Membership {
             };
             members.iter().map(member).collect()
         };
-        let (members, joined) = (list(&self.members), list(&self.joined));
+        let members = list(&self.members);
+        let joined = list(&self.joined);
         proto::Membership { cluster_id: self.cluster_id, members, joined, version: self.version.0 }
     }
 
@@ -235,7 +237,8 @@ impl Membership {
             }
             Some(members)
         };
-        let (members, joined) = (list(message.members)?, list(message.joined)?);
+        let members = list(message.members)?;
+        let joined = list(message.joined)?;
         let version = ClusterVersion::from_field(message.version);
         let is_whole = message.cluster_id != 0 && !members.is_empty();
         is_whole.then_some(Membership { cluster_id: message.cluster_id, members, joined, version })

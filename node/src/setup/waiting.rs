@@ -47,7 +47,8 @@ pub async fn wait_for_membership(
     let connector = tls.as_ref().map(NodeTls::connector);
     join.insert(address);
     let (found, mut founded) = mpsc::channel(1);
-    let (join, store_id) = (Arc::new(join), file.store_id());
+    let join = Arc::new(join);
+    let store_id = file.store_id();
     let handler = Service {
         address,
         join: join.clone(),

@@ -92,7 +92,8 @@ impl CallLink {
             return Err(RpcError::NotSent);
         }
         table.next_id += 1;
-        let (id, is_urgent) = (table.next_id, request.is_urgent());
+        let id = table.next_id;
+        let is_urgent = request.is_urgent();
         table.pending.insert(id, Pending { frame: None, answer: sender });
         // The receiver runs a frame's requests in one task, which a hosted statement could block.
         let is_alone = is_urgent || matches!(request.body, Some(RequestBody::Report(_)));
@@ -103,7 +104,8 @@ impl CallLink {
             table.gathered.push(call);
             drop(table);
             // Every caller does this, so that none waits for the poll of another thread.
-            let (link, shared) = (self.clone(), shared.clone());
+            let link = self.clone();
+            let shared = shared.clone();
             after_poll::run(move || {
                 let mut table = link.table();
                 let calls = std::mem::take(&mut table.gathered);

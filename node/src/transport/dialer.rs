@@ -83,7 +83,8 @@ impl Dialer {
     async fn link<U: LinkHandler>(&mut self, user: &U) -> Result<(), LinkError> {
         let mut link = self.open(self.purpose, user.bytes_max()).await?;
         link.start(self.shared.scope_for(self.purpose));
-        (self.failures, self.refusals) = (0, 0);
+        self.failures = 0;
+        self.refusals = 0;
         user.opened(link.writer.clone());
         self.shared.links_opened.fetch_add(1, Ordering::Relaxed);
         // Notify the user on every exit path.
@@ -99,7 +100,8 @@ impl Dialer {
 
     /// Connects to the peer and performs the handshake.
     async fn open(&mut self, purpose: Purpose, bytes_max: usize) -> Result<Link, LinkError> {
-        let (shared, peer) = (&self.shared, self.peer);
+        let shared = &self.shared;
+        let peer = self.peer;
         let address = *self.address.borrow_and_update();
         let (link, opened) = dial(shared, peer, address, purpose, bytes_max).await?;
         shared.check_opened(peer, opened)?;
@@ -157,7 +159,8 @@ pub async fn open_link(
 ) -> Result<(Link, Opened), LinkError> {
     let (connection, client) = shared.handshake(Connection::client(io)).await?;
     let (writer, chunks) = FrameWriter::new(connection.driver(), bytes_max);
-    let (header, hello) = (shared.header(peer), shared.hello(peer));
+    let header = shared.header(peer);
+    let hello = shared.hello(peer);
     let opening = encode(&Opening { header, hello, purpose: purpose.into() });
     writer.queue(opening).expect("an empty queue accepts any frame");
     // HTTP/2 requires an authority, which the peer ignores.

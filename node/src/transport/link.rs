@@ -116,8 +116,11 @@ async fn keep_alive(
     let (clock, mut silence) = (shared.clock(), Duration::ZERO);
     let is_relaxed = matches!(purpose, Purpose::Raft | Purpose::Bulk);
     let silence_max = if is_relaxed { MAX_SILENCE + KEEPALIVE } else { MAX_SILENCE };
-    let (mut queued, mut was_used, mut omits) = (writer.queued(), false, true);
-    let (mut pulse, mut peers_pause) = (Pulse::default(), Duration::ZERO);
+    let mut queued = writer.queued();
+    let mut was_used = false;
+    let mut omits = true;
+    let mut pulse = Pulse::default();
+    let mut peers_pause = Duration::ZERO;
     while silence < silence_max + peers_pause {
         if shared.is_revoked(peer) {
             clock.sleep(REMOVAL_GRACE).await;
@@ -126,7 +129,8 @@ async fn keep_alive(
         if let Err(why) = shared.check_not_revoked(serial) {
             return why;
         }
-        let (start, left) = (Instant::now(), silence_max + peers_pause - silence);
+        let start = Instant::now();
+        let left = silence_max + peers_pause - silence;
         let wait = if left < KEEPALIVE { clock.sleep(left) } else { clock.pace(KEEPALIVE) };
         wait.await;
         let signs = received.take();

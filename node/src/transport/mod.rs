@@ -114,7 +114,9 @@ impl TransportConfig {
     /// A configuration with an empty address book.
     pub fn new(cluster_id: ClusterId, node_id: NodeId) -> Self {
         let addresses = BTreeMap::new();
-        let (address, membership, work) = (None, None, None);
+        let address = None;
+        let membership = None;
+        let work = None;
         let side_connections = FileBudget::default().side_connections;
         TransportConfig {
             cluster_id,
@@ -268,7 +270,8 @@ impl RealTransport {
         for lane in raft.lanes() {
             scope.spawn("transport.raft", Box::pin(dialer(Purpose::Raft).run(lane)));
         }
-        let (calls, bulk) = (calls::CallLink::default(), calls::CallLink::default());
+        let calls = calls::CallLink::default();
+        let bulk = calls::CallLink::default();
         // Run on the sessions' runtime to avoid a thread switch per call.
         self.shared
             .work

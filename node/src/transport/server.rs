@@ -46,7 +46,8 @@ pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener, access: Ac
     loop {
         let Ok(permit) = greetings.clone().acquire_owned().await else { return };
         let io = guard::accept(&listener).await;
-        let (scope, acceptor) = (acceptor.shared.scope.clone(), acceptor.clone());
+        let scope = acceptor.shared.scope.clone();
+        let acceptor = acceptor.clone();
         let greet = async move {
             if let Err(why) = acceptor.greet(io).await {
                 tracing::debug!(%why, "connection ended");
@@ -167,7 +168,8 @@ impl Acceptor {
         // The link moves to the executor's threads, so that requests need not change threads.
         let serve = async move {
             link.start(&executor.scope);
-            let (header, hello) = (self.shared.header(peer), self.shared.hello(peer));
+            let header = self.shared.header(peer);
+            let hello = self.shared.hello(peer);
             let _ = link.writer.send(encode(&Opened { header, hello, ..Opened::default() }));
             let why = match purpose {
                 Purpose::Raft => self.deliver_raft(peer, link).await,
@@ -276,7 +278,8 @@ impl Acceptor {
         let permit = u32::try_from(places)
             .ok()
             .and_then(|places| executor.places.clone().try_acquire_many_owned(places).ok());
-        let (shared, frame_writer) = (self.shared.clone(), frame_writer.clone());
+        let shared = self.shared.clone();
+        let frame_writer = frame_writer.clone();
         let serve = async move {
             let mut reply = Reply { id, outcome: Outcome::Refused.into(), response: None };
             // Hold the permit until the reply is queued.
@@ -285,7 +288,8 @@ impl Acceptor {
                 _served = Some(permit);
                 reply = answer(id, inbound.serve(peer, request).await);
             }
-            let (header, replies) = (shared.header(peer), vec![reply]);
+            let header = shared.header(peer);
+            let replies = vec![reply];
             let frame = encode(&Frame { header, replies, ..Frame::default() });
             // If the link has closed, the caller detects that itself.
             if frame_writer.queue_when_ready(frame).await {

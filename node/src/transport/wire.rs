@@ -27,7 +27,8 @@ impl Shared {
         let clock = self.clock().now().raw();
         let ClockReading { steady_ms, jump_ms, lead_ms, course, lead_course } =
             self.clock().reading_for(peer);
-        let (version, from) = (PROTOCOL, self.node_id.0);
+        let version = PROTOCOL;
+        let from = self.node_id.0;
         let Stamp { run, progress, .. } =
             self.slot.with_store(StoreHandle::stamp).unwrap_or_default();
         Some(Header {
@@ -231,7 +232,9 @@ impl std::fmt::Display for ClusterId {
 /// Divides messages into frames, in order: at most a mebibyte each, unless one message alone is
 /// larger.
 pub(super) fn divide(messages: Vec<RaftMessage>) -> Vec<Vec<RaftMessage>> {
-    let (mut frames, mut frame, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut frames = Vec::new();
+    let mut frame = Vec::new();
+    let mut bytes = 0;
     for message in messages {
         // Tag and length of a field.
         let message_bytes = message.encoded_len() + 8;

@@ -74,9 +74,13 @@ pub(super) enum NotQueued {
 impl FrameWriter {
     /// Creates a queue of up to `bytes_max` bytes, and the stream that drains it.
     pub(super) fn new(driver: Driver, bytes_max: usize) -> (Arc<Self>, BoxStream<'static, Chunk>) {
-        let (state, room, batch_begun) = (Mutex::default(), Notify::new(), Notify::new());
+        let state = Mutex::default();
+        let room = Notify::new();
+        let batch_begun = Notify::new();
         let writer = Arc::new(FrameWriter { state, bytes_max, room, batch_begun, driver });
-        let (queue, mut frame, mut checksum) = (writer.clone(), Bytes::new(), Checksum::default());
+        let queue = writer.clone();
+        let mut frame = Bytes::new();
+        let mut checksum = Checksum::default();
         let chunks = futures::stream::poll_fn(move |cx| {
             if frame.is_empty() {
                 let Some(next) = ready!(queue.poll_frame(cx)) else { return Poll::Ready(None) };

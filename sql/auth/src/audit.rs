@@ -185,7 +185,8 @@ impl AuditLog {
         outcome: &[(&'static str, &str)],
     ) {
         let text = redact::compacted(text, MAX_VALUE_BYTES);
-        let (mut rest, mut parts) = (&*text, Vec::new());
+        let mut rest = &*text;
+        let mut parts = Vec::new();
         while !rest.is_empty() {
             let (part, after) = rest.split_at(rest.floor_char_boundary(MAX_VALUE_BYTES));
             parts.push(part);

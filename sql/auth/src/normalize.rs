@@ -30,7 +30,10 @@ fn number_len(text: &[u8]) -> usize {
 }
 
 fn split<'t>(text: &'t str, visit: &mut dyn FnMut(Piece<'t>)) {
-    let (mut end, mut number_end, mut previous, mut in_by_list) = (0, 0, "", false);
+    let mut end = 0;
+    let mut number_end = 0;
+    let mut previous = "";
+    let mut in_by_list = false;
     for (kind, token) in tokens(text) {
         let start = end;
         end += token.len();
@@ -51,7 +54,8 @@ fn split<'t>(text: &'t str, visit: &mut dyn FnMut(Piece<'t>)) {
         if previous == "$" && length > 0 {
             visit(Piece::Parameter(token));
         } else if kind == Kind::Literal || length > 0 && !is_position {
-            (number_end, previous) = (digits + length, "");
+            number_end = digits + length;
+            previous = "";
             visit(Piece::Literal);
             continue;
         } else if token != "$" {
@@ -85,7 +89,9 @@ pub fn query_id(statement: &str) -> i64 {
 /// Like [`query_id`], but of the inner statement if this one is an EXPLAIN.
 pub fn planned_query_id(statement: &str) -> i64 {
     const OPTIONS: &[&str] = &["explain", "analyze", "analyse", "verbose"];
-    let (mut start, mut previous, mut in_options) = (0, "", false);
+    let mut start = 0;
+    let mut previous = "";
+    let mut in_options = false;
     for (kind, token) in tokens(statement) {
         if !matches!(kind, Kind::Space | Kind::Comment) {
             in_options |= token == "(" && is_any(previous, &["explain"]);

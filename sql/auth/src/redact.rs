@@ -20,7 +20,8 @@ pub(crate) enum Kind {
 /// Returns whether SQL text may contain a role's password or verifier, or a backup's secret.
 pub fn may_contain_password(text: &str) -> bool {
     // This pass also reads the words inside literals, which covers dynamic SQL.
-    let (mut previous, mut names_role) = ("", false);
+    let mut previous = "";
+    let mut names_role = false;
     for word in text.split(|c| !is_word(c)).filter(|word| !word.is_empty()) {
         if names_role && is_any(word, &["password", "identified"]) {
             return true;
@@ -29,7 +30,8 @@ pub fn may_contain_password(text: &str) -> bool {
         previous = word;
     }
     // This pass skips comments, and finds statements in which one of the keywords is misspelled.
-    let (mut previous, mut in_options) = ("", false);
+    let mut previous = "";
+    let mut in_options = false;
     for (kind, token) in tokens(text) {
         match kind {
             Kind::Space | Kind::Comment => continue,
@@ -55,7 +57,9 @@ fn may_contain_backup_secret(text: &str) -> bool {
         &["encryption_passphrase", "aws_secret_access_key", "aws_session_token"];
     const PUBLIC: &[&str] =
         &["full_after", "protect_for", "older_than", "new_db_name", "into_db", "new_table_name"];
-    let (mut previous, mut in_backup, mut has_location) = (";", false, false);
+    let mut previous = ";";
+    let mut in_backup = false;
+    let mut has_location = false;
     for (kind, token) in tokens(text) {
         match kind {
             Kind::Space | Kind::Comment => continue,
@@ -101,7 +105,8 @@ pub fn compacted(text: &str, max_bytes: usize) -> Cow<'_, str> {
     if text.len() <= max_bytes {
         return text.into();
     }
-    let (mut compacted, mut previous) = (String::new(), Kind::Space);
+    let mut compacted = String::new();
+    let mut previous = Kind::Space;
     for (kind, token) in tokens(text) {
         // The first character is kept as it is, because it may end a comment.
         if kind != Kind::Space || previous != Kind::Space || !token.is_ascii() {
@@ -113,7 +118,8 @@ pub fn compacted(text: &str, max_bytes: usize) -> Cow<'_, str> {
 }
 
 fn masked(text: &str) -> String {
-    let (mut masked, mut previous) = (String::new(), "");
+    let mut masked = String::new();
+    let mut previous = "";
     for (kind, token) in tokens(text) {
         masked.push_str(match kind {
             Kind::Literal if !is_any(previous, &["until"]) => "'********'",
@@ -189,7 +195,8 @@ pub(crate) fn tokens(mut rest: &str) -> impl Iterator<Item = (Kind, &str)> {
 
 /// Returns the end of the quoted token whose opening quote is at `open`.
 fn quoted_end(text: &str, open: usize, has_escapes: bool) -> Option<usize> {
-    let (bytes, mut at) = (text.as_bytes(), open + 1);
+    let bytes = text.as_bytes();
+    let mut at = open + 1;
     let quote = bytes[open];
     loop {
         at += match *bytes.get(at)? {
@@ -202,7 +209,8 @@ fn quoted_end(text: &str, open: usize, has_escapes: bool) -> Option<usize> {
 }
 
 fn comment_end(text: &[u8]) -> Option<usize> {
-    let (mut depth, mut at) = (1, 2);
+    let mut depth = 1;
+    let mut at = 2;
     while depth > 0 {
         (depth, at) = match text.get(at..at + 2)? {
             b"/*" => (depth + 1, at + 2),

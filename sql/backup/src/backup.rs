@@ -74,16 +74,19 @@ impl Output {
         if writer.count == 0 {
             return;
         }
-        let (repository, cipher) = (self.repository.clone(), self.cipher);
+        let repository = self.repository.clone();
+        let cipher = self.cipher;
         let mut file = File { number: repository.env.rng.next_u64(), ..File::default() };
         let path = file.path(&self.header.id);
         self.uploads.push_back(task::spawn(&self.repository.env, async move {
             // Compressing a file cannot yield.
             repository.env.tasks.hand_over();
             let bytes = writer.encode(&repository.env, &cipher, &path);
-            (file.bytes, file.checksum) = (bytes.len() as u64, checksum(&bytes).to_vec());
+            file.bytes = bytes.len() as u64;
+            file.checksum = checksum(&bytes).to_vec();
             file.entries = writer.count;
-            (file.first_key, file.last_key) = (writer.first_key, writer.last_key);
+            file.first_key = writer.first_key;
+            file.last_key = writer.last_key;
             repository.put(&path, bytes).await.map(|()| file)
         }));
     }
@@ -119,7 +122,8 @@ impl Output {
     async fn checkpoint(&mut self, state: &mut JobState<'_>, next: Option<Bytes>) -> SqlResult<()> {
         self.end_file();
         self.wait_for_uploads(0).await?;
-        let (done, mut txn) = (std::mem::take(&mut self.done), state.begin_checkpoint().await?);
+        let done = std::mem::take(&mut self.done);
+        let mut txn = state.begin_checkpoint().await?;
         state.put_files(&mut txn, &done)?;
         let entries = done.files.iter().map(|file| file.entries).sum();
         state.job.progress.bytes += done.raw_bytes;
@@ -131,7 +135,8 @@ impl Output {
 
 /// Writes the remaining data files. An incremental backup whose history is gone becomes a full one.
 pub(crate) async fn transfer(state: &mut JobState<'_>) -> SqlResult<()> {
-    let (job, header) = ((state.engine, state.job.clone()), state.header()?.clone());
+    let job = (state.engine, state.job.clone());
+    let header = state.header()?.clone();
     let work = Box::pin(export(state));
     // The changes that an increment holds are unknown until it has read them.
     let result = match header.ancestors.is_empty() {
@@ -154,7 +159,8 @@ fn fingerprint(state: &JobState<'_>) -> Bytes {
 }
 
 async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
-    let (engine, mut output) = (state.engine, new_output(state, None, Retries::Long)?);
+    let engine = state.engine;
+    let mut output = new_output(state, None, Retries::Long)?;
     let team = Team::new(&engine.db, &engine.env);
     loop {
         let spans = spans::resumed(&output.header.spans, state.job.progress.next.as_ref());
@@ -221,7 +227,8 @@ pub(crate) async fn help(state: &JobState<'_>, helper: &Helper) -> SqlResult<()>
 }
 
 fn new_output(state: &JobState<'_>, part: Option<&Part>, retries: Retries) -> SqlResult<Output> {
-    let (header, tuning) = (state.header()?.clone(), tuning(state.engine));
+    let header = state.header()?.clone();
+    let tuning = tuning(state.engine);
     let is_full = header.ancestors.is_empty();
     Ok(Output {
         repository: state.repository(retries)?,
@@ -273,7 +280,8 @@ async fn copy(
 
 /// Writes the manifest of the backup whose data files are complete.
 pub(crate) async fn write_manifest(state: &JobState<'_>, txn: &mut TxnHandle) -> SqlResult<()> {
-    let (header, repository) = (state.header()?, state.repository(Retries::Long)?);
+    let header = state.header()?;
+    let repository = state.repository(Retries::Long)?;
     let env = &state.engine.env;
     let mut list = state.take_files(txn).await?;
     // Another runner that has ended the job has also deleted the list.
@@ -319,9 +327,11 @@ async fn spans_of_next(engine: &SqlEngine, header: &Header) -> SqlResult<Vec<Ran
 
 /// Expires old backups, and makes the finished one the base of the next incremental one.
 pub(crate) async fn complete(state: &JobState<'_>, txn: &mut TxnHandle) -> SqlResult<()> {
-    let (header, repository) = (state.header()?, state.repository(Retries::Long)?);
+    let header = state.header()?;
+    let repository = state.repository(Retries::Long)?;
     if let Some(keep) = state.plan.keep {
-        let (rule, mut problems) = ((keep, None), Vec::new());
+        let rule = (keep, None);
+        let mut problems = Vec::new();
         let scope = Some(&header.scope);
         let expired =
             maintenance::expire(state.engine, &repository, scope, rule, &mut problems).await;
@@ -332,7 +342,8 @@ pub(crate) async fn complete(state: &JobState<'_>, txn: &mut TxnHandle) -> SqlRe
     let key = chain_key(&repository, &header.scope);
     match state.plan.protect_ms.map(Duration::from_millis) {
         Some(time) => {
-            let (spans, end) = (spans_of_next(state.engine, header).await?, header.end());
+            let spans = spans_of_next(state.engine, header).await?;
+            let end = header.end();
             garbage::protect_spans(txn, &key, &spans, end, end.saturating_add(time))
         }
         None => garbage::release(txn, &key),

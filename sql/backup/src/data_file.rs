@@ -29,7 +29,8 @@ impl Writer {
     /// Appends a version. A snapshot's versions have the timestamp zero.
     pub(crate) fn push(&mut self, key: &[u8], ts: u64, value: Option<&[u8]>) {
         let shared = key.iter().zip(&self.last_key).take_while(|(a, b)| a == b).count();
-        let (suffix, value_code) = (&key[shared..], value.map_or(0, |value| value.len() + 1));
+        let suffix = &key[shared..];
+        let value_code = value.map_or(0, |value| value.len() + 1);
         for number in [shared as u64, suffix.len() as u64, value_code as u64, ts] {
             encode_varint(number, &mut self.entries);
         }
@@ -95,7 +96,9 @@ impl Reader {
     fn read_entry(&mut self) -> Option<()> {
         let mut rest = &self.entries[self.offset..];
         let mut length = || usize::try_from(decode_varint(&mut rest).ok()?).ok();
-        let (shared, suffix, value_code) = (length()?, length()?, length()?);
+        let shared = length()?;
+        let suffix = length()?;
+        let value_code = length()?;
         self.ts = decode_varint(&mut rest).ok()?;
         let (suffix, rest) = rest.split_at_checked(suffix).filter(|_| shared <= self.key.len())?;
         self.key.truncate(shared);

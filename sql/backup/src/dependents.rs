@@ -29,7 +29,8 @@ pub(crate) fn describe_all(
     chosen: &BTreeSet<TableId>,
     restored: &Descriptors,
 ) -> SqlResult<Vec<String>> {
-    let (mut found, mut candidates) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut candidates = Vec::new();
     for object in all.values().filter(|object| !restored.contains_key(&object.id)) {
         let mut rest = object.clone();
         if let Some(table) = rest.relation_mut() {
@@ -88,7 +89,8 @@ pub(crate) fn describe_detached(
             let child = then.family.children.iter().find(|child| child.table == table.id);
             let bound =
                 then.family.partitioning.as_ref().zip(child.and_then(|it| it.bound.as_ref()));
-            let (name, of) = (quoted(table), quoted(parent));
+            let name = quoted(table);
+            let of = quoted(parent);
             let statement = match bound {
                 Some((by, bound)) => {
                     format!("ALTER TABLE {of} ATTACH PARTITION {name} {}", bound_text(by, bound))
@@ -162,6 +164,7 @@ fn options(table: &TableDescriptor, key: &ForeignKeyDescriptor) -> String {
         Deferral::Allowed => " DEFERRABLE",
         Deferral::Initially => " DEFERRABLE INITIALLY DEFERRED",
     };
-    let (on_update, on_delete) = (key.on_update.keyword(), key.on_delete.keyword());
+    let on_update = key.on_update.keyword();
+    let on_delete = key.on_delete.keyword();
     format!("{matching} ON UPDATE {on_update} ON DELETE {on_delete}{set}{deferral}")
 }

@@ -39,7 +39,8 @@ impl Derivation {
         let rounds = NonZeroU32::new(self.iterations).filter(|n| n.get() <= MAX_ITERATIONS);
         let rounds = rounds.ok_or_else(|| refused("the backup has invalid key parameters"))?;
         env.tasks.hand_over();
-        let (mut key, passphrase) = ([0; 32], passphrase.as_bytes());
+        let mut key = [0; 32];
+        let passphrase = passphrase.as_bytes();
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, &self.salt, passphrase, &mut key);
         Ok(Cipher(Some(key)))
     }

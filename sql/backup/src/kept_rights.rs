@@ -68,7 +68,8 @@ pub(crate) async fn check(
             return lost(&format!("create {}", name_in_errors(object)));
         }
     }
-    let (then, now) = (image.contents(id)?.descriptors, Contents::read(txn, id).await?.descriptors);
+    let then = image.contents(id)?.descriptors;
+    let now = Contents::read(txn, id).await?.descriptors;
     let rewriter = &placement.rewriter;
     let used = BTreeSet::from_iter(rewriter.seen.iter().map(|old| rewriter.mapped(*old)));
     for (old, new) in then.values().filter_map(|old| Some((old, now.get(&old.id)?))) {

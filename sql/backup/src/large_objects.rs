@@ -52,8 +52,8 @@ pub(crate) async fn prepare(
     for database in &mut plan.databases {
         let [from, mut to] = [database.source, database.target]
             .map(|id| span(DatabaseId(id), LARGE_OBJECT_HEADERS, None));
-        let (mut scan, mut roles) =
-            (source.scan(spans::merged(vec![from])).await?, BTreeSet::new());
+        let mut scan = source.scan(spans::merged(vec![from])).await?;
+        let mut roles = BTreeSet::new();
         while let Some(page) = scan.next_page().await? {
             for (_, value) in page.iter() {
                 let rights = Header::decode(value)?.rights;
@@ -186,7 +186,8 @@ async fn write_batch(
     objects: &[Object],
     chunks: &mut Chunks,
 ) -> SqlResult<()> {
-    let (from, to) = (DatabaseId(database.source), DatabaseId(database.target));
+    let from = DatabaseId(database.source);
+    let to = DatabaseId(database.target);
     let header_key = |database, oid| span(database, LARGE_OBJECT_HEADERS, Some(oid)).start;
     let mut txn = state.engine.db.begin(TxnOptions::default());
     let keys = Vec::from_iter(objects.iter().map(|(oid, _)| header_key(to, *oid)));
@@ -194,12 +195,14 @@ async fn write_batch(
     if let Some(at) = present.iter().position(Option::is_some) {
         // A checkpoint with an unknown outcome may have written it.
         state.lock_job(&mut txn).await?;
-        let (oid, name) = (objects[at].0, &database.name);
+        let oid = objects[at].0;
+        let name = &database.name;
         let text = format!("large object {oid} already exists in database \"{name}\"");
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)
             .hint("A session or another restore has created it. Restore under another name."));
     }
-    let (mut entries, mut next) = (objects.len() as u64, Vec::new());
+    let mut entries = objects.len() as u64;
+    let mut next = Vec::new();
     for ((oid, header), key) in objects.iter().zip(keys) {
         txn.put(key, restored(header.clone(), rewriter, mark(plan))).or_sql()?;
         let [old, new] = [from, to].map(|id| span(id, LARGE_OBJECT_PAGES, Some(*oid)));

@@ -44,9 +44,11 @@ struct LastVersions {
 
 impl LastVersions {
     async fn read(source: &Source<'_>, database: DatabaseId, to: Timestamp) -> SqlResult<Self> {
-        let (engine, span) = (source.engine, image::descriptor_span(database));
+        let engine = source.engine;
+        let span = image::descriptor_span(database);
         let feed = engine.db.subscribe(span, source.at, FeedOptions::default());
-        let (mut history, mut last) = (History::new(feed, to), LastVersions::default());
+        let mut history = History::new(feed, to);
+        let mut last = LastVersions::default();
         while let Some(page) = history.next_page().await.or_sql()? {
             for stored in page.iter().filter_map(|change| change.value.as_ref()) {
                 let version = codec::decode_table(stored)?;
@@ -83,7 +85,8 @@ pub(crate) async fn apply(
             && all.get(id).is_some_and(|it| it.is_relation() && it.sequence().is_none())
     };
     for old in all.values() {
-        let (mut new, latest) = (old.clone(), last.descriptors.get(&old.id));
+        let mut new = old.clone();
+        let latest = last.descriptors.get(&old.id);
         let mut rights = old.rights.clone();
         if let Some(latest) = latest {
             restrict_rights(&mut rights, old, latest, &last.routines);
@@ -107,7 +110,8 @@ pub(crate) async fn apply(
                 && let Some(new) = new.relation_mut()
             {
                 restrictions.policies.insert(old.id);
-                (new.row_security, is_changed) = (security, true);
+                new.row_security = security;
+                is_changed = true;
             }
         }
         // A trigger without a creator counts as a superuser's, which a job runs with its own rights.
@@ -117,7 +121,8 @@ pub(crate) async fn apply(
             && let Some(table) = new.relation_mut()
         {
             for trigger in table.triggers.iter_mut().filter(|it| it.creator.is_none()) {
-                (trigger.creator, is_changed) = (Some(owner), true);
+                trigger.creator = Some(owner);
+                is_changed = true;
             }
         }
         if is_changed {

@@ -73,7 +73,8 @@ pub(crate) fn adopt(table: &mut TableDescriptor, locale: &DatabaseLocale) -> Sql
     let is_alike =
         table.locale.orders_like(locale) && table.locale.case_rules() == locale.case_rules();
     if !is_alike && let Some(part) = dependent_part(table, locale) {
-        let (name, own) = (&table.name, &table.locale);
+        let name = &table.name;
+        let own = &table.locale;
         let text = format!(
             "cannot restore table \"{name}\" into a database with the locale \"{locale}\": {part} may depend on the locale \"{own}\""
         );

@@ -84,6 +84,7 @@ fn parse_s3(text: &str) -> SqlResult<S3Location> {
                 .hint("Give AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AUTH=instance."));
         }
     };
-    let (bucket, prefix) = (bucket.to_owned(), normalized(&decoded(prefix)?)?);
+    let bucket = bucket.to_owned();
+    let prefix = normalized(&decoded(prefix)?)?;
     Ok(S3Location { bucket, prefix, endpoint, region, credentials })
 }

@@ -44,7 +44,8 @@ impl Identity {
     fn of(object: &Descriptor) -> Option<Identity> {
         let is_table = object.object_kind() == ObjectKind::Table;
         let table = object.relation().filter(|table| is_table && !table.is_temporary())?;
-        let (schema, name) = (table.schema.clone(), table.name.clone());
+        let schema = table.schema.clone();
+        let name = table.name.clone();
         Some(Identity { id: table.id, schema, name, owner: table.rights.own.owner })
     }
 }
@@ -81,8 +82,8 @@ async fn between(
     to: Timestamp,
 ) -> SqlResult<Vec<Loss>> {
     let engine = cx.session.engine;
-    let (descriptors, marks) =
-        (image::descriptor_span(engine.database), commit_mark::span(engine.database));
+    let descriptors = image::descriptor_span(engine.database);
+    let marks = commit_mark::span(engine.database);
     let catalog_age = garbage_age(engine, &descriptors.start);
     let loss = |table: Identity, is_drop, commit: Timestamp| {
         let rows = row::table_span(engine.database.place(table.id));
@@ -97,7 +98,8 @@ async fn between(
     let mut history = History::new(feed.with_old_values(), to);
     // Each table's identity before each change of its descriptor. These precede all marks.
     let mut earlier = BTreeMap::new();
-    let (mut losses, mut held) = (Vec::new(), cx.memory().reserve());
+    let mut losses = Vec::new();
+    let mut held = cx.memory().reserve();
     while let Some(page) = history.next_page().await.or_sql()? {
         for change in page {
             let commit = Timestamp::from_raw(change.ts);

@@ -39,7 +39,8 @@ pub(crate) fn gaps(manifests: &[Manifest]) -> Vec<SqlError> {
     let headers = || manifests.iter().map(|manifest| &manifest.header);
     let increments = headers().filter(|header| !header.ancestors.is_empty());
     let continuous: BTreeSet<_> = increments.map(|header| header.scope.describe()).collect();
-    let (mut reached, mut gaps) = (BTreeMap::new(), Vec::new());
+    let mut reached = BTreeMap::new();
+    let mut gaps = Vec::new();
     for header in headers() {
         let targets = header.scope.describe();
         if let Some(from) = reached.insert(targets.clone(), header.end())
@@ -47,7 +48,8 @@ pub(crate) fn gaps(manifests: &[Manifest]) -> Vec<SqlError> {
             && from < header.end()
             && continuous.contains(&targets)
         {
-            let (from, to) = (utc(from), utc(header.end()));
+            let from = utc(from);
+            let to = utc(header.end());
             gaps.push(notice(format!(
                 "no backup of {targets} covers the time from {from} to {to}"
             )));
@@ -100,11 +102,13 @@ pub(crate) async fn expire(
     (keep, older_than): (u64, Option<Duration>),
     warnings: &mut Vec<SqlError>,
 ) -> SqlResult<Vec<Manifest>> {
-    let (now, in_use) = (engine.env.clock.now(), state::backups_in_use(engine).await?);
+    let now = engine.env.clock.now();
+    let in_use = state::backups_in_use(engine).await?;
     let mut spared: BTreeSet<String> = in_use.iter().map(|used| used.chain().to_owned()).collect();
     let mut manifests = list(repository, warnings).await?;
     manifests.retain(|manifest| only.is_none_or(|scope| *scope == manifest.header.scope));
-    let (mut visited, mut ranks) = (BTreeSet::new(), BTreeMap::new());
+    let mut visited = BTreeSet::new();
+    let mut ranks = BTreeMap::new();
     for Manifest { header, .. } in manifests.iter().rev() {
         if !visited.insert(header.chain().to_owned()) {
             continue;

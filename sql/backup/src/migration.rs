@@ -34,7 +34,8 @@ pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
         let mut rest = span(database, LARGE_OBJECT_PAGES, None);
         while !rest.is_empty() {
             let mut txn = state.engine.db.begin(TxnOptions::default());
-            let (mut current, mut is_orphan) = (None, false);
+            let mut current = None;
+            let mut is_orphan = false;
             for row in next_page(&mut txn, &mut rest).await? {
                 let (_, oid) = last_number(last_number(&row.key)?.0)?;
                 if current.replace(oid) != Some(oid) {

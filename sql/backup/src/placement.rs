@@ -94,13 +94,16 @@ impl Placement {
     ) -> SqlResult<Placement> {
         let ids = plan.numbering().pairs().into_iter().collect();
         let mut common = Rewriter { ids, keeps_ids: plan.keeps_ids(), ..Rewriter::default() };
-        let (old_roles, mut shared_sequences) = (image.roles()?, Vec::new());
+        let old_roles = image.roles()?;
+        let mut shared_sequences = Vec::new();
         let role_ids = BTreeSet::from_iter(old_roles.roles.iter().map(|role| role.oid));
         let mut schedules =
             ScheduleMerge::new(txn, image, plan, [old_roles.clone(), roles.clone()]);
         let mut roles = RoleMerge::new(plan, old_roles, roles, &mut common);
-        let (sources, shared) = (image.databases()?, image.contents(SHARED)?.comments);
-        let (mut databases, is_whole) = (Vec::new(), plan.tables.is_empty());
+        let sources = image.databases()?;
+        let shared = image.contents(SHARED)?.comments;
+        let mut databases = Vec::new();
+        let is_whole = plan.tables.is_empty();
         for target in &plan.databases {
             let from = sources.iter().find(|database| database.id.0 == target.source);
             let from = from.ok_or_else(|| refused("the database did not exist at that time"))?;
@@ -108,7 +111,8 @@ impl Placement {
                 Some(database) => (database, Contents::read(txn, DatabaseId(target.target)).await?),
                 None => (new_database(plan, target, from), Contents::default()),
             };
-            let (mut source, numbering) = (image.contents(from.id)?, plan.numbering_of(target));
+            let mut source = image.contents(from.id)?;
+            let numbering = plan.numbering_of(target);
             let mut own = plan.is_numbered_apart(target).then(|| {
                 let roles = role_ids.iter().filter_map(|id| Some((*id, *common.ids.get(id)?)));
                 Rewriter { ids: roles.chain(numbering.pairs()).collect(), ..Rewriter::default() }
@@ -191,7 +195,8 @@ impl Placement {
         }
         let roles = roles.finish(&mut common)?;
         check_numbered(&common, plan.numbering())?;
-        let (schedules, settings) = (schedules.finish(), new_settings(txn, image).await?);
+        let schedules = schedules.finish();
+        let settings = new_settings(txn, image).await?;
         Ok(Placement { databases, roles, rewriter: common, schedules, settings, shared_sequences })
     }
 
@@ -242,7 +247,8 @@ impl Placement {
     ) -> SqlResult<Vec<SqlError>> {
         let mut warnings = Vec::new();
         for placed in &self.databases {
-            let (name, homes) = (&placed.database.name, regions::homes(placed.originals.values()));
+            let name = &placed.database.name;
+            let homes = regions::homes(placed.originals.values());
             let mut config = placed.regions.clone();
             match &config {
                 // Any role may copy a database, so a copy never moves the system ranges.
@@ -466,7 +472,8 @@ fn reuse(
         match (old, new) {
             (UserType::Enum(old), UserType::Enum(new)) => rewriter.enums.extend([(old.oid(), new)]),
             (UserType::Domain(old), UserType::Domain(new)) => {
-                let (old, new) = (old.get(), new.get());
+                let old = old.get();
+                let new = new.get();
                 let checks = old.checks.iter().zip(new.checks.iter());
                 rewriter.ids.extend(checks.map(|(old, new)| (old.oid, new.oid)));
             }
@@ -497,7 +504,8 @@ fn reuse(
     for (old, new) in pairs {
         let is_compatible = match (old.user_type(), new.user_type()) {
             (Some(UserType::Enum(old)), Some(UserType::Enum(new))) => {
-                let (old, new) = (old.get(), new.get());
+                let old = old.get();
+                let new = new.get();
                 let is_hashed = hashed.clone().any(|part| part.ty.holds(old.oid));
                 old.labels.iter().all(|a| {
                     let same = new.labels.iter().find(|b| a.place == b.place && a.text == b.text);
@@ -531,7 +539,8 @@ fn renumbered(
     attachments.retain(|attachment| descriptors.contains_key(&attachment.owner));
     attachments.iter_mut().for_each(|attachment| attachment.renumber(|oid| rewriter.mapped(oid)));
     let mut new = Contents { schemas, lacks_public, attachments, ..Contents::default() };
-    let (seen_before, mut checks) = (std::mem::take(&mut rewriter.seen), Vec::new());
+    let seen_before = std::mem::take(&mut rewriter.seen);
+    let mut checks = Vec::new();
     for mut table in descriptors.into_values() {
         let old = check_oids(&table);
         rewriter.descriptor(&mut table)?;

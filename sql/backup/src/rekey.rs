@@ -111,8 +111,8 @@ impl<'t> Rekeyer<'t> {
             for catalog in CATALOGS {
                 let [source, target] = [database.source, database.target]
                     .map(|id| large_object::span(DatabaseId(id), catalog, None));
-                let (target, has_headers) =
-                    (target.start.to_vec(), catalog == LARGE_OBJECT_HEADERS);
+                let target = target.start.to_vec();
+                let has_headers = catalog == LARGE_OBJECT_HEADERS;
                 mappings.push(Mapping { source, target, rewritten: None, has_headers });
             }
         }
@@ -134,7 +134,8 @@ impl<'t> Rekeyer<'t> {
             }
             if !change.columns.is_empty() || change.reordered.is_some() {
                 let source = row::index_span(old.place(), old.primary_id());
-                let (target, rewritten) = (row::table_prefix(new.place()), Some(change));
+                let target = row::table_prefix(new.place());
+                let rewritten = Some(change);
                 mappings.push(Mapping { source, target, rewritten, has_headers: false });
             }
         }
@@ -149,7 +150,10 @@ impl<'t> Rekeyer<'t> {
         source: &Source<'_>,
     ) -> SqlResult<Rows> {
         const GROUP_BYTES: usize = 16 << 20;
-        let (mut loaders, mut ranges, mut count, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
+        let mut loaders = Vec::new();
+        let mut ranges = Vec::new();
+        let mut count = 0;
+        let mut bytes = 0;
         for (key, value) in page.iter() {
             if row::is_partial(value)
                 && let Some(mapping) = self.mappings.iter().rfind(|it| it.source.end[..] > *key)
@@ -172,7 +176,8 @@ impl<'t> Rekeyer<'t> {
         if ranges.is_empty() {
             return Ok(rows);
         }
-        let (mut scan, mut chunks) = (source.scan(spans::merged(ranges)).await?, Chunks::new());
+        let mut scan = source.scan(spans::merged(ranges)).await?;
+        let mut chunks = Chunks::new();
         while let Some(page) = scan.next_page().await? {
             chunks.extend(page.to_vec().into_iter().map(|it| (it.key, it.value)));
         }
@@ -189,7 +194,8 @@ impl<'t> Rekeyer<'t> {
         page: &Rows,
         mut emit: impl FnMut(&[u8], &[u8]) -> SqlResult<()>,
     ) -> SqlResult<()> {
-        let (mut new_key, mut derived) = (Vec::new(), Vec::new());
+        let mut new_key = Vec::new();
+        let mut derived = Vec::new();
         for (key, value) in page.iter() {
             while self.mappings.pop_if(|mapping| mapping.source.end[..] <= *key).is_some() {}
             let Some(Mapping { source, target, rewritten, has_headers }) = self.mappings.last()

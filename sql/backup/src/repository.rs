@@ -71,7 +71,8 @@ impl Repository {
         send: impl Fn() -> Request<'a, T>,
     ) -> Result<T, StoreError> {
         let clock = &self.env.clock;
-        let (begun, mut pause) = (clock.monotonic(), Duration::from_millis(50));
+        let begun = clock.monotonic();
+        let mut pause = Duration::from_millis(50);
         loop {
             let result = send().await;
             self.limit.observe(&result);
@@ -150,7 +151,8 @@ impl Repository {
     /// a restore does not silently fall back to an older one.
     pub(crate) async fn backups(&self) -> SqlResult<Vec<String>> {
         // In this order, a backup that starts or ends meanwhile is not taken for a damaged one.
-        let (with_data, pending) = (self.ids_in("data").await?, self.ids_in("pending").await?);
+        let with_data = self.ids_in("data").await?;
+        let pending = self.ids_in("pending").await?;
         let mut ids = self.ids_in("manifests").await?;
         for id in with_data.difference(&pending) {
             if !ids.contains(id) && !self.data_files(id).await?.is_empty() {
@@ -186,7 +188,8 @@ impl Repository {
 
     /// Returns a backup's ancestors and itself, and checks that they leave no gap.
     pub(crate) async fn chain(&self, id: &str) -> SqlResult<Vec<Manifest>> {
-        let (last, mut chain) = (self.manifest(id).await?, Vec::new());
+        let last = self.manifest(id).await?;
+        let mut chain = Vec::new();
         for ancestor in &last.header.ancestors {
             chain.push(self.manifest(ancestor).await?);
         }

@@ -84,7 +84,8 @@ pub(crate) async fn prepare(
     let ((image, restrictions), db) =
         (restricted_image(source, plan).await?, &cx.session.engine.db);
     let roles = roles_now(db).await?.unwrap_or_default();
-    let (mut txn, existing_roles) = (db.begin(TxnOptions::default()), roles.roles.len());
+    let mut txn = db.begin(TxnOptions::default());
+    let existing_roles = roles.roles.len();
     // A node of release 0.3.0 may take the job over, and reads this too.
     plan.has_version_4 = true;
     if let Some(role) = cx.current_role.bound.as_ref().filter(|_| plan.copy.is_some()) {
@@ -152,8 +153,10 @@ pub(crate) async fn prepare(
             (plan.databases[at].old_ids, plan.databases[at].first_id) = (old, first);
             preview.apart.push((at, objects, rewriter));
         } else {
-            (plan.old_ids, plan.first_id) = (old, first);
-            (preview.restored, preview.rewriter) = (objects, rewriter);
+            plan.old_ids = old;
+            plan.first_id = first;
+            preview.restored = objects;
+            preview.rewriter = rewriter;
         }
     }
     Ok(preview)

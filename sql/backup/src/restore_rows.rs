@@ -40,7 +40,8 @@ pub(crate) async fn source<'e>(
     plan: &RestorePlan,
     retries: Retries,
 ) -> SqlResult<Source<'e>> {
-    let (engine, at) = (state.engine, Timestamp::from_raw(plan.at));
+    let engine = state.engine;
+    let at = Timestamp::from_raw(plan.at);
     let Some(header) = &state.plan.header else { return Ok(Source::cluster(engine, at).await) };
     let repository = state.repository(retries)?;
     Source::backup(engine, repository, state.access.cipher(), &header.id, at).await
@@ -106,7 +107,8 @@ impl Loader<'_> {
         counter: &mut Counter,
         mut state: Option<&mut JobState<'_>>,
     ) -> SqlResult<Totals> {
-        let (engine, placement) = (self.source.engine, self.placement);
+        let engine = self.source.engine;
+        let placement = self.placement;
         let mut ingester = engine.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
         ingester.set_source_ts(self.source_ts);
         if has_own_range {
@@ -218,7 +220,8 @@ pub(crate) async fn transfer(
 ) -> SqlResult<()> {
     // The runner must not wait long for a node that has lost access to the store.
     let retries = if helper.is_some() { Retries::Short } else { Retries::Long };
-    let (engine, source) = (state.engine, source(state, plan, retries).await?);
+    let engine = state.engine;
+    let source = source(state, plan, retries).await?;
     let (image, _) = restricted_image(&source, plan).await?;
     let roles = roles_now(&engine.db).await?.unwrap_or_default();
     // Late writes of a helper or a replaced runner must not undo changes made after the publication.
@@ -230,7 +233,8 @@ pub(crate) async fn transfer(
     let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
     check_format(plan, &placement)?;
     let team = Team::new(&engine.db, &engine.env);
-    let (large_part, job) = (u64::MAX, state.job.clone());
+    let large_part = u64::MAX;
+    let job = state.job.clone();
     let mut loader =
         Loader { source: &source, placement: &placement, plan, source_ts, large_part, job };
     if let Some((team, (_, first))) = team.as_ref().zip(placement.tables().first()) {

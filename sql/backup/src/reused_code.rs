@@ -33,7 +33,8 @@ fn referenced(text: &str) -> Vec<Code> {
 
 /// Returns the code that a quoted body may use, which is all that has one of its words as a name.
 fn named(all: &Descriptors, body: &str) -> Vec<Code> {
-    let (body, mut found) = (body.to_lowercase(), Vec::new());
+    let body = body.to_lowercase();
+    let mut found = Vec::new();
     let is_letter = |sign: char| sign.is_alphanumeric() || sign == '_';
     for object in all.values().filter(|it| it.is_routine_group() || it.search_object().is_some()) {
         let name = name_in_errors(object).to_lowercase();
@@ -153,7 +154,8 @@ pub(crate) fn check(
                 let new =
                     existing.values().find(|it| (&it.schema, &it.name) == (&old.schema, &old.name));
                 if new.is_some_and(|new| !is_alike((all, old), (existing, new), routine)) {
-                    let (kind, name) = (noun(old), name_in_errors(old));
+                    let kind = noun(old);
+                    let name = name_in_errors(old);
                     return Err(refused(format!(
                         "{part} of table \"{}\" was computed with another definition of {kind} {}.{name}",
                         table.name, old.schema

@@ -58,7 +58,8 @@ impl<'p> RoleMerge<'p> {
         has_schema: impl Fn(&str) -> bool,
         rewriter: &mut Rewriter,
     ) {
-        let (source, before) = (self.source.seen_from(from), self.target.seen_from(to));
+        let source = self.source.seen_from(from);
+        let before = self.target.seen_from(to);
         let mut after = before.clone();
         for (name, mut rights) in source.schemas.into_iter().filter(|(name, _)| has_schema(name)) {
             // Its privileges may have been revoked before it was dropped.
@@ -90,10 +91,15 @@ impl<'p> RoleMerge<'p> {
         if after == before {
             return;
         }
-        let (schemas, database, defaults) = (after.schemas, after.database, after.defaults);
-        let (languages, target) = (after.languages, &mut self.target);
+        let schemas = after.schemas;
+        let database = after.database;
+        let defaults = after.defaults;
+        let languages = after.languages;
+        let target = &mut self.target;
         if target.here == to.id {
-            (target.schemas, target.database, target.defaults) = (schemas, database, defaults);
+            target.schemas = schemas;
+            target.database = database;
+            target.defaults = defaults;
             target.languages = languages;
         } else {
             target

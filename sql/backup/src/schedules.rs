@@ -133,7 +133,8 @@ impl<'a> ScheduleMerge<'a> {
             }
         }
         if !names.is_empty() {
-            let (database, names) = (quoted_identifier(&target.name), listed(&names));
+            let database = quoted_identifier(&target.name);
+            let names = listed(&names);
             let text =
                 format!("row-level TTL is paused for tables in database {database}: {names}");
             let hint = "Find their schedules with SHOW SCHEDULES, and use RESUME SCHEDULE.";

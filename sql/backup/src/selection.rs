@@ -136,7 +136,8 @@ pub(crate) fn isolate(all: &mut Descriptors, chosen: &BTreeSet<TableId>, emptied
         // A referenced table recorded only the parent of a detached partition's key.
         for &(parent, oid, from) in &new_references {
             if let Some(mut key) = table.references.iter().find(|key| key.oid == parent).cloned() {
-                (key.oid, key.table) = (oid, from);
+                key.oid = oid;
+                key.table = from;
                 table.references.push(key);
             }
         }

@@ -37,11 +37,15 @@ async fn later_positions(source: &Source<'_>, spans: Vec<Span>) -> SqlResult<Vec
     if spans.is_empty() {
         return Ok(Vec::new());
     }
-    let (db, present) = (&source.engine.db, snapshot_time(source.engine, None).await?);
+    let db = &source.engine.db;
+    let present = snapshot_time(source.engine, None).await?;
     let mut past = db.begin(TxnOptions::default());
     past.look_back(source.at).or_sql()?;
-    let (mut image, mut seen, mut moved) = (Image::default(), BTreeSet::new(), BTreeSet::new());
-    let (ranges, mut resolved) = (spans.iter().map(Span::range).collect(), source.at);
+    let mut image = Image::default();
+    let mut seen = BTreeSet::new();
+    let mut moved = BTreeSet::new();
+    let ranges = spans.iter().map(Span::range).collect();
+    let mut resolved = source.at;
     let mut feed = db.subscribe_spans(ranges, resolved, FeedOptions::default());
     while resolved < present {
         let batch = feed.catch_up(present).await.or_sql()?;

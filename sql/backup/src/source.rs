@@ -234,7 +234,9 @@ impl Layer {
             while self.downloads.len() <= self.read_ahead
                 && let Some(file) = self.files.pop_front()
             {
-                let (from, cipher, id) = (self.repository.clone(), self.cipher, self.id.clone());
+                let from = self.repository.clone();
+                let cipher = self.cipher;
+                let id = self.id.clone();
                 self.downloads.push_back(task::spawn(&self.repository.env, async move {
                     Reader::decode(&from.read(&id, &file).await?, &cipher, file.path(&id))
                 }));
@@ -268,10 +270,13 @@ impl Merge {
         if self.heads.is_empty() {
             return Ok(None);
         }
-        let (mut page, mut visits, mut bytes) = (RowsBuilder::default(), 0, 0);
+        let mut page = RowsBuilder::default();
+        let mut visits = 0;
+        let mut bytes = 0;
         let mut is_full = false;
         while !is_full && let Some((mut head, index)) = self.heads.pop_first() {
-            let (layer, rival) = (&mut self.layers[index], self.heads.first());
+            let layer = &mut self.layers[index];
+            let rival = self.heads.first();
             loop {
                 let version = &layer.reader;
                 if version.ts <= self.at {

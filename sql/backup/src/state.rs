@@ -327,7 +327,8 @@ impl<'e> JobState<'e> {
     pub(crate) fn put_job(&self, txn: &mut TxnHandle) -> SqlResult<()> {
         if let Some(ts) = self.plan.oldest_read() {
             let until = self.engine.env.clock.now().saturating_add(PROTECTION);
-            let (owner, spans) = (key(PLAN, self.job.id), self.plan.read_spans());
+            let owner = key(PLAN, self.job.id);
+            let spans = self.plan.read_spans();
             garbage::protect_spans(txn, &owner, &spans, ts, until).or_sql()?;
         }
         jobs::put(txn, &Job { modified: self.engine.now(), ..self.job.clone() }).or_sql()
@@ -365,8 +366,10 @@ impl<'e> JobState<'e> {
         };
         self.plan.header = Some(full);
         let progress = &mut self.job.progress;
-        (progress.rows, progress.bytes) = (0, 0);
-        (progress.is_through, progress.next) = (false, Some(Bytes::new()));
+        progress.rows = 0;
+        progress.bytes = 0;
+        progress.is_through = false;
+        progress.next = Some(Bytes::new());
         self.put_plan(txn)
     }
 
@@ -394,7 +397,8 @@ impl<'e> JobState<'e> {
     ) -> SqlResult<()> {
         let progress = &mut self.job.progress;
         progress.rows += rows;
-        (progress.is_through, progress.next) = (next.is_none(), next);
+        progress.is_through = next.is_none();
+        progress.next = next;
         self.put_job(&mut txn)?;
         Box::pin(txn.commit()).await.or_sql()?;
         self.last_checkpoint = self.engine.env.clock.monotonic();
@@ -429,7 +433,8 @@ impl<'e> JobState<'e> {
 
     /// Deletes the records of files, and returns the files in key order.
     pub(crate) async fn take_files(&self, txn: &mut TxnHandle) -> SqlResult<FileList> {
-        let (span, mut all) = (prefix_span(&key(FILES, self.job.id)), FileList::default());
+        let span = prefix_span(&key(FILES, self.job.id));
+        let mut all = FileList::default();
         for row in txn.scan(span.start, span.end, u32::MAX as usize).await.or_sql()? {
             all.files.extend(codec::decode::<FileList>(&row.value)?.files);
             txn.delete(row.key).or_sql()?;

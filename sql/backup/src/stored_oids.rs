@@ -201,7 +201,8 @@ fn partition_watches<'t>(
     parent: &'t TableDescriptor,
     oids: &Renumbering<'_>,
 ) -> Vec<Watch<'t>> {
-    let (mut watches, fault) = (Vec::new(), Fault::Partition(parent));
+    let mut watches = Vec::new();
+    let fault = Fault::Partition(parent);
     let Some(by) = &parent.family.partitioning else { return watches };
     for (at, part) in by.key.iter().enumerate() {
         let name = match &part.of {
@@ -262,7 +263,8 @@ impl<'t> Watched<'t> {
         stored: &[u8],
         found: &mut Vec<Finding<'t>>,
     ) -> SqlResult<()> {
-        let (table, mut loaded) = (self.table, None);
+        let table = self.table;
+        let mut loaded = None;
         let ids = |watches: &[Watch<'_>]| -> Vec<ColumnId> {
             watches.iter().map(|watch| watch.column.id).collect()
         };
@@ -274,7 +276,8 @@ impl<'t> Watched<'t> {
             });
             let loader = Loader::new(table, Some(&ids(&self.watches)));
             let ranges = loader.keys(stored)?.into_iter().map(|key| key.clone()..row::after(&key));
-            let (ranges, mut chunks) = (spans::merged(ranges.collect()), Chunks::new());
+            let ranges = spans::merged(ranges.collect());
+            let mut chunks = Chunks::new();
             if !ranges.is_empty() {
                 let mut scan = source.scan(ranges).await?;
                 while let Some(page) = scan.next_page().await? {
@@ -315,7 +318,8 @@ async fn search<'t>(
             true => vec![first.rows.start.clone()..last.rows.end.clone()],
             false => tables.iter().map(|it| it.rows.clone()).collect(),
         };
-        let (mut scan, mut needless) = (source.scan(spans::merged(ranges)).await?, 0);
+        let mut scan = source.scan(spans::merged(ranges)).await?;
+        let mut needless = 0;
         while let Some(page) = scan.next_page().await? {
             for (key, value) in page.iter() {
                 while let Some(passed) = tables.pop_front_if(|it| it.rows.end[..] <= *key) {
@@ -357,8 +361,8 @@ async fn large_objects(
 ) -> SqlResult<BTreeSet<u32>> {
     let databases = BTreeSet::from_iter(all.values().map(|object| object.database));
     let headers = databases.into_iter().map(|it| span(it, LARGE_OBJECT_HEADERS, None));
-    let (mut scan, mut oids) =
-        (source.scan(spans::merged(headers.collect())).await?, BTreeSet::new());
+    let mut scan = source.scan(spans::merged(headers.collect())).await?;
+    let mut oids = BTreeSet::new();
     while let Some(page) = scan.next_page().await? {
         for (key, _) in page.iter() {
             let (_, oid) = last_number(key)?;
@@ -394,7 +398,8 @@ pub(crate) async fn check(
         oids.large_objects = large_objects(source, (all, rewriter)).await?;
     }
     let found = Box::pin(search((source, &oids), tables.into(), is_whole)).await?;
-    let (mut treatment, mut kept) = (Treatment::default(), Vec::new());
+    let mut treatment = Treatment::default();
+    let mut kept = Vec::new();
     for finding in &found {
         match finding.fault {
             Fault::Number => kept.push(finding.column_name()),

@@ -197,7 +197,8 @@ impl Held {
         }
         for level in Level::ALL.into_iter().filter(|level| *level <= taken.level) {
             let uses = self.uses.entry(epoch_of(&taken.table, level)).or_default();
-            (uses.database, uses.end) = (taken.table.database, uses.end.max(taken.end));
+            uses.database = taken.table.database;
+            uses.end = uses.end.max(taken.end);
             uses.users.extend(uses.end);
         }
         let id = taken.table.place().cluster_id();
@@ -205,7 +206,8 @@ impl Held {
             _ if taken.shared.is_none() => return,
             Some(old) if old.table.version > taken.table.version => return,
             Some(old) if old.table.version == taken.table.version => {
-                (taken.table, taken.start) = (old.table.clone(), old.start);
+                taken.table = old.table.clone();
+                taken.start = old.start;
                 if taken.shared <= old.shared {
                     taken.end = taken.end.max(old.end);
                 }

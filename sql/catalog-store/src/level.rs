@@ -175,7 +175,8 @@ impl Level {
             column.tuning.clone_from(&new.tuning);
         }
         for (check, new) in expected.checks.iter_mut().zip(&new.checks) {
-            (check.validated, check.oid) = (new.validated, new.oid);
+            check.validated = new.validated;
+            check.oid = new.oid;
         }
         for (key, new) in expected.foreign_keys.iter_mut().zip(&new.foreign_keys) {
             key.validated = new.validated;

@@ -252,7 +252,8 @@ impl Turn {
 
 /// Deletes the keys of some spans, most of which are empty (NOTES-4).
 async fn delete_notes(leases: &Leases, spans: &[Range<Bytes>]) -> SqlResult<()> {
-    let (db, mut reader) = (leases.db(), snapshot(leases.db(), leases.env().clock.now()));
+    let db = leases.db();
+    let mut reader = snapshot(leases.db(), leases.env().clock.now());
     let first_rows = reader.scan_spans(spans, 1).await.or_sql()?;
     for (span, (rows, unread)) in spans.iter().zip(first_rows) {
         if rows.is_empty() && unread.is_none() {

@@ -217,7 +217,8 @@ pub async fn update_system(txn: &mut TxnHandle, nodes: &[Locality]) -> SqlResult
         system.survives_region = system.regions.len() >= 3;
         // Without the nodes for five voters, one voter in each of three regions also survives.
         let is_small = system.survives_region && system.obstacle(&system.primary, nodes).is_some();
-        (new.voters, new.regions) = (is_small.then_some(3), Some(system));
+        new.voters = is_small.then_some(3);
+        new.regions = Some(system);
     }
     edit(txn, system_span(), |rule| *rule = new).await
 }

@@ -255,7 +255,8 @@ pub async fn draw(
     }
     let draw = Draw { key: Place::new(id, definition).key(), count, label: Some(version) };
     Ok(stock::draw(txn, draw).await?.and_then(|drawn| {
-        let (state, count) = (before_stock(&drawn, definition)?, count.min(drawn.stock));
+        let state = before_stock(&drawn, definition)?;
+        let count = count.min(drawn.stock);
         let values = match count {
             0 => Block::EMPTY,
             _ => definition.take("", state, count).ok()?.0,

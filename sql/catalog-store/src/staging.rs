@@ -79,7 +79,8 @@ impl Staging {
             staged,
             may_be_published: AtomicBool::new(false),
         });
-        let (key, spans) = (keys::staging(StagingRow::Spans, owner), staging.spans());
+        let key = keys::staging(StagingRow::Spans, owner);
+        let spans = staging.spans();
         let created = staging.claim.create(key, codec::encode(&spans)).await;
         match created {
             // The caller's own transaction is not in doubt if this one is.
@@ -135,7 +136,8 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        let (leases, owner) = (self.leases.clone(), self.claim.owner);
+        let leases = self.leases.clone();
+        let owner = self.claim.owner;
         // A sweep may have discarded the spans while this node was still ingesting.
         let unpublished = (!*self.may_be_published.get_mut()).then(|| self.spans());
         let task = async move {
@@ -167,7 +169,8 @@ async fn unused_ids(
     table: &TableDescriptor,
     count: usize,
 ) -> Result<Vec<IndexId>, TxnError> {
-    let (mut ids, mut txn) = (Vec::new(), leases.db().begin(TxnOptions::default()));
+    let mut ids = Vec::new();
+    let mut txn = leases.db().begin(TxnOptions::default());
     while ids.len() < count {
         let id = IndexId(STAGED_IDS.start + leases.env().rng.below(STAGED_IDS.len() as u64) as u32);
         let span = row::index_span(table.place(), id);
@@ -191,7 +194,8 @@ async fn discard(
     known: Option<StagedSpans>,
 ) -> Result<(), TxnError> {
     let discarded = leases.db().run(TxnOptions::default(), |txn| {
-        let (leases, known) = (leases.clone(), known.clone());
+        let leases = leases.clone();
+        let known = known.clone();
         Box::pin(async move {
             let key = keys::staging(StagingRow::Spans, owner);
             let spans: StagedSpans =

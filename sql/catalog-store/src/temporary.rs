@@ -86,7 +86,8 @@ impl TemporarySchema {
         born: Timestamp,
         deadline: CommitDeadline,
     ) -> TemporarySchema {
-        let (name, held) = (format!("{TEMPORARY_PREFIX}{oid}").into(), Mutex::default());
+        let name = format!("{TEMPORARY_PREFIX}{oid}").into();
+        let held = Mutex::default();
         let leases = leases.clone();
         TemporarySchema { leases, database, name, oid, claim: None, deadline, born, held }
     }
@@ -198,8 +199,8 @@ async fn remove_some(
     }
     let name = format!("{TEMPORARY_PREFIX}{oid}");
     let found = relations(&mut txn, database, &name).await?;
-    let (mut schema_locks, mut catalog) =
-        (SchemaLocks::default(), TxnCatalog::new(leases.clone(), database));
+    let mut schema_locks = SchemaLocks::default();
+    let mut catalog = TxnCatalog::new(leases.clone(), database);
     for id in found.iter().take(BATCH_ROWS) {
         leave_permanent_parents(&mut catalog, &mut txn, &mut schema_locks, *id).await?;
         let table = catalog.begin_change(&mut txn, &mut schema_locks, *id).await?;

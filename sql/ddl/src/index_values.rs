@@ -169,7 +169,8 @@ async fn amendments(
 ) -> SqlResult<Vec<Amend>> {
     let places: Vec<usize> = columns.iter().filter_map(|id| table.position(*id)).collect();
     let is_empty = |row: &Row| places.iter().all(|at| row[*at].is_null());
-    let (mut entries, mut rows) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut rows = Vec::new();
     let stored = found.iter().map(|(_, value)| value.clone()).collect();
     let decoded = large::decode_rows(source, table, stored).await?;
     for ((key, value), row) in found.into_iter().zip(decoded) {
@@ -182,7 +183,8 @@ async fn amendments(
         return Ok(Vec::new());
     }
     let rows = computed::computed(cx, table, columns, &rows).await?.unwrap_or(rows);
-    let (stored, mut amends) = (table.layout.all_stored(columns), Vec::new());
+    let stored = table.layout.all_stored(columns);
+    let mut amends = Vec::new();
     // An absent column reads as NULL, so the rows outside a partial index stay as they are.
     for ((key, value), row) in entries.into_iter().zip(rows).filter(|(_, row)| !is_empty(row)) {
         let values: Vec<Datum> = places.iter().map(|at| row[*at].clone()).collect();

@@ -50,7 +50,8 @@ pub(crate) async fn stage(
     table: &TableDescriptor,
     replaced: Vec<IndexId>,
 ) -> SqlResult<(Arc<Staging>, BulkWriter)> {
-    let (engine, pool) = (cx.session.engine, cx.memory());
+    let engine = cx.session.engine;
+    let pool = cx.memory();
     let staging = Staging::begin(&engine.leases, table, replaced).await?;
     let writer = BulkWriter::new(&engine.db, staging.table.clone(), &staging.staged, pool);
     Ok((staging, writer))
@@ -75,7 +76,8 @@ async fn publish(
     staging: &Arc<Staging>,
     mut writer: BulkWriter,
 ) -> SqlResult<bool> {
-    let (open, interrupt) = (&mut *cx.open, cx.session.interrupt);
+    let open = &mut *cx.open;
+    let interrupt = cx.session.interrupt;
     let written = writer.finish(&mut open.txn, interrupt).await?;
     let ts = written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
     writer.verify(&cx.session.engine.env, ts, interrupt).await?;
@@ -111,7 +113,8 @@ pub(crate) async fn try_backfill(
     }
     let old = cx.follow_change(table.id).await?;
     let (staging, mut writer) = stage(cx, &old, vec![index.id]).await?;
-    let (mut pages, mut count) = (Pages::new(row::index_span(old.place(), old.primary_id())), 0);
+    let mut pages = Pages::new(row::index_span(old.place(), old.primary_id()));
+    let mut count = 0;
     let columns = KeyColumns::new(&staging.table, &staging.staged, old.primary_id());
     pages = pages.loading(columns.loader.clone());
     while let Some(page) = pages.next(&mut cx.open.txn).await? {
@@ -183,7 +186,8 @@ pub(crate) async fn rewrite(
     let (staging, mut writer) = stage(cx, new, replaced).await?;
     let mut planned = values.clone();
     let index_expressions = IndexExpressions::take(old, new, &mut planned);
-    let (mut scan, mut count) = (TableScan::new(old, planned, &cx.memory()), 0);
+    let mut scan = TableScan::new(old, planned, &cx.memory());
+    let mut count = 0;
     while !scan.is_done() {
         let batch = cx.next_rows(&mut scan, sql_exec::MAX_ROWS).await?;
         for row in index_expressions.complete(cx, batch).await? {

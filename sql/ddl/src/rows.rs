@@ -165,7 +165,8 @@ pub(crate) async fn check_constraint(
     let names: Vec<_> = ids().map(|id| quote(column_name(table, id))).collect();
     let is_set: Vec<_> = names.iter().map(|name| format!("{name} is not null")).collect();
     let is_set = if index.nulls_equal { "true".to_owned() } else { is_set.join(" and ") };
-    let (names, table_name) = (names.join(", "), quoted(table));
+    let names = names.join(", ");
+    let table_name = quoted(table);
     let text = format!("only {table_name} where {is_set} group by {names} having count(*) > 1");
     match cx.first_row(&names, &text).await? {
         Some(values) => Err(duplicated_key(table, index, &values)),
@@ -378,7 +379,8 @@ pub(crate) async fn check_no_nulls(
     if change::dry_run(cx.open, table.id).is_some() {
         return Ok(());
     }
-    let (target, column) = (quoted(table), quote(name));
+    let target = quoted(table);
+    let column = quote(name);
     // IS NULL would test each field of a composite value.
     let text = format!("only {target} where {column} is not distinct from null");
     if cx.first_row("1", &text).await?.is_none() { Ok(()) } else { Err(contains_null(table, name)) }

@@ -51,7 +51,8 @@ pub(crate) fn group_states(
     argument: Option<SqlType>,
 ) -> SqlResult<Box<dyn GroupStates>> {
     let general = General::new(function)?;
-    let (name, ty) = (&*function.name, argument.unwrap_or(SqlType::Unknown));
+    let name = &*function.name;
+    let ty = argument.unwrap_or(SqlType::Unknown);
     let is_mean = name == "avg";
     Ok(match (name, ty.form()) {
         ("count", _) => Box::new(Count(Vec::new())),
@@ -185,7 +186,8 @@ impl GroupStates for ExactSum {
             *count += 1;
             let before = Decimal { value: *value, scale: *scale };
             if let Some(sum) = decimals.get(row).and_then(|term| before.checked_add(term)) {
-                (*value, *scale) = (sum.value, sum.scale);
+                *value = sum.value;
+                *scale = sum.scale;
                 continue;
             }
             ctx.interrupt.spend(1)?;
@@ -301,7 +303,8 @@ impl GroupStates for Extreme {
             return self.general.add(args, groups, ctx);
         }
         let values = args.column(0).ok_or_else(wrong_type)?;
-        let (integers, decimals) = (column::integers(values), Decimals::of(values));
+        let integers = column::integers(values);
+        let decimals = Decimals::of(values);
         for (row, group) in valid_rows(values, groups) {
             let value = match &integers {
                 Some(integers) => Some(Decimal { value: integers[row].into(), scale: 0 }),
@@ -313,7 +316,8 @@ impl GroupStates for Extreme {
                     let best = self.finish(group, ctx)?;
                     self.general.add_row(group, &[best], ctx)?;
                 }
-                (self.best, self.is_general) = (Vec::new(), true);
+                self.best = Vec::new();
+                self.is_general = true;
                 // Adding the batch's earlier rows again does not change an extreme.
                 return self.general.add(args, groups, ctx);
             };

@@ -72,7 +72,8 @@ impl BatchPolicy {
 /// then alternate.
 fn shares_a_sequence(root: &Node) -> bool {
     // `None` stands for a sequence that is not a constant.
-    let (mut seen, mut pending) = (Vec::<Option<u32>>::new(), vec![root]);
+    let mut seen = Vec::<Option<u32>>::new();
+    let mut pending = vec![root];
     while let Some(node) = pending.pop() {
         let mut own = Vec::new();
         node.exprs(&mut |expr| {

@@ -171,7 +171,8 @@ impl ConstraintChanges {
     pub fn by_turn(&self) -> Vec<ConstraintChanges> {
         let mut parts = Vec::new();
         if self.has_spools() {
-            let (spooled, spooled_updates) = (self.spooled.clone(), self.spooled_updates.clone());
+            let spooled = self.spooled.clone();
+            let spooled_updates = self.spooled_updates.clone();
             parts.push(ConstraintChanges { spooled, spooled_updates, ..self.part(0..0) });
         }
         let mut start = 0;
@@ -575,7 +576,8 @@ impl ChangeLog {
         let places = columns.iter().filter_map(|id| table.position(*id));
         let types: Vec<_> = places.map(|at| table.columns[at].ty).collect();
         held.shrink(changes.iter().map(KeyChange::bytes).sum());
-        let (mut keys, mut updates) = (Vec::<Row>::new(), Vec::<Row>::new());
+        let mut keys = Vec::<Row>::new();
+        let mut updates = Vec::<Row>::new();
         for change in changes.drain(..) {
             match (change.old, change.new) {
                 (Some(old), Some(new)) => updates.push([&old[..], &new[..]].concat()),
@@ -583,7 +585,8 @@ impl ChangeLog {
             }
         }
         for (is_update, rows) in [(false, keys), (true, updates)] {
-            let (types, mut rows) = (types.repeat(1 + usize::from(is_update)), rows.into_iter());
+            let types = types.repeat(1 + usize::from(is_update));
+            let mut rows = rows.into_iter();
             while let Some(batch) = next_batch(&types, &mut rows, held.pool())? {
                 let spool = spools.entry((concern, is_update));
                 let spool = spool.or_insert_with(|| Spool::new(&types, held.pool()));
@@ -604,7 +607,9 @@ impl ChangeLog {
         if before.iter().any(Datum::is_null) || is_unchanged(&before, after.as_deref()) {
             return Ok(());
         }
-        let (side, oid, table) = (Side::Referenced, reference.oid, reference.table);
+        let side = Side::Referenced;
+        let oid = reference.oid;
+        let table = reference.table;
         self.note(
             AffectedConstraint { side, oid, table },
             (parent, &reference.columns[..]),

@@ -112,7 +112,8 @@ impl ColumnUses {
                 Carried::new()
             }
             Node::Project(project) => {
-                let (row, mut out) = (self.follow(&project.input), Carried::new());
+                let row = self.follow(&project.input);
+                let mut out = Carried::new();
                 for (at, expr) in project.exprs.iter().enumerate() {
                     // A write carries a partition's own columns in a record.
                     let parts = match expr {
@@ -133,7 +134,8 @@ impl ColumnUses {
                 out
             }
             Node::Join(join) => {
-                let (left, right) = (self.follow(&join.left), self.follow(&join.right));
+                let left = self.follow(&join.left);
+                let right = self.follow(&join.right);
                 for (own, other) in &join.equal {
                     self.note(own, 0, &left);
                     self.note(other, 0, &right);
@@ -141,7 +143,8 @@ impl ColumnUses {
                 self.pair(join.kind, &join.left, (left, right), join.condition.as_ref())
             }
             Node::Apply(apply) => {
-                let (outer, inner) = (self.follow(&apply.input), self.follow(&apply.inner));
+                let outer = self.follow(&apply.input);
+                let inner = self.follow(&apply.inner);
                 self.note_correlated(&apply.inner, 1, &outer);
                 self.pair(apply.kind, &apply.input, (outer, inner), apply.condition.as_ref())
             }
@@ -180,7 +183,8 @@ impl ColumnUses {
         (mut row, right): (Carried, Carried),
         condition: Option<&Expr>,
     ) -> Carried {
-        let (count, width) = (row.len(), left.types().len());
+        let count = row.len();
+        let width = left.types().len();
         row.extend(right.into_iter().map(|(slot, column)| (width + slot, column)));
         condition.into_iter().for_each(|condition| self.note(condition, 0, &row));
         if matches!(kind, JoinKind::Semi | JoinKind::Anti) {

@@ -49,7 +49,8 @@ impl Run<'_> {
     ) -> SqlResult<Bytes> {
         let uses = self.shared.column_uses.as_ref().filter(|_| row::is_partial(&stored));
         let Some(uses) = uses else { return Ok(stored) };
-        let (random, pool) = (self.ctx.eval.random, &self.shared.pool);
+        let random = self.ctx.eval.random;
+        let pool = &self.shared.pool;
         let state = self.shared.placeholders.get_or_insert_with(|| {
             let marker = format!("{:016x}{:016x}", random(), random());
             Box::new(Placeholders { marker, waiting: None, held: pool.reserve() })
@@ -81,7 +82,8 @@ impl Run<'_> {
         };
         let Some(batch) = state.waiting.take() else { return Ok(Vec::new()) };
         state.held.clear();
-        let (mut rows, mut places) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut places = Vec::new();
         let most = self.shared.demand.clamp(1, batch.len() as u64) as usize;
         while rows.len() < most && state.held.bytes() < FULL_BYTES {
             let row = batch.row(rows.len())?;

@@ -93,7 +93,8 @@ impl ExclusionCheck<'_> {
         commits_next: bool,
         txn: &mut TxnHandle,
     ) -> SqlResult<Option<Conflict>> {
-        let (probes, is_final) = (self.probes(keys)?, !Self::is_provisional(commits_next, txn));
+        let probes = self.probes(keys)?;
+        let is_final = !Self::is_provisional(commits_next, txn);
         if probes.is_empty() || probes.len() > MAX_LOCKED_PROBES {
             return self.find(&probes, None, is_final, txn).await;
         }
@@ -252,8 +253,10 @@ impl ExclusionCheck<'_> {
         pending: Option<&Pending>,
         txn: &mut TxnHandle,
     ) -> SqlResult<Option<Conflict>> {
-        let (mut spans, start) = (probe.spans(), probe.space.start.len());
-        let (mut listed, mut held) = (BTreeSet::new(), self.pool.reserve());
+        let mut spans = probe.spans();
+        let start = probe.space.start.len();
+        let mut listed = BTreeSet::new();
+        let mut held = self.pool.reserve();
         for span in &spans {
             for key in pending.iter().flat_map(|pending| pending.keys_in(span.clone())) {
                 listed.insert(RowKey::new(suffix(key, start)?));
@@ -275,7 +278,8 @@ impl ExclusionCheck<'_> {
             return Ok(None);
         }
         let keys: SqlResult<Vec<_>> = listed.iter().map(|key| key.in_table(self.table)).collect();
-        let (keys, columns) = (keys?, Vec::from_iter(self.index.key.iter().map(|(id, _)| *id)));
+        let keys = keys?;
+        let columns = Vec::from_iter(self.index.key.iter().map(|(id, _)| *id));
         // For each key: whether its own row was seen, and another row that conflicts with it.
         let mut seen: Vec<(bool, Option<Row>)> = vec![(pending.is_some(), None); probe.keys.len()];
         for keys in keys.chunks(PAGE) {
@@ -320,7 +324,8 @@ impl ExclusionCheck<'_> {
             if pair.is_some_and(|(a, (b, _))| a.last < b.first || b.last < a.first) {
                 continue;
             }
-            let (mut is_same, mut conflicts) = (true, true);
+            let mut is_same = true;
+            let mut conflicts = true;
             for (at, operator) in self.index.exclusion.iter().enumerate() {
                 let (ty, _) = row::key_column(self.table, self.index, at)?;
                 let is_equal = ty.compare(&key[at], &row[at]).is_eq();
@@ -353,7 +358,8 @@ impl ExclusionCheck<'_> {
         is_new: bool,
         format: &TextFormat,
     ) -> SqlError {
-        let (table, name) = (self.table, &self.index.name);
+        let table = self.table;
+        let name = &self.index.name;
         let show = |values: &Row| {
             let places = self.index.declared().iter().filter_map(|(id, _)| table.position(*id));
             let (names, values): (Vec<_>, Vec<_>) = (places.map(|at| &table.columns[at]))

@@ -105,7 +105,8 @@ fn normalize(values: &ArrayRef, ty: SqlType, ctx: &EvalContext<'_>) -> SqlResult
         return Ok(Arc::new(keys.finish()));
     }
     let decimals = Decimals::of(values);
-    let (mut key, mut value) = (Vec::new(), Datum::Numeric(Numeric::ZERO));
+    let mut key = Vec::new();
+    let mut value = Datum::Numeric(Numeric::ZERO);
     for row in 0..values.len() {
         if values.is_null(row) {
             keys.append_null();

@@ -61,7 +61,9 @@ impl KeyIndex {
             let rows = encoder.empty();
             encoded = Some((encoder, rows));
         }
-        let (integers, table, held) = (IntegerNumbers::new(), HashTable::new(), pool.reserve());
+        let integers = IntegerNumbers::new();
+        let table = HashTable::new();
+        let held = pool.reserve();
         Ok(KeyIndex { integers, table, encoded, null: NONE, len: 0, key_bytes: 0, held })
     }
 

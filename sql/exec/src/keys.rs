@@ -42,7 +42,8 @@ impl KeyTable {
             return Ok((number, false));
         }
         held.grow(row_bytes(&key) + 3 * size_of::<u64>())?;
-        let (hash, number) = (self.hash(&key), self.keys.len());
+        let hash = self.hash(&key);
+        let number = self.keys.len();
         self.keys.push(key);
         self.index.insert_unique(hash, (hash, number), |entry| entry.0);
         Ok((number, true))

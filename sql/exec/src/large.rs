@@ -124,7 +124,8 @@ impl Run<'_> {
 
     /// Loads results of [`Run::stored_row`].
     pub(crate) async fn load(&mut self, loader: &Loader, rows: &mut [Bytes]) -> SqlResult<()> {
-        let (mut keys, mut held) = (Vec::new(), self.shared.pool.reserve());
+        let mut keys = Vec::new();
+        let mut held = self.shared.pool.reserve();
         for stored in rows.iter() {
             held.grow(loader.bytes(stored)?)?;
             keys.extend(loader.keys(stored)?);

@@ -129,8 +129,8 @@ impl Header {
         let Header { rights: Rights { owner, ref grants }, size, writer } = *self;
         let numbers =
             |it: &Grant| [it.grantee, it.grantor, it.privileges.bits(), it.options.bits()];
-        let (has_acl, grants) =
-            (grants.is_some(), grants.iter().flatten().flat_map(numbers).collect());
+        let has_acl = grants.is_some();
+        let grants = grants.iter().flatten().flat_map(numbers).collect();
         versioned(&StoredHeader { owner, has_acl, grants, size, writer }.encode_to_vec())
     }
 
@@ -214,8 +214,8 @@ impl LargeObject {
             self.chunk_key(start / CHUNK_BYTES)..self.chunk_key(end.div_ceil(CHUNK_BYTES));
         while !rest.is_empty() {
             for row in next_page(txn, &mut rest).await? {
-                let (chunk, at) =
-                    (payload(&row.value)?, u64::from(last_number(&row.key)?.1) * CHUNK_BYTES);
+                let chunk = payload(&row.value)?;
+                let at = u64::from(last_number(&row.key)?.1) * CHUNK_BYTES;
                 let from = chunk.get(start.saturating_sub(at) as usize..).unwrap_or_default();
                 let to = &mut result[at.saturating_sub(start) as usize..];
                 let length = from.len().min(to.len());
@@ -236,7 +236,8 @@ impl LargeObject {
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
         while !data.is_empty() {
-            let (number, within) = (offset / CHUNK_BYTES, (offset % CHUNK_BYTES) as usize);
+            let number = offset / CHUNK_BYTES;
+            let within = (offset % CHUNK_BYTES) as usize;
             let (part, rest) = data.split_at(data.len().min(CHUNK_BYTES as usize - within));
             let mut chunk = match part.len() as u64 {
                 CHUNK_BYTES => Vec::new(),

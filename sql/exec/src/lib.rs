@@ -396,7 +396,9 @@ impl Execution {
     pub fn end_with(&mut self, rows: &RowList, max: usize) -> Vec<Row> {
         let mut rows = rows.iter().map(<[_]>::to_vec);
         let first: Vec<Row> = rows.by_ref().take(max).collect();
-        (self.state, self.started, self.given) = (State::Ended, true, first.len() as u64);
+        self.state = State::Ended;
+        self.started = true;
+        self.given = first.len() as u64;
         self.ready.extend(rows);
         first
     }
@@ -407,7 +409,8 @@ impl Execution {
         if self.view.is_some() {
             return;
         }
-        (self.view, self.shared.is_paused) = (Some(WriteView::of(txn)), true);
+        self.view = Some(WriteView::of(txn));
+        self.shared.is_paused = true;
         if self.snapshot.is_none() {
             self.snapshot = StatementSnapshot::take(txn);
         }
@@ -574,7 +577,8 @@ impl Execution {
             if !self.shared.large_values.is_empty()
                 && let Err(error) = Program::of(plan).column_uses(plan).check_unread(plan)
             {
-                (self.state, rows) = (State::Ended, Err(error));
+                self.state = State::Ended;
+                rows = Err(error);
             }
             if matches!(self.state, State::Ended) {
                 self.view = None;
@@ -639,7 +643,8 @@ impl Execution {
                         if let Some(place) = op.written() {
                             *place = Some(done);
                         }
-                        (self.state, self.started) = (State::Operators(op), true);
+                        self.state = State::Operators(op);
+                        self.started = true;
                         return Ok(Output::Rows(Vec::new()));
                     }
                     let rows = done.into_rows();

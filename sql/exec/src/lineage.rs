@@ -162,7 +162,8 @@ fn lookup_slots(mut inner: &Node) -> Vec<usize> {
 
 /// Returns whether two slots of a node are the same, or a join equates them in the rows that match.
 pub(crate) fn are_equated(node: &Node, one: usize, other: usize) -> bool {
-    let (low, high) = (one.min(other), one.max(other));
+    let low = one.min(other);
+    let high = one.max(other);
     let (left, right) = match node {
         _ if low == high => return true,
         Node::Project(node::Project { input, exprs }) => {
@@ -300,8 +301,8 @@ pub(crate) fn volatile_partners(node: &Node) -> Vec<(&Node, Vec<Option<usize>>)>
         }
         Node::Join(node::Join { kind, left, right, .. })
         | Node::Apply(node::Apply { kind, input: left, inner: right, .. }) => {
-            let (width, is_shown) =
-                (left.types().len(), !matches!(kind, JoinKind::Semi | JoinKind::Anti));
+            let width = left.types().len();
+            let is_shown = !matches!(kind, JoinKind::Semi | JoinKind::Anti);
             let mut found = below(left, &Some);
             found.extend(below(right, &|slot| is_shown.then_some(slot + width)));
             found

@@ -174,7 +174,8 @@ pub(crate) async fn batch(
     let mut builder = BatchBuilder::with_capacity(types, capacity, &run.shared.pool);
     let stored = table.layout.all_stored(columns);
     let wanted = Projection::new(&stored);
-    let (mut taken, mut is_partial) = (0, false);
+    let mut taken = 0;
+    let mut is_partial = false;
     for (_, stored) in rows.iter() {
         is_partial = row::is_partial(stored);
         if is_partial || builder.is_full() {

@@ -60,7 +60,8 @@ pub fn kind(plan: &Plan) -> Option<Kind> {
     {
         return None;
     }
-    let (mut node, mut calls) = (&plan.root, None);
+    let mut node = &plan.root;
+    let mut calls = None;
     let mut needs_more = |part: &Expr| match part {
         _ if part.ty().holds_names() => true,
         Expr::Subquery { .. } => true,
@@ -250,7 +251,8 @@ impl<'a> Scalars<'a> {
         evaluation: &mut Evaluation,
     ) -> SqlResult<Attempt> {
         let context = ExecContext { params, ..self.0 };
-        let (none, evaluated) = (BTreeMap::new(), RefCell::default());
+        let none = BTreeMap::new();
+        let evaluated = RefCell::default();
         let answers = ResultCache::new(&none, &none, &evaluation.values);
         let evaluator = Evaluator::new(&context, &[]).repeating(answers, &evaluated);
         let value = attempt_of(&evaluator, &plan.root);

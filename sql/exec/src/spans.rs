@@ -110,7 +110,8 @@ pub(crate) async fn keys(
     index: &IndexDescriptor,
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Keys>> {
-    let (table, spans) = (&*scan.table, scan.spans.as_slice());
+    let table = &*scan.table;
+    let spans = scan.spans.as_slice();
     if let Some(key) = simple_point_key(table, index, spans, run.ctx.params)
         && !run.ctx.eval.interrupt.is_due()
     {

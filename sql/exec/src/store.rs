@@ -74,7 +74,8 @@ pub fn parent_key<'v>(
     let width = key.target_columns.iter().filter_map(|id| parent.position(*id)).max()? + 1;
     let mut referenced: SmallVec<[Datum; 8]> = smallvec![Datum::Null; width];
     for (own, target) in key.columns.iter().zip(&key.target_columns) {
-        let (from, to) = (table.position(*own)?, parent.position(*target)?);
+        let from = table.position(*own)?;
+        let to = parent.position(*target)?;
         let types = [table.columns[from].ty.base(), parent.columns[to].ty.base()];
         let is_alike = types[0] == types[1]
             || types.iter().all(|ty| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8));
@@ -113,7 +114,8 @@ pub struct Entry {
 /// A row's entry in an ordered index.
 pub fn entry(table: &TableDescriptor, index: &IndexDescriptor, row: &[Datum]) -> SqlResult<Entry> {
     if table.holds_rows(index) {
-        let (key, value) = (row::primary_key(table, index, row)?, row::encode_row(table, row)?);
+        let key = row::primary_key(table, index, row)?;
+        let value = row::encode_row(table, row)?;
         return Ok(Entry { key, value, exclusive: is_exclusive(table, index, row) });
     }
     let (key, value) = row::index_entry(table, index, row)?;
@@ -239,7 +241,8 @@ pub fn is_random(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
 
 /// The error for an entry whose row is not there.
 pub(crate) fn missing_row(table: &TableDescriptor, index: &IndexDescriptor) -> SqlError {
-    let (table, index) = (&table.name, &index.name);
+    let table = &table.name;
+    let index = &index.name;
     let message = format!("index \"{index}\" has an entry without a row in table \"{table}\"");
     SqlError::new(SqlState::DATA_CORRUPTED, message)
 }

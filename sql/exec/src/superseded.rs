@@ -26,7 +26,8 @@ impl Superseded {
         locked: Option<&[u8]>,
     ) -> Option<&mut OldVersion> {
         let old = old.filter(|_| old != locked && self.0.len() < MAX_VERSIONS)?;
-        let (key, stored) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(old));
+        let key = Bytes::copy_from_slice(key);
+        let stored = Bytes::copy_from_slice(old);
         self.0.push(OldVersion { key, stored, joined: None });
         self.0.last_mut()
     }

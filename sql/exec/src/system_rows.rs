@@ -28,7 +28,8 @@ pub(crate) fn search(
     ctx: &ExecContext<'_>,
 ) -> SqlResult<Vec<Row>> {
     let types = node.types();
-    let (mut constant, mut varying) = (Vec::new(), Vec::new());
+    let mut constant = Vec::new();
+    let mut varying = Vec::new();
     for (slot, expr, value) in equal {
         if value.is_null() {
             return Ok(Vec::new());
@@ -65,7 +66,8 @@ pub(crate) fn generate(
     equal: &[(usize, Datum)],
     ctx: &ExecContext<'_>,
 ) -> SqlResult<Vec<Row>> {
-    let (table, columns) = (&node.table, positions(node)?);
+    let table = &node.table;
+    let columns = positions(node)?;
     let name = |slot: usize| table.columns[columns[slot]].name.clone();
     let equal = equal.iter().map(|(slot, value)| (name(*slot), value.clone())).collect();
     ctx.virtual_tables.rows(table, &ScanHints { columns, equal }, &ctx.eval)

@@ -23,7 +23,8 @@ fn item(value: &Datum) -> SqlResult<AclItem> {
 /// Returns the default ACL for an object kind: all privileges for the owner, and any defaults for
 /// PUBLIC.
 fn acl_default(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (kind, owner) = (text(args, 0)?, oid(args, 1)?);
+    let kind = text(args, 0)?;
+    let owner = oid(args, 1)?;
     let (all, own) = match kind {
         "c" => ("", ""),
         "r" => ("", "arwdDxt"),
@@ -69,7 +70,8 @@ fn explode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let mut rows = Vec::new();
     for value in array(args, 0)?.iter() {
         let item = item(value)?;
-        let (grantor, grantee) = (role(&item.grantor)?, role(&item.grantee)?);
+        let grantor = role(&item.grantor)?;
+        let grantee = role(&item.grantee)?;
         ctx.reserve_piece(item.privileges.len() * 8 * size_of::<Datum>())?;
         for (_, letter, word) in Privileges::of_bits(u32::MAX).each() {
             let found = item.privileges.iter().find(|(known, _)| *known == letter);
@@ -91,12 +93,14 @@ fn covers(one: &AclItem, other: &AclItem) -> bool {
 }
 
 fn equal(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (one, other) = (item(&args[0])?, item(&args[1])?);
+    let one = item(&args[0])?;
+    let other = item(&args[1])?;
     Ok(Datum::Bool(covers(&one, &other) && covers(&other, &one)))
 }
 
 fn contains(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (wanted, mut found) = (item(&args[1])?, false);
+    let wanted = item(&args[1])?;
+    let mut found = false;
     for value in array(args, 0)?.iter() {
         ctx.spend(1)?;
         found |= covers(&item(value)?, &wanted);

@@ -70,7 +70,8 @@ fn kind_of(kind: ObjectKind) -> String {
 
 impl Object {
     fn named(kind: &str, names: &[&str], called: &str) -> Object {
-        let (identity, described) = (joined(names), format!("{kind} {called}"));
+        let identity = joined(names);
+        let described = format!("{kind} {called}");
         let names = names.iter().map(|name| (*name).to_owned()).collect();
         Object {
             kind: kind.to_owned(),
@@ -89,8 +90,8 @@ impl Object {
         [kind, noun]: [&str; 2],
         name: &str,
     ) -> SqlResult<Object> {
-        let (names, whole) =
-            ([&table.schema, &table.name, name], qualified(ctx, table, &table.name)?);
+        let names = [&table.schema, &table.name, name];
+        let whole = qualified(ctx, table, &table.name)?;
         Ok(Object {
             has_name: false,
             identity: format!("{} on {}", quoted_identifier(name), joined(&names[..2])),
@@ -131,7 +132,8 @@ impl Object {
     }
 
     fn column(ctx: &EvalContext<'_>, table: &TableDescriptor, name: &str) -> SqlResult<Object> {
-        let (kind, whole) = (kind_of(table.object_kind()), qualified(ctx, table, &table.name)?);
+        let kind = kind_of(table.object_kind());
+        let whole = qualified(ctx, table, &table.name)?;
         let column =
             Object::named(&format!("{kind} column"), &[&table.schema, &table.name, name], "");
         Ok(Object { described: format!("column {name} of {kind} {whole}"), ..column })
@@ -218,10 +220,8 @@ fn part(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Option<Object>
             }
             _ => {
                 let column = Object::column(ctx, &table, name)?;
-                let (identity, described) = (
-                    format!("for {}", column.identity),
-                    format!("default value for {}", column.described),
-                );
+                let identity = format!("for {}", column.identity);
+                let described = format!("default value for {}", column.described);
                 Object {
                     kind: "default value".to_owned(),
                     has_name: false,
@@ -361,12 +361,14 @@ fn class_of(object: &Descriptor) -> Option<u32> {
 
 /// Describes an object for which [`class_of`] has a catalog.
 fn standalone(ctx: &EvalContext<'_>, object: &Descriptor) -> SqlResult<Object> {
-    let (kind, name) = (kind_of(object.object_kind()), object.routine_name());
+    let kind = kind_of(object.object_kind());
+    let name = object.routine_name();
     Ok(match object.definition() {
         Some(ObjectDefinition::Cast(cast)) => {
             let full = |oid| Ok(type_names(ctx, oid)?.map(|[.., full]| full).unwrap_or_default());
             let [source, target]: [SqlResult<String>; 2] = cast.types.map(full);
-            let (source, target) = (source?, target?);
+            let source = source?;
+            let target = target?;
             Object {
                 has_name: false,
                 identity: format!("({source} AS {target})"),
@@ -529,7 +531,9 @@ fn address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
         let texts = (0..all.len()).map(|at| text(all, at)).collect::<SqlResult<Vec<&str>>>();
         texts.map_err(|_| invalid("name or argument lists may not contain nulls".into()))
     };
-    let (kind, names, arguments) = (text(args, 0)?, texts(1)?, texts(2)?);
+    let kind = text(args, 0)?;
+    let names = texts(1)?;
+    let arguments = texts(2)?;
     let (last, whole) =
         names.split_last().ok_or_else(|| invalid("name list length must be at least 1".into()))?;
     let found = |ty, name: &str| reg_oid(ctx, ty, name)?.ok_or_else(|| reg_missing(ctx, ty, name));

@@ -33,7 +33,9 @@ fn lock<const OF_TXN: bool, const SHARED: bool, const WAIT: bool>(
     _: &EvalContext<'_>,
     args: &[Datum],
 ) -> SqlResult<ExecutorRequest> {
-    let (of_transaction, shared, wait) = (OF_TXN, SHARED, WAIT);
+    let of_transaction = OF_TXN;
+    let shared = SHARED;
+    let wait = WAIT;
     let request = AdvisoryRequest::Lock { key: key(args)?, shared, of_transaction, wait };
     Ok(ExecutorRequest::Advisory(request))
 }

@@ -120,7 +120,8 @@ fn shr<W: Width>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn gcd<W: Width>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (mut a, mut b) = (int(args, 0)?.unsigned_abs(), int(args, 1)?.unsigned_abs());
+    let mut a = int(args, 0)?.unsigned_abs();
+    let mut b = int(args, 1)?.unsigned_abs();
     while b != 0 {
         (a, b) = (b, a % b);
     }
@@ -128,7 +129,8 @@ fn gcd<W: Width>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn lcm<W: Width>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (int(args, 0)?, int(args, 1)?);
+    let a = int(args, 0)?;
+    let b = int(args, 1)?;
     if a == 0 || b == 0 {
         return result::<W>(Some(0));
     }
@@ -190,22 +192,26 @@ fn real<R: Real>(value: f64, args: (f64, f64), may_vanish: bool) -> SqlResult<Da
 }
 
 fn float_add<R: Real>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (float(args, 0)?, float(args, 1)?);
+    let a = float(args, 0)?;
+    let b = float(args, 1)?;
     real::<R>(a + b, (a, b), true)
 }
 
 fn float_sub<R: Real>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (float(args, 0)?, float(args, 1)?);
+    let a = float(args, 0)?;
+    let b = float(args, 1)?;
     real::<R>(a - b, (a, b), true)
 }
 
 fn float_mul<R: Real>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (float(args, 0)?, float(args, 1)?);
+    let a = float(args, 0)?;
+    let b = float(args, 1)?;
     real::<R>(a * b, (a, b), a == 0.0 || b == 0.0)
 }
 
 fn float_div<R: Real>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (float(args, 0)?, float(args, 1)?);
+    let a = float(args, 0)?;
+    let b = float(args, 1)?;
     if b == 0.0 && !a.is_nan() {
         return Err(division_by_zero());
     }

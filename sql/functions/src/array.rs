@@ -204,7 +204,8 @@ fn cat(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         return Ok(Datum::Array(if one.is_empty() { other.clone() } else { one.clone() }));
     }
     ctx.reserve_elements(one.len() + other.len())?;
-    let (a, b) = (one.dimensions(1), other.dimensions(1));
+    let a = one.dimensions(1);
+    let b = other.dimensions(1);
     let lens = |dimensions: &[Dimension]| -> Vec<i32> {
         dimensions.iter().map(|dimension| dimension.len).collect()
     };
@@ -249,7 +250,8 @@ fn includes(ctx: &EvalContext<'_>, outer: &[Datum], inner: &[Datum]) -> SqlResul
 }
 
 fn overlap(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (values(args, 0)?, values(args, 1)?);
+    let a = values(args, 0)?;
+    let b = values(args, 1)?;
     for value in a {
         if is_among(ctx, value, b)? {
             return Ok(Datum::Bool(true));
@@ -343,7 +345,8 @@ fn unnest(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
 fn expand(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let values = array(args, 0)?.clone();
     let dimensions = values.dimensions(1);
-    let (len, is_flat) = (dimensions.first().map_or(0, |first| first.len), dimensions.len() == 1);
+    let len = dimensions.first().map_or(0, |first| first.len);
+    let is_flat = dimensions.len() == 1;
     Ok(Box::new((1..=len).map(move |place| {
         let value = values.get(place as usize - 1).filter(|_| is_flat);
         Ok(vec![value.cloned().unwrap_or(Datum::Null), Datum::Int4(place)])
@@ -365,7 +368,8 @@ fn step_is_zero() -> SqlError {
 }
 
 fn series(args: &[Datum], make: fn(i64) -> Datum) -> SqlResult<SetRows> {
-    let (start, stop) = (int(args, 0)?, int(args, 1)?);
+    let start = int(args, 0)?;
+    let stop = int(args, 1)?;
     let step = if args.len() > 2 { int(args, 2)? } else { 1 };
     if step == 0 {
         return Err(step_is_zero());
@@ -387,7 +391,8 @@ fn series_int8(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
 
 fn series_numeric(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let one = Numeric::from(1);
-    let (start, stop) = (numeric(args, 0)?, numeric(args, 1)?);
+    let start = numeric(args, 0)?;
+    let stop = numeric(args, 1)?;
     let step = if args.len() > 2 { numeric(args, 2)? } else { &one };
     for (what, value) in [("start", start), ("stop", stop), ("step", step)] {
         if !value.is_finite() {
@@ -402,7 +407,9 @@ fn series_numeric(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     if step.is_zero() {
         return Err(step_is_zero());
     }
-    let (start, stop, step) = (start.clone(), stop.clone(), step.clone());
+    let start = start.clone();
+    let stop = stop.clone();
+    let step = step.clone();
     let is_last = move |value: &Numeric, down: bool| {
         let order = value.compare(&stop);
         if down { order.is_lt() } else { order.is_gt() }
@@ -427,7 +434,9 @@ fn series_of_times(
     make: fn(i64) -> Datum,
     add: impl Fn(i64, Interval) -> SqlResult<i64> + Send + Sync + 'static,
 ) -> SqlResult<SetRows> {
-    let (start, stop, step) = (micros(args, 0)?, micros(args, 1)?, interval(args, 2)?);
+    let start = micros(args, 0)?;
+    let stop = micros(args, 1)?;
+    let step = interval(args, 2)?;
     if step.span() == 0 {
         return Err(step_is_zero());
     }

@@ -24,11 +24,13 @@ fn stride(values: &Array) -> usize {
 
 /// Builds an array of the parts at `order`. `lower` replaces the first dimension's lower bound.
 fn arranged(values: &Array, order: &[usize], lower: Option<i32>) -> SqlResult<Datum> {
-    let (mut dimensions, stride) = (values.dimensions(1).into_owned(), stride(values));
+    let mut dimensions = values.dimensions(1).into_owned();
+    let stride = stride(values);
     let Some(outer) = dimensions.first_mut().filter(|_| !order.is_empty()) else {
         return Ok(Datum::Array(Array::from([])));
     };
-    (outer.len, outer.lower) = (order.len() as i32, lower.unwrap_or(outer.lower));
+    outer.len = order.len() as i32;
+    outer.lower = lower.unwrap_or(outer.lower);
     let elements = order.iter().flat_map(|at| &values[at * stride..(at + 1) * stride]);
     Array::shaped(elements.cloned().collect(), dimensions).map(Datum::Array)
 }
@@ -44,7 +46,8 @@ fn reverse(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn sample(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let values = array(args, 0)?;
     let mut order = positions(ctx, values)?;
-    let (total, has_count) = (order.len(), args.len() > 1);
+    let total = order.len();
+    let has_count = args.len() > 1;
     let count = if has_count { usize::try_from(int(args, 1)?).ok() } else { Some(total) };
     let Some(count) = count.filter(|count| *count <= total) else {
         let text = format!("sample size must be between 0 and {total}");
@@ -62,7 +65,8 @@ fn sort(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let descending = boolean(args, 1).unwrap_or(false);
     let nulls_first = boolean(args, 2).unwrap_or(descending);
     let pattern = args[1..].last().filter(|last| !matches!(last, Datum::Bool(_)));
-    let (mut order, stride) = (positions(ctx, values)?, stride(values));
+    let mut order = positions(ctx, values)?;
+    let stride = stride(values);
     let element = values.iter().find(|value| !value.is_null()).filter(|_| order.len() > 1);
     if let Some(Datum::Packed(id, _)) = element
         && !id.def().ty.is_ordered()
@@ -77,10 +81,12 @@ fn sort(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }];
     let passes = order.len().checked_ilog2().unwrap_or(0) as usize;
     ctx.interrupt.spend_bytes(heap_bytes(&keys[0]).saturating_mul(passes))?;
-    let (keys, is_nested) = (array(&keys, 0)?, values.is_nested());
+    let keys = array(&keys, 0)?;
+    let is_nested = values.is_nested();
     let part = |at: usize| &keys[at * stride..(at + 1) * stride];
     order.sort_by(|a, b| {
-        let (a, b) = (part(*a), part(*b));
+        let a = part(*a);
+        let b = part(*b);
         if !is_nested && a[0].is_null() != b[0].is_null() {
             return if a[0].is_null() == nulls_first { Ordering::Less } else { Ordering::Greater };
         }

@@ -70,7 +70,8 @@ fn set_bit(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Trims bytes in the given set from one or both ends.
 fn trimmed(args: &[Datum], start: bool, end: bool) -> SqlResult<Datum> {
-    let (value, set) = (bytes(args, 0)?, bytes(args, 1)?);
+    let value = bytes(args, 0)?;
+    let set = bytes(args, 1)?;
     let stays = |byte: &u8| !set.contains(byte);
     let from = if start { value.iter().position(stays) } else { Some(0) }.unwrap_or(value.len());
     let to = match end {

@@ -27,7 +27,8 @@ fn combine(
     word: &str,
     with: fn(u8, u8) -> u8,
 ) -> SqlResult<Datum> {
-    let (a, b) = (bits(ctx, args, 0)?, bits(ctx, args, 1)?);
+    let a = bits(ctx, args, 0)?;
+    let b = bits(ctx, args, 1)?;
     if a.len != b.len {
         let text = format!("cannot {word} bit strings of different sizes");
         return Err(SqlError::new(SqlState::STRING_DATA_LENGTH_MISMATCH, text));
@@ -99,7 +100,9 @@ fn substring(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn overlay(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (value, new, from) = (bits(ctx, args, 0)?, bits(ctx, args, 1)?, int(args, 2)?);
+    let value = bits(ctx, args, 0)?;
+    let new = bits(ctx, args, 1)?;
+    let from = int(args, 2)?;
     let length = if args.len() > 3 { int(args, 3)? } else { new.len as i64 };
     if from <= 0 {
         let text = "negative substring length not allowed";
@@ -119,7 +122,8 @@ fn octets(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn position(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (value, wanted) = (bits(ctx, args, 0)?, bits(ctx, args, 1)?);
+    let value = bits(ctx, args, 0)?;
+    let wanted = bits(ctx, args, 1)?;
     if value.len == 0 || wanted.len > value.len {
         return Ok(Datum::Int4(0));
     }
@@ -174,7 +178,8 @@ const MAX_BITS: i64 = i32::MAX as i64 - 7;
 /// Returns as many low bits of an integer as the type modifier specifies, or one bit if the
 /// modifier is missing or invalid.
 fn of_number(ctx: &EvalContext<'_>, args: &[Datum], width: usize) -> SqlResult<Datum> {
-    let (value, len) = (int(args, 0)?, int(args, 1)?);
+    let value = int(args, 0)?;
+    let len = int(args, 1)?;
     let len = if (1..=MAX_BITS).contains(&len) { len as usize } else { 1 };
     ctx.reserve(len / 4)?;
     let mut made = Bits::zeros(len);

@@ -64,7 +64,8 @@ fn raised(text: &str, rules: CaseRules) -> String {
 
 /// Adds the dot that a Lithuanian `i` or `j` keeps below an accent.
 fn with_lithuanian_dots(text: &str) -> String {
-    let (mut out, mut chars) = (String::with_capacity(text.len()), text.chars().peekable());
+    let mut out = String::with_capacity(text.len());
+    let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         let has_accent = chars.peek().is_some_and(|next| canonical_combining_class(*next) == ABOVE);
         match c {
@@ -86,11 +87,14 @@ fn without_greek_accents(text: &str) -> String {
     let is_dropped =
         |c: &char| is_accent(c) || matches!(c, '\u{304}' | '\u{306}' | '\u{313}' | '\u{314}');
     let mut out = String::with_capacity(text.len());
-    let (mut chars, mut follows_accent, mut follows_letter) =
-        (text.chars().peekable(), false, false);
+    let mut chars = text.chars().peekable();
+    let mut follows_accent = false;
+    let mut follows_letter = false;
     while let Some(c) = chars.next() {
-        let (after_accent, after_letter) = (follows_accent, follows_letter);
-        (follows_accent, follows_letter) = (false, c.is_alphabetic());
+        let after_accent = follows_accent;
+        let after_letter = follows_letter;
+        follows_accent = false;
+        follows_letter = c.is_alphabetic();
         if !is_greek(c) || !c.is_alphabetic() {
             out.push(c);
             continue;
@@ -100,7 +104,8 @@ fn without_greek_accents(text: &str) -> String {
         let marks =
             std::iter::from_fn(|| chars.next_if(|next| canonical_combining_class(*next) > 0));
         parts.extend(marks.take(8));
-        let (base, has_accent) = (upper_char(parts[0]), parts.iter().any(is_accent));
+        let base = upper_char(parts[0]);
+        let has_accent = parts.iter().any(is_accent);
         follows_accent = has_accent && "ΑΕΗΙΟΥΩ".contains(base) && !parts.contains(&DIAERESIS);
         let is_alone = !after_letter && !chars.peek().is_some_and(|next| next.is_alphabetic());
         if base == 'Η' && has_accent && is_alone && !parts.contains(&'\u{345}') {
@@ -175,7 +180,8 @@ fn push_titled(word: &str, rules: CaseRules, out: &mut String) {
     let (before, word) = word.split_at(at);
     out.push_str(before);
     // A final sigma depends on the letter before it, so the word is lowered as a whole.
-    let (lower, own) = (lowered(word, rules), &word[..first.len_utf8()]);
+    let lower = lowered(word, rules);
+    let own = &word[..first.len_utf8()];
     let mut rest = lower.chars();
     rest.by_ref().take(lowered(own, rules).chars().count()).for_each(drop);
     let upper = raised(own, if rules == CaseRules::Turkic { rules } else { CaseRules::Icu });
@@ -206,14 +212,16 @@ fn push_titled(word: &str, rules: CaseRules, out: &mut String) {
 }
 
 fn lower(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (text, rules) = (text(args, 0)?, split_rules(args).1);
+    let text = text(args, 0)?;
+    let rules = split_rules(args).1;
     reserve_mapped(ctx, text, rules)?;
     Ok(Datum::text(lowered(text, rules)))
 }
 
 /// Only ICU collations have a folding that differs from lower case.
 fn casefold(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (text, rules) = (text(args, 0)?, split_rules(args).1);
+    let text = text(args, 0)?;
+    let rules = split_rules(args).1;
     reserve_mapped(ctx, text, rules)?;
     let lowered = match rules {
         CaseRules::Database | CaseRules::Ascii => return Ok(Datum::text(lowered(text, rules))),
@@ -232,17 +240,20 @@ fn casefold(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn upper(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (text, rules) = (text(args, 0)?, split_rules(args).1);
+    let text = text(args, 0)?;
+    let rules = split_rules(args).1;
     reserve_mapped(ctx, text, rules)?;
     Ok(Datum::text(raised(text, rules)))
 }
 
 fn initcap(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (mut text, rules) = (text(args, 0)?, split_rules(args).1);
+    let mut text = text(args, 0)?;
+    let rules = split_rules(args).1;
     reserve_mapped(ctx, text, rules)?;
     let mut out = String::with_capacity(text.len());
     if matches!(rules, CaseRules::Database | CaseRules::Ascii) {
-        let (letters, mut in_word) = (named_class("alnum", rules), false);
+        let letters = named_class("alnum", rules);
+        let mut in_word = false;
         out.extend(text.chars().map(|c| {
             let is_letter = letters.is_some_and(|letters| letters.contains(c));
             match std::mem::replace(&mut in_word, is_letter) {

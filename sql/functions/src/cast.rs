@@ -29,7 +29,8 @@ pub fn cast(
     if value.is_null() {
         return Ok(value);
     }
-    let (from, target) = (from.base(), to.base());
+    let from = from.base();
+    let target = to.base();
     if from == target {
         // The parameter holds an object name that could not be resolved earlier.
         if let (true, Datum::Text(text)) =

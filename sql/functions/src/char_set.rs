@@ -45,7 +45,8 @@ impl CharSet {
     }
 
     pub(super) fn complement(&self) -> CharSet {
-        let (mut ranges, mut next) = (Vec::with_capacity(self.0.len() + 1), 0);
+        let mut ranges = Vec::with_capacity(self.0.len() + 1);
+        let mut next = 0;
         for (first, last) in &self.0 {
             ranges.extend((next < *first).then(|| (next, first - 1)));
             next = last + 1;

@@ -14,9 +14,11 @@ static CASTAGNOLI: [u32; 256] = remainders(0x82f6_3b78);
 
 /// Returns the remainder of each byte for a polynomial with reversed bits.
 const fn remainders(polynomial: u32) -> [u32; 256] {
-    let (mut table, mut byte) = ([0; 256], 0);
+    let mut table = [0; 256];
+    let mut byte = 0;
     while byte < table.len() {
-        let (mut rest, mut bit) = (byte as u32, 0);
+        let mut rest = byte as u32;
+        let mut bit = 0;
         while bit < u8::BITS {
             rest = (rest >> 1) ^ (polynomial * (rest & 1));
             bit += 1;

@@ -51,7 +51,8 @@ fn dissimilar(a: &Datum, b: &Datum) -> Option<(String, String)> {
     if std::mem::discriminant(a) == std::mem::discriminant(b) || a.is_null() || b.is_null() {
         return None;
     }
-    let (one, other) = (a.natural_type(), b.natural_type());
+    let one = a.natural_type();
+    let other = b.natural_type();
     // An OID may be held as an integer, and an enum value in its stored form.
     let is_loose = [a, b].iter().any(|value| matches!(value, Datum::Oid(_) | Datum::Enum(_)));
     (!is_loose || one.category() != other.category()).then(|| (one.name(), other.name()))

@@ -41,7 +41,8 @@ fn bounds(cube: &Cube, at: usize) -> [f64; 2] {
 
 /// Returns the bounds of two cubes in each dimension that either has.
 fn both(args: &[Datum]) -> SqlResult<impl Iterator<Item = ([f64; 2], [f64; 2])> + use<>> {
-    let (a, b) = (cube(args, 0)?, cube(args, 1)?);
+    let a = cube(args, 0)?;
+    let b = cube(args, 1)?;
     Ok((0..a.0.len().max(b.0.len())).map(move |at| (bounds(&a, at), bounds(&b, at))))
 }
 
@@ -62,7 +63,8 @@ fn from_numbers(_: &EvalContext<'_>, args: &[Datum]) -> Value {
 }
 
 fn from_arrays(_: &EvalContext<'_>, args: &[Datum]) -> Value {
-    let (first, second) = (elements(args, 0)?, elements(args, args.len() - 1)?);
+    let first = elements(args, 0)?;
+    let second = elements(args, args.len() - 1)?;
     if first.len() != second.len() {
         return Err(bad_element("UR and LL arrays must be of same length"));
     }
@@ -83,7 +85,8 @@ fn bound<const SIDE: usize>(_: &EvalContext<'_>, args: &[Datum]) -> Value {
 
 /// `->` counts through the first corner and then the second.
 fn coordinate(_: &EvalContext<'_>, args: &[Datum]) -> Value {
-    let (all, number) = (cube(args, 0)?.0, int(args, 1)?);
+    let all = cube(args, 0)?.0;
+    let number = int(args, 1)?;
     let at = usize::try_from(number - 1).ok().filter(|at| *at < 2 * all.len());
     let at = at.ok_or_else(|| bad_element(format!("cube index {number} is out of bounds")))?;
     Ok(Datum::Float8(all[at % all.len()][at / all.len()]))
@@ -142,7 +145,8 @@ fn chord_of_arc(arc: f64) -> f64 {
 }
 
 fn on_earth(_: &EvalContext<'_>, args: &[Datum]) -> Value {
-    let (latitude, longitude) = (float(args, 0)?.to_radians(), float(args, 1)?.to_radians());
+    let latitude = float(args, 0)?.to_radians();
+    let longitude = float(args, 1)?.to_radians();
     let across = EARTH_RADIUS * latitude.cos();
     let place = [across * longitude.cos(), across * longitude.sin(), EARTH_RADIUS * latitude.sin()];
     let value = Cube(place.map(|number| [number; 2]).to_vec()).datum(SqlType::Earth)?;
@@ -170,7 +174,8 @@ fn miles(_: &EvalContext<'_>, args: &[Datum]) -> Value {
         return Err(SqlError::internal("argument is not a point"));
     };
     let east = (x1 - x2).abs();
-    let (east, north) = ((east.min(TAU - east) / 2.0).sin(), ((y1 - y2).abs() / 2.0).sin());
+    let east = (east.min(TAU - east) / 2.0).sin();
+    let north = ((y1 - y2).abs() / 2.0).sin();
     let half_chord = (north * north + y1.cos() * y2.cos() * east * east).sqrt();
     Ok(Datum::Float8(2.0 * EARTH_RADIUS_MILES * half_chord.clamp(0.0, 1.0).asin()))
 }

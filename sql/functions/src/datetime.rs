@@ -13,7 +13,9 @@ use super::{EvalContext, Function};
 
 /// Returns the start of the bin that contains a timestamp. Bins are aligned to the origin.
 fn bin(args: &[Datum]) -> SqlResult<i64> {
-    let (stride, at, origin) = (interval(args, 0)?, micros(args, 1)?, micros(args, 2)?);
+    let stride = interval(args, 0)?;
+    let at = micros(args, 1)?;
+    let origin = micros(args, 2)?;
     let overflow = |text: &str| SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, text);
     if datetime::is_infinite(at) {
         return Ok(at);
@@ -68,7 +70,8 @@ fn infinite_date(days: i32) -> bool {
 }
 
 fn date_diff(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (date(args, 0)?, date(args, 1)?);
+    let a = date(args, 0)?;
+    let b = date(args, 1)?;
     if infinite_date(a) || infinite_date(b) {
         return Err(SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,
@@ -189,7 +192,8 @@ fn interval_add(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn interval_sub(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (interval(args, 0)?, interval(args, 1)?);
+    let a = interval(args, 0)?;
+    let b = interval(args, 1)?;
     let part = |a: i32, b: i32| a.checked_sub(b);
     let difference = || {
         Some(Interval {
@@ -244,7 +248,8 @@ fn make_interval(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         .checked_add(part(5)? * MINUTE)
         .filter(|_| whole)
         .and_then(|micros| micros.checked_add(seconds as i64));
-    let (months, days) = (i32::try_from(months).ok(), i32::try_from(days).ok());
+    let months = i32::try_from(months).ok();
+    let days = i32::try_from(days).ok();
     fitting(match (months, days, micros) {
         (Some(months), Some(days), Some(micros)) => Some(Interval { months, days, micros }),
         _ => None,
@@ -272,14 +277,17 @@ fn make_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Parses a signed zone for `make_timestamptz`: hours east with optional minutes. Trailing text
 /// makes it a POSIX rule.
 fn numeric_zone(name: &str) -> SqlResult<Zone> {
-    let (sign, rest) = (if name.starts_with('-') { -1 } else { 1 }, &name[1..]);
+    let sign = if name.starts_with('-') { -1 } else { 1 };
+    let rest = &name[1..];
     let end = rest.find(|c: char| !c.is_ascii_digit() && c != ':').unwrap_or(rest.len());
     let mut parts = rest[..end].splitn(3, ':').map(|part| match part {
         "" => 0,
         part => part.parse::<i32>().unwrap_or(i32::MAX),
     });
     let mut next = || parts.next().unwrap_or(0);
-    let (mut hours, mut minutes, seconds) = (next(), next(), next());
+    let mut hours = next();
+    let mut minutes = next();
+    let seconds = next();
     if rest.len() > 2 && rest.bytes().all(|byte| byte.is_ascii_digit()) {
         (hours, minutes) = (hours / 100, hours % 100);
     }
@@ -363,7 +371,8 @@ pub(super) fn zone_or_own(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> S
 /// `at local`.
 fn at_local(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let value = args.first().cloned().unwrap_or(Datum::Null);
-    let (local, instant) = (SqlType::Timestamp(None), SqlType::TimestampTz(None));
+    let local = SqlType::Timestamp(None);
+    let instant = SqlType::TimestampTz(None);
     match value {
         Datum::Timestamp(_) => ctx.cast(value, local, instant, true),
         _ => ctx.cast(value, instant, local, true),
@@ -503,7 +512,9 @@ fn to_timestamp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Converts year, month and day arguments to a day number.
 fn day_of(args: &[Datum]) -> SqlResult<i32> {
-    let (year, month, day) = (int(args, 0)?, int(args, 1)?, int(args, 2)?);
+    let year = int(args, 0)?;
+    let month = int(args, 1)?;
+    let day = int(args, 2)?;
     datetime::make_date(year, month, day).ok_or_else(|| {
         SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,
@@ -559,7 +570,8 @@ fn to_char(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Parses the text argument with the format argument.
 fn moment(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ParsedDateTime> {
-    let (source, pattern) = (text(args, 0)?, text(args, 1)?);
+    let source = text(args, 0)?;
+    let pattern = text(args, 1)?;
     ctx.reserve(pattern.len().saturating_mul(64))?;
     ctx.spend((source.len() + pattern.len()) / 64)?;
     super::from_char::from_char(source, pattern)

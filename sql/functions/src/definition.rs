@@ -65,7 +65,8 @@ fn is_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn is_column_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (table, column) = (ctx.catalog.table_by_id(TableId(oid(args, 0)?))?, int(args, 1)?);
+    let table = ctx.catalog.table_by_id(TableId(oid(args, 0)?))?;
+    let column = int(args, 1)?;
     let is_written = |table: &TableDescriptor| match table.view() {
         Some(view) => view.written.iter().any(|id| i64::from(id.0) == column),
         None => column > 0,
@@ -95,7 +96,8 @@ fn has_property(method: IndexMethod, property: &str) -> Option<bool> {
 }
 
 fn access_method_property(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (wanted, property) = (oid(args, 0)?, text(args, 1)?.to_ascii_lowercase());
+    let wanted = oid(args, 0)?;
+    let property = text(args, 1)?.to_ascii_lowercase();
     let method = IndexMethod::ALL.into_iter().find(|method| method.oid() == wanted);
     let method = method.filter(|_| property.starts_with("can_"));
     Ok(method.and_then(|method| has_property(method, &property)).map_or(Datum::Null, Datum::Bool))
@@ -111,7 +113,8 @@ fn index_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn index_column_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some((table, at)) = index_of_oid(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
-    let (index, number) = (&table.indexes[at], int(args, 1)?);
+    let index = &table.indexes[at];
+    let number = int(args, 1)?;
     let property = text(args, 2)?.to_ascii_lowercase();
     let nth = usize::try_from(number - 1).ok();
     let descending = nth.and_then(|nth| index.declared().get(nth)).map(|(_, down)| *down);

@@ -21,7 +21,8 @@ fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest>
     }
     let value = given(1).then(|| text(args, 1)).transpose()?;
     let local = given(2) && boolean(args, 2)?;
-    let (name, value) = (text(args, 0)?.to_owned(), value.map(str::to_owned));
+    let name = text(args, 0)?.to_owned();
+    let value = value.map(str::to_owned);
     Ok(ExecutorRequest::Setting(Box::new(SettingChange { name, value, local })))
 }
 
@@ -182,7 +183,8 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
         }
         let predicate = table.predicate(index).map(show).transpose()?;
         let predicate = predicate.map_or(String::new(), |text| format!(" WHERE ({text})"));
-        let (method, parts) = (index.method.name(), parts.join(", "));
+        let method = index.method.name();
+        let parts = parts.join(", ");
         let with = with_clause(index, None);
         let text = format!("EXCLUDE USING {method} ({parts}){include}{with}{predicate}{deferral}");
         return Ok(Datum::text(text));

@@ -18,7 +18,8 @@ fn encoding(args: &[Datum], at: usize, role: &str) -> SqlResult<Encoding> {
 
 /// Decodes the first argument from the encoding named by the second.
 fn decoded(ctx: &EvalContext<'_>, args: &[Datum], role: &str) -> SqlResult<String> {
-    let (bytes, from) = (bytes(args, 0)?, encoding(args, 1, role)?);
+    let bytes = bytes(args, 0)?;
+    let from = encoding(args, 1, role)?;
     ctx.reserve(bytes.len().saturating_mul(if from == Encoding::UTF8 { 1 } else { 3 }))?;
     checked_text(&from.decode(bytes)?).map(str::to_owned)
 }

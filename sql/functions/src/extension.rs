@@ -137,7 +137,8 @@ fn ascending(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             return Err(sql_values::types::datetime::timestamp_out_of_range());
         }
     }
-    let (millis, micros) = (unix / 1_000, (unix % 1_000) as u16);
+    let millis = unix / 1_000;
+    let micros = (unix % 1_000) as u16;
     let mut bytes = [0; 16];
     bytes[..6].copy_from_slice(&millis.to_be_bytes()[2..]);
     // The 12 bits after the version: 10 for microseconds, 2 random.

@@ -88,7 +88,8 @@ fn nodes(pattern: &str) -> Vec<Node> {
         let is =
             |words: [&'static str; 2]| words.into_iter().find_map(|word| rest.strip_prefix(word));
         if let Some(tail) = is(["FM", "fm"]).or_else(|| is(["TM", "tm"])) {
-            (fill, rest) = (true, tail);
+            fill = true;
+            rest = tail;
             continue;
         }
         if let Some(tail) = is(["FX", "fx"]) {
@@ -333,7 +334,8 @@ impl<'t> Reader<'t> {
         let hint = "If your source string is not fixed-width, try using the \"FM\" modifier.";
         if !node.greedy && copy.len() < length {
             let text = format!("source string too short for \"{}\" formatting field", node.shown);
-            let (count, is) = (copy.len(), "Field requires");
+            let count = copy.len();
+            let is = "Field requires";
             return Err(invalid(text)
                 .detail(format!("{is} {length} characters, but only {count} remain."))
                 .hint(hint));
@@ -354,7 +356,8 @@ impl<'t> Reader<'t> {
         self.at += used;
         let value = source[..used].parse::<i32>().map_err(|_| {
             let text = format!("value for \"{}\" in source string is out of range", node.shown);
-            let (least, most) = (i32::MIN, i32::MAX);
+            let least = i32::MIN;
+            let most = i32::MAX;
             SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, text)
                 .detail(format!("Value must be in the range {least} to {most}."))
         })?;
@@ -535,7 +538,8 @@ impl<'t> Reader<'t> {
                 .detail("Time zone abbreviation is not recognized.")
         })?;
         self.at += name.len();
-        (self.fields.zone, self.fields.zone_sign) = (Zone::find(name), 0);
+        self.fields.zone = Zone::find(name);
+        self.fields.zone_sign = 0;
         Ok(())
     }
 
@@ -584,8 +588,9 @@ impl Fields {
             let text = format!("date/time field value out of range: \"{text}\"");
             SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, text)
         };
-        let (mut hour, mut minute, mut second) =
-            (self.second_of_day / 3600, self.second_of_day / 60 % 60, self.second_of_day % 60);
+        let mut hour = self.second_of_day / 3600;
+        let mut minute = self.second_of_day / 60 % 60;
+        let mut second = self.second_of_day % 60;
         for (part, parsed) in
             [(&mut hour, self.hour), (&mut minute, self.minute), (&mut second, self.second)]
         {
@@ -608,13 +613,17 @@ impl Fields {
         }
         let is_year_given = self.year != 0 || self.century != 0;
         let mut year = self.year_of();
-        let (mut month, mut day) = (1i64, 1i64);
+        let mut month = 1i64;
+        let mut day = 1i64;
         // Whether year, month and day were given or derived from other fields.
-        let (mut has_month, mut has_day) = (false, false);
+        let mut has_month = false;
+        let mut has_day = false;
         let mut has_year = is_year_given;
         let mut date_of = |julian: i64, year: &mut i64, month: &mut i64, day: &mut i64| {
             (*year, *month, *day) = civil_from_days(julian - JULIAN_EPOCH);
-            (has_year, has_month, has_day) = (true, true, true);
+            has_year = true;
+            has_month = true;
+            has_day = true;
         };
         if self.julian != 0 {
             date_of(self.julian.into(), &mut year, &mut month, &mut day);
@@ -649,10 +658,12 @@ impl Fields {
             date_of(julian, &mut year, &mut month, &mut day);
         }
         if self.day != 0 {
-            (day, has_day) = (self.day.into(), true);
+            day = self.day.into();
+            has_day = true;
         }
         if self.month != 0 {
-            (month, has_month) = (self.month.into(), true);
+            month = self.month.into();
+            has_month = true;
         }
         if self.calendar != Some(Calendar::Weeks) && by_day && (month <= 1 || day <= 1) {
             if year == 0 && self.is_before_christ == 0 {
@@ -661,7 +672,8 @@ impl Fields {
                 ));
             }
             let wanted = i64::from(self.day_of_year);
-            let (mut at, mut before) = (1, 0);
+            let mut at = 1;
+            let mut before = 0;
             while at <= 12 && wanted > before + month_days(year, at) {
                 before += month_days(year, at);
                 at += 1;
@@ -672,7 +684,8 @@ impl Fields {
             if day <= 1 {
                 day = wanted - before;
             }
-            (has_month, has_day) = (true, true);
+            has_month = true;
+            has_day = true;
         }
         if (has_month && !(1..=12).contains(&month)) || (has_day && !(1..=31).contains(&day)) {
             return Err(overflow());
@@ -689,7 +702,8 @@ impl Fields {
         let east = match self.zone_sign {
             0 => None,
             sign => {
-                let (hours, minutes) = (self.zone_hour, self.zone_minute);
+                let hours = self.zone_hour;
+                let minutes = self.zone_minute;
                 if !(0..=15).contains(&hours) || !(0..60).contains(&minutes) {
                     let text = format!("time zone displacement out of range: \"{text}\"");
                     return Err(SqlError::new(

@@ -11,10 +11,14 @@ const MAX_CHARS: usize = 255;
 /// Computes the exact distance. That also serves `levenshtein_less_equal`, which may return any
 /// larger value once the distance exceeds its bound.
 fn levenshtein(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (source, target) = (text(args, 0)?, text(args, 1)?);
+    let source = text(args, 0)?;
+    let target = text(args, 1)?;
     let cost = |at| if args.len() >= 5 { int(args, at) } else { Ok(1) };
-    let (insert, delete, replace) = (cost(2)?, cost(3)?, cost(4)?);
-    let (from, to) = (source.chars().count(), target.chars().count());
+    let insert = cost(2)?;
+    let delete = cost(3)?;
+    let replace = cost(4)?;
+    let from = source.chars().count();
+    let to = target.chars().count();
     let distance = if from == 0 || to == 0 {
         from as i64 * delete + to as i64 * insert
     } else if from.max(to) > MAX_CHARS {

@@ -44,7 +44,8 @@ fn fetch(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn fetch_all(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (map, keys) = (packed(args, 0)?, array(args, 1)?);
+    let map = packed(args, 0)?;
+    let keys = array(args, 1)?;
     ctx.reserve_elements(keys.len())?;
     let values = keys.map(|key| {
         let Some(key) = optional_text(key) else { return Ok(Datum::Null) };

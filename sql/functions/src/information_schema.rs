@@ -64,7 +64,8 @@ pub fn specific_name(name: &str, oid: u32) -> String {
 
 /// Returns the attributes for an oid and a type modifier.
 fn sizes(args: &[Datum]) -> SqlResult<Sizes> {
-    let (ty, typmod) = (SqlType::from_oid(oid(args, 0)?), int4(args, 1)?);
+    let ty = SqlType::from_oid(oid(args, 0)?);
+    let typmod = int4(args, 1)?;
     Ok(ty.map(|ty| Sizes::of(ty.with_typmod(typmod))).unwrap_or_default())
 }
 

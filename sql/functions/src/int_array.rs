@@ -62,7 +62,8 @@ fn position(ctx: &EvalContext<'_>, args: &[Datum]) -> Value {
 /// A negative start or length counts from the end, and a length of zero takes the rest.
 fn subarray(ctx: &EvalContext<'_>, args: &[Datum]) -> Value {
     let all = ints(ctx, args, 0)?;
-    let (count, start) = (all.len() as i64, int(args, 1)?);
+    let count = all.len() as i64;
+    let start = int(args, 1)?;
     let start = if start < 0 { count + start } else { (start - 1).max(0) };
     let end = match if args.len() > 2 { int(args, 2)? } else { 0 } {
         length @ ..=0 => count + length,
@@ -86,7 +87,8 @@ fn union(ctx: &EvalContext<'_>, args: &[Datum]) -> Value {
 
 /// Returns the intersection or the difference.
 fn filtered<const IS_SHARED: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> Value {
-    let (own, other) = (distinct(ints(ctx, args, 0)?), distinct(ints(ctx, args, 1)?));
+    let own = distinct(ints(ctx, args, 0)?);
+    let other = distinct(ints(ctx, args, 1)?);
     made(own.into_iter().filter(|number| other.binary_search(number).is_ok() == IS_SHARED))
 }
 

@@ -12,7 +12,8 @@ fn to_bytes<const SIZE: usize>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult
 
 /// Pads a short value with leading zeros, so only one of full length can be negative.
 fn padded<const SIZE: usize>(args: &[Datum], ty: SqlType) -> SqlResult<[u8; SIZE]> {
-    let (given, mut all) = (bytes(args, 0)?, [0; SIZE]);
+    let given = bytes(args, 0)?;
+    let mut all = [0; SIZE];
     let start = SIZE.checked_sub(given.len()).ok_or_else(|| {
         SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} out of range", ty.name()))
     })?;

@@ -17,7 +17,8 @@ fn shown_like(value: Numeric, a: &Numeric, b: &Numeric) -> SqlResult<Numeric> {
 }
 
 fn divisor(a: &Numeric, b: &Numeric, within: &Interrupt) -> SqlResult<Numeric> {
-    let (mut a, mut b) = (a.abs(), b.abs());
+    let mut a = a.abs();
+    let mut b = b.abs();
     while !b.is_zero() {
         within.spend(1)?;
         let rest = a.rem(&b, within)?;
@@ -27,7 +28,8 @@ fn divisor(a: &Numeric, b: &Numeric, within: &Interrupt) -> SqlResult<Numeric> {
 }
 
 fn gcd(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (numeric(args, 0)?, numeric(args, 1)?);
+    let a = numeric(args, 0)?;
+    let b = numeric(args, 1)?;
     if !a.is_finite() || !b.is_finite() {
         return Ok(Datum::Numeric(Numeric::NAN));
     }
@@ -35,7 +37,8 @@ fn gcd(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn lcm(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (numeric(args, 0)?, numeric(args, 1)?);
+    let a = numeric(args, 0)?;
+    let b = numeric(args, 1)?;
     if !a.is_finite() || !b.is_finite() {
         return Ok(Datum::Numeric(Numeric::NAN));
     }
@@ -92,7 +95,9 @@ const EQUAL: &str = "lower bound cannot equal upper bound";
 
 fn width_bucket_numeric(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let count = count_of(args)?;
-    let (operand, first, second) = (numeric(args, 0)?, numeric(args, 1)?, numeric(args, 2)?);
+    let operand = numeric(args, 0)?;
+    let first = numeric(args, 1)?;
+    let second = numeric(args, 2)?;
     if operand.is_nan() || first.is_nan() || second.is_nan() {
         return Err(bucket_error(NOT_A_NUMBER));
     }
@@ -122,7 +127,9 @@ fn width_bucket_numeric(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datu
 
 fn width_bucket_float(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let count = count_of(args)?;
-    let (operand, first, second) = (float(args, 0)?, float(args, 1)?, float(args, 2)?);
+    let operand = float(args, 0)?;
+    let first = float(args, 1)?;
+    let second = float(args, 2)?;
     if operand.is_nan() || first.is_nan() || second.is_nan() {
         return Err(bucket_error(NOT_A_NUMBER));
     }

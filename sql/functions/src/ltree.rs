@@ -34,7 +34,8 @@ fn any_pair(
     first: usize,
     test: fn(&EvalContext<'_>, &[u8], &[u8]) -> SqlResult<bool>,
 ) -> SqlResult<Datum> {
-    let (left, right) = (elements(&args[first])?, elements(&args[1 - first])?);
+    let left = elements(&args[first])?;
+    let right = elements(&args[1 - first])?;
     for i in 0..left.len() {
         for j in 0..right.len() {
             ctx.spend(1)?;
@@ -98,7 +99,8 @@ fn slice(args: &[Datum], start: i64, end: i64) -> SqlResult<Datum> {
 }
 
 fn subpath(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (depth, offset) = (depth(args)?, int(args, 1)?);
+    let depth = depth(args)?;
+    let offset = int(args, 1)?;
     let start = if offset < 0 { depth + offset } else { offset };
     // PostgreSQL 15 wraps an offset before the first label around once more.
     let start = if start < 0 { depth + start } else { start };
@@ -107,7 +109,8 @@ fn subpath(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn index(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (path, part) = (packed(args, 0)?, packed(args, 1)?);
+    let path = packed(args, 0)?;
+    let part = packed(args, 1)?;
     let offset = args.get(2).and_then(Datum::as_i64).unwrap_or(0);
     let start = if offset < 0 { (depth(args)? + offset).max(0) } else { offset };
     for (level, before) in (0..).zip(ancestors(path)).skip(start as usize) {

@@ -116,7 +116,8 @@ const TENS: [&str; 10] =
 
 /// A number below a thousand in words.
 fn below_thousand(number: u64) -> String {
-    let (hundreds, rest) = (number / 100, number % 100);
+    let hundreds = number / 100;
+    let rest = number % 100;
     let tens = match rest {
         ..20 => BELOW_TWENTY[rest as usize].to_owned(),
         _ if rest.is_multiple_of(10) => TENS[(rest / 10) as usize].to_owned(),
@@ -132,7 +133,8 @@ fn below_thousand(number: u64) -> String {
 
 fn words(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let amount = amount(args, 0)?;
-    let (dollars, cents) = (amount.unsigned_abs() / 100, amount.unsigned_abs() % 100);
+    let dollars = amount.unsigned_abs() / 100;
+    let cents = amount.unsigned_abs() % 100;
     let mut out = if amount < 0 { "minus ".to_owned() } else { String::new() };
     let parts = [
         (1_000_000_000_000_000, " quadrillion "),

@@ -11,7 +11,8 @@ fn is_blank(c: char) -> bool {
 }
 
 fn parse(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (whole, strict) = (text(args, 0)?, boolean(args, 1)?);
+    let whole = text(args, 0)?;
+    let strict = boolean(args, 1)?;
     ctx.reserve(4 * whole.len())?;
     let invalid = |detail: &str| {
         let text = format!("string is not a valid identifier: \"{whole}\"");
@@ -20,10 +21,12 @@ fn parse(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     };
     let starts = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
     let continues = |c: char| starts(c) || c.is_ascii_digit() || c == '$';
-    let (mut parts, mut rest) = (Vec::new(), whole.trim_start_matches(is_blank));
+    let mut parts = Vec::new();
+    let mut rest = whole.trim_start_matches(is_blank);
     loop {
         if let Some(quoted) = rest.strip_prefix('"') {
-            let (mut part, mut behind) = (String::new(), quoted);
+            let mut part = String::new();
+            let mut behind = quoted;
             loop {
                 let Some((before, after)) = behind.split_once('"') else {
                     return Err(invalid("String has unclosed double quotes."));

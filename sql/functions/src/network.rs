@@ -36,7 +36,8 @@ fn abbreviated(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Formats the first groups of an IPv6 address, eliding the longest run of zeros.
 fn first_groups(network: Network, groups: usize) -> String {
     let group = |at: usize| network.number >> (112 - 16 * at) & 0xffff;
-    let (mut zeros, mut run) = (0..0, 0..0);
+    let mut zeros = 0..0;
+    let mut run = 0..0;
     for at in 0..groups {
         if group(at) == 0 {
             run = if run.is_empty() { at..at + 1 } else { run.start..run.end + 1 };
@@ -143,7 +144,8 @@ fn same_family(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Returns the smallest network that contains both arguments.
 fn merge(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (network(args, 0)?, network(args, 1)?);
+    let a = network(args, 0)?;
+    let b = network(args, 1)?;
     if a.is_v6 != b.is_v6 {
         return Err(invalid("cannot merge addresses from different families"));
     }
@@ -153,7 +155,8 @@ fn merge(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn within(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (network(args, 0)?, network(args, 1)?);
+    let a = network(args, 0)?;
+    let b = network(args, 1)?;
     Ok(Datum::Bool(b.includes(a) && a.bits != b.bits))
 }
 
@@ -162,7 +165,8 @@ fn within_or_equal(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn around(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (network(args, 0)?, network(args, 1)?);
+    let a = network(args, 0)?;
+    let b = network(args, 1)?;
     Ok(Datum::Bool(a.includes(b) && a.bits != b.bits))
 }
 
@@ -171,7 +175,8 @@ fn around_or_equal(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn overlaps(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (network(args, 0)?, network(args, 1)?);
+    let a = network(args, 0)?;
+    let b = network(args, 1)?;
     Ok(Datum::Bool(a.includes(b) || b.includes(a)))
 }
 
@@ -181,7 +186,8 @@ fn not(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn bitwise(args: &[Datum], word: &str, with: fn(u128, u128) -> u128) -> SqlResult<Datum> {
-    let (a, b) = (network(args, 0)?, network(args, 1)?);
+    let a = network(args, 0)?;
+    let b = network(args, 1)?;
     if a.is_v6 != b.is_v6 {
         return Err(invalid(format!("cannot {word} inet values of different sizes")));
     }
@@ -223,7 +229,8 @@ fn subtract(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn distance(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (network(args, 0)?, network(args, 1)?);
+    let a = network(args, 0)?;
+    let b = network(args, 1)?;
     if a.is_v6 != b.is_v6 {
         return Err(invalid("cannot subtract inet values of different sizes"));
     }

@@ -287,7 +287,8 @@ pub(super) fn roman(number: i64) -> String {
 /// `st`, `nd`, `rd`, `th` of a number.
 fn ordinal(digits: &str) -> SqlResult<&'static str> {
     let mut last = digits.bytes().rev();
-    let (ones, tens) = (last.next().unwrap_or(b' '), last.next());
+    let ones = last.next().unwrap_or(b' ');
+    let tens = last.next();
     if !ones.is_ascii_digit() {
         let text = format!("\"{digits}\" is not a number");
         return Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, text));

@@ -176,7 +176,8 @@ fn float_log10(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn float_power(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (base, exponent) = (float(args, 0)?, float(args, 1)?);
+    let base = float(args, 0)?;
+    let exponent = float(args, 1)?;
     let refuse = |what| Err(SqlError::new(SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION, what));
     if base == 0.0 && exponent < 0.0 {
         return refuse("zero raised to a negative power is undefined");

@@ -82,7 +82,8 @@ fn between(low: &Datum, high: &Datum, share: f64) -> SqlResult<Datum> {
             .and_then(|distance| low.checked_add(distance));
         return there.map(Datum::from).ok_or_else(interval_out_of_range);
     }
-    let (low, high) = (float(&ends, 0)?, float(&ends, 1)?);
+    let low = float(&ends, 0)?;
+    let high = float(&ends, 1)?;
     Ok(Datum::Float8(low + share * (high - low)))
 }
 
@@ -131,7 +132,8 @@ impl Accumulator for Percentile {
 }
 
 fn percentile(is_continuous: bool) -> Box<dyn Accumulator> {
-    let (wanted, values) = (Datum::Null, BTreeMap::new());
+    let wanted = Datum::Null;
+    let values = BTreeMap::new();
     Box::new(Percentile {
         wanted,
         expected: None,

@@ -40,7 +40,8 @@ fn span(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<[Option<i
 }
 
 fn overlaps(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (span(ctx, args, 0)?, span(ctx, args, 2)?);
+    let a = span(ctx, args, 0)?;
+    let b = span(ctx, args, 2)?;
     let ([Some(a), a_end], [Some(b), b_end]) = (a, b) else { return Ok(Datum::Null) };
     let (end, later, later_end) = match a.cmp(&b) {
         Ordering::Greater => (b_end, a, a_end),

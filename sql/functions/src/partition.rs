@@ -107,7 +107,8 @@ impl Member {
 
 /// Returns the OIDs of a member of a partition tree and of its ancestors.
 fn ancestry(ctx: &EvalContext<'_>, first: u32) -> SqlResult<Vec<u32>> {
-    let (mut all, mut next) = (Vec::new(), Some(first));
+    let mut all = Vec::new();
+    let mut next = Some(first);
     while let Some(oid) = next.filter(|_| all.len() < MAX_DEPTH)
         && let Some(member) = Member::find(ctx, oid)?
     {

@@ -29,7 +29,8 @@ fn matches(
     pattern: &[u8],
     width: impl Fn(u8) -> usize,
 ) -> SqlResult<bool> {
-    let (mut t, mut p) = (0, 0);
+    let mut t = 0;
+    let mut p = 0;
     // Backtracking point: after a mismatch, the last `%` consumes one more character.
     let mut retry: Option<(usize, usize)> = None;
     let mut steps = 0;

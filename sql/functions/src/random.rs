@@ -16,7 +16,8 @@ const BITS: u32 = 52;
 const GROUP: usize = 4;
 
 fn next([a, b]: &mut [u64; 2]) -> u64 {
-    let (first, mixed) = (*a, *a ^ *b);
+    let first = *a;
+    let mixed = *a ^ *b;
     *a = first.rotate_left(24) ^ mixed ^ (mixed << 16);
     *b = mixed.rotate_left(37);
     first.wrapping_mul(5).rotate_left(7).wrapping_mul(9)
@@ -63,7 +64,8 @@ fn random(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 
 /// The Box-Muller transform.
 fn normal(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (radius, angle) = (1.0 - fraction(ctx), 1.0 - fraction(ctx));
+    let radius = 1.0 - fraction(ctx);
+    let angle = 1.0 - fraction(ctx);
     let deviation = (-2.0 * radius.ln()).sqrt() * (std::f64::consts::TAU * angle).sin();
     Ok(Datum::Float8(float(args, 1)? * deviation + float(args, 0)?))
 }
@@ -74,7 +76,8 @@ fn bounds_in_wrong_order() -> SqlError {
 }
 
 fn integer_between(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (least, most) = (int(args, 0)?, int(args, 1)?);
+    let least = int(args, 0)?;
+    let most = int(args, 1)?;
     if least > most {
         return Err(bounds_in_wrong_order());
     }
@@ -87,7 +90,8 @@ fn integer_between(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// The result has the larger scale of the two bounds.
 fn numeric_between(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (least, most) = (numeric(args, 0)?, numeric(args, 1)?);
+    let least = numeric(args, 0)?;
+    let most = numeric(args, 1)?;
     for (bound, side) in [(least, "lower"), (most, "upper")] {
         if !bound.is_finite() {
             let what = if bound.is_nan() { "NaN" } else { "infinity" };

@@ -49,7 +49,8 @@ fn truth(value: bool) -> SqlResult<Datum> {
 }
 
 fn overlaps(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (ends(args, 0), ends(args, 1));
+    let a = ends(args, 0);
+    let b = ends(args, 1);
     truth(a.iter().any(|a| b.iter().any(|b| !ends_before(a.1, b.0) && !ends_before(b.1, a.0))))
 }
 
@@ -83,7 +84,8 @@ fn value_contained(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Applies `test` to the outermost bounds of both arguments. False if either is empty.
 fn outer(args: &[Datum], test: impl Fn(Ends<'_>, Ends<'_>) -> bool) -> SqlResult<Datum> {
-    let (a, b) = (ends(args, 0), ends(args, 1));
+    let a = ends(args, 0);
+    let b = ends(args, 1);
     let around = |all: &[Ends<'_>]| -> Option<(Bound, Bound)> {
         Some((all.first()?.0.clone(), all.last()?.1.clone()))
     };
@@ -194,7 +196,8 @@ fn union(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn intersect_all(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (ends(args, 0), ends(args, 1));
+    let a = ends(args, 0);
+    let b = ends(args, 1);
     let mut common = Vec::new();
     for a in &a {
         for b in &b {

@@ -18,7 +18,8 @@ fn fields(args: &[Datum], at: usize) -> SqlResult<&[Datum]> {
 }
 
 fn compare(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Ordering> {
-    let (left, right) = (fields(args, 0)?, fields(args, 1)?);
+    let left = fields(args, 0)?;
+    let right = fields(args, 1)?;
     let mismatch = |text: String| SqlError::new(SqlState::DATATYPE_MISMATCH, text);
     for (at, (a, b)) in left.iter().zip(right).enumerate() {
         let order = match (a.is_null(), b.is_null()) {

@@ -94,7 +94,8 @@ fn regexp_match(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn regexp_matches(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
-    let (call, text) = (Call::new(args, 2)?, text(args, 0)?);
+    let call = Call::new(args, 2)?;
+    let text = text(args, 0)?;
     let expression = call.expression(ctx)?;
     let mut matches = Matches::new(ctx, &expression, text, 0)?;
     let mut rows = Vec::new();
@@ -163,7 +164,8 @@ fn regexp_like(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn regexp_count(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let call = Call::not_global(args, 3, "regexp_count")?;
-    let (start, expression) = (start(call.args, 2)?, call.expression(ctx)?);
+    let start = start(call.args, 2)?;
+    let expression = call.expression(ctx)?;
     let mut matches = Matches::new(ctx, &expression, text(args, 0)?, start)?;
     let mut count = 0;
     while matches.next(ctx)?.is_some() {
@@ -178,7 +180,8 @@ fn group_of(
     call: &Call<'_>,
     group: usize,
 ) -> SqlResult<Option<Range<usize>>> {
-    let (start, which) = (start(call.args, 2)?, number(call.args, 3, "n", 1)?);
+    let start = start(call.args, 2)?;
+    let which = number(call.args, 3, "n", 1)?;
     let group = if group < call.args.len() { number(call.args, group, "subexpr", 0)? } else { 0 };
     let found = call.nth(ctx, start, which)?.unwrap_or_default();
     // Without capture groups, group 1 is the whole match.
@@ -218,13 +221,15 @@ fn regexp_replace_from(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
 }
 
 fn replace(ctx: &EvalContext<'_>, call: &Call<'_>, start: usize, which: usize) -> SqlResult<Datum> {
-    let (source, replacement) = (text(call.args, 0)?, text(call.args, 2)?);
+    let source = text(call.args, 0)?;
+    let replacement = text(call.args, 2)?;
     let expression = call.expression(ctx)?;
     let mut matches = Matches::new(ctx, &expression, source, start)?;
     let needs_groups = replacement.contains('\\');
     let mut out = String::new();
     let mut append = |part: &str| ctx.reserve_piece(part.len()).map(|()| out.push_str(part));
-    let (mut kept, mut number) = (0, 0);
+    let mut kept = 0;
+    let mut number = 0;
     while let Some(whole) = matches.next(ctx)? {
         number += 1;
         if number < which {

@@ -17,7 +17,10 @@ use super::{EvalContext, Function, ParamType, io};
 
 /// Splits SQL text at the commas outside quotes and brackets, and trims the parts.
 pub(super) fn list_items(text: &str) -> Vec<&str> {
-    let (mut items, mut start, mut depth, mut quote) = (Vec::new(), 0, 0_usize, None);
+    let mut items = Vec::new();
+    let mut start = 0;
+    let mut depth = 0_usize;
+    let mut quote = None;
     for (at, c) in text.char_indices() {
         match c {
             _ if quote.is_some() => quote = quote.filter(|open| *open != c),

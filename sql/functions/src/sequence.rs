@@ -42,7 +42,8 @@ fn state(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
 
 fn put(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     let is_called = args.len() < 3 || boolean(args, 2)?;
-    let (id, value) = (oid(args, 0)?, int(args, 1)?);
+    let id = oid(args, 0)?;
+    let value = int(args, 1)?;
     Ok(ExecutorRequest::Sequence(SequenceRequest::Set { id, value, is_called }))
 }
 

@@ -80,7 +80,10 @@ pub(super) const fn function(
 ) -> Function {
     let volatility = Volatility::Immutable;
 
-    let (variadic, with_values, with_type, strict) = (false, false, false, true);
+    let variadic = false;
+    let with_values = false;
+    let with_type = false;
+    let strict = true;
     Function {
         oid,
         name: Cow::Borrowed(name),

@@ -13,7 +13,9 @@ fn expression(pattern: &str, escape: Option<char>) -> SqlResult<String> {
     let mut out = String::with_capacity(pattern.len() + 8);
     out.push_str("^(?:");
     // Bracket depth, and whether a class has just opened, in which case `]` is a literal.
-    let (mut depth, mut begins, mut quotes) = (0_u32, false, 0);
+    let mut depth = 0_u32;
+    let mut begins = false;
+    let mut quotes = 0;
     let mut chars = pattern.chars().peekable();
     while let Some(c) = chars.next() {
         let began = std::mem::take(&mut begins);

@@ -39,7 +39,8 @@ fn open<const IS_OLD: bool>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Se
 }
 
 fn is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (number, snapshot) = (number(args, 0)?, numbers(args, 1)?);
+    let number = number(args, 0)?;
+    let snapshot = numbers(args, 1)?;
     let is_between = snapshot[0] <= number && number < snapshot[1];
     let has_ended = is_between && !snapshot[2..].contains(&number);
     Ok(Datum::Bool(number < snapshot[0] || has_ended))

@@ -21,12 +21,14 @@ struct Pairs {
 impl Accumulator for Pairs {
     fn add(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
         let (Some(y), Some(x)) = (args[0].as_f64(), args[1].as_f64()) else { return Ok(()) };
-        let (x_before, y_before) = (self.x, self.y);
+        let x_before = self.x;
+        let y_before = self.y;
         self.count += 1.0;
         self.x += x;
         self.y += y;
         if self.count > 1.0 {
-            let (x_far, y_far) = (x * self.count - self.x, y * self.count - self.y);
+            let x_far = x * self.count - self.x;
+            let y_far = y * self.count - self.y;
             let scale = 1.0 / (self.count * (self.count - 1.0));
             self.xx += x_far * x_far * scale;
             self.yy += y_far * y_far * scale;
@@ -47,10 +49,12 @@ impl Accumulator for Pairs {
             }
         } else {
             if !x.is_finite() {
-                (self.xx, self.xy) = (f64::NAN, f64::NAN);
+                self.xx = f64::NAN;
+                self.xy = f64::NAN;
             }
             if !y.is_finite() {
-                (self.yy, self.xy) = (f64::NAN, f64::NAN);
+                self.yy = f64::NAN;
+                self.xy = f64::NAN;
             }
         }
         Ok(())

@@ -246,7 +246,8 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
 }
 
 fn version(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    let (postgres, meridian) = (ctx.catalog.postgres_version().name(), env!("CARGO_PKG_VERSION"));
+    let postgres = ctx.catalog.postgres_version().name();
+    let meridian = env!("CARGO_PKG_VERSION");
     Ok(Datum::text(format!("PostgreSQL {postgres} (Meridian {meridian})")))
 }
 
@@ -451,7 +452,8 @@ fn check_dump_keeps(ctx: &EvalContext<'_>, table: &Descriptor, expr: &str) -> Sq
         && is("synchronize_seqscans", "off")
         && is("search_path", "")
     {
-        let (column, table) = (&column.name, &table.name);
+        let column = &column.name;
+        let table = &table.name;
         let text = format!(
             "cannot dump virtual column \"{column}\" of table \"{table}\" for PostgreSQL 15"
         );
@@ -667,7 +669,8 @@ fn to_regtype(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn gen_random_uuid(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    let (high, low) = ((ctx.random)().to_be_bytes(), (ctx.random)().to_be_bytes());
+    let high = (ctx.random)().to_be_bytes();
+    let low = (ctx.random)().to_be_bytes();
     let mut bytes = [0u8; 16];
     bytes[..8].copy_from_slice(&high);
     bytes[8..].copy_from_slice(&low);

@@ -14,7 +14,8 @@ fn normal_rand(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let negative =
         |_| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "number of rows cannot be negative");
     let count = usize::try_from(int(args, 0)?).map_err(negative)?;
-    let (mean, deviation) = (float(args, 1)?, float(args, 2)?);
+    let mean = float(args, 1)?;
+    let deviation = float(args, 2)?;
     ctx.reserve_elements(count)?;
     let uniform = || ((ctx.random)() >> 11) as f64 / (1_u64 << 53) as f64;
     let draw =

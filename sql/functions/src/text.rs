@@ -23,7 +23,8 @@ fn negative_substring() -> SqlError {
 }
 
 fn concat_two(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (text(args, 0)?, text(args, 1)?);
+    let a = text(args, 0)?;
+    let b = text(args, 1)?;
     ctx.reserve(a.len() + b.len())?;
     let mut out = String::with_capacity(a.len() + b.len());
     out.push_str(a);
@@ -50,7 +51,8 @@ fn as_text(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
 fn concat_any(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     match args {
         [a, b] => {
-            let (a, b) = (as_text(ctx, a)?, as_text(ctx, b)?);
+            let a = as_text(ctx, a)?;
+            let b = as_text(ctx, b)?;
             ctx.reserve(a.len() + b.len())?;
             Ok(Datum::text(a + &b))
         }
@@ -59,7 +61,8 @@ fn concat_any(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn bytea_concat(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (bytes(args, 0)?.as_ref(), bytes(args, 1)?.as_ref());
+    let a = bytes(args, 0)?.as_ref();
+    let b = bytes(args, 1)?.as_ref();
     ctx.reserve(a.len() + b.len())?;
     Ok(Datum::Bytea([a, b].concat().into()))
 }
@@ -147,7 +150,8 @@ fn overlaid(args: &[Datum], length: usize) -> SqlResult<(usize, usize)> {
 }
 
 fn overlay(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (under, over) = (text(args, 0)?, text(args, 1)?);
+    let under = text(args, 0)?;
+    let over = text(args, 1)?;
     let (before, after) = overlaid(args, over.chars().count())?;
     ctx.reserve(under.len().saturating_mul(2).saturating_add(over.len()))?;
     let start: String = under.chars().take(before).collect();
@@ -156,21 +160,25 @@ fn overlay(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn bytea_overlay(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (under, over) = (bytes(args, 0)?, bytes(args, 1)?);
+    let under = bytes(args, 0)?;
+    let over = bytes(args, 1)?;
     let (before, after) = overlaid(args, over.len())?;
     ctx.reserve(under.len().saturating_mul(2).saturating_add(over.len()))?;
-    let (before, after) = (before.min(under.len()), after.min(under.len()));
+    let before = before.min(under.len());
+    let after = after.min(under.len());
     Ok(Datum::Bytea([&under[..before], over, &under[after..]].concat().into()))
 }
 
 fn position(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (source, wanted) = (text(args, 0)?, text(args, 1)?);
+    let source = text(args, 0)?;
+    let wanted = text(args, 1)?;
     let at = source.find(wanted);
     Ok(Datum::Int4(at.map_or(0, |at| source[..at].chars().count() as i32 + 1)))
 }
 
 fn bytea_position(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (source, wanted) = (bytes(args, 0)?, bytes(args, 1)?);
+    let source = bytes(args, 0)?;
+    let wanted = bytes(args, 1)?;
     if wanted.is_empty() {
         return Ok(Datum::Int4(1));
     }
@@ -186,7 +194,9 @@ fn bytea_position(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn replace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (source, from, to) = (text(args, 0)?, text(args, 1)?, text(args, 2)?);
+    let source = text(args, 0)?;
+    let from = text(args, 1)?;
+    let to = text(args, 2)?;
     if from.is_empty() {
         return Ok(Datum::text(source));
     }
@@ -296,7 +306,9 @@ fn reverse(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn split_part(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ctx.reserve(text(args, 0)?.len())?;
-    let (source, separator, field) = (text(args, 0)?, text(args, 1)?, int(args, 2)?);
+    let source = text(args, 0)?;
+    let separator = text(args, 1)?;
+    let field = int(args, 2)?;
     if field == 0 {
         return Err(SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,
@@ -520,7 +532,8 @@ fn unknown_encoding(name: &str) -> SqlError {
 }
 
 fn decode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (source, name) = (text(args, 0)?, text(args, 1)?);
+    let source = text(args, 0)?;
+    let name = text(args, 1)?;
     ctx.reserve(source.len())?;
     let literal = match name.to_ascii_lowercase().as_str() {
         "hex" => format!("\\x{source}"),

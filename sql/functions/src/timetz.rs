@@ -59,7 +59,8 @@ fn of_time(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn of_instant(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (at, zone) = (micros(args, 0)?, ctx.zone());
+    let at = micros(args, 0)?;
+    let zone = ctx.zone();
     if datetime::is_infinite(at) {
         return Ok(Datum::Null);
     }

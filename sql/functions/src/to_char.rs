@@ -275,12 +275,14 @@ struct Form<'a> {
 
 fn write_field(out: &mut String, shown: &LocalDateTime<'_>, field: &str, form: Form<'_>) {
     let civil = shown.civil;
-    let (year, day) = (civil.year, days_from_civil(civil.year, civil.month, civil.day));
+    let year = civil.year;
+    let day = days_from_civil(civil.year, civil.month, civil.day);
     let day_of_year = day - days_from_civil(year, 1, 1);
     let week = IsoWeek::of(day);
     // There is no year 0: before 1 comes 1 BC.
     let counted = |year: i64| if year > 0 { year } else { 1 - year };
-    let (hours, micros) = (civil.micros / HOUR, civil.micros % SECOND);
+    let hours = civil.micros / HOUR;
+    let micros = civil.micros % SECOND;
     let (number, width) = match field {
         "Y,YYY" => {
             let year = counted(year);
@@ -350,7 +352,8 @@ fn write_word(shown: &LocalDateTime<'_>, field: &str, weekday: i64, form: Form<'
     let month = MONTHS[month_at];
     let day = DAYS[(weekday + 1).rem_euclid(7) as usize];
     let sign = if shown.offset < 0 { '-' } else { '+' };
-    let (hours, minutes) = (shown.offset.abs() / 3600, shown.offset.abs() / 60 % 60);
+    let hours = shown.offset.abs() / 3600;
+    let minutes = shown.offset.abs() / 60 % 60;
     let afternoon = shown.civil.micros / HOUR >= 12;
     let text = match field {
         "A.M." | "P.M." => if afternoon { "P.M." } else { "A.M." }.to_owned(),

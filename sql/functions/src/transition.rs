@@ -88,18 +88,21 @@ fn average(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn float_accum(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let before = numbers(args, 0, 3, "float8_accum")?;
     let value = float(args, 1)?;
-    let (count, sum) = (before[0] + 1.0, before[1] + value);
+    let count = before[0] + 1.0;
+    let sum = before[1] + value;
     let off = value * count - sum;
     let more = if before[0] > 0.0 { off * off / (count * before[0]) } else { 0.0 };
     state([count, sum, before[2] + more])
 }
 
 fn float_combine(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (numbers(args, 0, 3, "float8_combine")?, numbers(args, 1, 3, "float8_combine")?);
+    let a = numbers(args, 0, 3, "float8_combine")?;
+    let b = numbers(args, 1, 3, "float8_combine")?;
     if a[0] == 0.0 || b[0] == 0.0 {
         return state(if a[0] == 0.0 { b } else { a });
     }
-    let (count, off) = (a[0] + b[0], a[1] / a[0] - b[1] / b[0]);
+    let count = a[0] + b[0];
+    let off = a[1] / a[0] - b[1] / b[0];
     state([count, a[1] + b[1], a[2] + b[2] + a[0] * b[0] * off * off / count])
 }
 
@@ -107,9 +110,13 @@ fn float_combine(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// products.
 fn regr_accum(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let before = numbers(args, 0, 6, "float8_regr_accum")?;
-    let (y, x) = (float(args, 1)?, float(args, 2)?);
-    let (count, sum_x, sum_y) = (before[0] + 1.0, before[1] + x, before[3] + y);
-    let (off_x, off_y) = (x * count - sum_x, y * count - sum_y);
+    let y = float(args, 1)?;
+    let x = float(args, 2)?;
+    let count = before[0] + 1.0;
+    let sum_x = before[1] + x;
+    let sum_y = before[3] + y;
+    let off_x = x * count - sum_x;
+    let off_y = y * count - sum_y;
     let scale = if before[0] > 0.0 { 1.0 / (count * before[0]) } else { 0.0 };
     state([
         count,
@@ -123,12 +130,14 @@ fn regr_accum(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn regr_combine(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let name = "float8_regr_combine";
-    let (a, b) = (numbers(args, 0, 6, name)?, numbers(args, 1, 6, name)?);
+    let a = numbers(args, 0, 6, name)?;
+    let b = numbers(args, 1, 6, name)?;
     if a[0] == 0.0 || b[0] == 0.0 {
         return state(if a[0] == 0.0 { b } else { a });
     }
     let count = a[0] + b[0];
-    let (off_x, off_y) = (a[1] / a[0] - b[1] / b[0], a[3] / a[0] - b[3] / b[0]);
+    let off_x = a[1] / a[0] - b[1] / b[0];
+    let off_y = a[3] / a[0] - b[3] / b[0];
     let scale = a[0] * b[0] / count;
     state([
         count,

@@ -112,15 +112,20 @@ fn cosine_to_90(degrees: f64) -> f64 {
 
 /// Reduces an angle to the first quadrant. Returns it with the signs of sine and cosine.
 fn quarter(degrees: f64) -> (f64, f64, f64) {
-    let (mut angle, mut sine, mut cosine) = (degrees % 360.0, 1.0, 1.0);
+    let mut angle = degrees % 360.0;
+    let mut sine = 1.0;
+    let mut cosine = 1.0;
     if angle < 0.0 {
-        (angle, sine) = (-angle, -sine);
+        angle = -angle;
+        sine = -sine;
     }
     if angle > 180.0 {
-        (angle, sine) = (360.0 - angle, -sine);
+        angle = 360.0 - angle;
+        sine = -sine;
     }
     if angle > 90.0 {
-        (angle, cosine) = (180.0 - angle, -cosine);
+        angle = 180.0 - angle;
+        cosine = -cosine;
     }
     (angle, sine, cosine)
 }

@@ -29,7 +29,8 @@ fn ratio(shared: usize, left: usize, right: usize) -> f32 {
 }
 
 fn whole_similarity(a: &str, b: &str) -> f32 {
-    let (a, b) = (of_text(a), of_text(b));
+    let a = of_text(a);
+    let b = of_text(b);
     let (few, many) = if a.len() < b.len() { (&a, &b) } else { (&b, &a) };
     let shared = few.iter().filter(|trigram| many.binary_search(trigram).is_ok()).count();
     ratio(shared, a.len(), b.len())
@@ -54,7 +55,8 @@ fn occurrences(query: &[u32], document: &str) -> Vec<Occurrence> {
     });
     places.sort_unstable();
     for pair in places.windows(2).filter(|pair| pair[0] >> 32 == pair[1] >> 32) {
-        let (earlier, later) = (pair[0] as u32, pair[1] as u32);
+        let earlier = pair[0] as u32;
+        let later = pair[1] as u32;
         all[earlier as usize].next = later;
         all[later as usize].previous = Some(earlier);
     }
@@ -82,7 +84,8 @@ fn word_similarity(
     let all = occurrences(&query, document);
     let Some(first) = all.iter().position(|one| is_strict || one.is_shared) else { return Ok(0.0) };
     let score = |extent: Extent| ratio(extent.shared, query.len(), extent.distinct);
-    let (mut extent, mut best) = (Extent { start: first, distinct: 0, shared: 0 }, 0f32);
+    let mut extent = Extent { start: first, distinct: 0, shared: 0 };
+    let mut best = 0f32;
     for (end, added) in all.iter().enumerate().skip(first) {
         if added.previous.is_none_or(|at| (at as usize) < extent.start) {
             extent.distinct += 1;
@@ -159,7 +162,8 @@ fn show_trigrams(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn set_limit(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
-    let (name, value) = (THRESHOLDS[WHOLE].0.to_owned(), (float(args, 0)? as f32).to_string());
+    let name = THRESHOLDS[WHOLE].0.to_owned();
+    let value = (float(args, 0)? as f32).to_string();
     Ok(ExecutorRequest::Setting(Box::new(SettingChange { name, value: Some(value), local: false })))
 }
 

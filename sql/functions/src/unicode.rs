@@ -53,7 +53,9 @@ fn unistr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let source = text(args, 0)?;
     ctx.reserve(source.len())?;
     let pair = || SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode surrogate pair");
-    let (mut out, mut rest, mut high) = (String::new(), source, None);
+    let mut out = String::new();
+    let mut rest = source;
+    let mut high = None;
     while let Some(at) = rest.find('\\') {
         if high.is_some() && at > 0 {
             return Err(pair());

@@ -125,8 +125,11 @@ impl Accumulator for FloatVariance {
 
 fn numeric_spread<const SAMPLE: bool, const DEVIATION: bool>() -> Box<dyn Accumulator> {
     let spread = Statistic { sample: SAMPLE, deviation: DEVIATION };
-    let (sum, squares, scale) = (Numeric::ZERO, Numeric::ZERO, Scale::default());
-    let (sum, squares) = (WideNumeric::from(&sum), WideNumeric::from(&squares));
+    let sum = Numeric::ZERO;
+    let squares = Numeric::ZERO;
+    let scale = Scale::default();
+    let sum = WideNumeric::from(&sum);
+    let squares = WideNumeric::from(&squares);
     Box::new(NumericVariance { count: 0, sum, squares, scale, spread })
 }
 

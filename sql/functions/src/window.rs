@@ -54,7 +54,8 @@ fn ntile() -> WindowFn {
                 }
             },
         };
-        let (size, larger) = (rows.count() / parts, rows.count() % parts);
+        let size = rows.count() / parts;
+        let larger = rows.count() % parts;
         let at = at - first;
         let in_larger = larger * (size + 1);
         let part = match at.checked_sub(in_larger) {
@@ -147,7 +148,9 @@ fn negative() -> SqlError {
 /// `in_range` for integers. The bound may exceed the type's range.
 fn in_range_int(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let question = InRangeFlags::of(args)?;
-    let (value, base, distance) = (int(args, 0)?, int(args, 1)?, int(args, 2)?);
+    let value = int(args, 0)?;
+    let base = int(args, 1)?;
+    let distance = int(args, 2)?;
     if distance < 0 {
         return Err(negative());
     }
@@ -159,7 +162,9 @@ fn in_range_int(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// infinity, every value is in range.
 fn in_range_float(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let question = InRangeFlags::of(args)?;
-    let (value, base, distance) = (float(args, 0)?, float(args, 1)?, float(args, 2)?);
+    let value = float(args, 0)?;
+    let base = float(args, 1)?;
+    let distance = float(args, 2)?;
     if distance.is_nan() || distance < 0.0 {
         return Err(negative());
     }
@@ -175,7 +180,9 @@ fn in_range_float(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn in_range_numeric(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let question = InRangeFlags::of(args)?;
-    let (value, base, distance) = (numeric(args, 0)?, numeric(args, 1)?, numeric(args, 2)?);
+    let value = numeric(args, 0)?;
+    let base = numeric(args, 1)?;
+    let distance = numeric(args, 2)?;
     if distance.is_nan() || distance.is_negative() {
         return Err(negative());
     }

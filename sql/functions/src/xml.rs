@@ -219,7 +219,8 @@ fn labelled(args: &[Datum]) -> SqlResult<Vec<(&str, &Datum)>> {
 fn element(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let [tag, Datum::Int4(count @ 0..), rest @ ..] = args else { return Err(malformed()) };
     let (attributes, content) = rest.split_at_checked(2 * *count as usize).ok_or_else(malformed)?;
-    let (tag, mut seen) = (name(tag)?, BTreeSet::new());
+    let tag = name(tag)?;
+    let mut seen = BTreeSet::new();
     ctx.reserve_piece(2 * tag.len() + 5)?;
     let mut out = format!("<{tag}");
     for (label, value) in labelled(attributes)? {

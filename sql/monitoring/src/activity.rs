@@ -333,7 +333,9 @@ impl ActivityEntry {
         if !Arc::ptr_eq(&own.application, application) {
             own.application = application.clone();
         }
-        (own.state, own.since, own.statement) = (ActivityState::Active, now, Some(now));
+        own.state = ActivityState::Active;
+        own.since = now;
+        own.statement = Some(now);
         own.transaction.get_or_insert(now);
     }
 
@@ -348,7 +350,8 @@ impl ActivityEntry {
     /// Marks the session idle after it has responded.
     pub fn set_idle(&self, now: i64, state: ActivityState) {
         let mut own = lock(&self.own);
-        (own.state, own.since) = (state, now);
+        own.state = state;
+        own.since = now;
         if state == ActivityState::Idle {
             own.transaction = None;
             // Frees the transaction's memory while it is still in this core's cache.

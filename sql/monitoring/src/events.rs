@@ -175,7 +175,8 @@ impl EventLog {
         let mut unstored = BTreeSet::from_iter(kept);
         let stays = |(key, event): (_, Event)| unstored.remove(&event).then_some(key);
         let occupied: BTreeSet<_> = stored.into_iter().filter_map(stays).collect();
-        let (first, slots) = (next, CAPACITY as u32);
+        let first = next;
+        let slots = CAPACITY as u32;
         let free = (0..slots).map(|offset| (first + offset) % slots);
         let free: Vec<u32> = free.filter(|slot| !occupied.contains(&keys::event(*slot))).collect();
         for (slot, event) in free.into_iter().zip(unstored) {

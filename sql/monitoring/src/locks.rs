@@ -87,7 +87,9 @@ impl LockEntry {
             TableLock::WaitsToChange | TableLock::DrainsAll => ("AccessExclusiveLock", false),
             TableLock::DrainsWriters => ("ShareRowExclusiveLock", false),
         };
-        let (mode, kind, table_lock) = (mode.into(), "relation".into(), Some(lock.into()));
+        let mode = mode.into();
+        let kind = "relation".into();
+        let table_lock = Some(lock.into());
         LockEntry { pid, granted, mode, kind, database, table, table_lock, ..LockEntry::default() }
     }
 }

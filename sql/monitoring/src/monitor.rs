@@ -231,7 +231,8 @@ impl Monitor {
         }
         if request.statements || request.history_of.is_some() {
             let table = lock(&self.statements);
-            (answer.evictions, answer.statements_reset_at) = (table.evictions, table.reset_at);
+            answer.evictions = table.evictions;
+            answer.statements_reset_at = table.reset_at;
             let wanted = table
                 .entries
                 .iter()

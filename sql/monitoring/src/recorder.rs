@@ -114,7 +114,8 @@ impl Recorder {
 
     /// Starts recording a session that its client's node has counted.
     pub fn connect_guest(&mut self, pid: i32) {
-        (self.pid, self.has_peers) = (pid, self.monitor.db.has_peers());
+        self.pid = pid;
+        self.has_peers = self.monitor.db.has_peers();
     }
 
     /// Leaves the open transaction to another node, which counts it.
@@ -313,7 +314,8 @@ impl Recorder {
     pub fn fail(&mut self, error: &SqlError, is_idle: bool) {
         let entry = self.finish(Some(error.state), is_idle);
         if self.pid != 0 {
-            let (state, reason) = (error.state, error.retry_reason());
+            let state = error.state;
+            let reason = error.retry_reason();
             self.failure.get_or_insert(Failure { state, reason, entry });
         }
     }

@@ -194,7 +194,8 @@ impl Entry {
     }
 
     fn since(&self, open: Period) -> Period {
-        let (calls, micros) = (self.calls.load(Relaxed), self.total.load(Relaxed));
+        let calls = self.calls.load(Relaxed);
+        let micros = self.total.load(Relaxed);
         Period { start: open.start, calls: calls - open.calls, micros: micros - open.micros }
     }
 
@@ -216,7 +217,9 @@ impl Entry {
     ) {
         if now.as_secs() >= self.plan_due.load(Relaxed) {
             self.plan_due.store(now.as_secs() + PLAN_SECONDS, Relaxed);
-            let (hash, outline, time) = (hash(plan), outline(plan), unix_seconds());
+            let hash = hash(plan);
+            let outline = outline(plan);
+            let time = unix_seconds();
             lock(&self.description).plan.clone_from(&outline);
             lock(&self.history).0.add_plan(SeenPlan { hash, outline, first: time, last: time });
         }
@@ -254,7 +257,8 @@ impl StatementTable {
             self.evict();
         }
         let entry = self.entries.entry(description.key()).or_insert_with(|| {
-            let (description, min) = (Mutex::new(description), u64::MAX.into());
+            let description = Mutex::new(description);
+            let min = u64::MAX.into();
             Arc::new(Entry { description, min, ..Entry::default() })
         });
         entry.clone()
@@ -284,7 +288,8 @@ impl StatementTable {
             !matches
         });
         if filter == StatementFilter::default() {
-            (self.evictions, self.reset_at) = (0, now);
+            self.evictions = 0;
+            self.reset_at = now;
         }
     }
 }

@@ -64,7 +64,8 @@ pub(super) fn patch(
     };
     let Some(at) = (0..tokens.len()).find(|at| begins(*at)) else { return Ok(()) };
     // Parenthesis depth at the clause and at the start of the outermost query.
-    let (mut depth, mut outermost) = (0, None);
+    let mut depth = 0;
+    let mut outermost = None;
     for token in &tokens[..at] {
         match token.token {
             Token::LParen => depth += 1,
@@ -78,7 +79,9 @@ pub(super) fn patch(
         let text = "AS OF SYSTEM TIME must be provided on a top-level statement";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
     }
-    let (from, mut end, mut open) = (at + 4, at + 4, 0);
+    let from = at + 4;
+    let mut end = at + 4;
+    let mut open = 0;
     while let Some(token) = tokens.get(end) {
         match token.token {
             Token::LParen | Token::LBracket => open += 1,

@@ -118,7 +118,8 @@ pub(crate) fn check(tokens: &[TokenWithSpan], source_map: &SourceMap) -> SqlResu
     let mut nested = 0;
     let mut selects = 0;
     // Dots in the current name, and whether the previous token was a dot.
-    let (mut parts, mut is_open) = (0, false);
+    let mut parts = 0;
+    let mut is_open = false;
     // Whether the previous token was a name.
     let mut is_named = false;
     for token in tokens {

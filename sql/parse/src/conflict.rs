@@ -80,7 +80,9 @@ pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, source_map: &mu
 /// Returns the token ranges of a list's items and the index of its closing parenthesis. Returns
 /// `None` if an item is empty.
 fn list(tokens: &[TokenWithSpan], from: usize) -> Option<(Vec<(usize, usize)>, usize)> {
-    let (mut parts, mut start, mut depth) = (Vec::new(), from, 0usize);
+    let mut parts = Vec::new();
+    let mut start = from;
+    let mut depth = 0usize;
     for (at, token) in tokens.iter().enumerate().skip(from) {
         match token.token {
             Token::LParen => depth += 1,

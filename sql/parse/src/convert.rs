@@ -68,7 +68,8 @@ impl<'a> Converter<'a> {
     }
 
     fn ident(&mut self, ident: ast::Ident) -> Ident {
-        let (position, end) = (self.place(ident.span), self.places.end_of(ident.span));
+        let position = self.place(ident.span);
+        let end = self.places.end_of(ident.span);
         let is_quoted = ident.quote_style.is_some();
         Ident { name: name::into_folded(ident), is_quoted, position, end }
     }

@@ -233,7 +233,9 @@ pub fn with_resolutions(
         appended.insert(place.start.saturating_sub(1), (text, place.end));
     }
     let mut operators = bound_operators(&tokens, &read.source_map, resolutions)?;
-    let (mut result, mut copied, mut at) = (String::with_capacity(text.len()), 0, 0);
+    let mut result = String::with_capacity(text.len());
+    let mut copied = 0;
+    let mut at = 0;
     // The offset in `result` of each token.
     let mut offsets = Vec::with_capacity(tokens.len());
     while at < tokens.len() {
@@ -296,10 +298,12 @@ pub fn with_resolutions(
             },
         };
         result.push_str(&new);
-        (copied, at) = (end(last).max(from), last + 1);
+        copied = end(last).max(from);
+        at = last + 1;
         if let Some((alias, next)) = appended.get(&last) {
             result.push_str(alias);
-            (copied, at) = (end(next - 1).max(copied), *next);
+            copied = end(next - 1).max(copied);
+            at = *next;
         }
     }
     Ok(result)

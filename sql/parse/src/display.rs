@@ -19,9 +19,11 @@ pub fn edited(text: &str, edits: &Edits) -> String {
         let index = character.saturating_sub(1) as usize;
         bytes.get(index).copied().unwrap_or(text.len())
     };
-    let (mut result, mut copied) = (String::with_capacity(text.len()), 0);
+    let mut result = String::with_capacity(text.len());
+    let mut copied = 0;
     for (from, (to, new)) in edits {
-        let (start, end) = (byte_of(*from), byte_of(*to));
+        let start = byte_of(*from);
+        let end = byte_of(*to);
         // Skip an edit that starts inside an earlier one.
         if start >= copied {
             result.push_str(&text[copied..start]);
@@ -92,7 +94,8 @@ pub fn with_type_names(text: &str) -> SqlResult<String> {
         }
         // The longest text that is a type.
         let found = (1..=LONGEST_TYPE).rev().find_map(|count| {
-            let (first, last) = (tokens.get(start)?, tokens.get(start + count - 1)?);
+            let first = tokens.get(start)?;
+            let last = tokens.get(start + count - 1)?;
             let byte = |location| read.source_map.byte_at(text, location);
             let slice = text.get(byte(first.span.start)..byte(last.span.end))?;
             let ty = Source::parse_all(slice, "a type", |parser| parser.parse_data_type()).ok()?;
@@ -132,7 +135,8 @@ fn is_enclosed(text: &str) -> bool {
     if ["select", "table", "values", "with"].iter().any(|it| word.eq_ignore_ascii_case(it)) {
         return false;
     }
-    let (mut depth, mut quote) = (0, None);
+    let mut depth = 0;
+    let mut quote = None;
     let closes = text.char_indices().find_map(|(at, c)| {
         match c {
             _ if quote.is_some() => quote = quote.filter(|quote| *quote != c),

@@ -62,7 +62,8 @@ pub(crate) fn read(
 /// Returns the length of the gap before a literal's continuation: whitespace and comments that
 /// include a newline.
 fn gap(text: &[u8]) -> Option<usize> {
-    let (mut at, mut has_newline) = (0, false);
+    let mut at = 0;
+    let mut has_newline = false;
     loop {
         match text.get(at)? {
             b'\n' | b'\r' => has_newline = true,
@@ -111,7 +112,9 @@ impl Pair {
 /// Lexes `E'…'`, including continuations on later lines.
 fn escaped(text: &str, from: usize) -> Result<(Token, usize), LiteralError> {
     let bytes = text.as_bytes();
-    let (mut read, mut at, mut pair) = (Vec::new(), from + 2, Pair::default());
+    let mut read = Vec::new();
+    let mut at = from + 2;
+    let mut pair = Pair::default();
     loop {
         let rest = bytes.get(at..).unwrap_or_default();
         let is_escape = matches!(rest, [b'\\', b'u' | b'U', ..]);
@@ -198,7 +201,8 @@ fn escaped(text: &str, from: usize) -> Result<(Token, usize), LiteralError> {
 fn unicode(text: &str, from: usize) -> Result<(Token, usize), LiteralError> {
     let bytes = text.as_bytes();
     let quote = bytes.get(from + 2).copied().unwrap_or(b'\'');
-    let (mut written, mut at) = (String::new(), from + 3);
+    let mut written = String::new();
+    let mut at = from + 3;
     loop {
         let Some(len) = text[at..].find(char::from(quote)) else {
             let what = if quote == b'"' { "quoted identifier" } else { "quoted string" };
@@ -257,7 +261,9 @@ fn escape_character(text: &str, from: usize) -> Result<(char, usize), LiteralErr
 
 /// Decodes Unicode escapes. `from` is the byte offset of `written` in the source.
 fn decoded(written: &str, escape: char, from: usize) -> Result<String, LiteralError> {
-    let (mut read, mut pair, mut at) = (String::new(), Pair::default(), 0);
+    let mut read = String::new();
+    let mut pair = Pair::default();
+    let mut at = 0;
     while let Some(first) = written[at..].chars().next() {
         let rest = &written[at + first.len_utf8()..];
         let digits = rest.as_bytes();

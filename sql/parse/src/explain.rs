@@ -21,11 +21,19 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
 }
 
 fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
-    let (mut analyze, mut verbose, mut costs) = (false, false, true);
-    let (mut timing, mut summary, mut buffers, mut format) =
-        (true, None, true, ExplainFormat::Text);
-    let (mut settings, mut memory, mut wal, mut is_generic) = (false, false, false, false);
-    let (mut serialize, mut network) = (None, false);
+    let mut analyze = false;
+    let mut verbose = false;
+    let mut costs = true;
+    let mut timing = true;
+    let mut summary = None;
+    let mut buffers = true;
+    let mut format = ExplainFormat::Text;
+    let mut settings = false;
+    let mut memory = false;
+    let mut wal = false;
+    let mut is_generic = false;
+    let mut serialize = None;
+    let mut network = false;
     let has_list = matches!(cursor.peek(), Some(Token::LParen))
         && cursor.tokens.get(cursor.index + 1).is_none_or(|next| next.token != Token::LParen)
         && !["select", "with", "values", "table"].iter().any(|word| cursor.is_at(1, word));

@@ -15,7 +15,8 @@ pub(super) fn set_columns(
     tokens: &mut Vec<TokenWithSpan>,
     mut note: impl FnMut(Location, Vec<Ident>),
 ) {
-    let (mut at, mut target) = (0, None);
+    let mut at = 0;
+    let mut target = None;
     while at < tokens.len() {
         if is_word(&tokens[at].token, Keyword::REFERENCES) {
             target = tokens.get(at + 1).map(|token| token.span.start);
@@ -49,7 +50,8 @@ pub(super) fn set_columns(
 
 /// Moves each OVERRIDING { SYSTEM | USER } VALUE from the tokens to `source_map`.
 pub(super) fn overriding(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
-    let (mut at, mut insert) = (0, None);
+    let mut at = 0;
+    let mut insert = None;
     while let Some(token) = tokens.get(at) {
         if is(Some(token), Keyword::INSERT) {
             insert = insert_keyword(tokens, at).or(insert);

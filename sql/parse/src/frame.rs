@@ -17,7 +17,8 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
     }
     let mut patched: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // The open parentheses, and those that need a placeholder name.
-    let (mut open, mut unnamed) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut unnamed = Vec::new();
     let mut at = 0;
     while let Some(token) = tokens.get(at) {
         if let (Some((excluded, length)), Some(opening)) = (read(&tokens[at..]), open.last()) {

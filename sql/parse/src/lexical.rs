@@ -82,12 +82,13 @@ impl<'a> Pieces<'a> {
                 {
                     last = next.span;
                 }
-                let (from, to) =
-                    (self.source_map.at(token.span.start), self.source_map.at(last.end));
+                let from = self.source_map.at(token.span.start);
+                let to = self.source_map.at(last.end);
                 let (Some(from), Some(to)) = (from, to) else {
                     return Err(SqlError::internal("token has no source position"));
                 };
-                let (first, end) = (self.bytes.at(from), self.bytes.at(to));
+                let first = self.bytes.at(from);
+                let end = self.bytes.at(to);
                 cut_operators(self.text[first..end].trim_end(), token.span, &mut self.current);
             } else if token.token == Token::SemiColon && self.blocks == 0 {
                 self.done.push((std::mem::take(&mut self.current), Some(token)));
@@ -110,7 +111,8 @@ impl<'a> Pieces<'a> {
     fn trailing(&mut self, what: &str, number: Span, end: Location) -> SqlError {
         let from = self.source_map.of_span(number).unwrap_or(self.source_map.first());
         let to = self.source_map.at(end).unwrap_or(from);
-        let (first, mut last) = (self.bytes.at(from), self.bytes.at(to));
+        let first = self.bytes.at(from);
+        let mut last = self.bytes.at(to);
         // Include an exponent's sign in the quoted text.
         let has_exponent = self.text[first..last].ends_with(['e', 'E']);
         last += usize::from(has_exponent && self.text[last..].starts_with(['+', '-']));
@@ -259,7 +261,8 @@ fn continued(
     }
     let from = source_map.of_span(token.span).unwrap_or(1);
     let to = source_map.at(token.span.end).unwrap_or(from);
-    let (from_byte, to_byte) = (bytes.at(from), bytes.at(to));
+    let from_byte = bytes.at(from);
+    let to_byte = bytes.at(to);
     let message = format!("syntax error at or near \"{}\"", &text[from_byte..to_byte]);
     Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(from))
 }

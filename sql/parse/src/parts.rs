@@ -109,7 +109,8 @@ pub(super) fn cast_stars(tokens: &mut Vec<TokenWithSpan>) {
 fn part_end(tokens: &[TokenWithSpan], from: usize) -> Option<(usize, bool)> {
     let token = |at: usize| tokens.get(at).map(|token| &token.token);
     let Some(Token::Word(_)) = token(from) else { return None };
-    let (mut at, mut has_places) = (from + 1, false);
+    let mut at = from + 1;
+    let mut has_places = false;
     loop {
         match token(at) {
             Some(Token::Period) if matches!(token(at + 1), Some(Token::Word(_))) => at += 2,
@@ -142,7 +143,9 @@ pub(super) fn assigned(
         return Ok(());
     }
     // The current parenthesis depth, and the depths of the SET list and of a list of targets.
-    let (mut depth, mut set, mut list) = (0usize, None, None);
+    let mut depth = 0usize;
+    let mut set = None;
+    let mut list = None;
     let mut index = 0;
     while index < tokens.len() {
         let here = &tokens[index].token;

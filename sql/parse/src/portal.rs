@@ -9,7 +9,9 @@ use super::statement::{DeclareCursor, FetchDirection, Statement};
 
 pub(crate) fn declare(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
     let name = cursor.ident()?;
-    let (mut binary, mut scroll, mut insensitive) = (false, None, None);
+    let mut binary = false;
+    let mut scroll = None;
+    let mut insensitive = None;
     loop {
         if cursor.eat("binary") {
             binary = true;

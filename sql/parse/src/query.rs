@@ -94,7 +94,8 @@ pub(crate) fn inner(cursor: &mut Cursor<'_>) -> SqlResult<Box<Parsed>> {
     };
     let query = parse(cursor.source, rest, cursor.end)?;
     cursor.index = cursor.tokens.len();
-    let (statement, as_of) = (Statement::Query(Box::new(query)), cursor.source.source_map.as_of());
+    let statement = Statement::Query(Box::new(query));
+    let as_of = cursor.source.source_map.as_of();
     Ok(Box::new(Parsed { text, statement, as_of, query_id: Default::default(), _held: None }))
 }
 

@@ -18,7 +18,8 @@ use crate::source_map::SourceMap;
 /// Finds where an expression names a column. Fields and argument names do not count.
 fn column_spans(text: &str, name: &str) -> SqlResult<Vec<Span>> {
     let parsed = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    let (mut columns, mut others) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut others = Vec::new();
     let span = |expr: &Expr| match expr {
         Expr::Identifier(ident) => Some(ident.span),
         _ => None,

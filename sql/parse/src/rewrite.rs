@@ -137,9 +137,10 @@ pub(super) fn empty_lists(tokens: &mut Vec<TokenWithSpan>) {
         tokens.push(token.clone());
         if is_empty(&written, at) {
             let [from, values, named] = ["FROM", "VALUES", "AS"].map(Token::make_keyword);
-            let (one, name) =
-                (Token::Number("1".into(), false), Token::make_word("no columns", Some('"')));
-            let (open, close) = (|| Token::LParen, || Token::RParen);
+            let one = Token::Number("1".into(), false);
+            let name = Token::make_word("no columns", Some('"'));
+            let open = || Token::LParen;
+            let close = || Token::RParen;
             let row = [from, open(), values, open(), one, close(), close(), named, name.clone()];
             // Its column must not hide a `column1` of an outer query.
             tokens.extend(
@@ -289,7 +290,10 @@ pub(super) fn merged(tokens: &mut Vec<TokenWithSpan>) {
 
 /// Parenthesizes a join in MERGE's USING clause. The last ON is MERGE's own condition.
 fn merge_source(tokens: &mut Vec<TokenWithSpan>, start: usize) {
-    let (mut depth, mut using, mut on, mut joins) = (0, None, None, false);
+    let mut depth = 0;
+    let mut using = None;
+    let mut on = None;
+    let mut joins = false;
     for (at, token) in tokens.iter().enumerate().skip(start + 1) {
         match &token.token {
             Token::LParen => depth += 1,

@@ -63,8 +63,10 @@ pub(super) fn wrap_special_calls(tokens: &mut Vec<TokenWithSpan>) {
         return;
     }
     let written = std::mem::take(tokens);
-    let (mut outer, mut here) = (Vec::new(), Nesting::default());
-    let (mut begins_item, mut wraps) = (false, false);
+    let mut outer = Vec::new();
+    let mut here = Nesting::default();
+    let mut begins_item = false;
+    let mut wraps = false;
     for (at, token) in written.iter().enumerate() {
         let added = |new| TokenWithSpan::new(new, token.span);
         let before = written[..at].last();
@@ -87,11 +89,13 @@ pub(super) fn wrap_special_calls(tokens: &mut Vec<TokenWithSpan>) {
             }
             Token::Comma => begins_item = here.is_in_from,
             _ if is_any(&[SELECT, UPDATE, DELETE, MERGE]) => {
-                (here.is_statement, here.is_in_from) = (true, false);
+                here.is_statement = true;
+                here.is_in_from = false;
             }
             _ if is_label => {}
             _ if is_any(&[FROM]) && here.is_statement && !is(before, DISTINCT) => {
-                (here.is_in_from, begins_item) = (true, true);
+                here.is_in_from = true;
+                begins_item = true;
             }
             _ if is_any(&[JOIN, LATERAL]) => begins_item = true,
             _ if is_any(&AFTER_FROM) => here.is_in_from = false,
@@ -112,7 +116,8 @@ pub(super) fn columns(
         if !is_rows_from(&tokens[at - 1]) {
             continue;
         }
-        let (mut depth, mut call) = (0usize, None::<Location>);
+        let mut depth = 0usize;
+        let mut call = None::<Location>;
         while let Some(token) = tokens.get(at) {
             match &token.token {
                 Token::LParen => depth += 1,

@@ -105,7 +105,8 @@ impl Script {
             }
         }
         if !script.later.is_empty() {
-            (script.text, script.pool) = (text.to_owned(), Some(pool.clone()));
+            script.text = text.to_owned();
+            script.pool = Some(pool.clone());
         }
         Ok(script)
     }
@@ -158,7 +159,8 @@ impl Script {
     pub fn tree_bytes(text: &str) -> usize {
         /// Bytes of tree per byte of text outside literals and comments.
         const CODE_BYTES: usize = 40;
-        let (mut from, mut code) = (0, 0);
+        let mut from = 0;
+        let mut code = 0;
         while from < text.len() {
             if escapes::begins(&text.as_bytes()[from..]) {
                 from = escapes::read(text, from, |_| 0).map_or(text.len(), |(_, end)| end);

@@ -66,7 +66,8 @@ impl<'a> Text<'a> {
         let source_map = SourceMap::of(text, before);
         let mut pieces = Pieces::of(text, &source_map);
         let mut tokens = Vec::new();
-        let (mut from, mut start) = (0, Location::new(1, 1));
+        let mut from = 0;
+        let mut start = Location::new(1, 1);
         cancel::begin_text();
         while from < text.len() {
             cancel::step(1)?;
@@ -81,7 +82,8 @@ impl<'a> Text<'a> {
                 let end_of_token = shifted(start, end_of(&text[from..end]));
                 let token = TokenWithSpan::new(token, Span::new(start, end_of_token));
                 pieces.take(std::iter::once(token))?;
-                (from, start) = (end, end_of_token);
+                from = end;
+                start = end_of_token;
                 continue;
             }
             let part = scan::part(text, from);

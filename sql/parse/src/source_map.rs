@@ -69,7 +69,8 @@ struct LineIndex {
 impl SourceMap {
     /// Indexes a text that starts `before` characters into the client's query string.
     pub(crate) fn of(text: &str, before: u32) -> Self {
-        let (mut lines, mut bytes) = (vec![0], Vec::new());
+        let mut lines = vec![0];
+        let mut bytes = Vec::new();
         let mut count = 0;
         for (byte, c) in text.char_indices() {
             if (count as usize).is_multiple_of(STRIDE) {

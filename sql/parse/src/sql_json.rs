@@ -152,7 +152,8 @@ impl<'a> Call<'a> {
             return Some(Call { args, ..Call::default() });
         };
         let mut call = Call { has_clauses: true, ..Call::default() };
-        let (mut parts, mut pending) = (parts.iter(), None);
+        let mut parts = parts.iter();
+        let mut pending = None;
         while let Some(part) = parts.next() {
             let is_passing = part.words == "PASSING" || !call.passed.is_empty();
             let is_sorting = part.words == "ORDER BY" || !call.order.is_empty();
@@ -187,7 +188,8 @@ impl<'a> Call<'a> {
     /// Reads the outermost COLUMNS list, after its opening parenthesis.
     fn read_columns(&mut self, parts: &mut dyn Iterator<Item = &'a Clause>) -> Option<()> {
         self.paths.push(RowPath { path: self.args.get(1)?.expr, depth: 0, columns: Vec::new() });
-        let (mut open, mut pending) = (vec![0], None);
+        let mut open = vec![0];
+        let mut pending = None;
         while let Some(&current) = open.last() {
             let part = parts.next()?;
             match (part.words.as_str(), &part.operand) {

@@ -188,7 +188,8 @@ impl<'t> Scanner<'t> {
         let first = *text.as_bytes().first()?;
         let is_operand = std::mem::take(&mut self.expects_operand);
         let is_negative = is_operand && first == b'-' && number_len(text).is_some();
-        let (mut len, mut is_literal) = (1, false);
+        let mut len = 1;
+        let mut is_literal = false;
         match first {
             b'\'' => {
                 len = quoted_len(text, '\'')?;
@@ -257,8 +258,11 @@ impl<'t> SplitText<'t> {
         {
             return None;
         }
-        let (mut outline, mut literals) = (String::with_capacity(source.len()), Vec::new());
-        let (mut scanner, mut rest, mut statement) = (Scanner::default(), start, "");
+        let mut outline = String::with_capacity(source.len());
+        let mut literals = Vec::new();
+        let mut scanner = Scanner::default();
+        let mut rest = start;
+        let mut statement = "";
         let mut copied = 0;
         while let next = without_blanks(rest)?
             && !next.is_empty()
@@ -299,7 +303,8 @@ impl<'t> SplitText<'t> {
     /// values than `kept`.
     pub fn instance(&self, seen: &SeenLiterals, kept: Variety) -> Instance<'t> {
         let SplitText { source, statement, .. } = *self;
-        let (mut template, mut values) = (String::with_capacity(source.len()), Vec::new());
+        let mut template = String::with_capacity(source.len());
+        let mut values = Vec::new();
         let mut copied = 0;
         for (at, earlier) in self.literals.iter().zip(&seen.0) {
             let token = &source[at.clone()];

@@ -202,12 +202,14 @@ pub(crate) fn resolve_or_name(
 
 /// Strips the brackets of an array type, and returns whether it had any.
 fn element_of(ty: &DataType) -> (&DataType, bool) {
-    let (mut element, mut is_array) = (ty, false);
+    let mut element = ty;
+    let mut is_array = false;
     while let DataType::Array(
         ArrayElemTypeDef::SquareBracket(inner, _) | ArrayElemTypeDef::Qualified(inner, _),
     ) = element
     {
-        (element, is_array) = (inner, true);
+        element = inner;
+        is_array = true;
     }
     (element, is_array)
 }
@@ -251,7 +253,8 @@ fn resolve_at(ty: &DataType, position: Option<u32>) -> SqlResult<(SqlType, Optio
     if !needs_catalog {
         return resolved.map(basic);
     }
-    let (name, modifiers) = (name::into_object(name.clone(), position)?, texts(modifiers));
+    let name = name::into_object(name.clone(), position)?;
+    let modifiers = texts(modifiers);
     Ok((SqlType::Unknown, Some(NamedType { name, is_array, modifiers, basic: None })))
 }
 

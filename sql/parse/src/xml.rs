@@ -52,7 +52,9 @@ pub(crate) fn form_at(tokens: Tokens<'_>, at: usize) -> Option<&'static str> {
 
 /// Splits the list that begins at a parenthesis. Also returns the position of the closing one.
 fn items(tokens: Tokens<'_>, open: usize) -> Option<(Vec<Tokens<'_>>, usize)> {
-    let (mut items, mut start, mut depth) = (Vec::new(), open + 1, 0usize);
+    let mut items = Vec::new();
+    let mut start = open + 1;
+    let mut depth = 0usize;
     for (at, token) in tokens.iter().enumerate().skip(start) {
         match token.token {
             Token::LParen | Token::LBracket => depth += 1,
@@ -115,7 +117,8 @@ fn element<'a>(list: &[Tokens<'a>]) -> SqlResult<Option<Call<'a>>> {
     {
         let found = items(first, 1).filter(|(_, close)| close + 1 == first.len());
         let Some((found, _)) = found else { return Ok(None) };
-        (attributes, content) = (found, rest);
+        attributes = found;
+        content = rest;
     }
     let mut arguments = vec![
         Argument::Constant(Token::SingleQuotedString(name_of(&tag, false))),
@@ -199,7 +202,8 @@ fn rewrite(tokens: Tokens<'_>, out: &mut Vec<TokenWithSpan>) -> SqlResult<()> {
             return Err(syntax_error(format!("syntax error in {}", form.to_ascii_uppercase())));
         };
         let made = |made: Token, span: Span| TokenWithSpan::new(made, span);
-        let (open, end) = (tokens[at].span, tokens[close].span);
+        let open = tokens[at].span;
+        let end = tokens[close].span;
         out.push(made(Token::make_word(form, Some('"')), token.span));
         for (number, argument) in arguments.into_iter().enumerate() {
             out.push(made(if number == 0 { Token::LParen } else { Token::Comma }, open));

@@ -136,7 +136,8 @@ impl ExprFormatter {
             FrameExclusion::Group => " without its group",
             FrameExclusion::Ties => " without its ties",
         };
-        let (start, end) = (bound(&frame.start), bound(&frame.end));
+        let start = bound(&frame.start);
+        let end = bound(&frame.end);
         let _ = write!(text, " {unit} from {start} to {end}{without}");
     }
 

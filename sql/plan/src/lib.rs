@@ -160,7 +160,8 @@ impl Plan {
     /// Wraps a node that has no source statement. The plan requires the privileges of its
     /// [`Expr::Guarded`] parts and EXECUTE on its calls. It has no column names.
     pub fn of(mut root: Node) -> Self {
-        let (mut looks_up, mut required) = (CatalogPreload::Nothing, Vec::new());
+        let mut looks_up = CatalogPreload::Nothing;
+        let mut required = Vec::new();
         root.change(0, &mut |part, _| {
             while let Expr::Guarded(input, needs) = part {
                 merge_privileges(&mut required, needs.to_vec());

@@ -185,7 +185,8 @@ impl IndexSpan {
         ty: SqlType,
         zone: &dyn Fn() -> Zone,
     ) -> Option<KeyRange> {
-        let (mut lower, mut upper) = (Vec::new(), Vec::new());
+        let mut lower = Vec::new();
+        let mut upper = Vec::new();
         for bound in &self.bounds {
             match bound {
                 KeyBound::Lower(_, inclusive) => {

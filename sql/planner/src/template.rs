@@ -50,7 +50,8 @@ fn derive_parameters(
     sample: &[Datum],
     environment: &Environment<'_>,
 ) -> Option<Vec<Expr>> {
-    let (mut derived, mut needs_text) = (Vec::<Expr>::new(), false);
+    let mut derived = Vec::<Expr>::new();
+    let mut needs_text = false;
     for root in plan.ctes.iter_mut().chain([&mut plan.root]) {
         root.change(0, &mut |expr, _| {
             // A parameter that names an object holds text until the run casts it.

@@ -117,7 +117,8 @@ impl Board {
         let env = &self.claims.env;
         let keys: Vec<Bytes> = (0..parts.len()).map(|at| self.key(SLOT, at)).collect();
         let mut txn = self.claims.db.begin(TxnOptions::default());
-        let (mut free, mut is_settled) = (Vec::new(), true);
+        let mut free = Vec::new();
+        let mut is_settled = true;
         for (at, slot) in
             txn.read_many(&keys, Access::Plain).await.or_sql()?.into_iter().enumerate()
         {
@@ -150,7 +151,8 @@ impl Board {
     /// Claims a part, for good if it `settles`. Returns `None` if another node was faster, and
     /// fails if the round has ended.
     async fn take(&self, at: usize, settles: bool) -> SqlResult<Option<Arc<Claim>>> {
-        let (id, owner) = (self.id, self.claims.env.rng.next_u64() | 1);
+        let id = self.id;
+        let owner = self.claims.env.rng.next_u64() | 1;
         let claim = self.claims.claim(Kind::DIVISION, self.key(SLOT, at), owner);
         let written = claim.write(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
@@ -210,7 +212,8 @@ async fn discard(db: Db, id: u64) -> Result<(), TxnError> {
 /// Discards the rounds of dead coordinators. Their rows disturb nobody, so each new round does this
 /// in place of a periodic sweep.
 async fn sweep(db: Db) -> Result<(), TxnError> {
-    let (span, mut txn) = (row::prefix_span(&key(HEARTBEAT, &[])), db.begin(TxnOptions::default()));
+    let span = row::prefix_span(&key(HEARTBEAT, &[]));
+    let mut txn = db.begin(TxnOptions::default());
     let expired = claim::expired::<Heartbeat>(&mut txn, (span.start, span.end), MAX_SWEPT).await?;
     for (_, heartbeat) in expired {
         discard(db.clone(), heartbeat.owner).await?;
@@ -307,7 +310,8 @@ impl Team {
         let claim = self.claims.claim(Kind::DIVISION, key(HEARTBEAT, &[id]), id);
         let posted = Posted { claims: self.claims.clone(), claim };
         posted.claim.create(key(ROUND, &[id]), codec::encode(round)).await?;
-        let (reports, nodes) = (db.reports().clone(), self.invitees(&round.parts));
+        let reports = db.reports().clone();
+        let nodes = self.invitees(&round.parts);
         let invite = async move {
             let mut calls = Vec::new();
             for node in nodes {
@@ -339,7 +343,8 @@ impl Team {
         };
         let board = Board { claims: self.claims.clone(), id: posted.claim.owner };
         let mut stealing = Stealing::new(board.now());
-        let (mut own, mut pause) = (vec![None; round.parts.len()], FIRST_PAUSE);
+        let mut own = vec![None; round.parts.len()];
+        let mut pause = FIRST_PAUSE;
         loop {
             match board.next(&round.parts, &stealing).await? {
                 Next::Claim(at) => {
@@ -386,7 +391,8 @@ impl Helper {
     /// Claims parts and works on them, until none is free or one fails (DIVISION-3).
     #[txn::boxed]
     pub async fn run(&self, worker: &mut dyn Worker) -> SqlResult<()> {
-        let (board, mut pause) = (&self.board, FIRST_PAUSE);
+        let board = &self.board;
+        let mut pause = FIRST_PAUSE;
         let mut stealing = Stealing::new(board.now());
         loop {
             let at = match board.next(&self.round.parts, &stealing).await? {
@@ -422,7 +428,8 @@ impl Helper {
 /// (DIVISION-2).
 async fn store(claim: &Claim, key: Bytes, result: Bytes) -> Result<(), TxnError> {
     let stored = claim.write(TxnOptions::default(), move |txn, term| {
-        let (key, result) = (key.clone(), result.clone());
+        let key = key.clone();
+        let result = result.clone();
         Box::pin(async move {
             let Some(_) = term.own_heartbeat(txn).await? else { return Ok(None) };
             term.put(txn, &SETTLED)?;

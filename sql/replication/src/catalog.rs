@@ -227,7 +227,8 @@ impl Catalog {
         }
         let mut earlier = BTreeMap::new();
         for id in self.affected(&decoded) {
-            let (table, was_followed) = (self.stored_table(id).cloned(), self.follows(id));
+            let table = self.stored_table(id).cloned();
+            let was_followed = self.follows(id);
             // The changes are in key order, which is that of the IDs.
             let change = decoded.binary_search_by_key(&id, |(id, _)| *id);
             let is_dropped = was_followed && change.is_ok_and(|at| decoded[at].1.is_none());

@@ -203,10 +203,12 @@ impl Commit {
     /// Reads what the feed has not shown, and adds all remaining changes to the transaction.
     pub(crate) async fn complete(&mut self, cx: &mut Decoding) -> SqlResult<()> {
         self.apply_descriptors(cx)?;
-        let (mut replay, mut passing) = (None, BTreeSet::new());
+        let mut replay = None;
+        let mut passing = BTreeSet::new();
         if !self.steps.are_absent() {
             let (first, followed) = self.steps.rewind(&cx.catalog);
-            (replay, passing) = (Some(first), followed);
+            replay = Some(first);
+            passing = followed;
         }
         let new = self.earlier.keys().filter(|id| cx.catalog.has_new_rows(&self.earlier, **id));
         let mut unread: BTreeSet<TableId> = new.chain(self.marks.keys()).copied().collect();
@@ -240,7 +242,8 @@ impl Commit {
 
     /// Reads a table's notes, and the rows of each primary index that it has had (DECODED-COMMIT-1).
     async fn read_table(&mut self, cx: &mut Decoding, id: TableId) -> SqlResult<()> {
-        let (table, env) = (cx.engine.database.place(id), cx.engine.env.clone());
+        let table = cx.engine.database.place(id);
+        let env = cx.engine.env.clone();
         let steps = self.steps.of_table(id).cloned().unwrap_or_default();
         let before = cx.catalog.table_before(&self.earlier, id).map(|it| it.primary_id());
         let after = cx.catalog.stored_table(id).map(|it| it.primary_id());
@@ -252,7 +255,8 @@ impl Commit {
             page.iter().try_for_each(|change| self.add_notes(cx, id, change))?;
         }
         for index in BTreeSet::from_iter(used) {
-            let (span, is_loaded) = (row::index_span(table, index), steps.loaded.contains(&index));
+            let span = row::index_span(table, index);
+            let is_loaded = steps.loaded.contains(&index);
             if (is_loaded || restored == Some(index)) && !env.mutation(Mutant::LoadNotDecoded) {
                 let mut txn = snapshot(&cx.engine.db, self.ts.prev().unwrap_or_default());
                 let mut pages = Pages::new(span.clone());
@@ -266,8 +270,8 @@ impl Commit {
                     env.tasks.give_way().await;
                 }
             }
-            let (mut history, is_cleared) =
-                (self.history(cx, span), steps.cleared.contains(&index));
+            let mut history = self.history(cx, span);
+            let is_cleared = steps.cleared.contains(&index);
             while let Some(page) = history.next_page().await.or_sql()? {
                 for versions in page.chunks(SLICE) {
                     versions.iter().try_for_each(|it| self.add_version(cx, id, it, is_cleared))?;
@@ -323,7 +327,8 @@ impl Commit {
 
     /// Reads a table's part of the commit by its mark, as one change for each row (DECODED-COMMIT-1).
     async fn read_net_changes(&mut self, cx: &mut Decoding, id: TableId) -> SqlResult<()> {
-        let (ts, mark) = (self.ts, self.marks.get(&id).cloned());
+        let ts = self.ts;
+        let mark = self.marks.get(&id).cloned();
         // Writes from before the table left a publication are sent by the catalog of their time.
         let unpublished = mark.as_deref().map(commit_mark::before_unpublishing).transpose()?;
         let mut then = unpublished.and_then(|earlier| cx.catalog.with_earlier(id, earlier));
@@ -341,7 +346,8 @@ impl Commit {
             done.truncations.into_iter().for_each(|it| self.transaction.truncate(it, &source));
         }
         let cx = &*cx;
-        let (catalog, env) = (then.as_ref().unwrap_or(&cx.catalog), &cx.engine.env);
+        let catalog = then.as_ref().unwrap_or(&cx.catalog);
+        let env = &cx.engine.env;
         for (stage, part) in (0..).zip(done.parts).filter(|_| is_sent) {
             let index = part.table.primary_id();
             let span = row::index_span(part.table.place(), index);
@@ -393,7 +399,8 @@ impl Commit {
         (table, index): (&TableDescriptor, IndexId),
         rows: [&mut Option<Bytes>; 2],
     ) -> SqlResult<()> {
-        let (db, mut chunks) = (&cx.engine.db, Chunks::new());
+        let db = &cx.engine.db;
+        let mut chunks = Chunks::new();
         for stored in rows {
             let Some(stored) = stored else { continue };
             if !row::is_partial(stored) {

@@ -95,11 +95,13 @@ impl Decoder {
         publications: &[String],
         request: &Request,
     ) -> SqlResult<Position> {
-        let (position, start) = (request.position, request.position.confirmed);
+        let position = request.position;
+        let start = request.position.confirmed;
         if start <= position.start {
             return Ok(Position { confirmed: position.start, ..position });
         }
-        let (from, to) = (position.oldest_read(), start.last_with_waypoint());
+        let from = position.oldest_read();
+        let to = start.last_with_waypoint();
         // A member lies below its timestamp's waypoint, but within its millisecond (POSITION-2).
         let last = Timestamp::from_raw(start.0).next_millisecond().prev().unwrap_or(to);
         engine.env.clock.reach(last.max(from)).await;

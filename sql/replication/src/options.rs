@@ -104,7 +104,9 @@ fn switch(name: &str, value: Option<&str>) -> SqlResult<bool> {
 impl PgOutput {
     fn parse(options: &[(String, Option<String>)]) -> SqlResult<PgOutput> {
         let mut parsed = PgOutput { publications: Vec::new(), binary: false, messages: false };
-        let (mut version, mut streaming, mut is_parallel) = (0, false, false);
+        let mut version = 0;
+        let mut streaming = false;
+        let mut is_parallel = false;
         let mut two_phase = false;
         for (at, (name, value)) in options.iter().enumerate() {
             if options[..at].iter().any(|(earlier, _)| earlier == name) {

@@ -71,7 +71,8 @@ impl Order {
         old: &[Datum],
         new: &[Datum],
     ) -> SqlResult<bool> {
-        let (mut is_dependent, mut excludes) = (false, false);
+        let mut is_dependent = false;
+        let mut excludes = false;
         for (number, constraint) in (0u32..).zip(&source.constraints) {
             if !constraint.may_differ(old, new) {
                 continue;
@@ -80,7 +81,8 @@ impl Order {
                 excludes = true;
                 continue;
             }
-            let (released, taken) = (constraint.value(old)?, constraint.value(new)?);
+            let released = constraint.value(old)?;
+            let taken = constraint.value(new)?;
             if released == taken {
                 continue;
             }
@@ -114,7 +116,9 @@ impl Order {
 
     /// Computes the depths, after the last [`Order::add`].
     pub(crate) async fn solve(&mut self, env: &txn::Env) -> SqlResult<()> {
-        let (mut values, mut released, mut releaser) = (self.values.take_sorted()?, Vec::new(), 0);
+        let mut values = self.values.take_sorted()?;
+        let mut released = Vec::new();
+        let mut releaser = 0;
         let mut table: Vec<u8> = Vec::new();
         for step in 1u64.. {
             let Some(record) = values.peek() else { break };

@@ -229,7 +229,8 @@ impl Output {
         if self.batch.is_empty() {
             return Ok(());
         }
-        (self.batch_bytes, self.is_busy) = (0, true);
+        self.batch_bytes = 0;
+        self.is_busy = true;
         let batch = std::mem::take(&mut self.batch);
         self.emit(Event::Messages(batch)).await
     }

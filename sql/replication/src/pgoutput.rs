@@ -128,7 +128,8 @@ fn description(
     let described = columns.iter().filter(|column| column.ty.oid() >= FIRST_DESCRIBED_TYPE);
     let types = described.map(|column| type_message(column.ty, catalog));
     let mut messages = types.collect::<SqlResult<Vec<_>>>()?;
-    let (mut out, identity) = (BytesMut::new(), table.identity());
+    let mut out = BytesMut::new();
+    let identity = table.identity();
     out.put_u8(b'R');
     out.put_u32(table.id.0);
     put_name(&mut out, &table.schema);
@@ -147,7 +148,8 @@ fn description(
 
 /// A domain is sent under its own OID, with the name of its base type.
 fn type_message(ty: SqlType, catalog: &dyn CatalogView) -> SqlResult<Bytes> {
-    let (mut out, base) = (BytesMut::new(), ty.underlying());
+    let mut out = BytesMut::new();
+    let base = ty.underlying();
     out.put_u8(b'Y');
     out.put_u32(ty.oid());
     put_name(&mut out, &schema_of(base, catalog)?.unwrap_or_default());

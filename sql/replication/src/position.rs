@@ -151,7 +151,8 @@ impl Numbering {
         const FRAME: u64 = 3;
         let Some(first) = changes.first() else { return Ok(Vec::new()) };
         let all: u64 = changes.iter().map(|count| count + FRAME).sum();
-        let (boundary, waypoint) = (Lsn::boundary_of(ts).0, Lsn::waypoint_of(ts).0);
+        let boundary = Lsn::boundary_of(ts).0;
+        let waypoint = Lsn::waypoint_of(ts).0;
         // Not even the first commit may lie below the start (POSITION-5).
         let least = self.start.0 + 1 + all - (first + FRAME);
         let last_end = waypoint.max(self.last_end.0.max(boundary) + all).max(least);

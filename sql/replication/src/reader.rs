@@ -56,8 +56,10 @@ impl Reader {
     ) -> SqlResult<Timestamp> {
         self.check_publications().await?;
         let (spans, mut planned) = self.plan(from, to).await?;
-        let (mut feed, mut open) = (self.feed(spans, from).with_old_values(), None);
-        let (clock, mut read_at) = (self.decoding.engine.env.clock.clone(), Duration::ZERO);
+        let mut feed = self.feed(spans, from).with_old_values();
+        let mut open = None;
+        let clock = self.decoding.engine.env.clock.clone();
+        let mut read_at = Duration::ZERO;
         let end = loop {
             if let Some(to) = to.filter(|to| *to <= feed.resolved()) {
                 break to;
@@ -103,7 +105,9 @@ impl Reader {
     ) -> SqlResult<(Vec<Range<Bytes>>, Option<Timestamp>)> {
         let to = to.unwrap_or_else(|| self.decoding.engine.env.clock.now());
         let mut feed = self.feed(vec![image::descriptor_span(self.decoding.engine.database)], from);
-        let (mut catalog, mut changes, mut have_changed) = (None, Vec::new(), false);
+        let mut catalog = None;
+        let mut changes = Vec::new();
+        let mut have_changed = false;
         let mut spans = self.decoding.catalog.spans();
         let most = spans.len() + MAX_LATER_SPANS;
         while feed.resolved() < to && spans.len() < most {
@@ -187,7 +191,9 @@ impl Reader {
     /// Completes a commit and sends it.
     async fn finish(&mut self, mut commit: Commit) -> SqlResult<Next> {
         commit.complete(&mut self.decoding).await?;
-        let (ts, earlier, cx) = (commit.ts, std::mem::take(&mut commit.earlier), &self.decoding);
+        let ts = commit.ts;
+        let earlier = std::mem::take(&mut commit.earlier);
+        let cx = &self.decoding;
         let transaction = &mut commit.transaction;
         let context = cx.context(&cx.catalog);
         let messages = transaction.finish(&cx.engine.env, &cx.format, &context).await?;

@@ -32,7 +32,8 @@ pub(crate) struct Context<'a> {
 
 impl Context<'_> {
     fn evaluate<T>(&self, run: impl FnOnce(EvalContext<'_>) -> T) -> T {
-        let (functions, interrupt) = (sql_functions::registry(), Interrupt::bounded(MAX_WORK));
+        let functions = sql_functions::registry();
+        let interrupt = Interrupt::bounded(MAX_WORK);
         let result = run(EvalContext::detached(functions, self.catalog, &interrupt, self.pool));
         self.pool.set_scratch(0);
         result
@@ -213,7 +214,8 @@ impl Source {
         let old = RowDecoder::new(table, &decoded.0);
         let field = |(column, id, is_key): (&ColumnDescriptor, ColumnId, bool)| {
             let ty = table.position(id).map_or(column.ty, |at| table.columns[at].ty);
-            let (at, shows_names) = (decoded.position(id), ty.may_show_names());
+            let at = decoded.position(id);
+            let shows_names = ty.may_show_names();
             Field { id: column.id, ty, at, is_key, shows_names }
         };
         let fields = sent.into_iter().map(field).collect();

@@ -17,7 +17,8 @@ impl Sorter {
 
     pub(crate) fn push(&mut self, key: &[u8], value: &[u8], row: u64) -> SqlResult<()> {
         self.records.push(Record { key, value, row });
-        let (bytes, pool) = (self.records.bytes(), self.held.pool());
+        let bytes = self.records.bytes();
+        let pool = self.held.pool();
         // The merge holds a block of each run, so short runs would not save memory.
         if bytes > pool.spill_allowance() && pool.should_spill(bytes) {
             self.records.spill(pool)?;

@@ -78,7 +78,9 @@ impl Steps {
     /// are followed at some place.
     pub(crate) fn rewind(&mut self, last: &Catalog) -> (Replay, BTreeSet<TableId>) {
         self.backward.sort_by_key(|(place, _)| *place);
-        let (mut catalog, mut steps, mut followed) = (last.clone(), Vec::new(), BTreeSet::new());
+        let mut catalog = last.clone();
+        let mut steps = Vec::new();
+        let mut followed = BTreeSet::new();
         for (place, step) in self.backward.iter().rev() {
             let forward = match step {
                 Step::Truncate(truncation, ids) => Step::Truncate(*truncation, ids.clone()),

@@ -59,7 +59,8 @@ pub(crate) fn truncate(tables: &[&TableDescriptor], truncation: Truncation, out:
 
 pub(crate) fn message(message: &MessageNote, out: &mut BytesMut) {
     let MessageNote { is_transactional, prefix, content } = message;
-    let (flag, size) = (u8::from(*is_transactional), content.len());
+    let flag = u8::from(*is_transactional);
+    let size = content.len();
     let _ = write!(out, "message: transactional: {flag} prefix: {prefix}, sz: {size} content:");
     out.put_slice(content);
 }
@@ -70,7 +71,8 @@ pub(crate) fn labels(source: &Source, catalog: &dyn CatalogView) -> SqlResult<Ve
     for column in source.table.columns.iter().filter(|column| !column.hidden) {
         let schema = schema_of(column.ty, catalog)?.filter(|schema| schema != "public");
         let schema = schema.map(|name| quoted_identifier(&name) + ".").unwrap_or_default();
-        let (name, ty) = (quoted_identifier(&column.name), column.ty.with_typmod(-1).name());
+        let name = quoted_identifier(&column.name);
+        let ty = column.ty.with_typmod(-1).name();
         labels.push(format!(" {name}[{schema}{ty}]:"));
     }
     labels.push(format!("table {}: ", qualified(&source.table)));

@@ -83,7 +83,8 @@ impl Timeline {
         let prefix = row::table_prefix(table);
         let whole = |suffix: &Bytes| [&prefix[..], &suffix[..]].concat();
         for RowNote { place, key, is_update, moved_to, own_version } in RowNote::all_in(value)? {
-            let (key, moved_to) = (whole(&key), moved_to.as_ref().map(whole));
+            let key = whole(&key);
+            let moved_to = moved_to.as_ref().map(whole);
             let kind = if is_update { OLD } else { DELETED };
             let old_half = place.map(|at| half(Place(at), moved_to.as_ref().unwrap_or(&key), kind));
             let Some(version) = own_version else {
@@ -133,7 +134,8 @@ impl Timeline {
         version: &'c Change,
         is_cleared: bool,
     ) -> SqlResult<[Option<StoredChange<'c>>; 2]> {
-        let (key, new) = (&version.key[..], version.value.as_deref());
+        let key = &version.key[..];
+        let new = version.value.as_deref();
         let old = match version.old.as_deref() {
             Some(old) if is_cleared || self.is_taken(key, old)? => None,
             old => old,
@@ -177,10 +179,12 @@ pub(crate) struct SortedChanges(Merge);
 impl SortedChanges {
     pub(crate) fn next_change(&mut self) -> SqlResult<Option<SortedChange>> {
         let Some(first) = self.0.peek() else { return Ok(None) };
-        let (mut key, stored) = (first.key.to_vec(), Bytes::copy_from_slice(first.value));
+        let mut key = first.key.to_vec();
+        let stored = Bytes::copy_from_slice(first.value);
         let kind = key.pop();
         self.0.advance()?;
-        let (mut old, mut new) = (None, None);
+        let mut old = None;
+        let mut new = None;
         *(if kind == Some(NEW) { &mut new } else { &mut old }) = Some(stored);
         if kind == Some(OLD)
             && let Some(second) = self.0.peek()

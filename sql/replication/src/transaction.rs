@@ -99,7 +99,8 @@ pub(crate) fn write_truncation(
 
 impl Transaction {
     pub(crate) fn new(pool: &Pool, env: &Env) -> Self {
-        let (sorter, buffers) = (Sorter::new(pool), Buffers::default());
+        let sorter = Sorter::new(pool);
+        let buffers = Buffers::default();
         Transaction {
             truncations: Vec::new(),
             standalone: Vec::new(),
@@ -142,7 +143,8 @@ impl Transaction {
         if sources.is_empty() {
             return Ok(());
         }
-        let (mut data, row) = (BytesMut::new(), TRUNCATION + self.truncated.len() as u64);
+        let mut data = BytesMut::new();
+        let row = TRUNCATION + self.truncated.len() as u64;
         write_truncation((truncation, &sources[..]), format, &mut data);
         self.truncated.push(sources);
         self.messages.push_encoded(place, &data, row)
@@ -217,7 +219,8 @@ impl Transaction {
         cx: &Context<'_>,
     ) -> SqlResult<()> {
         let part = &self.parts[number as usize];
-        let (source, stage) = (&*part.source, part.stage.unwrap_or(NUMBERED + place.0));
+        let source = &*part.source;
+        let stage = part.stage.unwrap_or(NUMBERED + place.0);
         let action = match stored {
             (None, None) => return Ok(()),
             (None, Some(_)) => Action::Insert,
@@ -229,7 +232,8 @@ impl Transaction {
         }
         stored.0.map(|stored| source.decode_old(stored, &mut self.old)).transpose()?;
         stored.1.map(|stored| source.decode_new(stored, &mut self.new)).transpose()?;
-        let (old, new) = (&self.old[..], &self.new[..]);
+        let old = &self.old[..];
+        let new = &self.new[..];
         if let (Some(before), Some(after)) = stored
             && place == Place::FIRST
             && source.is_rewritten((before, old), (after, new))?
@@ -278,12 +282,15 @@ impl Transaction {
         let mut dependent = self.dependent.take_sorted()?;
         for step in 1u64.. {
             let Some(record) = dependent.peek() else { break };
-            let (mut both, row) = (record.value, record.row as u32);
-            let (number, length) = (both.get_u32(), both.get_u32() as usize);
+            let mut both = record.value;
+            let row = record.row as u32;
+            let number = both.get_u32();
+            let length = both.get_u32() as usize;
             let Part { source, stage, tag } = &self.parts[number as usize];
             source.decode_old(&both[..length], &mut self.old)?;
             source.decode_new(&both[length..], &mut self.new)?;
-            let (part, stage) = ((number, &**source), stage.unwrap_or_default());
+            let part = (number, &**source);
+            let stage = stage.unwrap_or_default();
             let mut push = |change, depth| {
                 self.messages.push(part, change, (*tag, stage, depth, row), format, cx)
             };

@@ -68,7 +68,8 @@ impl Loader {
 
     /// Returns how many of the rows to load together: at least one, unless there is none.
     pub fn group<'r>(&self, rows: impl Iterator<Item = &'r [u8]>) -> SqlResult<usize> {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for stored in rows {
             count += 1;
             if row::is_partial(stored) {
@@ -101,7 +102,8 @@ impl Loader {
     /// Loads rows that `txn` has read.
     #[txn::boxed]
     pub async fn load(&self, txn: &mut TxnHandle, rows: &mut [Bytes]) -> SqlResult<()> {
-        let (mut keys, mut chunks) = (Vec::new(), Chunks::new());
+        let mut keys = Vec::new();
+        let mut chunks = Chunks::new();
         for stored in rows.iter() {
             keys.extend(self.keys(stored)?);
         }

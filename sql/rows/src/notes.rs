@@ -170,7 +170,8 @@ impl RowNote {
     /// Decodes the notes of a value.
     pub fn all_in(value: &Bytes) -> SqlResult<Vec<RowNote>> {
         let [VERSION | ABOUT_DELETIONS, ..] = value[..] else { return Err(corrupted()) };
-        let (mut rest, mut all) = (value.slice(1..), Vec::new());
+        let mut rest = value.slice(1..);
+        let mut all = Vec::new();
         while !rest.is_empty() {
             all.push(RowNote::decode_length_delimited(&mut rest).map_err(|_| corrupted())?);
         }

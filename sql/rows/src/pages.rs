@@ -75,7 +75,8 @@ impl Pages {
         let count = loader.group(rest.iter().map(|(_, stored)| stored))?;
         let group = rest.take(count);
         if let Some((key, _)) = rest.iter().next() {
-            (self.unread.start, self.limit) = (Bytes::copy_from_slice(key), 2 * count);
+            self.unread.start = Bytes::copy_from_slice(key);
+            self.limit = 2 * count;
         }
         Ok(Some(group))
     }

@@ -63,7 +63,8 @@ impl Recorder {
     ) -> SqlResult<Bytes> {
         let (key, new_key) = keys;
         let own_version = self.own_version(txn, table, &key, &stored).await?;
-        let (place, moved_to) = (self.next_place(txn), (key != new_key).then_some(new_key));
+        let place = self.next_place(txn);
+        let moved_to = (key != new_key).then_some(new_key);
         if own_version.is_none() && moved_to.is_none() {
             return Stamp { place, origin: Origin::Committed }.append_to(stored);
         }
@@ -143,7 +144,8 @@ impl Recorder {
         let Some(stored) = own.as_ref().filter(|stored| row::is_partial(stored)) else {
             return Ok(own);
         };
-        let (mut removed, kept) = (row::references(stored)?, row::references(successor)?);
+        let mut removed = row::references(stored)?;
+        let kept = row::references(successor)?;
         removed.retain(|reference| !kept.contains(reference));
         let side = row::index_prefix(table.place(), table.primary_id().side());
         let chunks: Vec<Bytes> = removed.iter().flat_map(|it| it.keys(&side)).collect();

@@ -295,7 +295,8 @@ fn key_too_large(
         key.and_then(|it| it.declared().iter().map(show).collect());
     let Some((names, values)) = shown else { return error };
     // The table's name lets the statement remove the key for a role that may not read it.
-    let (schema, table) = (Some(table.schema.clone()), Some(table.name.clone()));
+    let schema = Some(table.schema.clone());
+    let table = Some(table.name.clone());
     error
         .detail(format!("The row has the key ({})=({}).", names.join(", "), values.join(", ")))
         .about(ErrorObject { schema, table, ..ErrorObject::default() })
@@ -335,7 +336,8 @@ pub fn index_entry(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<(Bytes, Bytes)> {
-    let (mut key, mut value) = (index_prefix(table.place(), index.id), Vec::with_capacity(1));
+    let mut key = index_prefix(table.place(), index.id);
+    let mut value = Vec::with_capacity(1);
     append_index_entry(table, index, row, (&mut key, &mut value))?;
     Ok((key.into(), value.into()))
 }

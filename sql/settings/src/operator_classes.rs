@@ -208,7 +208,8 @@ pub fn undefined(method: IndexMethod, name: Option<&str>, ty: SqlType) -> SqlErr
 
 /// Checks that a class, or the default one, accepts a type. Returns whether it is the default.
 pub fn is_default(method: IndexMethod, name: Option<&str>, ty: SqlType) -> SqlResult<bool> {
-    let (default, shown) = (find(method, None, ty), ty.base().name());
+    let default = find(method, None, ty);
+    let shown = ty.base().name();
     // The list lacks the ordered classes of some types, each of which has only one.
     let is_unlisted = default.is_none() && matches!(method, Btree | Hash) && ty.is_ordered();
     let Some(name) = name else {

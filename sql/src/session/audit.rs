@@ -133,8 +133,8 @@ impl SessionAudit {
             ) if self.transaction.is_some() => "savepoint",
             _ => return Ok(()),
         };
-        let (event, text) =
-            (self.event(client, settings, kind), redact::statement(&parsed.text).into_owned());
+        let event = self.event(client, settings, kind);
+        let text = redact::statement(&parsed.text).into_owned();
         self.statement =
             Some(Running { event, text, is_setting: kind == "setting", has_committed: false });
         self.log.check_room(client.login.name())

@@ -36,7 +36,8 @@ impl Session {
         let limit = self.start_timer();
         let sent = {
             let params = &self.portals.get("").ok_or_else(|| unknown_cursor(""))?.params;
-            let (session, blank) = (session_context!(self), &mut self.blank);
+            let session = session_context!(self);
+            let blank = &mut self.blank;
             let send = pin!(async {
                 let Some(rows) = lone.read(&session, blank, params).await? else {
                     return Ok(None);

@@ -30,7 +30,8 @@ impl Session {
     /// Does what the host asks for. The future may be dropped.
     #[txn::boxed]
     pub async fn serve_callback(&mut self, callback: Callback) -> SqlResult<[u64; 2]> {
-        let (engine, resources) = (&self.engine, &mut self.resources);
+        let engine = &self.engine;
+        let resources = &mut self.resources;
         match callback {
             Callback::Lock(request) => {
                 let connection = self.client.connection_id;
@@ -43,7 +44,8 @@ impl Session {
             Callback::Listen(Channels { present, planned }) => {
                 // An earlier transaction of the exchange may have changed them.
                 resources.listening.import(present, None);
-                let (role, planned) = (self.client.login.role(), planned.into_iter().collect());
+                let role = self.client.login.role();
+                let planned = planned.into_iter().collect();
                 resources.listening.subscribe(&engine.hub, role, planned).await?;
             }
             Callback::Temporary(oid) => {

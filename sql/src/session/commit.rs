@@ -83,7 +83,8 @@ impl Session {
         // Unsent notices must not accompany a later statement, which may be another client's.
         drop(self.resources.advisory.notices());
         self.horizon.note_error(&self.engine, &self.state, &error);
-        (self.running.procedure, self.running.is_lone_query) = (None, false);
+        self.running.procedure = None;
+        self.running.is_lone_query = false;
         nested_ddl::adopt_temporary(self);
         plpgsql::take_back_cursors(self);
         self.running.commits_apart = false;
@@ -128,7 +129,8 @@ impl Session {
             }
         }
         if std::mem::take(&mut self.running.has_left_block) {
-            (self.state, self.failed_without_savepoint) = (State::Failed(None), false);
+            self.state = State::Failed(None);
+            self.failed_without_savepoint = false;
         }
         if self.statements.settle() || self.resources.advisory.has_changed_session() {
             self.forbid_scope_retry();
@@ -251,7 +253,8 @@ impl Session {
         let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
         self.audit.may_have_committed = true;
         let span = spans::commit();
-        let (id, has_writes) = (self.resources.transaction_id.get(), open.txn.writes().has_writes);
+        let id = self.resources.transaction_id.get();
+        let has_writes = open.txn.writes().has_writes;
         id.iter().filter(|_| has_writes).for_each(|id| id.begin_commit());
         let is_droppable = self.engine.env.mutation(Mutant::CancelledTakenForUndone);
         let result = open.commit((!is_droppable).then_some(&self.interrupt)).await;

@@ -240,7 +240,8 @@ impl Session {
         }
         let mut condition = None;
         if let Some(clause) = &copy.condition {
-            let (table, row) = (quote_name(&name.name), slots.join(", "));
+            let table = quote_name(&name.name);
+            let row = slots.join(", ");
             let text = format!("select from (values ({row})) {table} ({columns}) where {clause}");
             let plan = match copy_plan(&mut cx, &text, &parameters).await {
                 Err(error) if error.state == SqlState::UNDEFINED_COLUMN => {

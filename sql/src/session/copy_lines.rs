@@ -158,9 +158,11 @@ impl Dialect {
     /// Splits a line into fields. A line without quotes or escapes is not copied.
     pub fn split<'l>(&self, line: &'l str) -> SqlResult<Vec<Field<'l>>> {
         let special = if self.csv { self.quote as u8 } else { b'\\' };
-        let (bytes, delimiter) = (line.as_bytes(), self.delimiter as u8);
+        let bytes = line.as_bytes();
+        let delimiter = self.delimiter as u8;
         let has_special = memchr::memchr(special, bytes).is_some();
-        let (mut fields, mut start) = (Vec::with_capacity(16), 0);
+        let mut fields = Vec::with_capacity(16);
+        let mut start = 0;
         for end in memchr::memchr_iter(delimiter, bytes).chain([bytes.len()]) {
             let raw = &line[start..end];
             let is_null = raw == self.null;

@@ -27,7 +27,8 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
         let dialect = Dialect::new(&copy.options, false, self.encoding())?;
-        let (format, aliases) = (self.text_format(), self.row_aliases());
+        let format = self.text_format();
+        let aliases = self.row_aliases();
         let mut cx = self.statement_context()?;
         let plan = match &copy.source {
             CopySource::Query { query, text } => {
@@ -82,9 +83,11 @@ impl Session {
         if lines.dialect.header != CopyHeader::None {
             lines.line(&names.into_iter().map(Datum::text).collect::<Vec<_>>())?;
         }
-        (lines.types, lines.quoted) = (types, quoted);
+        lines.types = types;
+        lines.quoted = quoted;
         cx.run(&plan, &[], &mut lines).await?;
-        let (rows, binary) = (lines.rows, lines.dialect.binary);
+        let rows = lines.rows;
+        let binary = lines.dialect.binary;
         if binary {
             lines.binary(copy_binary::end())?;
         }

@@ -68,7 +68,8 @@ impl Session {
             None => Scroll::Limited,
             Some(true) => Scroll::Always,
         };
-        (portal.hold, portal.is_binary) = (declare.hold, declare.binary);
+        portal.hold = declare.hold;
+        portal.is_binary = declare.binary;
         self.keep_portal(name, portal)?;
         Ok("DECLARE CURSOR".into())
     }
@@ -262,12 +263,14 @@ impl Portal {
 
     /// Fetches up to `count` rows backward, nearest first.
     fn backward(&mut self, count: u64, mut sink: Option<&mut dyn ResultSink>) -> SqlResult<u64> {
-        let (from, to) = (self.at, self.at.saturating_sub(count));
+        let from = self.at;
+        let to = self.at.saturating_sub(count);
         if self.scroll == Scroll::Never {
             return Err(forward_only());
         }
         self.go_back_to(to)?;
-        let (display, mut given) = (RowDisplay::new(self.prepared.shown()), 0);
+        let display = RowDisplay::new(self.prepared.shown());
+        let mut given = 0;
         for number in (to.max(1)..from).rev() {
             let row = self.kept.get(number).ok_or_else(forward_only)?;
             given += 1;

@@ -37,7 +37,8 @@ impl Defaults {
 impl Session {
     /// Adopts changed cluster defaults, unless a transaction is open.
     pub(super) fn follow_cluster_defaults(&mut self) {
-        let (settings, known) = (self.engine.db.settings(), &mut self.defaults);
+        let settings = self.engine.db.settings();
+        let known = &mut self.defaults;
         let revision = settings.revision();
         if revision != known.revision && matches!(self.state, State::Idle) {
             known.revision = revision;
@@ -71,7 +72,8 @@ impl Session {
         }
         load_settings(&self.engine.db).await.or_sql()?;
         let roles = roles_now(&self.engine.db).await?.unwrap_or_default();
-        let (user, bootstrap) = (self.client.login.role(), self.client.login.bootstrap_name());
+        let user = self.client.login.role();
+        let bootstrap = self.client.login.bootstrap_name();
         let may_become = |name: &str| {
             let role = role_of_name(Some(&roles), bootstrap, name);
             name == "none" || role.is_some_and(|role| roles.authority(user).may_become(role))

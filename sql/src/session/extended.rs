@@ -108,7 +108,8 @@ impl Session {
         }
         let time = (!prepared.ignores_time).then_some(self.running.started);
         let mut bound = Portal::new(prepared, params);
-        (bound._reserved, bound.unopened) = (held, is_unopened.then_some(time));
+        bound._reserved = held;
+        bound.unopened = is_unopened.then_some(time);
         if !is_unopened {
             self.ensure_open_unless_failed();
         }
@@ -231,7 +232,8 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
         let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
-        let (prepared, unopened) = (portal.prepared.clone(), portal.unopened.take());
+        let prepared = portal.prepared.clone();
+        let unopened = portal.unopened.take();
         let Some(parsed) = &prepared.parsed else {
             sink.empty()?;
             return Ok(Step::Done);

@@ -132,7 +132,8 @@ impl Session {
 
     /// Returns the fault for the transaction that is about to commit, if it gets one.
     pub(super) fn draw_fault(&mut self) -> Option<Fault> {
-        let (faults, rates) = (self.faults.as_mut()?, self.settings.present().faults?);
+        let faults = self.faults.as_mut()?;
+        let rates = self.settings.present().faults?;
         let State::Open(open) = &self.state else { return None };
         // The second step of a schema change, and DDL in functions, do not set `has_run_ddl`.
         let has_ddl = faults.has_run_ddl || self.running.changes_schema || self.has_changed_schemas;
@@ -158,7 +159,8 @@ impl Session {
     #[cold]
     pub(super) fn inject(&mut self, fault: Fault) -> SqlError {
         if let Some(faults) = &mut self.faults {
-            (faults.pending, faults.drops_connection) = (None, fault.kind == Kind::Disconnect);
+            faults.pending = None;
+            faults.drops_connection = fault.kind == Kind::Disconnect;
         }
         self.forbid_commit_retry();
         let error = match fault.kind {

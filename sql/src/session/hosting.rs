@@ -77,8 +77,8 @@ impl Session {
     ) -> SqlResult<Session> {
         let mut session =
             Session::new(identity.engine(node)?, &identity.user, &identity.database, &[])?;
-        (session.client.login, session.client.connection_id) =
-            (identity.login(), identity.connection);
+        session.client.login = identity.login();
+        session.client.connection_id = identity.connection;
         shares::charge_login_role(&mut session);
         session.resources.serve(identity, gateway.clone());
         session.recorder.set_role(session.client.login.role());
@@ -108,7 +108,8 @@ impl Session {
     /// Takes the session over from its gateway. Returns true if the settings have changed.
     pub fn arrive(&mut self, changes: Changes, is_chosen_by_key: bool) -> SqlResult<bool> {
         let Some(mut hosting) = self.hosting.take() else { return Ok(false) };
-        (hosting.is_chosen_by_key, hosting.has_strayed) = (is_chosen_by_key, false);
+        hosting.is_chosen_by_key = is_chosen_by_key;
+        hosting.has_strayed = false;
         let has_user_schema = changes.has_user_schema;
         let imported = self.import(changes, &mut hosting.peer);
         self.resources.user_schemas.adopt(&self.engine, self.settings.user(), has_user_schema);
@@ -142,15 +143,18 @@ impl Session {
     /// Returns what the gateway has to learn at the end of an exchange.
     pub fn report(&mut self) -> Option<Report> {
         let mut hosting = self.hosting.take()?;
-        let (changes, mut draws) = (self.export(&mut hosting.peer), self.resources.take_draws());
+        let changes = self.export(&mut hosting.peer);
+        let mut draws = self.resources.take_draws();
         self.defaults.unreported.clear();
         let has_committed =
             std::mem::replace(&mut hosting.commits, self.retry.commits) != self.retry.commits;
-        let (mut started, mut checkpoint) = (0, None);
+        let mut started = 0;
+        let mut checkpoint = None;
         if let State::Open(open) | State::Failed(Some(open)) = &mut self.state {
             // From now on, the gateway may continue the transaction.
             Warrant::require(&mut open.txn, hosting.gateway.clone(), &mut None);
-            (started, checkpoint) = (open.started, Some(Checkpoint::of(&open.txn)));
+            started = open.started;
+            checkpoint = Some(Checkpoint::of(&open.txn));
         } else {
             draws = Draws::default();
         }
@@ -178,7 +182,8 @@ impl Session {
             Warrant::require(&mut open.txn, hosting.gateway.clone(), &mut hosting.unused);
         }
         if hosting.is_chosen_by_key && !hosting.has_strayed {
-            let (db, own) = (&self.engine.db, self.engine.env.node_id);
+            let db = &self.engine.db;
+            let own = self.engine.env.node_id;
             hosting.has_strayed = Destination::needs_other_node(db, own, plan, params);
         }
     }

@@ -59,10 +59,12 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
     replication::show_defaults(engine);
     let slots = slots::Slots::default();
     scheduler::spawn(engine, slots.clone());
-    let (known, env) = (Arc::downgrade(engine), engine.env.clone());
+    let known = Arc::downgrade(engine);
+    let env = engine.env.clone();
     let patrol = async move {
         // One reference for each job that is run.
-        let (running, mut period) = (Arc::new(()), PATROL);
+        let running = Arc::new(());
+        let mut period = PATROL;
         loop {
             env.clock.pace(period).await;
             let Some(engine) = known.upgrade() else { return };
@@ -87,7 +89,8 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
                 orphans.rotate_left(first as usize);
             }
             for key in orphans.into_iter().take(room) {
-                let (engine, counted) = (engine.clone(), running.clone());
+                let engine = engine.clone();
+                let counted = running.clone();
                 let task = async move {
                     run(&engine, key).await;
                     drop(counted);
@@ -117,7 +120,8 @@ impl PendingJob {
 
     /// Starts the job and, if the session with the ID `connection` awaits it, returns its outcome.
     pub(super) async fn committed(mut self, connection: i32) -> SqlResult<()> {
-        let (engine, key) = (self.engine.clone(), self.key);
+        let engine = self.engine.clone();
+        let key = self.key;
         if !self.is_awaited {
             self.engine.env.tasks.spawn("job", Box::pin(async move { run(&engine, key).await }));
             return Ok(());
@@ -146,7 +150,8 @@ impl Drop for PendingJob {
         if !self.is_awaited {
             return;
         }
-        let (engine, key) = (self.engine.clone(), self.key);
+        let engine = self.engine.clone();
+        let key = self.key;
         let task = async move {
             for _ in 0..MAX_TRIES {
                 if cancel(&engine, key).await.is_ok() {
@@ -297,7 +302,8 @@ impl Runner {
         ];
         let kept =
             kept.iter().filter_map(|(name, value)| Some((name.to_string(), (*value).clone()?)));
-        let (name, settings) = (database.name.clone(), kept.collect::<Vec<_>>());
+        let name = database.name.clone();
+        let settings = kept.collect::<Vec<_>>();
         let session = Session::new(engine.within(database).await?, &job.user, &name, &settings)?;
         let mut session = session.of_role(Login::on_behalf_of(job.role));
         // The runner may hold a schema lock or lease, so it must yield to long-held row locks.
@@ -338,7 +344,8 @@ impl Runner {
                 engine.env.clock.sleep(AGAIN).await;
             } else {
                 self.deadlocks = 0;
-                (failures, self.batch_rows) = (0, BATCH_ROWS.min(2 * self.batch_rows));
+                failures = 0;
+                self.batch_rows = BATCH_ROWS.min(2 * self.batch_rows);
             }
         }
     }
@@ -353,7 +360,8 @@ impl Runner {
             [SqlState::PROGRAM_LIMIT_EXCEEDED, SqlState::OUT_OF_MEMORY].contains(&error.state);
         if error.state == SqlState::SNAPSHOT_TOO_OLD && job.progress.as_of.is_some() {
             // The GC threshold passed the validation timestamp while the job had no runner.
-            (job.progress, self.keeps) = (Progress::default(), None);
+            job.progress = Progress::default();
+            self.keeps = None;
         } else if is_transient(&error)
             || too_large && self.batch_rows > 1
             || job.status() == Status::Reverting
@@ -396,7 +404,8 @@ impl Runner {
             job.set_status(Status::Succeeded);
         } else if job.writes() {
             if !Box::pin(self.rebuild.step(&mut cx.editor(), &mut job)).await? {
-                let (count, has_failed) = (self.batch_rows, self.batch_rows < BATCH_ROWS);
+                let count = self.batch_rows;
+                let has_failed = self.batch_rows < BATCH_ROWS;
                 let progress =
                     sql_ddl::write_batch(&mut cx.editor(), &job, count, has_failed).await?;
                 job.advance(progress);

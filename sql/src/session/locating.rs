@@ -121,7 +121,8 @@ impl Session {
         if parsed.as_of.is_some() || self.lacks_schema_of_user() {
             return None;
         }
-        let (block, payer) = (std::mem::take(&mut self.state), self.payer());
+        let block = std::mem::take(&mut self.state);
+        let payer = self.payer();
         let found = {
             let planned = std::pin::pin!(async {
                 Ok(self.plan_keys((query, &parsed.text), types, values).await)
@@ -140,7 +141,8 @@ impl Session {
         values: &[Value],
     ) -> Option<Destination> {
         self.begin_statement(None).await.ok()?;
-        let (format, encoding) = (self.text_format(), self.encoding());
+        let format = self.text_format();
+        let encoding = self.encoding();
         let mut cx = self.statement_context().ok()?;
         cx.defer_leaves();
         let decode = |(value, ty): (&Value, &SqlType)| {

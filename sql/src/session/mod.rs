@@ -486,7 +486,8 @@ impl Session {
             let mut run = pin_in_place(|| self.run_statement(parsed, mode, sink));
             return payer.charge(run.as_mut()).await;
         };
-        let (clock, interrupt) = (self.engine.env.clock.clone(), self.interrupt.clone());
+        let clock = self.engine.env.clock.clone();
+        let interrupt = self.interrupt.clone();
         let mut run = pin_in_place(|| self.run_statement(parsed, mode, sink));
         let result = timeout::within(&clock, &interrupt, limit, payer.charge(run.as_mut())).await;
         drop(run);

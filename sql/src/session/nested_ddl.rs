@@ -79,7 +79,8 @@ impl NestedDdl {
         text: &str,
         error: Option<&SqlError>,
     ) -> SqlResult<()> {
-        let (session, kind) = (&cx.session, audit::kind_of(change));
+        let session = &cx.session;
+        let kind = audit::kind_of(change);
         let text = redact::statement(text).to_string();
         let role = session.identity.name(session.settings.present()).to_owned();
         if let Some(error) = error {

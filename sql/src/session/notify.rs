@@ -23,7 +23,8 @@ impl Session {
         if open.notes.is_empty() {
             return Ok(());
         }
-        let (hub, gateway) = (&self.engine.hub, self.resources.gateway().cloned());
+        let hub = &self.engine.hub;
+        let gateway = self.resources.gateway().cloned();
         let listening = &mut self.resources.listening;
         let planned = listening.channels_after(&open.notes)?;
         match gateway {

@@ -240,12 +240,14 @@ impl Prepared {
 
     /// Returns a copy that has these versions of its user-defined types.
     fn with_types(&self, changed: &[SqlType]) -> Prepared {
-        let (mut types, mut columns) = (self.types.clone(), self.columns.clone());
+        let mut types = self.types.clone();
+        let mut columns = self.columns.clone();
         for ty in types.iter_mut().chain(columns.iter_mut().flatten().map(|shown| &mut shown.ty)) {
             *ty = changed.iter().copied().find(|current| current == ty).unwrap_or(*ty);
         }
         let current = Prepared::new(self.parsed.clone(), types, columns);
-        let (written, read_under) = (self.written.clone(), Mutex::new(self.read_under().clone()));
+        let written = self.written.clone();
+        let read_under = Mutex::new(self.read_under().clone());
         Prepared { written, since: self.since, clock: self.clock, read_under, ..current }
     }
 
@@ -272,7 +274,8 @@ pub(super) async fn plan_of(
         return Ok(plan);
     }
     let shape = if prepared.returns_keys { Shape::WithKeys } else { Shape::Plain };
-    let (text, types) = (prepared.text(), &prepared.types);
+    let text = prepared.text();
+    let types = &prepared.types;
     let (plan, is_plain) = cx.plan_shaped(query, text, types, shape).await?;
     if query.source_map.literal_format.is_some() {
         *prepared.read_under() = LiteralContext::of(&plan, present);

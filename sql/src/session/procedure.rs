@@ -113,8 +113,8 @@ async fn next_transaction(
     }
     let mut notices = session.running.procedure.take().map_or_else(Vec::new, |last| last.notices);
     notices.append(&mut raised);
-    let (modes, started) =
-        (chained.unwrap_or(session.settings.present().modes), session.engine.now());
+    let modes = chained.unwrap_or(session.settings.present().modes);
+    let started = session.engine.now();
     session.running.procedure =
         Some(Box::new(Resumption { checkpoint, modes, started, notices, is_new: true }));
     session.retry.was_alone = true;

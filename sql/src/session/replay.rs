@@ -39,7 +39,8 @@ impl Session {
     pub fn fail_lost_block(&mut self) {
         self.replace_block(None);
         self.resources.advisory.roll_back(None);
-        (self.state, self.failed_without_savepoint) = (State::Failed(None), false);
+        self.state = State::Failed(None);
+        self.failed_without_savepoint = false;
     }
 
     /// Opens the successor of a lost block that `started` then. Returns false if that has lost a lock.
@@ -90,7 +91,8 @@ impl Session {
     /// Prepares for a batch that has run on a lost host for `time`. The session commits no write while
     /// `is_unverified` is true (FORWARDING-2).
     pub fn repeat_batch(&mut self, time: Duration, is_unverified: Option<Arc<AtomicBool>>) {
-        (self.running.lost_time, self.running.is_unverified) = (time, is_unverified);
+        self.running.lost_time = time;
+        self.running.is_unverified = is_unverified;
     }
 
     pub(super) fn is_unverified(&self) -> bool {

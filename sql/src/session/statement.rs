@@ -33,7 +33,8 @@ impl Session {
             return Box::pin(self.run_apart(parsed, mode, sink)).await;
         }
         let step = self.run_attempts(parsed, mode, sink).await;
-        (self.running.changes_schema, self.running.procedure) = (false, None);
+        self.running.changes_schema = false;
+        self.running.procedure = None;
         step
     }
 

@@ -82,7 +82,8 @@ impl Session {
 
     /// Returns the qualified names that the query's relations may have.
     fn names_in(&self, query: &Query) -> Vec<(String, String)> {
-        let (path, mut names) = (&self.settings.present().search_path, Vec::new());
+        let path = &self.settings.present().search_path;
+        let mut names = Vec::new();
         let _: ControlFlow<()> = walk::relations(&*query.ast, |found| {
             let in_path = || path.iter().map(String::as_str).chain([self.settings.user()]);
             let schemas = match &found.schema {

@@ -169,7 +169,8 @@ impl Admission {
     /// Returns the counters.
     pub fn stats(&self) -> AdmissionStats {
         let queue = self.queue();
-        let (running, queued) = (queue.running.len() as u64, queue.waiting.len() as u64);
+        let running = queue.running.len() as u64;
+        let queued = queue.waiting.len() as u64;
         AdmissionStats { running, queued, ..queue.stats }
     }
 
@@ -198,7 +199,8 @@ impl Admission {
 
     /// Waits for a slot for at most `max_wait`, and returns its ticket.
     async fn admit(&self, waiter: Waiter, max_wait: Duration) -> SqlResult<u64> {
-        let (clock, wake) = (&self.env.clock, waiter.wake.clone());
+        let clock = &self.env.clock;
+        let wake = waiter.wake.clone();
         let arrived = clock.monotonic();
         let (place, deadline) = {
             let mut queue = self.queue();
@@ -216,7 +218,8 @@ impl Admission {
 
     /// Takes a slot, or returns how long to wait before the next attempt.
     fn try_admit(&self, place: Place, deadline: Duration) -> SqlResult<Option<Duration>> {
-        let (now, mut queue) = (self.env.clock.monotonic(), self.queue());
+        let now = self.env.clock.monotonic();
+        let mut queue = self.queue();
         queue.running.retain(|_, expiry| *expiry > now);
         let is_first = queue.first().is_some_and(|(first, _)| *first == place);
         let has_slot = is_first && (queue.slots == 0 || queue.running.len() < queue.slots);

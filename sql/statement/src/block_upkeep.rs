@@ -23,7 +23,9 @@ const RESERVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Checks the node's block, or reserves one, for a statement that is about to draw from it.
 pub(crate) fn before_use(engine: &SqlEngine, request: Request) -> BoxFuture<'_, ()> {
-    let (blocks, clock, id) = (&engine.node_blocks, &engine.env.clock, request.sequence());
+    let blocks = &engine.node_blocks;
+    let clock = &engine.env.clock;
+    let id = request.sequence();
     let request = Request { lock_timeout: Some(MAX_LOCK_WAIT), ..request };
     let options = TxnOptions::waiting_at_most(request.lock_timeout);
     let work = async move {
@@ -50,7 +52,8 @@ pub(crate) fn before_use(engine: &SqlEngine, request: Request) -> BoxFuture<'_, 
 
 /// Starts the work that is due after a value was issued from a block of `request.size` values.
 pub(crate) fn after_use(engine: &SqlEngine, request: Request, known: Known) {
-    let (blocks, env) = (&engine.node_blocks, &engine.env);
+    let blocks = &engine.node_blocks;
+    let env = &engine.env;
     let request = Request { lock_timeout: None, ..request };
     // A large CACHE on a short sequence must not be doubled.
     let is_plentiful = request.size <= node_blocks::fair_share(&known.definition);
@@ -62,7 +65,9 @@ pub(crate) fn after_use(engine: &SqlEngine, request: Request, known: Known) {
     }
     let Some((mark, stamp)) = upkeep.extend else { return };
     // A clone of the engine would count as a session, and so delay DROP DATABASE.
-    let (db, blocks, queues) = (engine.db.clone(), blocks.clone(), engine.sequence_queues.clone());
+    let db = engine.db.clone();
+    let blocks = blocks.clone();
+    let queues = engine.sequence_queues.clone();
     let options = within(&env.clock, RESERVE_TIMEOUT);
     let task = async move {
         let _head = queues.wait(request.database, request.id).await;

@@ -187,7 +187,8 @@ impl Cursor {
     pub fn fetch(&mut self, direction: FetchDirection) -> SqlResult<Vec<usize>> {
         use FetchDirection as D;
         let first = self.result.discarded as i64 + 1;
-        let (from, end) = (self.position, first + self.result.computed_rows() as i64);
+        let from = self.position;
+        let end = first + self.result.computed_rows() as i64;
         let (to, is_range) = match direction {
             D::All => (end + 1, true),
             D::BackwardAll => (-1, true),
@@ -230,7 +231,8 @@ impl Cursor {
             )));
         };
         let at = usize::try_from(self.position - 1 - result.discarded as i64).ok();
-        let (row, width) = (at.and_then(|at| result.row(at)), result.columns.len());
+        let row = at.and_then(|at| result.row(at));
+        let width = result.columns.len();
         let saved = result.saved_key.as_ref().filter(|(at, _)| *at as i64 == self.position);
         row.and_then(|row| row.get(width..width + source.width).map(<[Datum]>::to_vec))
             .or_else(|| saved.map(|(_, key)| key.clone()))
@@ -343,7 +345,8 @@ impl Cursors {
     pub fn lend(&mut self, cursors: impl Iterator<Item = (String, CursorRows, u64)>) {
         self.lent.retain(|_, lent| lent.is_changed());
         for (name, result, position) in cursors {
-            let (result, position) = (Arc::new(result), position as i64);
+            let result = Arc::new(result);
+            let position = position as i64;
             let cursor = Some(Cursor { result, position, number: 0 });
             self.lent.entry(name).or_insert(Lent { cursor, start: position });
         }

@@ -147,12 +147,14 @@ impl SqlEngine {
         );
         db.set_spill_storage(Arc::new(FeedSpace(memory.temp().clone())));
         let hub = Hub::new(db.clone(), env.clone());
-        let (activities, plans) = (Arc::default(), Arc::default());
+        let activities = Arc::default();
+        let plans = Arc::default();
         let monitor = Monitor::new(&db, env.clone(), Arc::clone(&activities));
         let sessions = Sessions { activities: Arc::clone(&activities), plans: Arc::clone(&plans) };
         let sequence_reserves = Reserves::new(db.clone(), env.clone());
         let presences = Presences::new(leases.clone(), Arc::new(sessions));
-        let (database, presence) = (DatabaseId::FIRST, None);
+        let database = DatabaseId::FIRST;
+        let presence = None;
         let engine = SqlEngine {
             admission: Admission::new(env.clone(), memory.clone(), db.settings()),
             limits: SessionLimits::new(&db, &env, &memory),

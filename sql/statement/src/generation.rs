@@ -56,7 +56,8 @@ impl Generation {
 
     /// Returns the column's value for a row.
     pub fn evaluate(&self, row: &[Datum]) -> SqlResult<Datum> {
-        let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
+        let interrupt = Interrupt::bounded(MAX_WORK);
+        let memory = Pool::new(MAX_BYTES);
         let context = scalar::detached_context(sql_functions::registry(), &interrupt, &memory);
         scalar::evaluate(&self.0, context, row)
     }

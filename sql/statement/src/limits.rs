@@ -170,7 +170,8 @@ fn stored_limits(roles: &Roles, limit: Limit) -> Limits {
 /// Like [`stored_limits`], with those that are set to none. `ALTER ROLE ALL` gives the default for
 /// each role.
 fn all_limits(roles: &Roles, limit: Limit) -> Limits {
-    let (mut limits, mut default) = (Limits::default(), None);
+    let mut limits = Limits::default();
+    let mut default = None;
     for setting in roles.settings.iter().filter(|setting| setting.name == limit.name()) {
         let Ok(value) = Settings::parse_limit(limit, &setting.value) else { continue };
         match (setting.role, setting.database) {

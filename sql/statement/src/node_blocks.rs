@@ -70,7 +70,9 @@ struct NodeBlock {
 impl NodeBlock {
     fn next_value(&mut self) -> Option<i64> {
         if self.values.is_empty() && !self.ahead.is_empty() {
-            (self.values, self.ahead, self.has_asked) = (self.ahead, Block::EMPTY, false);
+            self.values = self.ahead;
+            self.ahead = Block::EMPTY;
+            self.has_asked = false;
         }
         self.values.next()
     }

@@ -55,7 +55,8 @@ impl OpenObjects {
 
     /// Adds a descriptor under the lowest free number, which dumps rely on.
     pub(crate) fn add(&mut self, descriptor: Descriptor) -> SqlResult<i32> {
-        let (serial, all) = (self.opened, self.all());
+        let serial = self.opened;
+        let all = self.all();
         if all.len() >= MAX_OPEN {
             let text = format!("a transaction can have at most {MAX_OPEN} open large objects");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));

@@ -163,7 +163,8 @@ impl Plans {
         self.forget(&key);
         self.clock += 1;
         self.bytes += bytes;
-        let (listed, used) = ((self.clock, self.clock), AtomicU64::new(self.clock));
+        let listed = (self.clock, self.clock);
+        let used = AtomicU64::new(self.clock);
         self.by_use.insert(listed, key.clone());
         let results = key.shape.results().to_vec();
         self.by_key.insert(key, CachedPlan { plan, results, used, listed, bytes });

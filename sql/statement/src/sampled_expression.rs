@@ -44,7 +44,8 @@ impl CompiledExpression for Compiled {
     }
 
     fn evaluate(&self, row: &[Datum]) -> Datum {
-        let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
+        let interrupt = Interrupt::bounded(MAX_WORK);
+        let memory = Pool::new(MAX_BYTES);
         let context = scalar::detached_context(sql_functions::registry(), &interrupt, &memory);
         scalar::evaluate(&self.0, context, row).unwrap_or(Datum::Null)
     }

@@ -82,7 +82,8 @@ impl Reserves {
 
     /// Counts a call, adapts the policy's size, and returns whether its sequence is busy.
     pub(crate) fn note_call(&self, request: &Request, policy: &mut Policy) -> bool {
-        let (key, now) = ((request.database, request.id), self.env.clock.monotonic());
+        let key = (request.database, request.id);
+        let now = self.env.clock.monotonic();
         let busy_after = SEQUENCE_BUSY_AFTER.number(&self.db.settings().values());
         let mut uses = self.uses();
         if !uses.contains_key(&key) {
@@ -107,7 +108,9 @@ impl Reserves {
 
     /// Returns the last calls of the other sequences that are in use in a request's database.
     fn others_in_use(&self, request: &Request) -> Vec<Request> {
-        let (uses, now, database) = (self.uses(), self.env.clock.monotonic(), request.database);
+        let uses = self.uses();
+        let now = self.env.clock.monotonic();
+        let database = request.database;
         let all = uses.range((database, TableId(0))..=(database, TableId(u32::MAX)));
         let recent = all.filter(|((_, id), used)| *id != request.id && now < used.idle_at);
         let mut recent: Vec<&Use> = recent.map(|(_, used)| used).collect();
@@ -134,7 +137,8 @@ impl Reserves {
 
     /// Returns the stock of the state with the request's stamp once no node draws from it.
     pub(crate) fn watch(self: &Arc<Self>, request: Request, policy: Policy) {
-        let (own, key) = (self.clone(), (request.database, request.id));
+        let own = self.clone();
+        let key = (request.database, request.id);
         let mut uses = self.uses();
         let used = uses.entry(key).or_default();
         // `note_call` has counted only the first call of the statement that needed this refill.

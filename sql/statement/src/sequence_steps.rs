@@ -144,7 +144,8 @@ fn fill_stock(
     // A stock is one run of values, so it cannot wrap around.
     let definition = SequenceDescriptor { cycle: false, ..known.definition };
     let Ok((block, state)) = definition.take("", state, request.ahead) else { return Ok(None) };
-    let (place, count) = (request.place(known), block.remaining());
+    let place = request.place(known);
+    let count = block.remaining();
     sequence::put_marked(txn, place, state, Some(mark))?;
     stock::restock_at_commit(
         txn,
@@ -159,7 +160,9 @@ pub(crate) async fn top_up(
     txn: &mut TxnHandle,
     all: Vec<Request>,
 ) -> Result<Vec<Request>, TxnError> {
-    let (mut keys, mut requests, mut range) = (Vec::new(), Vec::new(), None::<Range<Bytes>>);
+    let mut keys = Vec::new();
+    let mut requests = Vec::new();
+    let mut range = None::<Range<Bytes>>;
     for request in all {
         let Some(known) = request.known else { continue };
         let key = request.place(known).key();
@@ -178,7 +181,8 @@ pub(crate) async fn top_up(
         return Ok(Vec::new());
     }
     // Under the locks, the stocks can only shrink.
-    let (stocks, mut filled) = (stock::read(txn, keys.clone()).await?, Vec::new());
+    let stocks = stock::read(txn, keys.clone()).await?;
+    let mut filled = Vec::new();
     for ((key, (request, version)), found) in keys.iter().zip(requests).zip(states) {
         if let Some((state, mark)) = found.filter(|(_, mark)| mark.version == version)
             && let Some(left) = stocks.get(key).map(|it| it.stock)

@@ -94,7 +94,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl SizeLimits {
     pub(crate) fn new(kind: Limit, db: Db, env: Env) -> Self {
-        let (has_any, revision) = (false.into(), 0.into());
+        let has_any = false.into();
+        let revision = 0.into();
         SizeLimits {
             kind,
             db,
@@ -196,7 +197,9 @@ impl SizeLimits {
         if defaults.len() >= MAX_DEFAULTS {
             defaults.clear();
         }
-        let (within, limit, state) = (Some(database), DEFAULT_OBJECTS, Mutex::default());
+        let within = Some(database);
+        let limit = DEFAULT_OBJECTS;
+        let state = Mutex::default();
         let new = || Arc::new(Quota { tenant, within, limit, state });
         let quota = defaults.entry((role, database)).or_insert_with(new).clone();
         drop(defaults);
@@ -247,7 +250,8 @@ impl SizeLimits {
             Ok(size) => {
                 let grace = size.saturating_add((quota.limit / 4).max(MIN_GRACE_BYTES));
                 let grace = state.grace.map_or(grace, |earlier| earlier.min(grace));
-                (state.size, state.grace) = (size, (size > quota.limit).then_some(grace));
+                state.size = size;
+                state.grace = (size > quota.limit).then_some(grace);
             }
             // The last result stands.
             Err(error) => {

@@ -57,7 +57,8 @@ fn number(value: i64) -> Datum {
 /// Fills `information_schema.sequences`, which omits identity sequences.
 pub(super) fn information(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for (table, sequence) in sequences(ctx)? {
-        let (role, rights) = (&rows.known.own, &table.rights.own);
+        let role = &rows.known.own;
+        let rights = &table.rights.own;
         let is_hidden =
             !role.owns(rights) && role.privileges(rights, Securable::Sequence).is_empty();
         if is_hidden || sequence.owner.is_some_and(|owner| owner.identity) {

@@ -115,7 +115,8 @@ pub struct Charge {
 impl Charge {
     /// Charges the current account. Fails with 54000 if it is full.
     pub fn new(bytes: usize) -> SqlResult<Charge> {
-        let (payer, bytes) = (PAYER.get(), bytes + ENTRY_BYTES);
+        let payer = PAYER.get();
+        let bytes = bytes + ENTRY_BYTES;
         accounts().charge(payer, bytes)?;
         Ok(Charge { payer, bytes })
     }

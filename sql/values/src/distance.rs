@@ -44,7 +44,8 @@ fn sums<T: Copy, const N: usize>(
 
 /// Returns the elements of two sparse vectors at the indexes where either is not zero.
 fn aligned(a: &[u8], b: &[u8]) -> (Vec<f32>, Vec<f32>) {
-    let (mut a, mut b) = (sparse_entries(a).peekable(), sparse_entries(b).peekable());
+    let mut a = sparse_entries(a).peekable();
+    let mut b = sparse_entries(b).peekable();
     let pairs = std::iter::from_fn(|| {
         let next = a.peek().into_iter().chain(b.peek()).map(|(index, _)| *index).min()?;
         let is_next = |(index, _): &(u32, f32)| *index == next;

@@ -50,7 +50,8 @@ pub fn quoted_identifier(name: &str) -> String {
 
 /// Splits a comma-separated list of identifiers, or returns `None` if its syntax is invalid.
 pub fn split_identifiers(list: &str) -> Option<Vec<String>> {
-    let (mut names, mut rest) = (Vec::new(), list.trim_ascii());
+    let mut names = Vec::new();
+    let mut rest = list.trim_ascii();
     while !rest.is_empty() {
         if !names.is_empty() {
             rest = rest.strip_prefix(',')?.trim_ascii_start();
@@ -78,7 +79,8 @@ pub fn split_identifiers(list: &str) -> Option<Vec<String>> {
 
 /// The distinct schema names in a valid value of `search_path`.
 pub fn schemas_in_path(path: &str) -> Vec<String> {
-    let (mut names, mut seen) = (split_identifiers(path).unwrap_or_default(), BTreeSet::new());
+    let mut names = split_identifiers(path).unwrap_or_default();
+    let mut seen = BTreeSet::new();
     names.retain(|name| !name.is_empty() && seen.insert(name.clone()));
     names
 }

@@ -152,7 +152,8 @@ impl Memory {
 
     /// `peak` is the larger of the used bytes before and after a change.
     fn adjust_cache(&self, peak: usize) {
-        let (limit, share) = (self.limit(), self.limit() / CACHE_PART);
+        let limit = self.limit();
+        let share = self.limit() / CACHE_PART;
         if peak > limit - share {
             // The lock ensures that the last call has the latest value.
             let resize = self.0.resize_cache.lock().unwrap_or_else(PoisonError::into_inner);
@@ -264,7 +265,8 @@ impl Statement {
     }
 
     fn of_session(mut self) -> Self {
-        (self.limit, self.is_session) = (self.share, true);
+        self.limit = self.share;
+        self.is_session = true;
         self
     }
 }

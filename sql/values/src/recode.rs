@@ -53,7 +53,8 @@ fn copy_word(bytes: &mut &[u8], out: &mut Vec<u8>) -> SqlResult<u32> {
 }
 
 fn convert(ty: SqlType, mut bytes: &[u8], text: Convert<'_>, depth: usize) -> SqlResult<Vec<u8>> {
-    let (ty, mut out) = (ty.underlying(), Vec::new());
+    let ty = ty.underlying();
+    let mut out = Vec::new();
     let element = match (ty, ty.form()) {
         _ if depth > MAX_DEPTH => return Err(malformed()),
         (SqlType::InternalChar, _) => return Ok(bytes.to_vec()),

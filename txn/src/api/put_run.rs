@@ -40,7 +40,8 @@ pub struct RunWrite<'r> {
 impl PutRun {
     /// Encodes writes whose keys strictly ascend. Returns `None` if there are none.
     pub fn of(puts: &[Put], is_insert: bool) -> Option<PutRun> {
-        let (mut run, mut write) = (RunBuilder::default(), Vec::new());
+        let mut run = RunBuilder::default();
+        let mut write = Vec::new();
         for Put { key, value, sequence, lock } in puts {
             write.clear();
             write.push(value.as_ref().map_or(0, |_| HAS_VALUE) | lock.map_or(0, |_| HAS_LOCK));

@@ -183,7 +183,8 @@ impl BatchError {
             ErrorKind::Locked => self.ticket.unwrap_or_default().key,
             _ => return self,
         };
-        let (kind, message) = (ErrorKind::RefreshFailed as i32, LOCK_LOST.into());
+        let kind = ErrorKind::RefreshFailed as i32;
+        let message = LOCK_LOST.into();
         BatchError { kind, message, conflict_key, ..BatchError::default() }
     }
 }

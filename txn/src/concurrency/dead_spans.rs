@@ -143,7 +143,8 @@ fn last_merge(spans: &Spans, last: &Bytes, now: Timestamp) -> Option<(Bytes, Dea
     let pairs = down.clone().skip(1).zip(down);
     let mut adjoining = pairs.take_while(|((_, before), (next, _))| before.end == **next);
     adjoining.find_map(|((start, before), (next, behind))| {
-        let (ts, since) = (before.ts.max(behind.ts), before.since.min(behind.since));
+        let ts = before.ts.max(behind.ts);
+        let since = before.since.min(behind.since);
         let merged = || Dead { end: behind.end.clone(), ts, since, cuts: 0 };
         (ms(since, ts) <= ms(ts, now)).then(|| (start.clone(), merged(), next.clone()))
     })

@@ -73,7 +73,8 @@ impl EndedTxns {
 
     /// Returns whether the transaction is known to have released this lock number.
     pub fn has_number(&self, txn_id: &[u8], number: u32) -> bool {
-        let (state, id) = (self.0.of(txn_id), Key::new(txn_id));
+        let state = self.0.of(txn_id);
+        let id = Key::new(txn_id);
         let later = state.released.range((id.clone(), number)..=(id, u32::MAX));
         // Only a rollback to an outer savepoint can cover a number that the nearest one does not.
         let mut candidates = later.clone().take(1).chain(later.rev().take(MAX_ROLLBACKS));

@@ -14,7 +14,8 @@ pub(crate) struct LeaseEpoch {
 
 impl LeaseEpoch {
     pub(crate) fn of(eval: &Eval) -> LeaseEpoch {
-        let (range, generation) = (eval.descriptor.id(), eval.descriptor.generation);
+        let range = eval.descriptor.id();
+        let generation = eval.descriptor.generation;
         LeaseEpoch { range, lease_sequence: eval.lease.sequence, generation }
     }
 
@@ -23,7 +24,8 @@ impl LeaseEpoch {
     pub(crate) fn split(&mut self, left: &RangeDescriptor, side: &RangeDescriptor) -> bool {
         let continues = (self.range, self.generation + 1) == (left.id(), left.generation);
         if continues {
-            (self.range, self.generation) = (side.id(), side.generation);
+            self.range = side.id();
+            self.generation = side.generation;
         }
         continues
     }

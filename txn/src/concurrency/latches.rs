@@ -218,7 +218,8 @@ impl Latches {
                 let writes = &writes[writes.partition_point(|span| span.is_before(start))..];
                 let writes = &writes[..writes.partition_point(|span| span.start < end)];
                 if let (Some(first), Some(last)) = (writes.first(), writes.last()) {
-                    let (from, to) = (first.start.clone(), last.exclusive_end());
+                    let from = first.start.clone();
+                    let to = last.exclusive_end();
                     cover = Some(match cover {
                         Some((low, high)) => (low.min(from), high.max(to)),
                         None => (from, to),
@@ -233,7 +234,8 @@ impl Latches {
     /// [`Latches::enter`], it locks only the shards that have writers, and one at a time
     /// (LATCHES-4).
     pub(crate) fn try_scan(&self, start: &Bytes, end: &Bytes) -> Option<ScanGuard<'_>> {
-        let (scans, shard) = (&self.0.scans, self.0.scans.number_of(start));
+        let scans = &self.0.scans;
+        let shard = self.0.scans.number_of(start);
         let guard = {
             let Scans { running, last_id } = &mut *scans.numbered(shard);
             *last_id += 1;
@@ -250,7 +252,8 @@ impl Latches {
     /// them.
     fn meet_scans(&self, writer: &Arc<Request>) -> (usize, Vec<MutexGuard<'_, Scans>>) {
         self.0.written.fetch_or(writer.shards.bits(), Ordering::SeqCst);
-        let (mut blockers, mut held) = (0, Vec::new());
+        let mut blockers = 0;
+        let mut held = Vec::new();
         for mut scans in self.0.scans.hinted(1) {
             let before = blockers;
             for scan in &mut scans.running {
@@ -309,7 +312,9 @@ impl Latches {
         // Hold all shard locks until the request has entered every shard. Otherwise two requests
         // could each be first in one shard, and wait for each other (LATCHES-2).
         let mut held = [const { None }; SHARDS_MAX];
-        let (mut blockers, mut has_met, mut awaits_proposal) = (0, false, false);
+        let mut blockers = 0;
+        let mut has_met = false;
+        let mut awaits_proposal = false;
         for shard in request.shards.numbers() {
             let requests = held[shard].insert(self.0.shards.numbered(shard));
             for other in requests.iter().filter(|other| request.conflicts_in(other, shard)) {
@@ -341,7 +346,8 @@ impl LatchGuard {
     /// Returns another guard. The latches are released with the last one.
     pub(crate) fn share(&self) -> LatchGuard {
         self.request.guards.fetch_add(1, Ordering::Relaxed);
-        let (latches, request) = (self.latches.clone(), self.request.clone());
+        let latches = self.latches.clone();
+        let request = self.request.clone();
         LatchGuard { latches, request, ..*self }
     }
 

@@ -99,7 +99,9 @@ pub struct Holder {
 impl Holder {
     /// A holder of nothing yet.
     fn new(txn: TxnMeta, last_active: Timestamp) -> Self {
-        let (locks, replicated, held_since) = (Numbered::new(), None, None);
+        let locks = Numbered::new();
+        let replicated = None;
+        let held_since = None;
         Holder {
             txn,
             last_active,
@@ -489,7 +491,8 @@ impl LockTable {
             }
             let locks = smallvec![(number, strength)];
             // Each lock would copy the list of ignored writes, and none needs it.
-            let (id, anchor) = (txn.id.clone(), txn.anchor.clone());
+            let id = txn.id.clone();
+            let anchor = txn.anchor.clone();
             let owner = TxnMeta { id, anchor, ignored: Vec::new(), ..*txn };
             let mut holder = Holder { locks, is_pinned: true, ..Holder::new(owner, now) };
             holder.is_query = is_query == Some(true);

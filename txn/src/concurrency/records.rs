@@ -307,7 +307,8 @@ impl<L: Default> Records<L> {
     pub(super) fn remove(&mut self, key: &[u8]) {
         let Ok(mut entry) = self.table.find_entry(hash(key), |it| *it.key == *key) else { return };
         let record = entry.get_mut();
-        let (locks, was_listed) = (record.locks.take(), self.locked.remove(key));
+        let locks = record.locks.take();
+        let was_listed = self.locked.remove(key);
         debug_assert_eq!(locks.is_some(), was_listed, "exactly the keys with locks are listed");
         if let Some(mut locks) = locks.filter(|_| self.spare_locks.len() < SPARE_LOCKS) {
             *locks = L::default();

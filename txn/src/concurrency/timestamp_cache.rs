@@ -163,12 +163,15 @@ impl TimestampCache {
     /// Summarises a span: returns the latest reads that fit in `bytes`, and an upper bound for the
     /// timestamps of all others.
     pub fn of_span(&self, start: &Bytes, end: &Bytes, bytes: usize) -> (Timestamp, Vec<Marked>) {
-        let (first, last) = (Key::new(start), Key::new(end));
-        let (mut low_water, mut found) = (Timestamp::ZERO, Vec::new());
+        let first = Key::new(start);
+        let last = Key::new(end);
+        let mut low_water = Timestamp::ZERO;
+        let mut found = Vec::new();
         for spans in self.spans.each(ShardSet::ALL) {
             low_water = low_water.max(spans.low_water);
             found.extend(spans.within(&first, &last).map(|(from, interval)| {
-                let (from, to) = (from.to_bytes(), interval.end.to_bytes());
+                let from = from.to_bytes();
+                let to = interval.end.to_bytes();
                 (from.max(start.clone()), to.min(end.clone()), interval.read)
             }));
         }
@@ -184,7 +187,8 @@ impl TimestampCache {
         found.sort_unstable_by(|a, b| {
             (Reverse(a.2.ts), &a.0, &a.1).cmp(&(Reverse(b.2.ts), &b.0, &b.1))
         });
-        let (mut left, mut summarized) = (bytes, Vec::new());
+        let mut left = bytes;
+        let mut summarized = Vec::new();
         for (start, end, read) in found {
             let size = start.len() + end.len() + MARKED_BYTES;
             if size > left {
@@ -212,8 +216,10 @@ impl TimestampCache {
         since: Timestamp,
         budget: usize,
     ) -> Mark {
-        let (first, last) = (Key::new(start), Key::new(end));
-        let (mut max, mut visited) = (Read::default(), 0);
+        let first = Key::new(start);
+        let last = Key::new(end);
+        let mut max = Read::default();
+        let mut visited = 0;
         for spans in self.spans.hinted(since.raw()) {
             max.merge(&Read::new(spans.low_water, None));
             for (_, interval) in spans.within(&first, &last) {
@@ -254,7 +260,8 @@ impl Spans {
 
     /// Finds and trims the overlapping intervals in one descent, from the last to the first.
     fn add(&mut self, start: Key, end: Key, read: Read) {
-        let (mut added, mut removed) = (Vec::new(), Vec::new());
+        let mut added = Vec::new();
+        let mut removed = Vec::new();
         // The end of the part that no interval has taken yet.
         let mut until = end.clone();
         for (from, old) in self.spans.range_mut(..&end).rev() {

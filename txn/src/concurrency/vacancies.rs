@@ -79,7 +79,9 @@ impl Vacancies {
                 return None;
             }
             prefix.clone_into(&mut family.prefix);
-            (family.epoch, family.vacant, family.absences) = (Some(epoch), 0..0, 0);
+            family.epoch = Some(epoch);
+            family.vacant = 0..0;
+            family.absences = 0;
         }
         family.votes = MAX_VOTES.min(family.votes + 1);
         family.absences = family.absences.saturating_add(1);

@@ -153,8 +153,10 @@ impl Waits {
         }
         state.next += 1;
         state.reports += 1;
-        let (number, source) = (state.next, Source::Reported(until));
-        let (key, holder) = (Bytes::copy_from_slice(&wait.key), owned(&wait.holder));
+        let number = state.next;
+        let source = Source::Reported(until);
+        let key = Bytes::copy_from_slice(&wait.key);
+        let holder = owned(&wait.holder);
         state.of(waiter, Entry { number, holders: vec![holder], key, yields: wait.yields, source });
     }
 
@@ -164,7 +166,8 @@ impl Waits {
         let Some(waiter) = state.waiters.get(txn_id) else { return Vec::new() };
         let current = waiter.waits.iter().filter(|entry| entry.is_current(now));
         let each = |entry: &Entry| {
-            let (key, yields) = (entry.key.clone(), entry.yields);
+            let key = entry.key.clone();
+            let yields = entry.yields;
             let wait =
                 move |holder: &TxnMeta| Wait { holder: holder.clone(), key: key.clone(), yields };
             entry.holders.iter().map(wait).collect::<Vec<_>>()
@@ -177,7 +180,8 @@ impl Waits {
     /// the graph's lock.
     pub fn update(&self, txn_id: &[u8], blockers: impl Fn(&[u8], &[u8]) -> Option<Vec<TxnMeta>>) {
         let mut state = self.state();
-        let (mut next, mut seen) = (vec![Bytes::copy_from_slice(txn_id)], BTreeSet::new());
+        let mut next = vec![Bytes::copy_from_slice(txn_id)];
+        let mut seen = BTreeSet::new();
         while let Some(id) = next.pop().filter(|_| seen.len() < MAX_STEPS) {
             let Some(waiter) = state.waiters.get_mut(&id).filter(|_| seen.insert(id)) else {
                 continue;
@@ -272,7 +276,8 @@ struct Link {
 
 impl Link {
     fn request(&self) -> BreakWait {
-        let (waiter, holder) = (self.waiter.id.clone(), self.holder.clone());
+        let waiter = self.waiter.id.clone();
+        let holder = self.holder.clone();
         BreakWait { waiter, holder, key: self.key.clone(), ..BreakWait::default() }
     }
 }
@@ -388,7 +393,8 @@ fn describe(cycle: &[Link]) -> String {
         })
     };
     let line = |link: &Link| {
-        let (waiter, holder) = (name(&link.waiter.id), name(&link.holder));
+        let waiter = name(&link.waiter.id);
+        let holder = name(&link.holder);
         format!("Transaction {waiter} waits for a lock of transaction {holder}.")
     };
     cycle.iter().map(line).collect::<Vec<_>>().join("\n")

@@ -63,7 +63,8 @@ impl Watchers {
     pub fn watch(&self, spans: Vec<(Bytes, Bytes)>) -> Watch<'_> {
         let mut state = self.state();
         state.next += 1;
-        let (number, wake) = (state.next, Wake::default());
+        let number = state.next;
+        let wake = Wake::default();
         if state.watched.len() < MAX {
             state.watched.insert(number, Watched { spans, wake: wake.clone() });
         }

@@ -38,7 +38,8 @@ pub async fn amend(
             || txn.is_in_flight(&amend.key)
             || amend.value.len() > MAX_VALUE_BYTES
     });
-    let (meta, mut written) = (txn.state.meta.clone(), Timestamp::ZERO);
+    let meta = txn.state.meta.clone();
+    let mut written = Timestamp::ZERO;
     let max_wait_ms = Some(txn.sender.config.lock_poll.as_millis() as u32);
     let batch = |amends: &[Amend]| BatchRequest {
         txn: Some(meta.clone()),

@@ -256,7 +256,8 @@ impl AsyncLocks {
     /// Ends the background task, and discards the result of a round in flight.
     pub(super) fn stop(&self) {
         if let Some(mut state) = self.state() {
-            (state.task, state.round) = (None, None);
+            state.task = None;
+            state.round = None;
         }
     }
 
@@ -493,7 +494,8 @@ impl TxnHandle {
 
     /// Takes locks again at `ts`, without replicating them.
     async fn verify_locks(&self, grants: Vec<Grant>, ts: Timestamp) -> Result<(), TxnError> {
-        let (read_ts, write_ts) = (ts.raw(), self.state.write_ts().max(ts).raw());
+        let read_ts = ts.raw();
+        let write_ts = self.state.write_ts().max(ts).raw();
         let meta = TxnMeta { read_ts, write_ts, ..self.state.meta.clone() };
         let taken = take_again(&self.sender, &meta, grants, false, self.fan_out_deadline());
         let lost = self.unless_aborted(taken).await??;
@@ -548,7 +550,8 @@ impl TxnHandle {
     pub(super) async fn recover_locks(&mut self) -> Result<(), TxnError> {
         if let Some(mut state) = self.locks.asynchronous.state() {
             // The doubt remains if this future fails or is dropped.
-            (state.task, state.is_doubted) = (None, true);
+            state.task = None;
+            state.is_doubted = true;
         }
         let mut result = match self.is_aborted() {
             true => Err(aborted_error()),
@@ -600,8 +603,9 @@ impl TxnHandle {
         self.abandon();
         self.state.renew(&self.sender.env);
         self.locks.asynchronous.is_renewed = true;
-        (self.flushed, self.commit.staged, self.locks.asynchronous.is_aborted) =
-            (false, None, false);
+        self.flushed = false;
+        self.commit.staged = None;
+        self.locks.asynchronous.is_aborted = false;
         self.hold(&self.state.meta.anchor.clone());
         true
     }

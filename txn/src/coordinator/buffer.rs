@@ -289,7 +289,8 @@ impl WriteBuffer {
     pub(crate) fn put(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), TxnError> {
         let sequence = self.sequence.checked_add(1).ok_or(TxnError::TooLarge)?;
         let mut entry = Entry { sequence, value, previous: None };
-        let (last_kept, is_full) = (self.last_kept(), self.entries.len() >= self.max_keys);
+        let last_kept = self.last_kept();
+        let is_full = self.entries.len() >= self.max_keys;
         let place = self.entries.entry(key.clone());
         let old = if let btree_map::Entry::Occupied(old) = &place { Some(old.get()) } else { None };
         let grown = self.bytes + key.len() + entry.size();

@@ -86,8 +86,10 @@ impl Unresolved {
     ) -> Shared<oneshot::Receiver<()>> {
         let mut spans = SpanSet::default();
         record.spans.into_iter().for_each(|span| spans.insert(span.start, span.end));
-        let (min_ts, ignored) = (record.min_ts, record.ignored);
-        let (read_ts, write_ts) = (min_ts, min_ts);
+        let min_ts = record.min_ts;
+        let ignored = record.ignored;
+        let read_ts = min_ts;
+        let write_ts = min_ts;
         let meta = TxnMeta { id, anchor, min_ts, read_ts, write_ts, ignored, ..TxnMeta::default() };
         let outcome = match record.status == TxnStatus::Committed as i32 {
             true => Outcome::Committed(Timestamp::from_raw(record.commit_ts)),
@@ -282,7 +284,8 @@ pub(super) async fn commit_resolving(
     repeatable: bool,
     deadline: Duration,
 ) -> Result<Answer, SendError> {
-    let (mut first, mut count) = (0, 0);
+    let mut first = 0;
+    let mut count = 0;
     let batch = |range: &RangeDescriptor| {
         first = keys.partition_point(|key| *key < range.start);
         count = keys[first..].partition_point(|key| *key < range.end).min(RESOLVED_WITH_RECORD);

@@ -245,7 +245,8 @@ impl TxnHandle {
         if !self.has_writes() {
             return Ok(Protocol::ReadOnly);
         }
-        let (config, written) = (&self.sender.config, self.buffer.len());
+        let config = &self.sender.config;
+        let written = self.buffer.len();
         let keys = self.buffer.iter().map(|(key, ..)| key).chain(locked);
         let bytes = self.buffer.bytes() + keys.map(Bytes::len).sum::<usize>();
         let is_small =
@@ -314,9 +315,13 @@ impl TxnHandle {
     async fn commit_once(&mut self) -> Result<Timestamp, TxnError> {
         self.finish_lock_replication().await;
         let locked = self.prepare_keys();
-        let (mut deadline, mut backoff) = (self.op_deadline(), Backoff::new());
-        let (mut wait, mut waits, mut moves) = (LockWait::default(), 0, 0);
-        let (mut needs_intents, mut is_renewed) = (false, false);
+        let mut deadline = self.op_deadline();
+        let mut backoff = Backoff::new();
+        let mut wait = LockWait::default();
+        let mut waits = 0;
+        let mut moves = 0;
+        let mut needs_intents = false;
+        let mut is_renewed = false;
         loop {
             // Choose again for every attempt, because the range may have split since the last one.
             let protocol = self.choose_protocol(&locked, needs_intents, deadline).await?;
@@ -462,7 +467,8 @@ impl TxnHandle {
         match attempt {
             Ok(Attempt::MoveTo(_)) => self.commit.has_sent_checks |= has_checks,
             Ok(Attempt::Committed(ts)) if !elsewhere.is_empty() => {
-                let (txn_id, commit_ts) = (self.id().clone(), ts.raw());
+                let txn_id = self.id().clone();
+                let commit_ts = ts.raw();
                 let all = Resolve { txn_id, commit_ts, keys: elsewhere, ..Resolve::default() };
                 drop(release(&self.sender, all, None));
             }
@@ -545,7 +551,8 @@ impl TxnHandle {
 
     async fn query(&self, kind: Query, deadline: Duration) -> Result<Answer, SendError> {
         let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.state.meta.clone();
-        let (settle, may_resend) = (kind != Query::Read, kind == Query::SettleUnlessOpen);
+        let settle = kind != Query::Read;
+        let may_resend = kind == Query::SettleUnlessOpen;
         let query = QueryTxn { txn_id, anchor: anchor.clone(), min_ts, settle, may_resend };
         let query = self.state.fixed_batch(vec![request(RequestKind::QueryTxn(query))]);
         self.sender.send_to_key(&anchor, Arc::new(query), true, deadline).await
@@ -583,7 +590,8 @@ impl TxnHandle {
         };
         // No heartbeat may follow the deletion of the record.
         self.heartbeater = None;
-        let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
+        let meta = self.state.meta.clone();
+        let spans = self.sent_spans.clone();
         let outcome = match staged {
             Some(ts) => Outcome::Staged { ts, may_defer: self.commit.may_defer },
             None if self.commit.staged.is_some() => Outcome::Pushed(ts),
@@ -666,7 +674,9 @@ impl TxnHandle {
         let mut moves = 0;
         while let Some(part) = parts.pop() {
             let budget = self.wait_budget(&wait)?;
-            let (state, waits, may_defer) = (&self.state, &wait, self.commit.asks_to_defer);
+            let state = &self.state;
+            let waits = &wait;
+            let may_defer = self.commit.asks_to_defer;
             let batch = |puts: &[Put]| {
                 waits.complete(BatchRequest { may_defer, ..state.batch(writes(puts)) }, budget)
             };

@@ -35,7 +35,8 @@ pub fn delete_spans(
         return Err(TxnError::Invalid("span deletion combined with other writes".into()));
     }
     for (start, end) in spans {
-        let (start, end) = (bound(start), bound(end));
+        let start = bound(start);
+        let end = bound(end);
         if start.is_empty() {
             return Err(TxnError::Invalid("a key must not be empty".into()));
         }

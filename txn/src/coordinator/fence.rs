@@ -51,7 +51,8 @@ impl TxnHandle {
         let deadline = self.op_deadline();
         let range = self.sender.lookup(&self.state.meta.anchor, deadline).await.ok()?;
         // Locks on another range would not survive a failover (FENCE-4).
-        let (first, last) = (self.locks.keys.keys().next()?, self.locks.keys.keys().next_back()?);
+        let first = self.locks.keys.keys().next()?;
+        let last = self.locks.keys.keys().next_back()?;
         if !range.contains_key(first) || !range.contains_key(last) {
             return None;
         }
@@ -79,7 +80,9 @@ impl TxnHandle {
         if !self.may_fence() {
             return None;
         }
-        let (since, strength, mut grants) = (self.read_ts(), LockStrength::Update, Vec::new());
+        let since = self.read_ts();
+        let strength = LockStrength::Update;
+        let mut grants = Vec::new();
         let rows =
             spans.iter().flat_map(|span| self.buffer.range(&span.start, &span.end, u32::MAX));
         for (at, (key, value)) in rows.enumerate() {

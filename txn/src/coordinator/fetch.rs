@@ -20,7 +20,8 @@ impl TxnHandle {
     #[kv::boxed]
     pub async fn fetch_rows(&mut self, mut keys: Rows) -> Result<Rows, TxnError> {
         self.begin_read(Access::Plain, [])?;
-        let (mut rows, mut last_yield) = (RowsBuilder::default(), keys.len());
+        let mut rows = RowsBuilder::default();
+        let mut last_yield = keys.len();
         while let Some(found) = self.fetch_locally(&mut keys) {
             rows.append(found);
             if !keys.is_empty() && last_yield - keys.len() >= SLICE {
@@ -50,7 +51,8 @@ impl TxnHandle {
         {
             return None;
         }
-        let (server, first) = (self.sender.here()?, Bytes::copy_from_slice(keys.iter().next()?.0));
+        let server = self.sender.here()?;
+        let first = Bytes::copy_from_slice(keys.iter().next()?.0);
         let range = self.sender.lookup(&first, self.op_deadline()).now_or_never()?.ok()?;
         let is_here = |key: &&[u8]| key.len() <= MAX_KEY_BYTES && range.contains_key(key);
         let mut wanted: Vec<&[u8]> = Vec::with_capacity(keys.len().min(SLICE));

@@ -279,13 +279,15 @@ impl HeldLocks {
         sender: &Sender,
         meta: &TxnMeta,
     ) {
-        (self.early, self.reads_ahead) = (None, None);
+        self.early = None;
+        self.reads_ahead = None;
         let spans = self.numbers.take_spans(savepoint);
         let Some(numbers) = self.numbers.roll_back(savepoint) else { return };
         self.asynchronous.roll_back(numbers.first);
         let keys = self.forget_since(numbers.first);
         if !keys.is_empty() || !spans.is_empty() {
-            let (txn_id, rolled_back) = (meta.id.clone(), Some(numbers));
+            let txn_id = meta.id.clone();
+            let rolled_back = Some(numbers);
             let removes = !sender.env.mutation(Mutant::UndoneWritesCommitted);
             let ignored = undone.into_iter().filter(|_| removes).collect();
             let after = self.sending.clone().filter(|_| !spans.is_empty());
@@ -329,7 +331,8 @@ pub(super) fn release_after(
 ) -> Released {
     let (done, released) = oneshot::channel();
     let of_task = sender.clone();
-    let (keys, spans) = (std::mem::take(&mut rollback.keys), std::mem::take(&mut rollback.spans));
+    let keys = std::mem::take(&mut rollback.keys);
+    let spans = std::mem::take(&mut rollback.spans);
     let release = async move {
         if let Some(writes) = after {
             // The channel only ever closes.
@@ -383,7 +386,8 @@ impl LockNumbering {
 
     /// Goes on at a number that another node may have used.
     pub(super) fn continue_at(&mut self, number: u32) {
-        (self.current, self.used) = (number, true);
+        self.current = number;
+        self.used = true;
     }
 
     /// The number of a lock that is taken now.

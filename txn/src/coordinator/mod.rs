@@ -349,7 +349,8 @@ impl TxnHandle {
     #[kv::boxed]
     pub async fn catch_up(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
-        let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
+        let now = self.sender.env.clock.now();
+        let deadline = self.op_deadline();
         let horizon = self.catch_up_horizon(now).await;
         let moved = self.refresh_reads(now.max(horizon.unwrap_or(now)), deadline).await;
         self.settle(moved)?;
@@ -371,7 +372,8 @@ impl TxnHandle {
         if self.state.time == ReadTime::Shared || self.state.replayed_at.is_some() {
             return Ok(false);
         }
-        let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
+        let now = self.sender.env.clock.now();
+        let deadline = self.op_deadline();
         if self.is_pinned_by_unrecorded_reads() {
             return Ok(false);
         }
@@ -567,14 +569,16 @@ impl TxnHandle {
         }
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
-        (self.locks.early, self.locks.reads_ahead) = (None, None);
+        self.locks.early = None;
+        self.locks.reads_ahead = None;
         self.locks.asynchronous.stop();
         // Without heartbeats, nothing was locked or written (TXN-5), or cleanup has begun.
         if self.heartbeater.take().is_none() {
             return;
         }
         let keys = self.held_keys(self.flushed).into_iter().collect();
-        let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
+        let meta = self.state.meta.clone();
+        let spans = self.sent_spans.clone();
         let is_in_doubt = self.commit.staged.is_some() || matches!(self.phase, Phase::InDoubt);
         let outcome = match is_in_doubt {
             // The gateway has this commit's warrant, and settles it before any successor begins.

@@ -61,7 +61,8 @@ impl TxnHandle {
         self.commit.asks_to_defer = true;
         // Only the leaseholders of these writes can agree, so there must be no other locks.
         self.commit.may_defer = !self.flushed && keys.len() == self.buffer.len();
-        let (sender, anchor) = (self.sender.clone(), self.state.meta.anchor.clone());
+        let sender = self.sender.clone();
+        let anchor = self.state.meta.anchor.clone();
         let range = sender.lookup(&anchor, deadline).await.map_err(TxnError::from_send)?;
         let mut wait = LockWait::default();
         let budget = self.wait_budget(&wait)?;

@@ -108,7 +108,8 @@ impl TxnHandle {
         // The background attempt must not wait for locks (TXN-PIPELINE-3).
         let blank =
             LockWait::default().complete(self.state.fixed_batch(Vec::new()), Duration::ZERO);
-        let (sender, bound) = (self.sender.clone(), self.fan_out_deadline());
+        let sender = self.sender.clone();
+        let bound = self.fan_out_deadline();
         let attempt = match is_insert || sender.sends_runs(puts.len()) {
             true => Either::Left(runs::attempt(sender, (puts.clone(), is_insert), blank, bound)),
             false => Either::Right(attempt(sender, puts.clone(), blank, bound)),
@@ -169,7 +170,8 @@ impl TxnHandle {
             None => None,
         };
         flight.report = None;
-        let (puts, is_insert) = (flight.puts.clone(), flight.is_insert);
+        let puts = flight.puts.clone();
+        let is_insert = flight.is_insert;
         // Without a report, any write may be missing, so resend all of them. Duplicates have no
         // effect (PUT-2).
         let Report { mut refused, write_ts } =

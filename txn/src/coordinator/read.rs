@@ -219,12 +219,15 @@ impl TxnHandle {
             }
             positions[at] = Some(asked.len() - 1);
         }
-        let (mut found, mut own) = (Values::with_capacity(asked.len()), Vec::new());
-        let (mut rest, mut skipped) = (&asked[..], Vec::new());
+        let mut found = Values::with_capacity(asked.len());
+        let mut own = Vec::new();
+        let mut rest = &asked[..];
+        let mut skipped = Vec::new();
         // Only the responses below report the transaction's own intents.
         let mut may_fan_out = lock.or(look).is_none() && !self.flushed;
         while !rest.is_empty() {
-            let (chunk, done) = (self.chunk(rest), found.len());
+            let chunk = self.chunk(rest);
+            let done = found.len();
             self.may_lock(lock, chunk);
             match (lock, look) {
                 (Some(lock), _) => self.lock_here(chunk, lock, &mut found),
@@ -361,7 +364,8 @@ impl TxnHandle {
         let mut stored_rows = self.sender.config.batch_requests.max(1);
         // `[start, end)` is the unread remainder.
         while start < end && rows.len() < limit {
-            let (mut number, mut page_rows) = (0, PAGE_ROWS);
+            let mut number = 0;
+            let mut page_rows = PAGE_ROWS;
             if lock.is_some() {
                 // The locked keys are not known yet, but any key can be the anchor except the empty
                 // key, which means "no anchor".
@@ -469,7 +473,8 @@ impl TxnHandle {
             end: end.min(&range.end).clone(),
         };
         let scan = |range: &RangeDescriptor| {
-            let (span, reverse) = (clip(range), order == Order::Descending);
+            let span = clip(range);
+            let reverse = order == Order::Descending;
             vec![RequestKind::Scan(Scan { span, limit, lock: lock.is_some(), mode, reverse })]
         };
         let at = match order {
@@ -493,7 +498,8 @@ impl TxnHandle {
     ) -> SpanPage {
         self.note_scanned(&start, found.len());
         // The limit also applies to buffered writes.
-        let (visible, most) = (self.last_visible(), limit as usize);
+        let visible = self.last_visible();
+        let most = limit as usize;
         let excess = match order {
             Order::Ascending => self.buffer.range(&start, &end, visible).nth(most),
             Order::Descending => self.buffer.range(&start, &end, visible).nth_back(most),
@@ -505,8 +511,8 @@ impl TxnHandle {
             }
             found = found.iter().filter(|(key, _)| (&start[..]..&end[..]).contains(key)).collect();
         }
-        let (mut rows, written) =
-            (RowsBuilder::default(), self.buffer.range(&start, &end, visible));
+        let mut rows = RowsBuilder::default();
+        let written = self.buffer.range(&start, &end, visible);
         let rest = match order {
             Order::Ascending => {
                 merge(&mut rows, found, written, usize::MAX, |a, b| a < b);
@@ -539,9 +545,12 @@ impl TxnHandle {
         let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
         let limit = limit.clamp(1, PAGE_ROWS) as u32;
         let read = |at: usize| PageRead::ascending(&spans[at], limit);
-        let (mut done, mut bytes, mut may_fan_out) = (0, 0, true);
+        let mut done = 0;
+        let mut bytes = 0;
+        let mut may_fan_out = true;
         while done < order.len() && bytes < SPANS_BYTES {
-            let (at, span) = (order[done], &spans[order[done]]);
+            let at = order[done];
+            let span = &spans[order[done]];
             if order.len() <= SEPARATE_SPANS
                 && let Some(read) =
                     self.scan_here((&span.start, &span.end), Order::Ascending, limit)

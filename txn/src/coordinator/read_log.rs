@@ -64,7 +64,8 @@ impl ReadLog {
         sender: &Sender,
         rows: impl Iterator<Item = (&'r Bytes, Option<&'r Bytes>)>,
     ) {
-        let (deadline, mut last) = (sender.deadline_in(sender.config.op_timeout), None);
+        let deadline = sender.deadline_in(sender.config.op_timeout);
+        let mut last = None;
         for (key, value) in rows {
             let range = sender.lookup(key, deadline).now_or_never().and_then(Result::ok);
             let range = range.map(|range| range.range_id);

@@ -66,8 +66,8 @@ impl Sender {
         query: QueryTxn,
         deadline: Duration,
     ) -> Result<TxnRecord, TxnError> {
-        let (anchor, requests) =
-            (query.anchor.clone(), vec![request(RequestKind::QueryTxn(query))]);
+        let anchor = query.anchor.clone();
+        let requests = vec![request(RequestKind::QueryTxn(query))];
         let batch = Arc::new(BatchRequest { requests, ..BatchRequest::default() });
         let answer = self.send_to_key(&anchor, batch, true, deadline).await.ok();
         let record = answer.and_then(|mut answer| answer.response.responses.pop()?.record);

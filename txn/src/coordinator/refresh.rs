@@ -73,7 +73,8 @@ impl TxnHandle {
             checks.extend(self.locks.asynchronous.checks());
         }
         if !self.state.reads.is_empty() && !self.mutation(Mutant::SkipReadRefresh) {
-            let (reads, from_ts) = (self.reads_to_refresh(), self.state.meta.read_ts);
+            let reads = self.reads_to_refresh();
+            let from_ts = self.state.meta.read_ts;
             for (spans, is_kept) in [(reads.spans, false), (reads.kept, true)] {
                 let refresh = |span| Refresh { span, from_ts, is_kept, ..Refresh::default() };
                 checks.extend(spans.into_iter().map(refresh));

@@ -42,10 +42,12 @@ impl RowLock {
     }
 
     pub(super) fn mode(self, number: u32, replication: Replication) -> LockMode {
-        let (strength, policy) = (self.strength as i32, self.policy as i32);
-        let (replicated, is_async) =
-            (replication == Replication::Sync, replication == Replication::Async);
-        let (condition, is_query) = (self.condition as i32, self.is_query);
+        let strength = self.strength as i32;
+        let policy = self.policy as i32;
+        let replicated = replication == Replication::Sync;
+        let is_async = replication == Replication::Async;
+        let condition = self.condition as i32;
+        let is_query = self.is_query;
         LockMode {
             strength,
             policy,

@@ -75,12 +75,15 @@ fn stretches(all: &Arc<[Put]>, anchor_bytes: usize) -> Vec<Stretch> {
     let total: usize = all.iter().map(size).sum();
     let count = total.div_ceil(BATCH_BYTES).max(all.len().div_ceil(MAX_ONE_PHASE_WRITES));
     let keys = all.len().div_ceil(count.max(1));
-    let (mut found, mut start, mut bytes) = (Vec::new(), 0, 0);
+    let mut found = Vec::new();
+    let mut start = 0;
+    let mut bytes = 0;
     for (at, put) in all.iter().enumerate() {
         let size = size(put);
         if at > start && (bytes + size > BATCH_BYTES || at - start == keys) {
             found.push(Stretch { all: all.clone(), part: start..at });
-            (start, bytes) = (at, 0);
+            start = at;
+            bytes = 0;
         }
         bytes += size;
     }
@@ -91,7 +94,8 @@ fn stretches(all: &Arc<[Put]>, anchor_bytes: usize) -> Vec<Stretch> {
 /// Cuts writes where neighbouring keys share the shortest prefixes.
 pub(super) fn clusters(puts: &[Put]) -> impl Iterator<Item = &[Put]> {
     let shared = |at: usize| {
-        let (before, key) = (&puts[at - 1].key, &puts[at].key);
+        let before = &puts[at - 1].key;
+        let key = &puts[at].key;
         (before.iter().zip(key).take_while(|(a, b)| a == b).count(), at)
     };
     let mut gaps: Vec<(usize, usize)> = (1..puts.len()).map(shared).collect();

@@ -180,7 +180,8 @@ impl ScanStream {
                     log.note_piece(&piece);
                 }
                 self.scan.span.start = piece.end;
-                (self.last_rows, self.last_cached_rows) = (piece.rows, piece.cached_rows);
+                self.last_rows = piece.rows;
+                self.last_cached_rows = piece.cached_rows;
                 return Ok(Some(piece.output));
             }
             reading.requester.scan.limit = limit;
@@ -198,8 +199,8 @@ impl ScanStream {
                 let exempt = if is_search { piece.cached_rows } else { 0 };
                 txn.note_scanned(&start, piece.rows.saturating_sub(exempt) as usize);
             }
-            (reading.pieces, reading.is_declined) =
-                (processed.pieces.into(), processed.is_declined);
+            reading.pieces = processed.pieces.into();
+            reading.is_declined = processed.is_declined;
         }
         self.reading = None;
         Ok(None)
@@ -225,7 +226,8 @@ impl Reading {
             scan,
             deadline: txn.deadline.unwrap_or(Duration::MAX),
         };
-        let (ranges, pieces) = (VecDeque::new(), VecDeque::new());
+        let ranges = VecDeque::new();
+        let pieces = VecDeque::new();
         Reading {
             requester,
             ranges,
@@ -249,7 +251,8 @@ impl Reading {
         if task.consumed < RESPONSES_BEFORE_SEGMENTS || self.segment_ends.last() > Some(position) {
             return;
         }
-        let (end, sender) = (task.end.clone(), &self.requester.sender);
+        let end = task.end.clone();
+        let sender = &self.requester.sender;
         let status = sender.routing().status(position.clone());
         self.segment_ends = match sender.env.clock.timeout(SEGMENTS_TIMEOUT, status).await {
             Some(Ok(range)) => {
@@ -354,7 +357,8 @@ impl Requester {
             let requests = vec![request(RequestKind::ProcessScan(scan))];
             Arc::new(self.leased.mark(BatchRequest { requests, ..self.batch.clone() }))
         };
-        let (start, deadline) = (&self.scan.span.start, self.op_deadline());
+        let start = &self.scan.span.start;
+        let deadline = self.op_deadline();
         let mut answer = self.sender.send_to_range_of(start, batch, true, deadline).await?;
         let processed = answer.response.responses.pop().and_then(|response| response.processed);
         let mut processed = *processed.unwrap_or_default();

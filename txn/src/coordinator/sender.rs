@@ -307,7 +307,9 @@ impl Sender {
             match self.env.clock.timeout(left, call).await.flatten() {
                 Some(Ok(committed)) => {
                     let ts = committed.as_ref().map_or(0, |ts| ts.raw());
-                    let (read_ts, write_ts, error) = (ts, ts, committed.err());
+                    let read_ts = ts;
+                    let write_ts = ts;
+                    let error = committed.err();
                     let response = BatchResponse { read_ts, write_ts, error, ..Default::default() };
                     return Ok(Answer { response, node: self.env.node_id });
                 }
@@ -397,8 +399,9 @@ impl Sender {
             let mut sends = Vec::new();
             let failed = Arc::new(AtomicBool::new(false));
             for (descriptor, division) in self.divide(pending, deadline).await? {
-                let (sender, batch, failed) =
-                    (self.clone(), Arc::new(batch_of(&division)), failed.clone());
+                let sender = self.clone();
+                let batch = Arc::new(batch_of(&division));
+                let failed = failed.clone();
                 sends.push(async move {
                     if failed.load(Ordering::Relaxed) {
                         return (division, Err(SendError::Unavailable));

@@ -181,7 +181,8 @@ impl SessionLocks {
         timeout: Option<Duration>,
         txn: Option<&TxnMeta>,
     ) -> Result<u32, TxnError> {
-        let (key, number) = (asked.key, asked.number);
+        let key = asked.key;
+        let number = asked.number;
         self.state().has_sent = true;
         let mut wait = LockWait::default();
         let mut backoff = Backoff::new();
@@ -253,7 +254,8 @@ impl SessionLocks {
         let since = self.sender.env.clock.now();
         let txn = TxnMeta { read_ts: since.raw(), write_ts: since.raw(), ..self.owner() };
         let mode = lock.mode(number, Replication::Async);
-        let (keys, found) = (std::slice::from_ref(key), &mut Default::default());
+        let keys = std::slice::from_ref(key);
+        let found = &mut Default::default();
         if self
             .sender
             .here()
@@ -268,7 +270,8 @@ impl SessionLocks {
 
     fn note_granted(&self) {
         let mut state = self.state();
-        (state.has_locked, state.has_granted) = (true, true);
+        state.has_locked = true;
+        state.has_granted = true;
     }
 
     /// Schedules the replication of a lock that was granted from memory (TXN-SESSION-4).
@@ -411,7 +414,8 @@ impl SessionLocks {
             if state.locks.values().all(|key| here.unlock(&state.meta, key).is_ok()) {
                 state.locks.clear();
                 state.pending.clear();
-                (state.has_locked, state.has_granted) = (false, false);
+                state.has_locked = false;
+                state.has_granted = false;
                 return None;
             }
         }
@@ -421,7 +425,8 @@ impl SessionLocks {
         keys.push(state.meta.anchor.clone());
         keys.sort_unstable();
         keys.dedup();
-        let (meta, spans) = (state.meta.clone(), SpanSet::default());
+        let meta = state.meta.clone();
+        let spans = SpanSet::default();
         let unresolved =
             Unresolved { meta, keys, spans, outcome: Outcome::Aborted, intents: false };
         Some(unresolved.spawn(&self.sender))

@@ -95,7 +95,8 @@ impl TxnHandle {
             }
             self.state.reads.condense_reads(&self.sender.config);
             if from < to {
-                let (reads, deadline) = (Reads { spans, kept: Vec::new() }, self.op_deadline());
+                let reads = Reads { spans, kept: Vec::new() };
+                let deadline = self.op_deadline();
                 self.refresh_part(reads, from, to, deadline).await?;
             }
         }

@@ -101,7 +101,8 @@ impl TxnHandle {
     #[kv::boxed]
     pub async fn advance_snapshot(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
-        let (to, deadline) = (self.read_ts(), self.op_deadline());
+        let to = self.read_ts();
+        let deadline = self.op_deadline();
         self.select_snapshot();
         let moved = self.refresh_reads(to, deadline).await;
         self.settle(moved)
@@ -168,7 +169,8 @@ impl StatementSnapshot {
         let mut snapshot = StatementSnapshot::take(txn);
         if snapshot.is_some() {
             let txn = &mut *txn.with((At::Snapshot, &mut snapshot));
-            let (now, deadline) = (txn.sender.env.clock.now(), txn.op_deadline());
+            let now = txn.sender.env.clock.now();
+            let deadline = txn.op_deadline();
             txn.select_snapshot();
             match txn.refresh_reads(now, deadline).await {
                 Ok(()) => txn.state.renew_uncertainty(&txn.sender.env, now),

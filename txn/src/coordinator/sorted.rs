@@ -97,7 +97,8 @@ impl TxnHandle {
         self.requests.note_write();
         self.hold(first);
         self.flushed = true;
-        (self.state.meta.sequence, self.state.meta.keep) = (sequence, self.buffer.kept());
+        self.state.meta.sequence = sequence;
+        self.state.meta.keep = self.buffer.kept();
         let put = |(key, value)| Put { key, value, sequence, lock: None };
         let mut puts: Vec<Put> = writes.into_iter().map(put).collect();
         // A span across two indexes would cover the rest of the first, and end its pushed-down scan.

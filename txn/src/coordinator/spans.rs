@@ -153,7 +153,8 @@ impl SpanSet {
         let gap = |at: usize| (Reverse(alike(&spans[at - 1].1, &spans[at].0)), at);
         let mut gaps: Vec<_> = (1..spans.len()).map(gap).collect();
         gaps.sort_unstable();
-        let (mut is_joined, mut left) = (vec![false; spans.len()], gaps.len());
+        let mut is_joined = vec![false; spans.len()];
+        let mut left = gaps.len();
         for (Reverse(alike), at) in gaps {
             let fits = left < max_spans.div_ceil(2) && self.key_bytes <= max_bytes / 2;
             if fits || (alike < KIND_BYTES && left <= wide) {

@@ -132,7 +132,8 @@ impl TxnState {
     /// Copies the read timestamp and its uncertainty, with `reads` as the read set.
     pub(crate) fn fork(&self, reads: SpanSet) -> ReadState {
         let TxnMeta { read_ts, global_limit, .. } = self.meta;
-        let (observed, interval) = (self.observed.clone(), self.interval);
+        let observed = self.observed.clone();
+        let interval = self.interval;
         ReadState { read_ts, global_limit, reads, observed, interval }
     }
 
@@ -163,7 +164,8 @@ impl TxnState {
     /// transaction before this, so remnants that were forgotten earlier must not count against it.
     pub(crate) fn anchor_at(&mut self, key: &Bytes, env: &Env) {
         if self.meta.anchor.is_empty() {
-            (self.meta.anchor, self.meta.min_ts) = (key.clone(), env.clock.now().raw());
+            self.meta.anchor = key.clone();
+            self.meta.min_ts = env.clock.now().raw();
         }
     }
 
@@ -171,7 +173,8 @@ impl TxnState {
     /// under its old ID and cannot commit with it.
     pub(crate) fn renew(&mut self, env: &Env) {
         let now = env.clock.now();
-        (self.meta.id, self.meta.min_ts) = (new_id(env), now.raw());
+        self.meta.id = new_id(env);
+        self.meta.min_ts = now.raw();
         self.forward_writes(now);
     }
 
@@ -180,13 +183,16 @@ impl TxnState {
         debug_assert!(self.reads.is_empty(), "no read is valid at an earlier time (STATE-2)");
         self.time = ReadTime::Historical;
         let meta = &mut self.meta;
-        (meta.read_ts, meta.write_ts, meta.global_limit) = (ts.raw(), ts.raw(), ts.raw());
+        meta.read_ts = ts.raw();
+        meta.write_ts = ts.raw();
+        meta.global_limit = ts.raw();
     }
 
     /// Fixes the snapshot at `ts`, with no uncertainty interval.
     pub(crate) fn share(&mut self, ts: Timestamp) {
         self.time = self.time.max(ReadTime::Shared);
-        (self.meta.read_ts, self.meta.global_limit) = (ts.raw(), ts.raw());
+        self.meta.read_ts = ts.raw();
+        self.meta.global_limit = ts.raw();
         self.forward_writes(ts);
     }
 
@@ -218,7 +224,8 @@ impl TxnState {
             return self.limit_uncertainty(self.read_ts());
         }
         self.meta.global_limit = env.clock.uncertainty_limit(now).raw();
-        (self.observed, self.interval) = (Observed::new(env, now), now);
+        self.observed = Observed::new(env, now);
+        self.interval = now;
     }
 
     /// Ends the uncertainty interval at `horizon` (CERTAINTY-1).

@@ -26,7 +26,8 @@ pub async fn draw(txn: &mut TxnHandle, draw: Draw) -> Result<Option<Drawn>, TxnE
 
 #[kv::boxed]
 async fn request_draw(txn: &mut TxnHandle, draw: Draw) -> Result<Option<Drawn>, TxnError> {
-    let (key, batch) = (draw.key.clone(), Arc::new(batch_of(std::iter::once(draw))));
+    let key = draw.key.clone();
+    let batch = Arc::new(batch_of(std::iter::once(draw)));
     let sent = txn.sender.send_to_key(&key, batch, true, txn.op_deadline()).await;
     let mut response = sent.map_err(TxnError::from_send)?.response;
     match &response.error {

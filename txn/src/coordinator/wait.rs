@@ -153,7 +153,8 @@ impl LockWait {
 
     /// Returns the length of the next round (TXN-WAIT-6).
     fn round(&self, sender: &Sender, now: Duration) -> Duration {
-        let (poll, waited) = (sender.config.lock_poll, self.longest(now));
+        let poll = sender.config.lock_poll;
+        let waited = self.longest(now);
         let queued = Duration::from_millis(self.queued_ms.into());
         // Waiters that are missing for under a fifth of the time meet anyway.
         if waited < VARIES_AFTER || queued * 5 > waited * 4 {
@@ -222,7 +223,8 @@ pub(crate) fn report_wait(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
         requests: vec![request(RequestKind::ReportWait(Box::new(wait)))],
         ..BatchRequest::default()
     };
-    let (sender, anchor) = (sender.clone(), waiter.anchor.clone());
+    let sender = sender.clone();
+    let anchor = waiter.anchor.clone();
     let tasks = sender.env.tasks.clone();
     let report = async move {
         let deadline = sender.deadline_in(sender.config.heartbeat_interval);

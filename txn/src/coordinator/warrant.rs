@@ -74,13 +74,16 @@ pub enum Settled {
 
 impl Warrant {
     pub(super) fn of(meta: &TxnMeta) -> Warrant {
-        let (id, anchor) = (meta.id.clone(), meta.anchor.clone());
+        let id = meta.id.clone();
+        let anchor = meta.anchor.clone();
         Warrant { id, anchor, min_ts: meta.min_ts, receipt: None }
     }
 
     /// Gives a transaction this name.
     pub(super) fn give_to(&self, meta: &mut TxnMeta) {
-        (meta.id, meta.anchor, meta.min_ts) = (self.id.clone(), self.anchor.clone(), self.min_ts);
+        meta.id = self.id.clone();
+        meta.anchor = self.anchor.clone();
+        meta.min_ts = self.min_ts;
     }
 
     /// True if this warrant allows the `wanted` commit.

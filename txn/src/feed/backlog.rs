@@ -131,7 +131,9 @@ impl Sorter {
         };
         let mut append =
             |bytes: &[u8]| Some(Extent { offset: file.append(bytes)?, len: bytes.len() as u64 });
-        let (mut run, mut block, mut bytes) = (Run::default(), Block::default(), 0);
+        let mut run = Run::default();
+        let mut block = Block::default();
+        let mut bytes = 0;
         for (number, change) in (1..).zip(&self.changes) {
             let mut entry = Entry::whole(change.clone());
             for (value, place) in [
@@ -146,17 +148,20 @@ impl Sorter {
             block.entries.push(entry);
             if bytes >= BLOCK_BYTES || number == self.changes.len() {
                 run.blocks.push_back(append(&block.encode_to_vec())?);
-                (block, bytes) = (Block::default(), 0);
+                block = Block::default();
+                bytes = 0;
             }
         }
         self.runs.push(run);
-        (self.changes, self.bytes) = (Vec::new(), 0);
+        self.changes = Vec::new();
+        self.bytes = 0;
         Some(())
     }
 
     /// Ends the interval before the later half of the sorted changes.
     fn shorten(&mut self) {
-        let (half, mut bytes) = (self.sender.config.feed_bytes / 2, 0);
+        let half = self.sender.config.feed_bytes / 2;
+        let mut bytes = 0;
         let middle = self.changes.iter().find(|change| {
             bytes += size(change);
             bytes > half

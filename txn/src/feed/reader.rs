@@ -75,7 +75,8 @@ impl Reader {
     /// unknown stay as they are.
     pub(super) fn by_node(&self, calls: &[Call], holders: &Holders) -> Vec<Call> {
         let config = &self.sender.config;
-        let (mut joined, mut open) = (Vec::<Call>::new(), BTreeMap::new());
+        let mut joined = Vec::<Call>::new();
+        let mut open = BTreeMap::new();
         for call in calls {
             let Some(node) = holders.get(&call.range.id()) else {
                 joined.push(call.clone());
@@ -124,7 +125,8 @@ impl Reader {
         let each = self.sender.config.op_timeout;
         let range = self.sender.lookup(&span.start, self.sender.deadline_in(each)).await;
         span.cut(&range.map_err(TxnError::from_send)?.end);
-        let (bound, mut resume) = (FanOutDeadline { each, end: Duration::MAX }, span.end.clone());
+        let bound = FanOutDeadline { each, end: Duration::MAX };
+        let mut resume = span.end.clone();
         let batch_of = |spans: &[Span]| self.batch(spans, interval, Duration::ZERO);
         let answers = self.sender.fan_out(vec![span], bound, batch_of).await;
         let mut changes = Vec::new();
@@ -140,7 +142,8 @@ impl Reader {
     }
 
     fn batch(&self, spans: &[Span], (from, to): Interval, wait: Duration) -> BatchRequest {
-        let (id, ts) = (self.id.clone(), to.raw());
+        let id = self.id.clone();
+        let ts = to.raw();
         let txn = TxnMeta {
             id,
             min_ts: ts,
@@ -149,7 +152,8 @@ impl Reader {
             global_limit: ts,
             ..TxnMeta::default()
         };
-        let (from_ts, wait_ms) = (from.raw(), u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
+        let from_ts = from.raw();
+        let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let with_old_values = self.with_old_values;
         let ask = |span: &Span| {
             RequestKind::Changes(Changes { span: span.clone(), from_ts, wait_ms, with_old_values })
@@ -182,7 +186,8 @@ pub(super) fn found_in(answer: BatchResponse, spans: &[Span]) -> Result<Option<C
     if answer.responses.len() != spans.len() {
         return Err(TxnError::Invalid("a span of a feed has no response".into()));
     }
-    let (mut changes, mut rest) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut rest = Vec::new();
     for (span, response) in spans.iter().zip(answer.responses) {
         changes.extend(response.changes);
         let resume = response.resume;

@@ -17,8 +17,10 @@ const KEYS: usize = 2_000;
 
 /// See [`crate::db::Db::clear_span`].
 pub(crate) async fn clear_span(sender: &Sender, span: Range<Bytes>) -> Result<Timestamp, TxnError> {
-    let (mut start, mut max_ts) = (span.start, Timestamp::ZERO);
-    let (mut failures, mut backoff) = (0, Backoff::new());
+    let mut start = span.start;
+    let mut max_ts = Timestamp::ZERO;
+    let mut failures = 0;
+    let mut backoff = Backoff::new();
     while start < span.end {
         let deadline = sender.deadline_in(sender.config.op_timeout);
         let range = sender.lookup(&start, deadline).await.map_err(TxnError::from_send)?;
@@ -31,7 +33,9 @@ pub(crate) async fn clear_span(sender: &Sender, span: Range<Bytes>) -> Result<Ti
             Ok((next, ts)) => {
                 // After a batch of individual deletions, try a range tombstone only once.
                 failures = if failures < ATTEMPTS { 0 } else { ATTEMPTS - 1 };
-                (start, max_ts, backoff) = (next, max_ts.max(ts), Backoff::new());
+                start = next;
+                max_ts = max_ts.max(ts);
+                backoff = Backoff::new();
             }
             Err(error) if error.is_retry() && failures < 2 * ATTEMPTS => {
                 failures += 1;

@@ -29,10 +29,13 @@ pub(super) async fn deliver(
     existing: Existing,
     source: Option<RunSource>,
 ) -> Result<Ingested, IngestError> {
-    let (env, time_limit) = (&sender.env, sender.config.op_timeout * TIMEOUTS);
+    let env = &sender.env;
+    let time_limit = sender.config.op_timeout * TIMEOUTS;
     let id = new_id(env);
-    let (mut deadline, mut backoff) = (sender.deadline_in(time_limit), Backoff::new());
-    let (mut pending, mut totals) = (vec![run], Ingested::default());
+    let mut deadline = sender.deadline_in(time_limit);
+    let mut backoff = Backoff::new();
+    let mut pending = vec![run];
+    let mut totals = Ingested::default();
     let mut source_ts = fixed_source_ts.unwrap_or(stamp);
     while let Some(run) = pending.pop() {
         let range = sender.lookup(&run.start, deadline).await.map_err(TxnError::from_send)?;
@@ -123,7 +126,9 @@ fn divide(run: &Run, starts_piece: impl FnMut(&[u8]) -> bool) -> Result<Vec<Run>
 }
 
 fn batch(sender: &Sender, id: &Bytes, source_ts: Timestamp, ingest: Ingest) -> BatchRequest {
-    let (id, ts, write_ts) = (id.clone(), source_ts.raw(), ingest.stamp);
+    let id = id.clone();
+    let ts = source_ts.raw();
+    let write_ts = ingest.stamp;
     BatchRequest {
         txn: Some(TxnMeta { id, min_ts: ts, read_ts: ts, write_ts, ..TxnMeta::default() }),
         requests: vec![request(RequestKind::Ingest(Box::new(ingest)))],

@@ -98,13 +98,15 @@ pub(crate) struct IntentSpan {
 
 impl IntentSpan {
     fn of(key: Bytes, intent: &Intent) -> Self {
-        let (owner, end) = (intent.txn.id.clone(), keys::successor(&key));
+        let owner = intent.txn.id.clone();
+        let end = keys::successor(&key);
         IntentSpan { owner, start: key, end, oldest: intent.ts(), count: 1 }
     }
 
     /// Returns the part within a half-open span, if any.
     pub(crate) fn within(&self, start: &Bytes, end: &Bytes) -> Option<IntentSpan> {
-        let (start, end) = (start.max(&self.start), end.min(&self.end));
+        let start = start.max(&self.start);
+        let end = end.min(&self.end);
         // The copies keep no large buffer alive.
         let [owner, start, end] = (start < end)
             .then_some([&self.owner, start, end])?
@@ -160,7 +162,9 @@ pub(crate) struct Candidates {
 impl Candidates {
     /// No key before `end` has such a version.
     pub(crate) fn nothing(end: &Bytes) -> Self {
-        let (keys, spans, intent_spans) = (Vec::new(), Vec::new(), Vec::new());
+        let keys = Vec::new();
+        let spans = Vec::new();
+        let intent_spans = Vec::new();
         Candidates { end: end.clone(), keys, spans, intents: None, intent_spans }
     }
 }
@@ -216,7 +220,8 @@ impl ChangeQuery<'_> {
         // A range tombstone changes keys without writing them.
         candidates.spans.extend(tombstones.spans_where(|ts| self.is_within(ts)));
         candidates.spans.sort_unstable();
-        let (mut touched, mut found) = (Vec::new(), Changed::default());
+        let mut touched = Vec::new();
+        let mut found = Changed::default();
         let mut reach = self.find_versions(start, &candidates, &tombstones, &mut touched)?;
         let unsettled = self.pass_spans((start, &reach), &candidates.intent_spans, &mut found)?;
         if found.conflicts.is_empty() {
@@ -233,7 +238,8 @@ impl ChangeQuery<'_> {
         let newest = touched.into_iter().filter(|it| it.key < reach).filter_map(|touched| {
             touched.newest.filter(|it| it.ts > after).map(|it| (touched.key, it.ts))
         });
-        (found.seen.after, found.seen.versions) = (after, newest.collect());
+        found.seen.after = after;
+        found.seen.versions = newest.collect();
         found.seen.condense(&reach);
         found.resume = Some(reach).filter(|reach| reach < end);
         Ok(found)
@@ -244,7 +250,8 @@ impl ChangeQuery<'_> {
         &self,
         (start, end): (&Bytes, &Bytes),
     ) -> Result<Option<Vec<Change>>, EngineError> {
-        let (mut changes, mut next) = (Vec::new(), Some(start.clone()));
+        let mut changes = Vec::new();
+        let mut next = Some(start.clone());
         while let Some(start) = next {
             let found = self.first((&start, end), None)?;
             if !found.is_whole() {
@@ -264,8 +271,11 @@ impl ChangeQuery<'_> {
         tombstones: &RangeTombstones,
         touched: &mut Vec<Touched>,
     ) -> Result<Bytes, EngineError> {
-        let (end, mut reach) = (&candidates.end, None);
-        let (mut visits, mut bytes, mut buffer) = (0, 0, BytesMut::new());
+        let end = &candidates.end;
+        let mut reach = None;
+        let mut visits = 0;
+        let mut bytes = 0;
+        let mut buffer = BytesMut::new();
         let mut visit = |key: &[u8], stored: &[u8]| {
             let is_erased = || tombstones.of(key).iter().any(|at| self.is_within(at.ts));
             if VersionRef::of(stored)?.ts > self.times.0 || is_erased() {
@@ -277,10 +287,12 @@ impl ChangeQuery<'_> {
             let has_room = visits < VISITS && touched.len() < MAX_CHANGED_KEYS && bytes <= BYTES;
             Ok::<_, EngineError>((!has_room).then(|| keys::successor(key).min(end.clone())))
         };
-        let (mut keys, mut done) = (candidates.keys.iter().peekable(), start);
+        let mut keys = candidates.keys.iter().peekable();
+        let mut done = start;
         // The empty span at the end takes the keys after the last one.
         for (from, to) in candidates.spans.iter().map(|(from, to)| (from, to)).chain([(end, end)]) {
-            let (from, to) = (from.min(end).max(done), to.min(end).max(done));
+            let from = from.min(end).max(done);
+            let to = to.min(end).max(done);
             while let Some(key) = keys.next_if(|key| *key < from) {
                 if key >= done
                     && let Some(stored) = self.snapshot.get(Space::Data, key, &[])?
@@ -315,7 +327,8 @@ impl ChangeQuery<'_> {
         spans: &[IntentSpan],
         found: &mut Changed,
     ) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
-        let (to, mut unsettled) = (self.times.1, Vec::new());
+        let to = self.times.1;
+        let mut unsettled = Vec::new();
         for span in spans.iter().filter_map(|span| span.within(start, reach)) {
             if to < span.oldest {
                 found.seen.intent_spans.push(span);
@@ -361,7 +374,8 @@ impl ChangeQuery<'_> {
             keys.iter().map(get).filter_map(Result::transpose)
         };
         let below = |bound: &Bytes| keys.partition_point(|key| key < bound);
-        let (last, mut done) = (spans.last().map_or(0, |(_, end)| below(end)), 0);
+        let last = spans.last().map_or(0, |(_, end)| below(end));
+        let mut done = 0;
         let interleaved = spans.iter().flat_map(move |(start, end)| {
             let before = &keys[std::mem::replace(&mut done, below(end))..below(start)];
             look_up(before).chain(intent::scan(self.snapshot, start, end, Order::Ascending))
@@ -377,7 +391,8 @@ impl ChangeQuery<'_> {
         touched: &mut Vec<Touched>,
         found: &mut Changed,
     ) -> Result<(), EngineError> {
-        let (snapshot, to) = (self.snapshot, self.times.1);
+        let snapshot = self.snapshot;
+        let to = self.times.1;
         let intents = match &mut known {
             None => intent::scan(snapshot, start, reach, Order::Ascending),
             Some((keys, spans)) => {
@@ -388,7 +403,8 @@ impl ChangeQuery<'_> {
                 self.listed_intents(keys, spans)
             }
         };
-        let (mut bytes, stored) = (0, touched.len());
+        let mut bytes = 0;
+        let stored = touched.len();
         for (count, entry) in intents.enumerate() {
             let (key, intent) = entry?;
             if count == MAX_CHANGED_KEYS || bytes > BYTES || key >= *reach {
@@ -434,9 +450,12 @@ impl ChangeQuery<'_> {
         older: &mut OlderVersions,
     ) -> Result<(), EngineError> {
         let ((from, to), OlderVersions { unread, versions, buffer }) = (self.times, older);
-        let (mut bytes, mut skipped, mut is_stopped) = (0, 0, false);
+        let mut bytes = 0;
+        let mut skipped = 0;
+        let mut is_stopped = false;
         // The number and size of the versions of the key at `unread`.
-        let (mut count, mut size) = (0, 0);
+        let mut count = 0;
+        let mut size = 0;
         *unread = first;
         let end = keys::successor(&keys[keys.len() - 1].key);
         layout::visit_older(self.snapshot, (&keys[first].key, &end), to, &mut |key, stored| {
@@ -476,10 +495,13 @@ impl ChangeQuery<'_> {
     ) -> Result<(), EngineError> {
         let ((from, to), mut bytes) = (self.times, 0);
         found.changes.reserve(touched.len());
-        let (mut older, mut versions) = (OlderVersions::default(), Vec::new());
+        let mut older = OlderVersions::default();
+        let mut versions = Vec::new();
         for (at, Touched { key, newest, latest }) in touched.iter().enumerate() {
             versions.extend(latest.clone());
-            let (mut size, mut count, mut old) = (0, 0, None);
+            let mut size = 0;
+            let mut count = 0;
+            let mut old = None;
             if let Some(newest) = newest {
                 if at >= older.unread && newest.ts > from {
                     // Listed keys lie far apart, so each gets a seek of its own.

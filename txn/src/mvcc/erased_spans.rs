@@ -47,7 +47,9 @@ pub(crate) fn clear_prefix(
     gc_threshold: Timestamp,
 ) -> Result<Bytes, EngineError> {
     let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
-    let (mut size, mut entries, mut reach) = (Size::default(), 0, end.clone());
+    let mut size = Size::default();
+    let mut entries = 0;
+    let mut reach = end.clone();
     snapshot.visit(Space::Data, (start, end), false, &mut |key, stored| {
         let is_full = entries == ENTRIES_MAX || size.data > BYTES_MAX;
         let ts = VersionRef::of(stored)?.ts;

@@ -137,7 +137,9 @@ pub(crate) fn dead_keys(
     gc_threshold: Timestamp,
 ) -> Result<(Vec<Bytes>, Option<Bytes>), EngineError> {
     let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
-    let (mut dead, mut visits, mut next) = (Vec::new(), 0, None);
+    let mut dead = Vec::new();
+    let mut visits = 0;
+    let mut next = None;
     snapshot.visit(Space::Data, (start, end), false, &mut |key, stored| {
         if is_dead(VersionRef::of(stored)?, range_tombstones.of(key), gc_threshold) {
             dead.push(Bytes::copy_from_slice(key));

@@ -28,7 +28,8 @@ impl<'s> StoredKeys<'s> {
     pub(crate) fn under(snapshot: &'s RangeSnapshot, run: &Run) -> Result<Self, EngineError> {
         let range_tombstones = RangeTombstones::over(snapshot, &run.start, &run.end)?;
         let mut rest = layout::newest_of_span(snapshot, &run.start, &run.end, Order::Ascending);
-        let (next, budget) = (rest.next().transpose()?, run.count * KEYS_PER_LOOKUP);
+        let next = rest.next().transpose()?;
+        let budget = run.count * KEYS_PER_LOOKUP;
         Ok(StoredKeys { snapshot, range_tombstones, next, rest, budget })
     }
 

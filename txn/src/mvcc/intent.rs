@@ -121,7 +121,8 @@ impl Intent {
                 self.locks.retain(|lock| lock.number != OF_WRITES);
                 return false;
             };
-            (self.sequence, self.value) = (last.sequence, last.value);
+            self.sequence = last.sequence;
+            self.value = last.value;
         }
         true
     }
@@ -209,8 +210,10 @@ pub(crate) struct Template {
 impl Template {
     /// Keeps the fields of an intent that precede its writes.
     pub(crate) fn of(intent: &Intent) -> Self {
-        let (txn, local_ts) = (intent.txn.clone(), intent.local_ts);
-        let (locks, held_since) = (intent.locks.clone(), intent.held_since);
+        let txn = intent.txn.clone();
+        let local_ts = intent.local_ts;
+        let locks = intent.locks.clone();
+        let held_since = intent.held_since;
         let intent = Intent { txn, local_ts, locks, held_since, ..Intent::default() };
         let mut stored = vec![FORMAT];
         intent.encode(&mut stored).expect("a Vec grows");

@@ -194,7 +194,8 @@ pub(crate) fn newest_ts_of_span(
 ) -> Result<(Timestamp, Option<Bytes>), EngineError> {
     let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
     let mut newest = range_tombstones.tombstones().map(|at| at.ts).max().unwrap_or_default();
-    let (mut left, mut resume) = (most, None);
+    let mut left = most;
+    let mut resume = None;
     // Versions that a range tombstone has deleted are older than it, so they cannot raise the
     // result.
     for (from, to) in range_tombstones.rest_of((start, end), newest) {

@@ -30,10 +30,13 @@ pub(crate) fn find_each(
     mut found: impl FnMut(usize, &[u8]) -> Result<ControlFlow<()>, EngineError>,
 ) -> Result<usize, EngineError> {
     let Some(end) = keys.last().map(|last| successor(last)) else { return Ok(0) };
-    let (mut at, mut lookups) = (0, FIRST_LOOKUPS);
+    let mut at = 0;
+    let mut lookups = FIRST_LOOKUPS;
     while at < keys.len() {
-        let (from, mut credit) = (at, FIRST_CREDIT);
-        let (mut is_sparse, mut is_stopped) = (false, false);
+        let from = at;
+        let mut credit = FIRST_CREDIT;
+        let mut is_sparse = false;
+        let mut is_stopped = false;
         snapshot.visit(space, (&keys[from], &end), false, &mut |key, stored| {
             let passed = keys[at..].iter().take_while(|next| &next[..] < key).count();
             at += passed;

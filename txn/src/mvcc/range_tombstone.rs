@@ -148,7 +148,8 @@ impl RangeTombstones {
         (start, end): (&[u8], &[u8]),
         by: Timestamp,
     ) -> Vec<(Bytes, Bytes)> {
-        let (mut from, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        let mut from = Bytes::copy_from_slice(start);
+        let end = Bytes::copy_from_slice(end);
         let mut rest = Vec::new();
         for (_, quiet, to) in self.quiet.iter().filter(|(ts, ..)| *ts <= by) {
             if from < *quiet {

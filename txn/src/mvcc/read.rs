@@ -196,14 +196,17 @@ struct DeadRun {
 
 impl DeadRun {
     fn new(order: Order) -> Self {
-        let (from, last, ts) = (None, Vec::new(), Timestamp::ZERO);
+        let from = None;
+        let last = Vec::new();
+        let ts = Timestamp::ZERO;
         DeadRun { order, from, last, keys: 0, goes_on: false, ts }
     }
 
     /// Starts tracking the scan of a half-open span.
     fn begin(&mut self, (start, end): (&Bytes, &Bytes), goes_on: bool) {
         let from = if self.order == Order::Ascending { start } else { end };
-        (self.from, self.goes_on) = (Some(from.clone()), goes_on);
+        self.from = Some(from.clone());
+        self.goes_on = goes_on;
     }
 
     /// Extends the run by a key deleted at or before `ts`.
@@ -237,7 +240,9 @@ impl DeadRun {
             };
             found.push(DeadSpan { start, end, ts: self.ts });
         }
-        (self.keys, self.goes_on, self.ts) = (0, false, Timestamp::ZERO);
+        self.keys = 0;
+        self.goes_on = false;
+        self.ts = Timestamp::ZERO;
     }
 }
 
@@ -267,7 +272,8 @@ impl Reader<'_> {
         intent: Option<Intent>,
         newest: Option<Version>,
     ) -> Result<Outcome, EngineError> {
-        let (mut outcome, intent) = (Outcome::default(), self.overlay.get(key).cloned().or(intent));
+        let mut outcome = Outcome::default();
+        let intent = self.overlay.get(key).cloned().or(intent);
         let range_tombstones = RangeTombstones::over_key(self.snapshot, key)?;
         if let Some(value) = self.read_key(key, intent, newest, &range_tombstones, &mut outcome)? {
             outcome.push(key, &value);
@@ -356,7 +362,8 @@ impl Reader<'_> {
         let mut outcome = Outcome { max_bytes, ..Outcome::default() };
         let range_tombstones = RangeTombstones::over(self.snapshot, start, end)?;
         // The unread remainder of the span.
-        let (mut from, mut to) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        let mut from = Bytes::copy_from_slice(start);
+        let mut to = Bytes::copy_from_slice(end);
         let mut buffer = ScanBuffer::default();
         // Start with no more versions than the limit needs. The size doubles while deleted keys
         // keep the result short.
@@ -368,7 +375,8 @@ impl Reader<'_> {
         if reverse {
             rest.reverse();
         }
-        let (mut run, mut dead) = (DeadRun::new(order), Vec::new());
+        let mut run = DeadRun::new(order);
+        let mut dead = Vec::new();
         let mut has_intents = false;
         // Versions are buffered only so that they can be merged with intents.
         let merges = self.has_intents || !self.overlay.is_empty();
@@ -403,7 +411,8 @@ impl Reader<'_> {
                     if !outcome.is_full(limit) {
                         return Ok(ControlFlow::Continue(()));
                     }
-                    (last, is_whole) = (Some(Bytes::copy_from_slice(key)), false);
+                    last = Some(Bytes::copy_from_slice(key));
+                    is_whole = false;
                     return Ok(ControlFlow::Break(()));
                 }
                 buffer.push(key, stored);

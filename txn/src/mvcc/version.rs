@@ -138,7 +138,8 @@ impl<'a> VersionRef<'a> {
             0 => Ok(ts),
             _ => stored.try_get_u64().map(Timestamp::from_raw).map_err(|_| damaged()),
         };
-        let (local_ts, changed) = (optional(FLAG_LOCAL_TS)?, optional(FLAG_AMENDED)?);
+        let local_ts = optional(FLAG_LOCAL_TS)?;
+        let changed = optional(FLAG_AMENDED)?;
         let value = (flags & FLAG_TOMBSTONE == 0).then_some(stored);
         Ok(VersionRef { ts, local_ts, changed, value })
     }

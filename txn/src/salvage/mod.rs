@@ -90,7 +90,8 @@ impl<'a> Cut<'a> {
         let incomplete = pieces.iter().copied().filter(|piece| !piece.is_complete());
         let oldest = incomplete.min_by_key(|piece| piece.closed);
         let closed = oldest.map_or(Timestamp::MAX, |piece| piece.closed);
-        let (mut decided, mut open_transaction) = (closed, None);
+        let mut decided = closed;
+        let mut open_transaction = None;
         for piece in &pieces {
             let mut outcomes = Outcomes::new(survey, piece, mutation);
             let Range { start, end } = &piece.span;
@@ -99,7 +100,8 @@ impl<'a> Cut<'a> {
                 if let Outcome::Unknown { earliest } = outcomes.of(&intent)? {
                     let bound = intent.ts().max(*earliest).prev().unwrap_or_default();
                     if bound < decided && !mutation(Mutant::SalvageIgnoresOpenTxn) {
-                        (decided, open_transaction) = (bound, Some((bound, key)));
+                        decided = bound;
+                        open_transaction = Some((bound, key));
                     }
                 }
             }
@@ -125,14 +127,15 @@ impl<'a> Cut<'a> {
         mut visit: impl FnMut(&Bytes, Option<Bytes>, Vec<Bytes>),
     ) -> Result<(), EngineError> {
         for piece in &self.pieces {
-            let (start, end) =
-                ((&span.start).max(&piece.span.start), (&span.end).min(&piece.span.end));
+            let start = (&span.start).max(&piece.span.start);
+            let end = (&span.end).min(&piece.span.end);
             if start >= end {
                 continue;
             }
             let outcomes = Outcomes::new(self.survey, piece, self.mutation);
             versions::for_each_key(piece, (start, end), outcomes, |key, versions| {
-                let (mut value, mut later) = (None, Vec::new());
+                let mut value = None;
+                let mut later = Vec::new();
                 for version in versions {
                     let version = version?;
                     if version.ts <= self.timestamp {
@@ -159,15 +162,16 @@ impl<'a> Cut<'a> {
         store: &mut NewStore<'_>,
         replaced: &BTreeMap<Bytes, Option<Bytes>>,
     ) -> Result<Copied, EngineError> {
-        let (mut copied, mut replaced) = (Copied::default(), replaced.clone());
+        let mut copied = Copied::default();
+        let mut replaced = replaced.clone();
         for piece in &self.pieces {
             let (Range { start, end }, mut batch) = (&piece.span, WriteBatch::default());
             for (entry, at) in mvcc::range_tombstones(&piece.data, start, end)? {
                 if copied.admit(at.ts, self.timestamp)
                     || (self.mutation)(Mutant::SalvageKeepsLateTombstone)
                 {
-                    let (start, end) =
-                        (start.max(&entry.start).clone(), end.min(&entry.end).clone());
+                    let start = start.max(&entry.start).clone();
+                    let end = end.min(&entry.end).clone();
                     batch.put_span(&RangeTombstone { start, end, at }.entry());
                 }
             }

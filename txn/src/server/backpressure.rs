@@ -58,7 +58,8 @@ pub(super) async fn admit_commit(
     if commit.writes.iter().filter_map(written_bytes).sum::<usize>() < BULK_BYTES {
         return;
     }
-    let (mut targets, mut end) = (vec![range], Bytes::new());
+    let mut targets = vec![range];
+    let mut end = Bytes::new();
     // The writes ascend, so each range needs one lookup.
     for put in commit.writes.iter().filter(|_| commit.is_joint) {
         if put.key >= end

@@ -65,11 +65,14 @@ impl<'c> Checks<'c> {
 
     /// Enforces CHECKED-COMMIT-3 in the evaluation of the commit, whose timestamp is final.
     pub(super) fn confirm_held(&mut self, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
-        let (commit, server, ts) = (self.commit, evaluation.server, evaluation.write_ts);
+        let commit = self.commit;
+        let server = evaluation.server;
+        let ts = evaluation.write_ts;
         for check in &self.held {
             let key = &check.span.start;
             if !evaluation.eval.descriptor.contains_key(key) || !server.holds(commit, check) {
-                (self.has_lost_lock, self.passed_at) = (true, None);
+                self.has_lost_lock = true;
+                self.passed_at = None;
                 return Err(Stop::Unchecked);
             }
             // Let the simulator check the equivalent batch.
@@ -79,7 +82,8 @@ impl<'c> Checks<'c> {
             {
                 let txn = Some(at(&commit.txn, passed_at));
                 let batch = alone(txn, RequestKind::Refresh((*check).clone()));
-                let (times, answers) = ((evaluation.now, passed_at), [Response::default()]);
+                let times = (evaluation.now, passed_at);
+                let answers = [Response::default()];
                 server.report_evaluation(evaluation.eval, &batch, times, Ok(&answers));
             }
         }
@@ -103,7 +107,8 @@ impl ServerState {
         checks: &mut Checks<'_>,
         attempt: &mut Attempt,
     ) -> Result<Option<BatchError>, RangeError> {
-        let (commit, ts) = (checks.commit, attempt.write_ts);
+        let commit = checks.commit;
+        let ts = attempt.write_ts;
         if commit.checks.is_empty() || checks.passed_at == Some(ts) {
             return Ok(None);
         }
@@ -112,7 +117,8 @@ impl ServerState {
             return Ok(None);
         }
         checks.held.clear();
-        let (mut locks, mut reads) = (Vec::new(), Vec::new());
+        let mut locks = Vec::new();
+        let mut reads = Vec::new();
         for check in &commit.checks {
             let request = || Request { kind: Some(RequestKind::Refresh(check.clone())) };
             match check.lock {
@@ -129,7 +135,8 @@ impl ServerState {
             if requests.is_empty() {
                 continue;
             }
-            let (txn, may_pass) = (Some(at(&commit.txn, ts)), !are_locks);
+            let txn = Some(at(&commit.txn, ts));
+            let may_pass = !are_locks;
             let batch = BatchRequest { txn, requests, may_pass, ..BatchRequest::default() };
             if let Some(error) = self.run_boxed(range, &batch).await?.error {
                 return Ok(Some(if are_locks { error.for_lost_lock() } else { error }));
@@ -141,7 +148,8 @@ impl ServerState {
 
     /// Returns whether a check is for a FOR KEY SHARE lock that the table has had since its grant.
     fn holds(&self, commit: &Commit, check: &Refresh) -> bool {
-        let (strength, since) = (LockStrength::KeyShare, Timestamp::from_raw(check.from_ts));
+        let strength = LockStrength::KeyShare;
+        let since = Timestamp::from_raw(check.from_ts);
         check.lock.is_some_and(|lock| lock.strength() == strength && !lock.replicated)
             && check.fenced_at == 0
             && self.locks.is_held_since(&check.span.start, &commit.txn.id, strength, since)

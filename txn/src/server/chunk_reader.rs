@@ -46,13 +46,14 @@ impl ChunkReader<'_> {
         (start, end): (&Bytes, &Bytes),
         max_chunks: usize,
     ) -> Result<Vec<Chunk>, RangeError> {
-        let (server, read_ts) = (self.server, self.lookup.read_ts);
+        let server = self.server;
+        let read_ts = self.lookup.read_ts;
         // Only the leaseholder keeps its column cache up to date, so a follower reads the engine.
         if let Some(copy) =
             server.follow(self.range, (self.request, self.txn), (start, end), read_ts)?
         {
-            let (reader, rows) =
-                (server.reader(View::Followed(&copy), self.txn), self.lookup.max_rows);
+            let reader = server.reader(View::Followed(&copy), self.txn);
+            let rows = self.lookup.max_rows;
             let found = reader.scan_within(start, end, Order::Ascending, rows, Some(CHUNK_BYTES));
             let chunks = Vec::from_iter(self.chunk(server.report_damage(found)?, end));
             self.report(start, &chunks, copy.is_closed);
@@ -129,7 +130,8 @@ impl ChunkReader<'_> {
         eval: &Leased,
         (start, end): (&Bytes, &Bytes),
     ) -> Result<Option<Chunk>, RangeError> {
-        let (server, lookup) = (self.server, self.lookup);
+        let server = self.server;
+        let lookup = self.lookup;
         // A chunk that lacks a column is read whole, although inserts may have grown it.
         let (end, growth) = match server.columns.chunk_end((start, end), lookup.max_rows) {
             Some(end) => (end, MAX_GROWTH),
@@ -161,7 +163,8 @@ impl ChunkReader<'_> {
         keys: &[Bytes],
         has_intents: bool,
     ) -> Result<Option<Vec<Patch>>, EngineError> {
-        let (mut patches, most) = (Vec::new(), max_patches(self.lookup.max_rows));
+        let mut patches = Vec::new();
+        let most = max_patches(self.lookup.max_rows);
         if keys.len() > most {
             return Ok(None);
         }

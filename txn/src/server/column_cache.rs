@@ -505,7 +505,8 @@ impl ColumnCache {
             return;
         }
         let keys = Arc::new(Keys::new(chunk.rows.iter().map(|(key, _)| key)));
-        let (mut patches, first_len) = (Patches::default(), keys.len());
+        let mut patches = Patches::default();
+        let first_len = keys.len();
         if !later.into_iter().all(|patch| patches.insert(patch, &keys))
             || patches.exceeds(max_rows, 1)
         {
@@ -561,7 +562,8 @@ impl ColumnCache {
     fn install(&self, old: ChunkId, fold: Fold) -> Option<ChunkId> {
         let mut state = self.state_mut();
         let start = state.starts.get(&old)?.clone();
-        let (mut entry, id) = (state.remove(&start)?, state.new_id());
+        let mut entry = state.remove(&start)?;
+        let id = state.new_id();
         entry.patches.rebase(&fold.serials, &fold.base.keys);
         entry.valid_from = entry.valid_from.max(fold.valid_from);
         entry.is_small &= 2 * fold.base.keys.len() < entry.max_rows;

@@ -75,7 +75,8 @@ impl ServerState {
         };
         backpressure::admit_commit(&*self.ranges, &self.env.clock, range, commit).await;
         // A commit reads nothing, so it needs no new reading of the clock.
-        let (arrived, txn) = (self.env.clock.latest(), &commit.txn);
+        let arrived = self.env.clock.latest();
+        let txn = &commit.txn;
         let mut attempt = Attempt::new(self, arrived, txn, commit.max_wait_ms, &commit.tickets);
         attempt.passes = if provisional::is_small(commit) { Passes::All } else { Passes::Nothing };
         let mut checks = Checks::new(commit);
@@ -213,7 +214,8 @@ impl ServerState {
         if self.env.tasks.observer().is_some() {
             let mut batch = commit.to_batch();
             if let Some(txn) = batch.txn.as_mut().filter(|_| !commit.checks.is_empty()) {
-                (txn.read_ts, txn.write_ts) = (times.read_ts.raw(), times.write_ts.raw());
+                txn.read_ts = times.read_ts.raw();
+                txn.write_ts = times.write_ts.raw();
             }
             let responses = result.map(|ts| Commit::responses(&batch, ts));
             let at = (times.now, result.unwrap_or(times.read_ts));
@@ -229,8 +231,10 @@ async fn decide(
     current: &mut usize,
     checks: &mut Checks<'_>,
 ) -> Result<Decision, Stop> {
-    let (commit, anchor) = (checks.commit, shares.len() - 1);
-    let (server, txn) = (shares[anchor].evaluation.server, &commit.txn);
+    let commit = checks.commit;
+    let anchor = shares.len() - 1;
+    let server = shares[anchor].evaluation.server;
+    let txn = &commit.txn;
     match server.remnants.creation(&txn.anchor, &txn.id, txn.min_ts) {
         Creation::Allowed => {}
         Creation::Committed(ts) => return Ok(Decision::Repeated(ts)),
@@ -283,7 +287,8 @@ fn early_release(
     shares: &mut [Share<'_>],
     ts: Timestamp,
 ) -> Option<ProposedCommit> {
-    let (txn_id, evaluations) = (commit.txn.id.clone(), shares.iter().map(|it| &it.evaluation));
+    let txn_id = commit.txn.id.clone();
+    let evaluations = shares.iter().map(|it| &it.evaluation);
     // A successor's snapshot would still show an intent that this command resolves.
     let resolves = evaluations.clone().flat_map(|it| &it.dependencies).any(|on| on.term.is_none());
     // If the proposal is lost, its fences must still hold (FENCE-4).
@@ -307,7 +312,8 @@ fn early_release(
     }));
     debug_assert_eq!(writes.len(), commit.writes.len(), "each write is in one part");
     writes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-    let (written_by, kept_locks) = (shares[0].evaluation.written_by(), commit.locked.len());
+    let written_by = shares[0].evaluation.written_by();
+    let kept_locks = commit.locked.len();
     let parts = evaluations.filter(|it| !it.batch.is_empty()).count();
     Some(ProposedCommit { txn_id, ts, written_by, writes, parts, kept_locks, ..Default::default() })
 }
@@ -348,13 +354,16 @@ impl Share<'_> {
     /// of those on unwritten keys (ONE-PHASE-3).
     fn write(&mut self, commit: &Commit) -> Result<(), Stop> {
         let Share { evaluation, part, replaced } = self;
-        let (id, ts, locks) = (&commit.txn.id, evaluation.write_ts, &evaluation.server.locks);
+        let id = &commit.txn.id;
+        let ts = evaluation.write_ts;
+        let locks = &evaluation.server.locks;
         evaluation.batch.ops.reserve(2 * part.writes.len());
         evaluation.batch.is_expendable = commit.is_expendable;
         let mut kept = Vec::new();
         for (put, Replaced { newest, is_locked }) in part.writes.iter().zip(replaced.iter_mut()) {
             let version = Version::new(ts, evaluation.written_by(), put.value.clone());
-            let (key, newest) = (&put.key, newest.as_ref());
+            let key = &put.key;
+            let newest = newest.as_ref();
             debug_assert!(newest.is_none_or(|it| it.ts < ts), "a commit is above its versions");
             mvcc::put_version_over(&mut evaluation.batch, key.clone(), &version, newest);
             evaluation.batch_ts = evaluation.batch_ts.max(ts);
@@ -389,7 +398,8 @@ impl Evaluation<'_> {
     /// Returns true if the records of many keys have all that a prefetch would find, as after their
     /// locking reads. A record that forgets its version meanwhile costs only a lookup.
     fn has_versions_of(&self, writes: &[Put]) -> bool {
-        let (locks, epoch) = (&self.server.locks, LeaseEpoch::of(self.eval));
+        let locks = &self.server.locks;
+        let epoch = LeaseEpoch::of(self.eval);
         writes.len() >= prefetch::LEAST
             && !(self.eval.has_intents || self.has_spilled)
             && writes.iter().all(|put| matches!(locks.newest(&put.key, epoch).1, Newest::Known(_)))
@@ -407,7 +417,8 @@ impl Evaluation<'_> {
 
     /// Adds what the anchor's range keeps of a commit: its receipt and its remnant.
     fn conclude(&mut self, commit: &Commit, has_record: bool) -> Result<(), Stop> {
-        let (anchor, id) = (commit.txn.anchor.clone(), commit.txn.id.clone());
+        let anchor = commit.txn.anchor.clone();
+        let id = commit.txn.id.clone();
         debug_assert_eq!(self.read_ts, self.write_ts, "a commit has one timestamp (ONE-PHASE-1)");
         if let Some(receipt) = &commit.receipt {
             self.put_receipt(receipt, &id)?;
@@ -418,7 +429,8 @@ impl Evaluation<'_> {
             self.batch_ts = self.batch_ts.max(self.now);
         }
         if !self.server.env.mutation(Mutant::OnePhaseForgotten) {
-            let (ts, min_ts) = (self.write_ts, Timestamp::from_raw(commit.txn.min_ts));
+            let ts = self.write_ts;
+            let min_ts = Timestamp::from_raw(commit.txn.min_ts);
             // The remnant precedes the release of the locks.
             self.effects.insert(0, Effect::Committed { anchor, id, ts, min_ts });
         }
@@ -430,7 +442,8 @@ impl Evaluation<'_> {
         if !self.eval.descriptor.contains_key(&receipt.anchor) {
             return Err(error(ErrorKind::Invalid, Timestamp::ZERO, "the range has split"));
         }
-        let (min_ts, output) = (receipt.issued, Some([id, &receipt.output[..]].concat().into()));
+        let min_ts = receipt.issued;
+        let output = Some([id, &receipt.output[..]].concat().into());
         let stored = TxnRecord { min_ts, output, ..TxnRecord::committed(self.write_ts) };
         record::put(&mut self.batch, receipt.anchor.clone(), receipt.slot.clone(), &stored);
         Ok(())

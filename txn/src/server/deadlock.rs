@@ -20,10 +20,12 @@ impl ServerState {
         self.update_edges(txn_id);
         let search = self.waits.search(txn_id, self.env.clock.monotonic());
         let Search::Suspected { others, victim } = search else { return };
-        let (routing, clock) = (self.routing.clone(), self.env.clock.clone());
+        let routing = self.routing.clone();
+        let clock = self.env.clock.clone();
         let task = async move {
             let deadline = clock.monotonic() + PUSH_TIMEOUT;
-            let (routing, clock) = (&routing, &clock);
+            let routing = &routing;
+            let clock = &clock;
             let send = |wait: BreakWait| async move {
                 let range = routing.lookup(wait.key.clone(), deadline).await.ok()?;
                 let request = Arc::new(alone(None, RequestKind::BreakWait(wait)));

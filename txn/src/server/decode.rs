@@ -49,7 +49,8 @@ pub(super) fn serve_at_once(
     if !batch.tickets.is_empty() {
         return None;
     }
-    let (first, last) = (key_of(batch.requests.first()?)?, key_of(batch.requests.last()?)?);
+    let first = key_of(batch.requests.first()?)?;
+    let last = key_of(batch.requests.last()?)?;
     // A refusal corrects the gateway's descriptor.
     server.ranges.local_range(first).filter(|it| it.id() == range && it.contains_key(last))?;
     if let [Request { kind: Some(RequestKind::Draw(draw)) }] = &batch.requests[..] {
@@ -105,7 +106,8 @@ fn lock(server: &ServerState, txn: &TxnMeta, get: &Get) -> Option<Rows> {
     if mode.withdraws_announcement || server.ended.has_number(&txn.id, mode.number) {
         return None;
     }
-    let (keys, mut found) = (std::slice::from_ref(&get.key), Values::new());
+    let keys = std::slice::from_ref(&get.key);
+    let mut found = Values::new();
     server.lock(&owned(txn), keys, mode, LockOn::Row, &mut found).ok()?;
     Some(found.iter().flatten().map(|value| (&get.key, value)).collect())
 }

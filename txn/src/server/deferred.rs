@@ -405,7 +405,9 @@ impl ServerState {
             if known.finished.contains_key(id) || !self.demand_cleanup(id, key) {
                 continue;
             }
-            let (server, txn, last_active) = (self.clone(), intent.txn.clone(), intent.local_ts());
+            let server = self.clone();
+            let txn = intent.txn.clone();
+            let last_active = intent.local_ts();
             let push = async move {
                 let pushed = server.push(None, &txn, last_active).await;
                 if let Some(finished) = pushed.and_then(|(record, _)| Finished::of_record(&record))
@@ -474,7 +476,8 @@ impl ServerState {
         {
             return None;
         }
-        let (terms, zero) = (Terms::of_batch(self, request, now), Timestamp::ZERO);
+        let terms = Terms::of_batch(self, request, now);
+        let zero = Timestamp::ZERO;
         let times = Times { now, read_ts: zero, write_ts: zero };
         let mut evaluation = Evaluation::new(self, &eval, terms, &plan, None, times);
         let responses = evaluation.run(&request.requests).await.ok()?;

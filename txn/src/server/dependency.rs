@@ -106,10 +106,13 @@ impl Evaluation<'_> {
         found: &mut Option<Intent>,
         newest: &mut Option<Version>,
     ) -> Result<(), Stop> {
-        let (server, key, id) = (self.server, &put.key, &self.txn()?.id);
+        let server = self.server;
+        let key = &put.key;
+        let id = &self.txn()?.id;
         // The snapshot does not show what an earlier write of this batch has resolved.
         if let Some(earlier) = self.dependencies.iter().find(|on| on.key == *key) {
-            (*found, *newest) = (None, Some(earlier.version.clone()));
+            *found = None;
+            *newest = Some(earlier.version.clone());
             return Ok(());
         }
         let foreign = found.as_ref().filter(|intent| intent.txn.id != *id);

@@ -139,7 +139,8 @@ impl Leaseholder for ServerState {
             latch(&scan.span, None)
         })?;
         let reader = self.reader(View::Leased(&eval, observed), txn);
-        let (span, read_ts) = ((&scan.span.start, &scan.span.end), reader.read_ts);
+        let span = (&scan.span.start, &scan.span.end);
+        let read_ts = reader.read_ts;
         let order = if scan.reverse { Order::Descending } else { Order::Ascending };
         let limits = (scan.limit as usize, None);
         let (mut outcome, covered) = self.scan_latched(reader, span, order, limits, &[])?;
@@ -176,7 +177,8 @@ impl Leaseholder for ServerState {
         require(
             found.len() + count <= FEW_LOCKS || !(txn.stores_locks && self.is_storing_locks()),
         )?;
-        let (strength, epoch) = (mode.strength(), LeaseEpoch::of(&eval));
+        let strength = mode.strength();
+        let epoch = LeaseEpoch::of(&eval);
         let reader = Reader { lock: Some(strength), ..self.reader(View::Leased(&eval, None), txn) };
         found.reserve(count);
         for key in &keys[..count] {
@@ -196,8 +198,10 @@ impl Leaseholder for ServerState {
             require(outcome.is_final() && outcome.own_sequence == 0)?;
             if mode.condition().holds(value.is_some()) {
                 // The lease check has just read the clock.
-                let (now, lock) = (self.env.clock.latest(), (mode.number, strength));
-                let (since, is_query) = (Some(reader.read_ts), Some(mode.is_query));
+                let now = self.env.clock.latest();
+                let lock = (mode.number, strength);
+                let since = Some(reader.read_ts);
+                let is_query = Some(mode.is_query);
                 self.locks.acquire_since(key, txn, lock, now, since, is_query);
             }
             self.reads.add_key(key, reader.read_ts, Some(&txn.id));
@@ -301,7 +305,8 @@ impl ServerState {
         records_span: bool,
     ) -> Result<Leased, MustWait> {
         self.may_read(by, start)?;
-        let (id, ts) = (&by.txn.id, Timestamp::from_raw(by.txn.read_ts));
+        let id = &by.txn.id;
+        let ts = Timestamp::from_raw(by.txn.read_ts);
         if records_span {
             self.reads.add(start, end, ts, Some(id));
         } else if !self.env.mutation(Mutant::FastReadRememberedLate) {

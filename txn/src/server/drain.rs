@@ -65,14 +65,18 @@ impl ServerState {
         range: RangeId,
         locks: &[(Bytes, Bytes)],
     ) -> Result<usize, RangeError> {
-        let (start, end) = (locks[0].0.clone(), successor(&locks[locks.len() - 1].0));
+        let start = locks[0].0.clone();
+        let end = successor(&locks[locks.len() - 1].0);
         let spans = [LatchSpan { start: start.clone(), end: end.clone(), write: true }];
         let latch = self.latch_in_time(&self.latches, &spans).await?;
-        let (span, ts) = ((&start[..], &end[..]), self.env.clock.now());
+        let span = (&start[..], &end[..]);
+        let ts = self.env.clock.now();
         let access =
             Access { span, ts, oldest_read: None, min_write_ts: Some(ts), is_passive: false };
         let eval = self.ranges.begin(range, &access)?;
-        let (mut batch, mut effects, mut done) = (WriteBatch::default(), Vec::new(), 0);
+        let mut batch = WriteBatch::default();
+        let mut effects = Vec::new();
+        let mut done = 0;
         while done < locks.len() && batch.bytes() < BATCH_BYTES {
             let (key, id) = &locks[done];
             if let Some(held) = self.locks.unreplicated(key, id).filter(|it| !it.locks.is_empty()) {

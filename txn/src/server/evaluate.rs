@@ -43,7 +43,8 @@ impl Proposal {
     pub(super) fn take_from(&mut self, evaluation: &mut Evaluation<'_>) -> Writes {
         evaluation.effects.append(&mut self.effects);
         self.effects = take(&mut evaluation.effects);
-        let (batch_ts, required_term) = (evaluation.batch_ts, evaluation.required_term());
+        let batch_ts = evaluation.batch_ts;
+        let required_term = evaluation.required_term();
         Writes { batch: take(&mut evaluation.batch), batch_ts, required_term }
     }
 }
@@ -85,7 +86,8 @@ impl ServerState {
         let mut evaluation = Evaluation::new(self, &eval, terms, plan, Some(attempt), times);
         evaluation.predecessors = &predecessors;
         let result = evaluation.run(&request.requests).await;
-        let (read_ts, write_ts) = (evaluation.read_ts, evaluation.write_ts);
+        let read_ts = evaluation.read_ts;
+        let write_ts = evaluation.write_ts;
         if result.is_ok() {
             if evaluation.batch.is_empty() && self.env.mutation(Mutant::LatchesOffBeforeReads) {
                 guards.clear();
@@ -100,14 +102,15 @@ impl ServerState {
         }
         self.report_evaluation(&eval, request, (times.now, read_ts), result.as_deref());
         let mut proposal = Proposal::new(guards, write_ts, plan.puts, propose::urgency_of(request));
-        let (writes, mut locked) =
-            (proposal.take_from(&mut evaluation), take(&mut evaluation.locked));
+        let writes = proposal.take_from(&mut evaluation);
+        let mut locked = take(&mut evaluation.locked);
         drop(evaluation);
         drop(predecessors);
         attempt.locked.append(&mut locked);
         let responses = result?;
         self.env.preemption().await;
-        (attempt.read_ts, attempt.write_ts) = (read_ts, write_ts);
+        attempt.read_ts = read_ts;
+        attempt.write_ts = write_ts;
         self.replicate(proposal, [(eval, writes)].into_iter()).await.map_err(refused)?;
         Ok(responses)
     }
@@ -128,7 +131,8 @@ impl ServerState {
             return Ok(());
         }
         parts.retain(|(_, writes)| !writes.batch.is_empty());
-        let (count, mut carried) = (parts.len(), Carried::default());
+        let count = parts.len();
+        let mut carried = Carried::default();
         let mut proposed = SmallVec::<[JointPart; 1]>::new();
         for (eval, Writes { batch, batch_ts, required_term }) in parts {
             if puts {

@@ -50,7 +50,9 @@ impl Mode {
     /// Returns the mode of a locking read.
     pub(super) fn of_read(lock: bool, mode: Option<LockMode>) -> Option<Mode> {
         let mode = mode.unwrap_or_default();
-        let (strength, policy, number) = (mode.strength(), mode.policy(), mode.number);
+        let strength = mode.strength();
+        let policy = mode.policy();
+        let number = mode.number;
         let (LockMode { replicated, is_async, is_query, .. }, condition) = (mode, mode.condition());
         lock.then_some(Mode { strength, policy, number, replicated, is_async, condition, is_query })
     }

@@ -39,11 +39,13 @@ impl ServerState {
         plan: &Plan,
     ) -> Result<Option<Vec<Response>>, RangeError> {
         let Some(txn) = &request.txn else { return Ok(None) };
-        let (ts, span) = (Timestamp::from_raw(txn.read_ts), (&plan.start[..], &plan.end[..]));
+        let ts = Timestamp::from_raw(txn.read_ts);
+        let span = (&plan.start[..], &plan.end[..]);
         let oldest = plan.refreshes_from.map_or(ts, |from| from.min(ts));
         let Some(copy) = self.follow(range, (request, txn), span, oldest)? else { return Ok(None) };
         let reader = self.reader(View::Followed(&copy), txn);
-        let (view, is_closed) = (reader.snapshot, copy.is_closed);
+        let view = reader.snapshot;
+        let is_closed = copy.is_closed;
         let mut answers = Vec::with_capacity(request.requests.len());
         let mut bytes = 0;
         for one in &request.requests {
@@ -68,7 +70,8 @@ impl ServerState {
             }
             if let (RequestKind::Refresh(refresh), false) = (kind, is_closed) {
                 let span = (&refresh.span.start[..], &refresh.span.end[..]);
-                let (owners, from) = (Owners::default(), Timestamp::from_raw(refresh.from_ts));
+                let owners = Owners::default();
+                let from = Timestamp::from_raw(refresh.from_ts);
                 let refreshed = mvcc::refresh(view, (&txn.id, &owners), (span, &[]), from, ts);
                 if !matches!(self.report_damage(refreshed)?, Refreshed::Unchanged) {
                     return Ok(None);
@@ -106,9 +109,11 @@ impl ServerState {
         changes: &Changes,
         ts: Timestamp,
     ) -> Result<Option<Response>, RangeError> {
-        let (start, end) = (&changes.span.start, &changes.span.end);
+        let start = &changes.span.start;
+        let end = &changes.span.end;
         let from = Timestamp::from_raw(changes.from_ts);
-        let (owners, with_old_values) = (&Owners::default(), changes.with_old_values);
+        let owners = &Owners::default();
+        let with_old_values = changes.with_old_values;
         let query = ChangeQuery { snapshot: view, owners, times: (from, ts), with_old_values };
         let found = self.report_damage(find_changes(&self.env, query, (start, end), None))?;
         // The GC threshold only rises, so if `from` is readable now, the snapshot was complete.
@@ -127,7 +132,8 @@ impl ServerState {
         ts: Timestamp,
     ) -> Result<Option<Response>, RangeError> {
         let times = (Timestamp::from_raw(changes.from_ts), Timestamp::MAX);
-        let (owners, with_old_values) = (&Owners::default(), changes.with_old_values);
+        let owners = &Owners::default();
+        let with_old_values = changes.with_old_values;
         let query = ChangeQuery { snapshot: view, owners, times, with_old_values };
         let span = (&changes.span.start, &changes.span.end);
         let found = self.report_damage(find_changes(&self.env, query, span, None))?;

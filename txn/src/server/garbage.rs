@@ -57,7 +57,8 @@ impl Server {
 
     /// Like [`Server::collect`], but only under the range tombstones that the threshold has passed.
     pub async fn collect_erased(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
-        let (server, whole) = (&self.0, (&range.start, &range.end));
+        let server = &self.0;
+        let whole = (&range.start, &range.end);
         let gc_threshold = match server.env.mutation(Mutant::SpanClearedEarly) {
             true => server.env.clock.now(),
             false => server.begin_removal(range.id(), whole)?.gc_threshold,
@@ -136,7 +137,8 @@ impl ServerState {
     }
 
     async fn collect(self: &Arc<Self>, range: &RangeDescriptor) -> Result<u64, RangeError> {
-        let (id, whole) = (range.id(), (&range.start, &range.end));
+        let id = range.id();
+        let whole = (&range.start, &range.end);
         let gc_threshold = match self.env.mutation(Mutant::CollectVisible) {
             true => self.env.clock.now(),
             false => self.begin_removal(id, whole)?.gc_threshold,
@@ -151,8 +153,10 @@ impl ServerState {
         part: &RangeDescriptor,
         gc_threshold: Timestamp,
     ) -> Result<u64, RangeError> {
-        let (id, whole) = (part.id(), (&part.start, &part.end));
-        let (mut start, mut bytes) = (part.start.clone(), 0);
+        let id = part.id();
+        let whole = (&part.start, &part.end);
+        let mut start = part.start.clone();
+        let mut bytes = 0;
         loop {
             backpressure::wait_for_compactions(&*self.ranges, &self.env.clock).await;
             // Clearing a span removes newest versions and history alike, so it needs both latches
@@ -161,7 +165,8 @@ impl ServerState {
             let history = self.latch_in_time(&self.collections, &span).await?;
             let newest = self.latch_in_time(&self.latches, &span).await?;
             let eval = self.begin_removal(id, whole)?;
-            let (view, mut batch) = (&eval.snapshot, WriteBatch::default());
+            let view = &eval.snapshot;
+            let mut batch = WriteBatch::default();
             let next = self.report_damage(clear_prefix(
                 view,
                 &mut batch,
@@ -191,7 +196,8 @@ impl ServerState {
         range: &RangeDescriptor,
         gc_threshold: Timestamp,
     ) -> Result<u64, RangeError> {
-        let (id, whole) = (range.id(), (&range.start, &range.end));
+        let id = range.id();
+        let whole = (&range.start, &range.end);
         let mut bytes = self.collect_history(range, gc_threshold).await?;
         let (dead_bytes, is_clean) = self.collect_dead(range, gc_threshold).await?;
         bytes += dead_bytes;
@@ -225,8 +231,10 @@ impl ServerState {
         range: &RangeDescriptor,
         gc_threshold: Timestamp,
     ) -> Result<(i64, bool), RangeError> {
-        let (id, mut bytes) = (range.id(), 0);
-        let (mut from, mut is_clean) = (Some(range.start.clone()), true);
+        let id = range.id();
+        let mut bytes = 0;
+        let mut from = Some(range.start.clone());
+        let mut is_clean = true;
         while let Some(start) = from {
             let snapshot = self.look(id, (&start, &range.end))?;
             let (keys, next) =
@@ -258,7 +266,8 @@ impl ServerState {
         });
         let guard = self.latch_in_time(&self.latches, &spans.collect::<Vec<_>>()).await?;
         let eval = self.begin_removal(range, (first, &end))?;
-        let (mut batch, mut are_gone) = (WriteBatch::default(), true);
+        let mut batch = WriteBatch::default();
+        let mut are_gone = true;
         for key in keys {
             are_gone &=
                 self.report_damage(remove_dead(&eval.snapshot, &mut batch, key, gc_threshold))?;
@@ -312,10 +321,12 @@ impl ServerState {
         range: &RangeDescriptor,
         before: Timestamp,
     ) -> Result<bool, RangeError> {
-        let (id, whole) = (range.id(), (&range.start, &range.end));
+        let id = range.id();
+        let whole = (&range.start, &range.end);
         // Each transaction with the first key on which it has an intent.
         let mut owners: BTreeMap<Bytes, (TxnMeta, Timestamp, Bytes)> = BTreeMap::new();
-        let (snapshot, mut has_none) = (self.look(id, whole)?, true);
+        let snapshot = self.look(id, whole)?;
+        let mut has_none = true;
         for entry in intent::scan(&snapshot, whole.0, whole.1, Order::Ascending).take(VISITS) {
             let (key, intent) = self.report_damage(entry)?;
             has_none = false;
@@ -343,7 +354,8 @@ impl ServerState {
         before: Timestamp,
     ) -> Result<(Vec<Record>, bool), RangeError> {
         let whole = (&range.start, &range.end);
-        let (snapshot, mut has_none) = (self.look(range.id(), whole)?, true);
+        let snapshot = self.look(range.id(), whole)?;
+        let mut has_none = true;
         let mut old = Vec::new();
         for entry in record::scan(&snapshot, whole).take(VISITS) {
             let (anchor, id, record) = self.report_damage(entry)?;
@@ -361,7 +373,8 @@ impl ServerState {
                 continue;
             }
             // The push finalizes the record, and the next pass cleans it up.
-            let (min_ts, priority) = (record.min_ts, record.priority);
+            let min_ts = record.min_ts;
+            let priority = record.priority;
             let txn = TxnMeta { id, anchor, min_ts, priority, ..TxnMeta::default() };
             self.push(None, &txn, Timestamp::from_raw(record.heartbeat_ts)).await;
         }

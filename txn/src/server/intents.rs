@@ -109,7 +109,8 @@ impl Intents {
         state.number += 1;
         let number = state.number;
         let known = state.ranges.entry(range).or_insert_with(|| Known::new(number, self.reads_min));
-        (known.number, known.free_generation) = (number, None);
+        known.number = number;
+        known.free_generation = None;
         known.is_lost |= is_lost;
     }
 

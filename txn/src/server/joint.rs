@@ -72,7 +72,8 @@ impl ServerState {
     ) -> Result<SmallVec<[Part<'c>; 1]>, Stop> {
         let Commit { txn, writes, versions, locked, .. } = commit;
         if !commit.is_joint {
-            let (start, end) = (&plan.start[..], ShortKey::from_slice(&plan.end));
+            let start = &plan.start[..];
+            let end = ShortKey::from_slice(&plan.end);
             return Ok(smallvec![Part { range, bounds: None, start, end, writes }]);
         }
         let keys = writes.iter().map(|put| &put.key).chain(versions.iter().map(|it| &it.key));
@@ -94,7 +95,8 @@ impl ServerState {
             }
             let writes = &writes[writes.partition_point(|put| put.key < range.start)..];
             let writes = &writes[..writes.partition_point(|put| put.key < range.end)];
-            let (start, end) = (key, after(key));
+            let start = key;
+            let end = after(key);
             parts.push(Part { range: range.id(), bounds: Some(range), start, end, writes });
         }
         parts.rotate_left(1);

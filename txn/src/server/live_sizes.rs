@@ -177,7 +177,8 @@ fn sum_of(pieces: &mut Pieces, span: &Span, scans: &mut Scans<'_>) -> Result<Sum
     for start in Vec::from_iter(useless.map(|(start, _)| start.clone())) {
         pieces.remove(&start);
     }
-    let (mut sum, mut next) = (Sum::default(), span.start.clone());
+    let mut sum = Sum::default();
+    let mut next = span.start.clone();
     while next < span.end {
         let following = pieces.range::<Bytes, _>(&next..&span.end).next();
         let gap_end = following.map_or(&span.end, |(start, _)| start).clone();
@@ -228,10 +229,12 @@ impl<'p> Tally<'p> {
     /// Returns false if the batch has replaced a version without showing it.
     fn add(&mut self, batch: &WriteBatch) -> Result<bool, EngineError> {
         let is_in = |op: &BatchOp, space: Space| op.space == space as u32;
-        let (mut is_run, mut collects) = (false, false);
+        let mut is_run = false;
+        let mut collects = false;
         match &batch.bulk {
             Some(Bulk::Ingest(ingested)) => {
-                let (run, header) = (&ingested.run, ingested.value_prefix.len() as u64);
+                let run = &ingested.run;
+                let header = ingested.value_prefix.len() as u64;
                 self.stored_growth += (run.bytes + run.count * header) as i64;
                 is_run = true;
                 if overlapping(self.pieces, &run.start, &run.end).next().is_some() {
@@ -285,9 +288,12 @@ type Sliced = Result<(u64, Option<Bytes>), EngineError>;
 impl Scans<'_> {
     fn piece(&mut self, start: &Bytes, end: Bytes) -> Result<Piece, EngineError> {
         let erased = Arc::new(RangeTombstones::over(self.snapshot, start, &end)?);
-        let (parts, own) = (erased.rest_of((start, &end), Timestamp::MAX), erased.clone());
+        let parts = erased.rest_of((start, &end), Timestamp::MAX);
+        let own = erased.clone();
         let rows = self.count(parts, move |snapshot, span| {
-            let (mut bytes, mut left, mut next) = (0, SLICE, None);
+            let mut bytes = 0;
+            let mut left = SLICE;
+            let mut next = None;
             snapshot.visit(Space::Data, span, false, &mut |key, stored| {
                 bytes += row_bytes(key, stored, &own)?;
                 left = left.saturating_sub(1 + (stored.len() >> 10));
@@ -303,7 +309,8 @@ impl Scans<'_> {
 
     fn intents(&mut self, start: &Bytes, end: &Bytes) -> Count {
         self.count(vec![(start.clone(), end.clone())], |snapshot, (start, end)| {
-            let (mut bytes, mut left) = (0, SLICE);
+            let mut bytes = 0;
+            let mut left = SLICE;
             for found in intent::scan(snapshot, start, end, Order::Ascending) {
                 let (key, intent) = found?;
                 let len = intent.value.map_or(0, |value| key.len() + value.len());
@@ -321,7 +328,8 @@ impl Scans<'_> {
         spans: Vec<(Bytes, Bytes)>,
         slice: impl Fn(&RangeSnapshot, (&[u8], &[u8])) -> Sliced + Send + 'static,
     ) -> Count {
-        let (env, snapshot) = (self.env.clone(), self.snapshot.clone());
+        let env = self.env.clone();
+        let snapshot = self.snapshot.clone();
         let scan = async move {
             let mut total = 0;
             for (mut start, end) in spans {

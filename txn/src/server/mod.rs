@@ -257,7 +257,8 @@ impl Attempt {
         max_wait_ms: Option<u32>,
         tickets: &[Ticket],
     ) -> Attempt {
-        let (began, read_ts) = (server.env.clock.monotonic(), Timestamp::from_raw(txn.read_ts));
+        let began = server.env.clock.monotonic();
+        let read_ts = Timestamp::from_raw(txn.read_ts);
         let max_wait = max_wait_ms.map(|ms| Duration::from_millis(ms.into()));
         let tickets = tickets.iter().filter(|ticket| ticket.number != 0);
         Attempt {
@@ -423,7 +424,8 @@ impl RangeService<BatchProtocol> for Server {
 
 impl RangeObserver for Server {
     fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState> {
-        let (inner, range) = (self.0.clone(), range.clone());
+        let inner = self.0.clone();
+        let range = range.clone();
         async move {
             // Wait for requests in progress, which hold latches until their in-memory effects are
             // recorded.
@@ -452,7 +454,8 @@ impl RangeObserver for Server {
     }
 
     fn persist_for_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, ()> {
-        let (inner, range) = (self.0.clone(), range.clone());
+        let inner = self.0.clone();
+        let range = range.clone();
         async move {
             if let Err(error) = inner.store_excess_locks(&range).await {
                 tracing::warn!(?error, "could not store the row locks before a lease transfer");
@@ -483,13 +486,15 @@ impl RangeObserver for Server {
                 previous_start,
                 previous_holder,
             } => {
-                let (start, end) = (&descriptor.start, &descriptor.end);
+                let start = &descriptor.start;
+                let end = &descriptor.end;
                 let began = lease.start_ts();
                 if !inner.env.mutation(Mutant::StockSurvivesLease) {
                     inner.stocks.clear(start, end);
                 }
                 inner.remnants.end_exemptions(start, end);
-                let (mut locks, mut history) = (Vec::new(), None);
+                let mut locks = Vec::new();
+                let mut history = None;
                 if let Some(summary) = summary {
                     if !inner.env.mutation(Mutant::ReadSummaryLost) {
                         match summary::learn(
@@ -548,7 +553,8 @@ impl RangeObserver for Server {
             // All other state is keyed by user key, and the lease continues.
             RangeEvent::Split { left, right } => inner.unloaded.divided(left, right),
             RangeEvent::Merged { merged, right, served_until } => {
-                let (start, end) = (&right.start, &right.end);
+                let start = &right.start;
+                let end = &right.end;
                 // If this node served the right range, its state is already here, keyed by user
                 // key.
                 if let Some(until) = *served_until {

@@ -29,7 +29,8 @@ pub(super) async fn serve(
 ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
     let all: Option<Vec<_>> = request.requests.iter().map(changes_of).collect();
     let Some(all) = all.filter(|all| !all.is_empty()) else {
-        let (kind, message) = (ErrorKind::Invalid as i32, "malformed request of a feed".into());
+        let kind = ErrorKind::Invalid as i32;
+        let message = "malformed request of a feed".into();
         return Ok(Err(BatchError { kind, message, ..BatchError::default() }));
     };
     if all.iter().all(|changes| changes.wait_ms > 0) {
@@ -71,9 +72,11 @@ async fn read(
     request: &BatchRequest,
     all: &[&Changes],
 ) -> Result<Vec<Response>, RangeError> {
-    let (clock, wait_ms) = (&server.env.clock, request.max_wait_ms.unwrap_or_default());
+    let clock = &server.env.clock;
+    let wait_ms = request.max_wait_ms.unwrap_or_default();
     let due = clock.monotonic() + Duration::from_millis(wait_ms.into()).min(MAX_WAIT);
-    let (mut reads, mut rest) = (Vec::new(), all);
+    let mut reads = Vec::new();
+    let mut rest = all;
     while let Some(first) = rest.first() {
         let local = server.ranges.local_range(&first.span.start);
         let is_inside = |it: &&&Changes| {
@@ -85,7 +88,8 @@ async fn read(
         rest = later;
     }
     let mut reads = futures::stream::iter(reads).buffered(RANGES_AT_ONCE);
-    let (mut responses, mut bytes) = (Vec::with_capacity(all.len()), 0);
+    let mut responses = Vec::with_capacity(all.len());
+    let mut bytes = 0;
     while let Some((own, answers)) = reads.next().await {
         match answers {
             Ok(answers) if !answers.is_empty() => {

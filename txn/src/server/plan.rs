@@ -175,13 +175,15 @@ impl Plan {
 
     /// Declares a write of a key at the transaction's write timestamp.
     pub(super) fn put_key(&mut self, key: &Bytes) -> Result<(), String> {
-        (self.writes, self.puts) = (true, true);
+        self.writes = true;
+        self.puts = true;
         self.key(key, true)
     }
 
     /// Declares a write of a half-open span at the transaction's write timestamp.
     pub(super) fn put(&mut self, start: &Bytes, end: &Bytes) -> Result<(), String> {
-        (self.writes, self.puts) = (true, true);
+        self.writes = true;
+        self.puts = true;
         self.cover(start, end)?;
         self.spans.push(LatchSpan { start: start.clone(), end: end.clone(), write: true });
         Ok(())

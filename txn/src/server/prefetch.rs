@@ -83,7 +83,8 @@ impl Window {
             }
             Ok(count(stored, 2 * BYTES))
         })?;
-        let (start, end) = (keys[0].clone(), keys::successor(&keys[examined - 1]));
+        let start = keys[0].clone();
+        let end = keys::successor(&keys[examined - 1]);
         let found = keys.into_iter().zip(found).take(examined).collect();
         Ok(Window { start, end, found, ..Window::default() })
     }

@@ -87,15 +87,20 @@ async fn process(
     let (group_chunks, most_bytes) =
         if is_search { (usize::MAX, CHUNK_BYTES) } else { (GROUP_CHUNKS, GROUP_BYTES) };
     let deadline = server.env.clock.monotonic() + MAX_TIME;
-    let (mut next, end) = (scan.span.start.clone(), &scan.span.end);
+    let mut next = scan.span.start.clone();
+    let end = &scan.span.end;
     let mut chunks_left = scan.max_chunks as usize;
     let mut unassigned: VecDeque<Chunk> = VecDeque::new();
     let mut tasks: VecDeque<BoxFuture<'static, Computed>> = VecDeque::new();
     let mut result = Processed::default();
-    let (mut bytes, mut matched, mut is_blocked, mut is_late) = (0, 0, false, false);
+    let mut bytes = 0;
+    let mut matched = 0;
+    let mut is_blocked = false;
+    let mut is_late = false;
     loop {
         while tasks.len() < server.scan_tasks && bytes < TARGET_BYTES && !is_late {
-            let (mut group, mut group_bytes) = (Vec::new(), 0);
+            let mut group = Vec::new();
+            let mut group_bytes = 0;
             while group.len() < group_chunks && group_bytes < most_bytes && !is_late {
                 if unassigned.is_empty() && chunks_left > 0 {
                     if is_long && !is_search {

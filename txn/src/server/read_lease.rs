@@ -107,7 +107,8 @@ async fn renew(own: Weak<ServerState>, env: Env) {
 }
 
 fn request_round(server: &Arc<ServerState>) -> Option<()> {
-    let (env, replicas) = (&server.env, server.ranges.replicas()?);
+    let env = &server.env;
+    let replicas = server.ranges.replicas()?;
     let mut calls: BTreeMap<NodeId, Vec<ReadLease>> = BTreeMap::new();
     let round = server.held.next_round(env, |range, span| {
         let replica = replicas.state(range).filter(|replica| {
@@ -119,9 +120,11 @@ fn request_round(server: &Arc<ServerState>) -> Option<()> {
         calls.entry(replica.lease_holder).or_default().push(wanted);
         true
     })?;
-    let (node_id, incarnation) = (env.node_id.0, server.held.incarnation(env));
+    let node_id = env.node_id.0;
+    let incarnation = server.held.incarnation(env);
     for (grantor, leases) in calls {
-        let (own, env) = (server.own.clone(), env.clone());
+        let own = server.own.clone();
+        let env = env.clone();
         let request = ReadLeaseCall { node_id, incarnation, leases, is_revocation: false };
         // Rounds overlap, because a round trip may take longer than their interval.
         let task = async move {
@@ -152,7 +155,8 @@ async fn call(
 
 /// Answers a holder's request or a grantor's revocation. Never waits.
 pub(super) fn serve(server: &ServerState, call: &ReadLeaseCall) -> BatchResponse {
-    let (env, holder) = (&server.env, (NodeId(call.node_id), call.incarnation));
+    let env = &server.env;
+    let holder = (NodeId(call.node_id), call.incarnation);
     let answer = |lease: &ReadLease| match call.is_revocation {
         false => grant(server, holder, lease),
         // A restarted holder does not know what its earlier process has served (READ-LEASE-3).

@@ -63,7 +63,8 @@ impl Receipts {
     /// Records a run. Every run must pass here before it is proposed, with its span latched
     /// (RECEIPTS-1).
     pub(super) fn enter(&self, eval: &Eval, ingest: &Ingest) -> Result<Novelty, EngineError> {
-        let (range, run) = (eval.descriptor.range_id, &ingest.run);
+        let range = eval.descriptor.range_id;
+        let run = &ingest.run;
         // The lock is held across the seeks, so that no other run discards the ledger meanwhile.
         let mut ledgers = self.0.lock().expect("lock poisoned");
         // Each early return leaves the range without a ledger (RECEIPTS-1).
@@ -73,8 +74,10 @@ impl Receipts {
         let scope = [source.load, eval.lease.sequence, eval.descriptor.generation];
         let old = old.filter(|ledger| ledger.scope == scope);
         let mut receipts = old.map_or_else(Vec::new, |ledger| ledger.receipts);
-        let (start, end) = (&run.start[..], &run.end[..]);
-        let (mut covered, mut novelty) = (start, Novelty::New);
+        let start = &run.start[..];
+        let end = &run.end[..];
+        let mut covered = start;
+        let mut novelty = Novelty::New;
         for receipt in receipts.iter().filter(|it| &it.start[..] < end && start < &it.end[..]) {
             if has_versions(&eval.snapshot, covered, &receipt.start)? {
                 return Ok(Novelty::Unknown);

@@ -121,7 +121,8 @@ impl State {
         if let Some((_, left)) = self.sections.range_mut::<Bytes, _>(..key).next_back()
             && *key < left.end
         {
-            let (right, key) = (left.clone(), Bytes::copy_from_slice(key));
+            let right = left.clone();
+            let key = Bytes::copy_from_slice(key);
             left.end = key.clone();
             self.insert(key, right);
         }
@@ -194,7 +195,8 @@ impl State {
     ) -> (Vec<Bytes>, Option<Bytes>) {
         // Both indexes have the answer. Walking them in step costs twice the shorter walk.
         let mut by_time = self.by_time.range((from.next(), Bytes::new())..);
-        let (mut keys, mut recent) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut recent = Vec::new();
         let mut rest = None;
         for (key, ts) in self.by_key.range::<Bytes, _>(start..end) {
             let Some((_, next)) = by_time.next() else {
@@ -369,7 +371,8 @@ impl RecentWrites {
         let mut found = Candidates::nothing(reach.min(end));
         if newest > from {
             let (keys, rest) = state.written((start, &found.end), from);
-            (found.keys, found.end) = (keys, rest.unwrap_or(found.end));
+            found.keys = keys;
+            found.end = rest.unwrap_or(found.end);
             let runs =
                 state.runs.iter().filter(|run| run.0 > from && run.1 < *end && *start < run.2);
             found.spans = runs.map(|(_, start, end)| (start.clone(), end.clone())).collect();
@@ -385,7 +388,8 @@ impl RecentWrites {
     /// Makes a section of a span whose changes an evaluation has read under its latch
     /// (RECENT-WRITES-4).
     pub(super) fn follow(&self, eval: &Eval, (start, end): (&Bytes, &Bytes), seen: &Seen) {
-        let (epoch, now) = (self.epoch(eval), self.env.clock.monotonic());
+        let epoch = self.epoch(eval);
+        let now = self.env.clock.monotonic();
         let mut state = self.state();
         self.sweep(&mut state, now);
         // Slower readers still need what the earlier sections had.

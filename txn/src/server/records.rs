@@ -26,7 +26,9 @@ use crate::mvcc::record;
 
 /// Builds a response without the record's key lists, which may be large and are not needed.
 pub(super) fn answer(record: TxnRecord) -> Response {
-    let (keys, spans, in_flight) = (Vec::new(), Vec::new(), Vec::new());
+    let keys = Vec::new();
+    let spans = Vec::new();
+    let in_flight = Vec::new();
     let record = TxnRecord { keys, spans, in_flight, ..record };
     Response { record: Some(Box::new(record)), ..Response::default() }
 }

@@ -105,7 +105,8 @@ impl UnloadedRanges {
                 // Only the left side's pending part needs loading.
                 true => {}
                 false if is_unread => {
-                    let (start, end) = (right.start.clone(), right.end.clone());
+                    let start = right.start.clone();
+                    let end = right.end.clone();
                     let part = RangeDescriptor { start, end, ..merged.clone() };
                     ranges.insert(merged.id(), part);
                 }
@@ -134,14 +135,16 @@ impl ServerState {
     /// Loads a range's replicated locks once per lease. The caller must hold no latches.
     pub(super) async fn read_locks(self: &Arc<Self>, range: RangeId) -> Result<(), RangeError> {
         while let Some(descriptor) = self.unloaded.find(range) {
-            let (start, end) = (descriptor.start.clone(), descriptor.end.clone());
+            let start = descriptor.start.clone();
+            let end = descriptor.end.clone();
             let whole = [LatchSpan { start: start.clone(), end: end.clone(), write: true }];
             let _latch = self.latch_in_time(&self.latches, &whole).await?;
             // Another request may have loaded them, or the range may have split.
             if self.unloaded.find(range).as_ref() != Some(&descriptor) {
                 continue;
             }
-            let (span, ts) = ((&start[..], &end[..]), self.env.clock.now());
+            let span = (&start[..], &end[..]);
+            let ts = self.env.clock.now();
             let access =
                 Access { span, ts, oldest_read: None, min_write_ts: None, is_passive: false };
             let eval = self.ranges.begin(range, &access)?;

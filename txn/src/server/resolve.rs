@@ -81,7 +81,8 @@ impl ServerState {
         }
         self.read_locks(range).await?;
         let read = |span: &Span| {
-            let (start, end) = (span.start.clone(), span.end.clone());
+            let start = span.start.clone();
+            let end = span.end.clone();
             LatchSpan { start, end, write: false }
         };
         let spans: Vec<LatchSpan> = resolve.spans.iter().map(read).collect();
@@ -149,7 +150,9 @@ impl ServerState {
             true => find_spilled(&eval.snapshot, resolve).map_err(unavailable)?,
             false => (Vec::new(), Bytes::new()),
         };
-        let (mut keys, mut visits, mut bytes) = (Vec::new(), 0, 0);
+        let mut keys = Vec::new();
+        let mut visits = 0;
+        let mut bytes = 0;
         for Span { start, end } in &resolve.spans {
             let end = if resume.is_empty() { end } else { end.min(&resume) }.clone();
             if *start >= end {
@@ -187,7 +190,8 @@ impl ServerState {
 
     /// Adds the keys of the transaction's replicated locks to a batch, or for a rollback all its locks.
     fn add_locked(&self, resolve: &Resolve, keys: &mut Vec<Bytes>, resume: &mut Bytes) {
-        let (mut locked, only_replicated) = (Vec::new(), resolve.rolled_back.is_none());
+        let mut locked = Vec::new();
+        let only_replicated = resolve.rolled_back.is_none();
         for Span { start, end } in &resolve.spans {
             let end = if resume.is_empty() { end } else { end.min(resume) };
             let left = (BATCH_SIZE + 1).saturating_sub(locked.len());
@@ -245,7 +249,8 @@ impl ServerState {
                 return;
             }
         }
-        let (inner, finished) = (self.clone(), finished.clone());
+        let inner = self.clone();
+        let finished = finished.clone();
         let sweep = async move {
             inner.env.clock.sleep(SWEEP_DELAY).await;
             // After a failure, the next reader that meets the intents starts again.
@@ -289,7 +294,8 @@ fn find_spilled(
     snapshot: &RangeSnapshot,
     resolve: &Resolve,
 ) -> Result<(Vec<Bytes>, Bytes), EngineError> {
-    let (mut keys, mut previous) = (Vec::new(), Bytes::new());
+    let mut keys = Vec::new();
+    let mut previous = Bytes::new();
     let all = resolve.spans.iter().flat_map(|span| lock::scan(snapshot, &span.start, &span.end));
     for (visits, entry) in all.enumerate() {
         let (key, held) = entry?;

@@ -24,7 +24,8 @@ impl Evaluation<'_> {
         numbers: LockNumbers,
         limit: usize,
     ) -> Result<usize, Stop> {
-        let (id, first_effect) = (&request.txn_id, self.effects.len());
+        let id = &request.txn_id;
+        let first_effect = self.effects.len();
         let mut keys = Vec::new();
         if self.has_spilled {
             self.look_for_spilled(&Vec::from_iter(&request.keys))?;
@@ -51,7 +52,8 @@ impl Evaluation<'_> {
         }
         let done = keys.len();
         // The other effects apply to the locks that this one leaves.
-        let (id, keeps_numbers) = (id.clone(), request.keeps_numbers);
+        let id = id.clone();
+        let keeps_numbers = request.keeps_numbers;
         self.effects.insert(first_effect, Effect::RollBack { id, keys, numbers, keeps_numbers });
         Ok(done)
     }
@@ -83,7 +85,8 @@ impl Evaluation<'_> {
             return Ok(false);
         }
         // An earlier time would hide the loss of a lock that was granted again before the write.
-        let (owner, since) = (owned(&old.txn), old.held_since.map(Timestamp::from_raw));
+        let owner = owned(&old.txn);
+        let since = old.held_since.map(Timestamp::from_raw);
         for lock in &new.locks {
             let lock = (lock.number, lock.strength());
             self.server.locks.acquire_since(key, &owner, lock, self.now, since, None);

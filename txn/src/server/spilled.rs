@@ -65,7 +65,8 @@ impl ServerState {
         span: Range<Bytes>,
         began: Duration,
     ) {
-        let (start, end) = (&span.start, &span.end);
+        let start = &span.start;
+        let end = &span.end;
         let whole = [LatchSpan { start: start.clone(), end: end.clone(), write: false }];
         // The snapshot must have the locks whose proposals are in flight.
         let Ok(latch) = self.latch_in_time(&self.latches, &whole).await else { return };
@@ -103,7 +104,8 @@ impl Evaluation<'_> {
         else {
             return Ok(false);
         };
-        let (snapshot, mut end) = (&self.eval.snapshot, successor(last));
+        let snapshot = &self.eval.snapshot;
+        let mut end = successor(last);
         let most = ROWS_PER_KEY * keys.len();
         let mut credit = most;
         snapshot.visit(Space::Data, (first, &end), false, &mut |_, _| {
@@ -120,7 +122,8 @@ impl Evaluation<'_> {
         if let Some((unfinished, _)) = stored.get(most - 1) {
             end = unfinished.clone();
         }
-        (self.spill.known, self.spill.stored) = (first.clone()..end, stored);
+        self.spill.known = first.clone()..end;
+        self.spill.stored = stored;
         Ok(true)
     }
 
@@ -172,9 +175,11 @@ impl Evaluation<'_> {
 
     /// Marks the span whose locks the batch will spill (SPILLED-1).
     pub(super) fn mark_spilled(&mut self) {
-        let (server, range) = (self.server, &self.eval.descriptor);
+        let server = self.server;
+        let range = &self.eval.descriptor;
         if let Some((first, last)) = self.spill.extent.take() {
-            let (end, now) = (successor(&last), server.env.clock.monotonic());
+            let end = successor(&last);
+            let now = server.env.clock.monotonic();
             server.locks.mark_spilled(&first..&end, &range.start..&range.end, now);
         }
     }

@@ -97,7 +97,8 @@ impl Stocks {
     pub(super) fn serve_during_refill(&self, draw: &Draw) -> Option<Drawn> {
         let mut all = self.all();
         let entry = all.get(&draw.key)?;
-        let (value, version) = (Bytes::clone(&*entry.refill.upgrade()?), entry.stock.version);
+        let value = Bytes::clone(&*entry.refill.upgrade()?);
+        let version = entry.stock.version;
         Some(Drawn { value, stock: take(&mut all, draw, version)? })
     }
 

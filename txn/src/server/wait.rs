@@ -163,7 +163,8 @@ impl ServerState {
             Err(passage) => return passage,
         };
         let push = |intent: &&Intent| {
-            let (pushee, last_active) = (intent.txn.clone(), intent.local_ts());
+            let pushee = intent.txn.clone();
+            let last_active = intent.local_ts();
             async move { self.push_above(Some(txn), &pushee, last_active, ts).await }
         };
         let answers = future::join_all(writers.iter().map(push).collect::<Vec<_>>()).await;
@@ -215,7 +216,8 @@ impl ServerState {
         self.ranges.note_blocked();
         let mut pause = FIRST_ROUND;
         let mut entered: Option<RegisteredWait> = None;
-        let (mut has_pushed, yields) = (false, attempt.yields);
+        let mut has_pushed = false;
+        let yields = attempt.yields;
         loop {
             let Some(mut blocked) = self.block(txn, &blocker, attempt) else { return Ok(()) };
             if attempt.takes_handoff
@@ -299,7 +301,8 @@ impl ServerState {
         blocker: &AwaitedConflict<'_>,
         attempt: &mut Attempt,
     ) -> Option<Blocked> {
-        let (key, strength) = (blocker.key, blocker.mode.map(|mode| mode.strength));
+        let key = blocker.key;
+        let strength = blocker.mode.map(|mode| mode.strength);
         let has = |place: &QueueGuard| place.key() == key && place.strength() == strength;
         if !attempt.place.as_ref().is_some_and(has) {
             // Leave the old queue first: a request holds one position at a time.

@@ -59,7 +59,9 @@ pub(super) async fn long_poll(
             }
         }
         if let Some(txn) = &mut look.txn {
-            (txn.read_ts, txn.write_ts, txn.global_limit) = (now, now, now);
+            txn.read_ts = now;
+            txn.write_ts = now;
+            txn.global_limit = now;
         }
         let response = server.run_boxed(range, &look).await?;
         let is_empty = |one: &crate::api::Response| one.changes.is_empty() && one.resume.is_empty();

@@ -147,7 +147,8 @@ fn in_expression(
         return vec![vec![own], vec![Names::Functions(Some(qualifier))]];
     }
     let is_keyword = KEYWORDS.contains(&previous.to_ascii_uppercase().as_str());
-    let (columns, functions) = (relations.map(columns).collect(), Names::Functions(None));
+    let columns = relations.map(columns).collect();
+    let functions = Names::Functions(None);
     if matches!(previous, "*" | ")")
         || is_name(previous) && !is_keyword
         || is_one_of(previous, "create alter drop insert delete")

@@ -96,7 +96,8 @@ impl SqlCompleter {
     }
 
     fn look_up(&mut self, query: &str) -> Option<Vec<String>> {
-        let (config, client) = (self.config.take()?, self.client.take());
+        let config = self.config.take()?;
+        let client = self.client.take();
         let lookup = Box::pin(async {
             let mut client = match client {
                 Some(client) => client,
@@ -108,7 +109,8 @@ impl SqlCompleter {
             .runtime
             .block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await })
             .ok()??;
-        (self.config, self.client) = (Some(config), Some(client));
+        self.config = Some(config);
+        self.client = Some(client);
         Some(rows.ok()?.into_iter().filter_map(|row| row.into_iter().next().flatten()).collect())
     }
 }

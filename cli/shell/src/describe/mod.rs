@@ -37,7 +37,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, name: &str, arguments: &str) -> anyhow:
     let words = shell.variables.arguments(arguments)?;
     anyhow::ensure!(words.len() <= 1, "usage: \\{name} [PATTERN]");
     let pattern = words.first().map(|word| pattern::Pattern::parse(word)).transpose()?;
-    let (base, is_verbose) = (base_name(name), name.contains('+'));
+    let base = base_name(name);
+    let is_verbose = name.contains('+');
     if let ("d", Some(pattern)) = (base, &pattern) {
         return relation::show(shell, pattern, &words[0], is_verbose);
     }

@@ -28,7 +28,9 @@ pub(super) struct Pattern {
 
 impl Pattern {
     pub(super) fn parse(text: &str) -> anyhow::Result<Pattern> {
-        let (mut schema, mut name, mut is_quoted) = (None, Part::default(), false);
+        let mut schema = None;
+        let mut name = Part::default();
+        let mut is_quoted = false;
         let mut chars = text.chars().peekable();
         while let Some(c) = chars.next() {
             match c {
@@ -50,7 +52,8 @@ impl Pattern {
             }
         }
         if name.like.is_empty() {
-            (name.like, name.has_wildcard) = ("%".to_owned(), true);
+            name.like = "%".to_owned();
+            name.has_wildcard = true;
         }
         Ok(Pattern { schema, name })
     }

@@ -39,7 +39,8 @@ pub(crate) struct Style {
 
 impl Style {
     pub(crate) fn new(format: Format, is_verbatim: bool) -> Style {
-        let (expanded, null) = (Expanded::Off, "NULL".to_owned());
+        let expanded = Expanded::Off;
+        let null = "NULL".to_owned();
         Style { format, expanded, null, tuples_only: false, footer: true, is_verbatim }
     }
 
@@ -119,7 +120,8 @@ impl<'a> Printer<'a> {
     }
 
     fn begin(&mut self, columns: Vec<Column>) -> io::Result<()> {
-        (self.columns, self.count) = (columns, 0);
+        self.columns = columns;
+        self.count = 0;
         let names = self.columns.iter().map(|column| column.name.as_str());
         match self.style.format {
             Format::Json => encode::make_names_unique(&mut self.columns),
@@ -186,7 +188,8 @@ impl<'a> Printer<'a> {
                 }
             }
         }
-        (self.columns, self.count) = (Vec::new(), 0);
+        self.columns = Vec::new();
+        self.count = 0;
         Ok(())
     }
 
@@ -242,7 +245,8 @@ impl<'a> Printer<'a> {
                     Align::Centre => (padding / 2, padding - padding / 2),
                 };
                 let separator = if column == 0 { " " } else { "| " };
-                let (before, after) = (" ".repeat(before), " ".repeat(after));
+                let before = " ".repeat(before);
+                let after = " ".repeat(after);
                 text.extend([separator, &before, part, &after, " "]);
             }
             writeln!(self.out, "{}", text.trim_end())?;

@@ -54,10 +54,12 @@ pub(super) struct Workload {
 
 impl Workload {
     pub(super) fn start(runtime: &Runtime, urls: Vec<String>) -> Workload {
-        let (urls, counts) = (watch::Sender::new(urls), Arc::<Counts>::default());
+        let urls = watch::Sender::new(urls);
+        let counts = Arc::<Counts>::default();
         let mut clients = JoinSet::new();
         for index in 0..CLIENTS {
-            let (mut urls, counts) = (urls.subscribe(), counts.clone());
+            let mut urls = urls.subscribe();
+            let counts = counts.clone();
             let client = async move {
                 loop {
                     if Box::pin(transfer(index, &mut urls, &counts)).await.is_err() {
@@ -93,7 +95,8 @@ async fn transfer(
     let url = url.context("no node is running")? + "&application_name=demo%20workload";
     let mut client = connect(Config::new(&url, |_| None)?).await?;
     while !urls.has_changed()? {
-        let (source, amount) = (fastrand::u32(1..=ACCOUNTS), fastrand::u32(1..=20));
+        let source = fastrand::u32(1..=ACCOUNTS);
+        let amount = fastrand::u32(1..=20);
         let target = (source + fastrand::u32(..ACCOUNTS - 1)) % ACCOUNTS + 1;
         // The statements of one message form one transaction.
         let text = format!(

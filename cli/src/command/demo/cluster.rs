@@ -85,7 +85,8 @@ impl<'a> Cluster<'a> {
         let place = |id| locality(has_regions, id);
         let processes =
             runtime.block_on(start_cluster(directory, nodes, sql, &ranges, place, sessions))?;
-        let (any_port, members) = (SocketAddr::new(sql.ip(), 0), BTreeMap::new());
+        let any_port = SocketAddr::new(sql.ip(), 0);
+        let members = BTreeMap::new();
         let mut cluster = Cluster {
             runtime,
             directory,
@@ -152,7 +153,8 @@ impl<'a> Cluster<'a> {
 
     /// Stops the workload and all nodes.
     pub(super) fn stop(mut self) {
-        (self.workload, self.console) = (None, None);
+        self.workload = None;
+        self.console = None;
         if self.has_regions {
             // One node after the other would wait to pass on its leases, and report lost quorums.
             self.kill(&Vec::from_iter(1..=regions::NODES));
@@ -185,7 +187,8 @@ impl<'a> Cluster<'a> {
     }
 
     fn insert(&mut self, id: u64, process: Process<Sessions>) -> anyhow::Result<()> {
-        let (sql, rpc) = (process.sql_address(), process.rpc_address().to_string().parse()?);
+        let sql = process.sql_address();
+        let rpc = process.rpc_address().to_string().parse()?;
         self.members.insert(id, Member { sql, rpc, process: Some(process) });
         self.redirect();
         Ok(())
@@ -193,7 +196,8 @@ impl<'a> Cluster<'a> {
 
     /// Starts a node on its store, which may be new. It keeps its ports if they are still free.
     fn start_node(&mut self, id: u64) -> anyhow::Result<String> {
-        let (store, earlier) = (self.directory.join(format!("n{id}")), self.members.get(&id));
+        let store = self.directory.join(format!("n{id}"));
+        let earlier = self.members.get(&id);
         let or_any = |address: Option<SocketAddr>| {
             address
                 .filter(|address| std::net::TcpListener::bind(address).is_ok())

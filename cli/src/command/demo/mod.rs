@@ -53,7 +53,8 @@ fn open_shell(
     demo: &Demo,
     cluster: &mut Cluster<'_>,
 ) -> anyhow::Result<ExitCode> {
-    let (urls, is_interactive) = (cluster.urls(), demo.statements.is_interactive());
+    let urls = cluster.urls();
+    let is_interactive = demo.statements.is_interactive();
     if let Some(level) = demo.isolation.default_isolation {
         cluster.choose_isolation(level)?;
     }

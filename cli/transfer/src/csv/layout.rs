@@ -98,7 +98,8 @@ impl fmt::Display for Layout {
 
 /// Reads the first rows that are not blank. After an error, `rows` has those before it.
 fn sample(path: &Path, dialect: Dialect, rows: &mut Vec<Record>) -> anyhow::Result<()> {
-    let (mut reader, mut record) = (Reader::open(path, dialect)?, Record::default());
+    let mut reader = Reader::open(path, dialect)?;
+    let mut record = Record::default();
     let end = reader.text.bytes_read() + SAMPLE_BYTES;
     while rows.len() < SAMPLE_ROWS && reader.text.bytes_read() < end && reader.read(&mut record)? {
         if !record.is_blank() {
@@ -121,7 +122,8 @@ fn is_spaced(rows: &[Record]) -> bool {
 
 /// Chooses the separator that splits the most rows into the same number of fields.
 fn detect_separator(input: &Input, dialect: Dialect) -> anyhow::Result<u8> {
-    let (mut candidates, mut first_error) = (Vec::new(), None);
+    let mut candidates = Vec::new();
+    let mut first_error = None;
     for separator in SEPARATORS {
         let (mut rows, mut counts) = (Vec::new(), BTreeMap::<usize, usize>::new());
         // A wrong separator misplaces quotes. The right one's error is reported later.

@@ -91,7 +91,8 @@ impl Reader {
 
     /// Reads a line without interpreting quotes.
     pub(super) fn read_line(&mut self) -> anyhow::Result<&str> {
-        (self.record_line, self.record_bytes) = (self.line, 0);
+        self.record_line = self.line;
+        self.record_bytes = 0;
         self.field.clear();
         self.copy_until(is_line_end)?;
         self.end_line()?;
@@ -103,7 +104,8 @@ impl Reader {
         if self.peek()?.is_none() {
             return Ok(false);
         }
-        (self.record_line, self.record_bytes) = (self.line, 0);
+        self.record_line = self.line;
+        self.record_bytes = 0;
         record.reset(self.line);
         loop {
             let is_quoted = self.read_field()?;
@@ -136,7 +138,8 @@ impl Reader {
 
     /// Reads a field into `self.field`, and returns whether it was quoted or had an escape.
     fn read_field(&mut self) -> anyhow::Result<bool> {
-        let (separator, opened) = (self.dialect.separator, self.line);
+        let separator = self.dialect.separator;
+        let opened = self.line;
         let is_end = |byte| byte == separator || is_line_end(byte);
         let Dialect { has_quotes, has_escapes, .. } = self.dialect;
         let is_escape = |byte| has_escapes && byte == b'\\';

@@ -29,7 +29,8 @@ impl<'a> CsvRows<'a> {
     ) -> anyhow::Result<Self> {
         let mut reader = Reader::open(path, layout.dialect)?;
         let body = Body::start(&layout.grid, options, |record| reader.read(record))?;
-        let (file_bytes, quotes) = (path.metadata()?.len(), StrayQuotes::default());
+        let file_bytes = path.metadata()?.len();
+        let quotes = StrayQuotes::default();
         Ok(CsvRows { reader, layout, options, body, file_bytes, fences: Tally::default(), quotes })
     }
 }
@@ -55,8 +56,9 @@ impl Rows for CsvRows<'_> {
         if !body.next(record, read)? {
             return Ok(false);
         }
-        let (line, found, expected) =
-            (record.line, record.width(), self.layout.grid.headings.len());
+        let line = record.line;
+        let found = record.width();
+        let expected = self.layout.grid.headings.len();
         ensure!(
             found >= self.layout.grid.min_width || record.is_blank(),
             "line {line} has {found} of {expected} fields. \

@@ -43,7 +43,8 @@ impl<'a> Body<'a> {
         options: &'a Import,
         mut read: impl FnMut(&mut Record) -> anyhow::Result<bool>,
     ) -> anyhow::Result<Self> {
-        let (mut record, mut empty) = (Record::default(), Tally::default());
+        let mut record = Record::default();
+        let mut empty = Tally::default();
         for _ in 0..grid.header.rows + usize::from(grid.header.has_units) {
             while read(&mut record)? && record.is_blank() {
                 empty.add(record.line);

@@ -49,7 +49,8 @@ enum Verdict {
 
 /// Decides which rows have column names.
 pub(super) fn detect(rows: &[Record], known: &Known) -> anyhow::Result<Header> {
-    let (first, body) = (&rows[0], &rows[1..]);
+    let first = &rows[0];
+    let body = &rows[1..];
     let has_units = starts_with_subheader(body) && body[0].values().all(is_unit);
     let one_row = Header { has_units, ..Header::of_rows(1) };
     if names_columns(first, known) {
@@ -176,7 +177,8 @@ fn has_recurring_label(rows: &[Record]) -> bool {
 /// Decides on a first row with numbers or dates, which can be the headings of a pivot table or the
 /// numbers of unnamed columns.
 fn typed_first_row(rows: &[Record], known: &Known) -> Verdict {
-    let (first, body) = (&rows[0], &rows[1..]);
+    let first = &rows[0];
+    let body = &rows[1..];
     let heading = |at: &usize| first.field(*at).text.trim();
     let typed: Vec<_> = (0..first.width()).filter(|at| is_typed(heading(at))).collect();
     let is_labelled = labelled_columns(rows) > 0;

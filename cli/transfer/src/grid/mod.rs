@@ -65,7 +65,8 @@ impl Grid {
             Some(count) => Header::of_rows(count.into()),
             None => header::detect(rows, known)?,
         };
-        let (first, header_rows) = (&rows[0], found.rows);
+        let first = &rows[0];
+        let header_rows = found.rows;
         if header_rows > 0 || titles > 0 {
             skip_lines = first.line - 1;
         }
@@ -84,7 +85,8 @@ impl Grid {
             data.is_some_and(|it| Number::parse_any(it.field(*at).text.trim()).is_some())
         };
         let number_columns = (0..first.width()).filter(is_number).collect();
-        let (header, total_line) = (found, None);
+        let header = found;
+        let total_line = None;
         Ok(Grid { skip_lines, titles, header, total_line, min_width, headings, number_columns })
     }
 

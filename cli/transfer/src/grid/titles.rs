@@ -39,7 +39,8 @@ fn is_detail(row: &Record) -> bool {
 /// Returns whether rows above a table of `width` columns include a header and rows of their own.
 fn has_table(rows: &[Record], width: usize) -> bool {
     (0..rows.len()).any(|at| {
-        let (header, columns) = (&rows[at], rows[at].used_width());
+        let header = &rows[at];
+        let columns = rows[at].used_width();
         let is_row =
             |below: &usize| !follows_gap(rows, *below) && rows[*below].used_width() == columns;
         let body = &rows[at + 1..=at + (at + 1..rows.len()).take_while(is_row).count()];
@@ -76,7 +77,8 @@ fn heads_codes(rows: &[Record]) -> bool {
 
 /// Returns whether a row has codes such as `B1` where the rows above it have them too.
 fn continues(rows: &[Record], at: usize) -> bool {
-    let (above, row) = (&rows[1..at], &rows[at]);
+    let above = &rows[1..at];
+    let row = &rows[at];
     let has_codes = |at| is_code(row.field(at).text.trim()) && column(above, at).all(is_code);
     !above.is_empty() && (0..row.width()).any(has_codes)
 }
@@ -101,7 +103,8 @@ fn stands_out(rows: &[Record], width: usize) -> bool {
         (text.starts_with(char::is_uppercase), text.contains(char::is_lowercase), has_digit)
     };
     let differs = |at: usize| {
-        let (heading, below) = (rows[0].field(at).text.trim(), || values(&rows[1..], at));
+        let heading = rows[0].field(at).text.trim();
+        let below = || values(&rows[1..], at);
         let first = below().next().map(shape);
         let has_other_shape =
             first != Some(shape(heading)) && below().all(|text| Some(shape(text)) == first);
@@ -135,7 +138,8 @@ pub(super) fn count(
         values <= 2 && row.used_width() < width || row.width() < width
     };
     let unclear = |at: usize| {
-        let (first, line) = (rows[0].line, rows[at].line);
+        let first = rows[0].line;
+        let line = rows[at].line;
         anyhow::anyhow!(
             "the table may start on line {first} or on line {line}. Pass --skip-lines 0 or \
             --skip-lines {}, or --separator none if the file has one column",
@@ -174,7 +178,9 @@ pub(super) fn count(
         // The first data rows end with NULLs, or later ones have surplus fields.
         Ok(0)
     } else if titles == 1 && !is_padded && rows[0].width() > 1 {
-        let (line, found, expected) = (table[0].line, table[0].width(), rows[0].width());
+        let line = table[0].line;
+        let found = table[0].width();
+        let expected = rows[0].width();
         bail!(
             "line {line} has {found} fields, but line {} has {expected}. Quote values that \
             contain the separator, or pass --skip-lines {} to skip a title",

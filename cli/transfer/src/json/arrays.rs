@@ -25,7 +25,8 @@ pub(super) fn detect(
     known: &Known,
     takes_values: bool,
 ) -> anyhow::Result<Option<Table>> {
-    let (mut rows, mut is_first_text) = (Vec::new(), true);
+    let mut rows = Vec::new();
+    let mut is_first_text = true;
     while rows.len() < SAMPLE_ROWS
         && (rows.is_empty() || reader.text.bytes_read() < SAMPLE_BYTES)
         && let Some(line) = reader.read()?

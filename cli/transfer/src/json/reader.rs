@@ -134,7 +134,8 @@ impl<'a> Reader<'a> {
     /// Copies one value without checking its syntax, and returns its line.
     fn read_value(&mut self) -> anyhow::Result<u64> {
         self.next_byte()?;
-        let (first_line, mut extent) = (self.line, Extent::default());
+        let first_line = self.line;
+        let mut extent = Extent::default();
         self.value.clear();
         while self.text.peek()?.is_some() {
             let rest = self.text.rest();
@@ -205,7 +206,8 @@ impl<'a> Reader<'a> {
     }
 
     fn unexpected(&self, expected: &str) -> anyhow::Result<()> {
-        let (line, rest) = (self.line, self.text.rest());
+        let line = self.line;
+        let rest = self.text.rest();
         ensure!(
             !rest.is_empty(),
             "the JSON on line {line} is never closed: the file may be incomplete"

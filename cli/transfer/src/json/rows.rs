@@ -61,7 +61,8 @@ struct Scan {
 
 impl Scan {
     fn of(mut reader: Reader<'_>, needs_keys: bool, file_bytes: u64) -> anyhow::Result<Scan> {
-        let (mut scan, bar) = (Scan::default(), progress::bar("finding keys", Some(file_bytes)));
+        let mut scan = Scan::default();
+        let bar = progress::bar("finding keys", Some(file_bytes));
         while let Some(line) = reader.read()? {
             if !reader.value.starts_with('{') {
                 scan.others.add(line);
@@ -259,7 +260,8 @@ impl<'a> JsonRows<'a> {
         if matches!(document.columns, Columns::Elements { has_header: true }) {
             reader.read()?;
         }
-        let (file_bytes, none) = (path.metadata()?.len(), Tally::default());
+        let file_bytes = path.metadata()?.len();
+        let none = Tally::default();
         Ok(JsonRows { reader, document, file_bytes, count: 0, partial: none, padded: none })
     }
 

@@ -100,9 +100,11 @@ impl<R: Read> Thrift<R> {
             self.skip(kind, 0)?;
         }
         // For each open group, the number of children that are still to come.
-        let (mut open, mut deepest) = (Vec::<u64>::new(), 0);
+        let mut open = Vec::<u64>::new();
+        let mut deepest = 0;
         for _ in 0..self.list()?.0 {
-            let (mut id, mut children) = (0, 0);
+            let mut id = 0;
+            let mut children = 0;
             while let Some(kind) = self.field(&mut id)? {
                 match id {
                     CHILDREN_FIELD => children = self.varint()? >> 1,
@@ -152,7 +154,8 @@ fn decoded_bytes(chunk: &ColumnChunkMetaData) -> u64 {
 pub(super) fn batch_rows(metadata: &ParquetMetaData) -> anyhow::Result<usize> {
     let mut widest = 1;
     for group in metadata.row_groups() {
-        let (rows, chunks) = (group.num_rows().unsigned_abs().max(1), group.columns());
+        let rows = group.num_rows().unsigned_abs().max(1);
+        let chunks = group.columns();
         let decoded = chunks.iter().map(decoded_bytes).fold(0, u64::saturating_add) / rows;
         // Each item of a list takes at least two bytes of text.
         ensure!(

@@ -18,7 +18,8 @@ impl RangeIndex {
     pub(super) fn of(schema: &Schema) -> Option<(String, RangeIndex)> {
         let metadata: Value = serde_json::from_str(schema.metadata().get("pandas")?).ok()?;
         let index = metadata.get("index_columns")?.get(0)?;
-        let (start, step) = (index.get("start")?.as_i64()?, index.get("step")?.as_i64()?);
+        let start = index.get("start")?.as_i64()?;
+        let step = index.get("step")?.as_i64()?;
         Some((index.get("name")?.as_str()?.to_owned(), RangeIndex { start, step }))
     }
 

@@ -48,7 +48,8 @@ pub(crate) struct Footer {
 /// Returns metadata with raw intervals, and with the number of rows that the row groups have. Some
 /// writers leave the file's own total at zero, and the library reads no more rows than that.
 fn corrected(metadata: &ParquetMetaData) -> anyhow::Result<ParquetMetaData> {
-    let (file, groups) = (metadata.file_metadata(), metadata.row_groups());
+    let file = metadata.file_metadata();
+    let groups = metadata.row_groups();
     let mut rows: i64 = 0;
     for group in groups {
         let has_values = group.columns().iter().any(|chunk| chunk.num_values() > 0);
@@ -81,11 +82,12 @@ impl Footer {
             columns: stored.file_metadata().schema_descr().columns().iter(),
             writer: stored.file_metadata().created_by().unwrap_or_default(),
         };
-        let (mut columns, mut fields) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut fields = Vec::new();
         for field in usual.schema().fields() {
             let (field, meaning) = leaves.decode_as(field);
-            let (name, sql_type) =
-                (field.name().clone(), schema::sql_type(field.data_type(), &meaning));
+            let name = field.name().clone();
+            let sql_type = schema::sql_type(field.data_type(), &meaning);
             let exported_type = field.metadata().get(TYPE_KEY).cloned();
             columns.push(ParquetColumn { name, sql_type, exported_type, target: None, meaning });
             fields.push(field);
@@ -99,7 +101,8 @@ impl Footer {
                 given => given > columns.len(),
             };
             if is_wanted {
-                let (sql_type, meaning) = ("bigint".to_owned(), Meaning::Plain);
+                let sql_type = "bigint".to_owned();
+                let meaning = Meaning::Plain;
                 columns.push(ParquetColumn {
                     name,
                     sql_type,
@@ -153,7 +156,8 @@ impl Rows for ParquetRows<'_> {
         record.reset(self.rows_read);
         let has_cut_time = Cell::new(false);
         let formatter = Formatter { has_cut_time: &has_cut_time };
-        let (row, mut bytes) = (self.rows_read, 0);
+        let row = self.rows_read;
+        let mut bytes = 0;
         for (index, ParquetColumn { name, target, meaning, .. }) in
             self.footer.columns.iter().enumerate()
         {
@@ -181,8 +185,8 @@ impl Rows for ParquetRows<'_> {
 
     fn notes(&self) -> Vec<String> {
         let describe = |(index, Tally { count, first_line }): (&usize, &Tally)| {
-            let (name, values) =
-                (shown(&self.footer.columns[*index].name), counted(*count, "value"));
+            let name = shown(&self.footer.columns[*index].name);
+            let values = counted(*count, "value");
             format!("column {name} drops the nanoseconds of {values}, first on row {first_line}")
         };
         self.cut.iter().map(describe).collect()

@@ -94,7 +94,8 @@ impl Leaves<'_> {
             plain => plain,
         };
         let Some(column) = self.columns.next() else { return (data_type.clone(), Meaning::Plain) };
-        let (logical, converted) = (column.logical_type_ref(), column.converted_type());
+        let logical = column.logical_type_ref();
+        let converted = column.converted_type();
         let meaning = match (logical, converted) {
             (Some(LogicalType::Uuid), _) => Meaning::Uuid,
             (_, ConvertedType::JSON) | (Some(LogicalType::Json), _) => Meaning::Json,

@@ -18,7 +18,8 @@ pub(super) fn parse_date(text: &str) -> Option<i32> {
     let mut parts = text.split(['-', ' ']);
     let year: i32 = parts.next()?.parse().ok()?;
     let year = if text.ends_with(" BC") { 1 - year } else { year };
-    let (month, day) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let month = parts.next()?.parse().ok()?;
+    let day = parts.next()?.parse().ok()?;
     Some(NaiveDate::from_ymd_opt(year, month, day)?.num_days_from_ce() - EPOCH_DAY)
 }
 
@@ -58,7 +59,8 @@ pub(super) fn date(days: i32, time: &str) -> Option<String> {
 /// Formats a time of day or a duration.
 pub(super) fn time(micros: i64) -> String {
     let sign = if micros < 0 { "-" } else { "" };
-    let (seconds, fraction) = ((micros / SECOND).abs(), (micros % SECOND).abs());
+    let seconds = (micros / SECOND).abs();
+    let fraction = (micros % SECOND).abs();
     let whole = format!("{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
     if fraction == 0 { whole } else { format!("{whole}.{fraction:06}") }
 }

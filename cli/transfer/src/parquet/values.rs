@@ -241,7 +241,8 @@ impl Formatter<'_> {
     ) -> anyhow::Result<String> {
         if let Some(record) = value.array.as_struct_opt() {
             let field = |index: usize| {
-                let (array, meaning) = (record.column(index), value.meaning.field(index));
+                let array = record.column(index);
+                let meaning = value.meaning.field(index);
                 member(
                     record.fields()[index].name().clone(),
                     Value { array, at: value.at, meaning },

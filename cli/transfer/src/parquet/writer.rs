@@ -29,7 +29,8 @@ pub(crate) struct ParquetWriter<W: Write + Send> {
 
 fn data_type(column: &Column) -> DataType {
     // A numeric's modifier packs its precision and scale, plus four.
-    let (precision, scale) = ((column.modifier - 4) >> 16, (column.modifier - 4) & 0xffff);
+    let precision = (column.modifier - 4) >> 16;
+    let scale = (column.modifier - 4) & 0xffff;
     match column.oid {
         oid::BOOL => DataType::Boolean,
         oid::INT2 => DataType::Int16,

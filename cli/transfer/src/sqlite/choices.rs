@@ -40,7 +40,8 @@ impl Column {
 
     /// Chooses the type that no option names, and prints a note if the values forced it.
     fn settle(&mut self, path: &str, options: &Import) -> anyhow::Result<()> {
-        let (declared, label) = (Type::declared(&self.declaration), shown(path));
+        let declared = Type::declared(&self.declaration);
+        let label = shown(path);
         if self.values.needs_unit(declared) {
             self.time_unit = self.choose_time_unit(path, options)?;
             self.kind = self.values.choose(declared, self.time_unit);
@@ -48,7 +49,8 @@ impl Column {
         if self.time_unit.is_none()
             && let Some(values) = self.values.surprise(declared, self.kind)
         {
-            let (kind, declaration) = (self.kind.name(), shown(&self.declaration));
+            let kind = self.kind.name();
+            let declaration = shown(&self.declaration);
             eprintln!(
                 "note: column {label} is {kind}: it is declared as {declaration} and has {values}"
             );
@@ -63,7 +65,8 @@ impl Column {
                     the case of ASCII"
                 );
             }
-            (self.kind, self.is_ascii_cased) = (Type::NoCase, true);
+            self.kind = Type::NoCase;
+            self.is_ascii_cased = true;
             eprintln!(
                 "note: column {label} is citext, and refuses letters outside ASCII that have a \
                 case, which NOCASE would tell apart; --citext or --text allows them"

@@ -104,7 +104,8 @@ fn interval(shift: &str) -> Option<String> {
 
 /// Translates a format of `strftime`. The result has no character that could end a string.
 fn pattern_of(format: &str) -> Option<String> {
-    let (mut pattern, mut characters) = (String::new(), format.chars());
+    let mut pattern = String::new();
+    let mut characters = format.chars();
     while let Some(character) = characters.next() {
         match character {
             '%' => pattern.push_str(match characters.next()? {

@@ -60,9 +60,12 @@ struct Writer<'a> {
 impl Definition {
     /// Adds to `left_out` what it cannot translate.
     pub(crate) fn of(table: &Table, options: &Import, left_out: &mut Vec<String>) -> Definition {
-        let (label, steps, lost_keys) = (shown(&table.name), Vec::new(), Vec::new());
+        let label = shown(&table.name);
+        let steps = Vec::new();
+        let lost_keys = Vec::new();
         let mut writer = Writer { table, label, options, steps, lost_keys, left_out };
-        let (mut items, mut copied) = (Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut copied = Vec::new();
         for (at, column) in table.columns.iter().enumerate() {
             let (item, is_copied) = writer.column(at, column);
             items.push(item);
@@ -84,9 +87,11 @@ impl Writer<'_> {
 
     /// Returns a column's definition, and whether its values are copied.
     fn column(&mut self, at: usize, column: &Column) -> (String, bool) {
-        let (table, name) = (self.table, quote(&column.name));
+        let table = self.table;
+        let name = quote(&column.name);
         let label = shown(&format!("{}.{}", table.name, column.name));
-        let (mut item, mut is_copied) = (format!("{name} {}", column.kind.name()), true);
+        let mut item = format!("{name} {}", column.kind.name());
+        let mut is_copied = true;
         // Any other primary key has an index.
         let is_rowid = table.key == [at] && !table.indexes.iter().any(|index| index.is_primary);
         if is_rowid {
@@ -98,7 +103,8 @@ impl Writer<'_> {
                 None => self.left_out.push(format!("the automatic values of {label}")),
             }
         } else if column.is_generated {
-            let (mut translator, fragment) = (Translator::new(table), &column.clauses.generation);
+            let mut translator = Translator::new(table);
+            let fragment = &column.clauses.generation;
             let value = fragment.as_ref().and_then(|it| translator.fragment(it)?.to(column.kind));
             match value.filter(|_| translator.is_exact) {
                 Some(value) => {
@@ -164,7 +170,8 @@ impl Writer<'_> {
 
     /// Returns the constraint if the table can be created with it, which avoids a rewrite.
     fn primary_key(&mut self) -> Option<String> {
-        let (table, what) = (self.table, format!("the primary key of {}", self.label));
+        let table = self.table;
+        let what = format!("the primary key of {}", self.label);
         let constraint = format!("PRIMARY KEY ({})", list(key_of(table)));
         if table.key.is_empty() {
             return None;
@@ -225,7 +232,8 @@ impl Writer<'_> {
 
     /// Returns the keys and the predicate of an index. See [`Translator::keeps_spelling`].
     fn index_body(&self, index: &Index, keeps_spelling: bool) -> Option<String> {
-        let (clauses, mut translator) = (index.clauses.as_ref()?, Translator::new(self.table));
+        let clauses = index.clauses.as_ref()?;
+        let mut translator = Translator::new(self.table);
         translator.keeps_spelling = keeps_spelling;
         let mut keys = Vec::new();
         for (at, key) in index.keys.iter().enumerate() {
@@ -291,7 +299,8 @@ pub(crate) fn foreign_keys(
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     for (at, key) in table.foreign_keys.iter().enumerate() {
-        let (name, parent) = (shown(&table.name), shown(&key.parent));
+        let name = shown(&table.name);
+        let parent = shown(&key.parent);
         let what = format!("the foreign key ({}) of {name} to {parent}", key.columns.join(", "));
         let Some(constraint) = reference(table, key, tables) else {
             left_out.push(format!("{what}, whose target is not imported"));
@@ -314,6 +323,7 @@ pub(crate) fn foreign_keys(
 fn reference(table: &Table, key: &ForeignKey, tables: &[Table]) -> Option<String> {
     let (parent, to) = key.target(tables)?;
     let from = key.columns.iter().map(|name| table.column(name)).collect::<Option<Vec<_>>>()?;
-    let (from, to) = (list(from), list(to));
+    let from = list(from);
+    let to = list(to);
     Some(format!("FOREIGN KEY ({from}) REFERENCES {} ({to}) {}", parent.target, key.actions))
 }

@@ -201,8 +201,10 @@ impl<'a> Translator<'a> {
                     Some(escape) => self.translate(escape)?.to_text()?,
                     None => literal(""),
                 };
-                let (text, pattern) = (self.translate(expr)?, self.translate(pattern)?);
-                let (text, pattern) = (ascii_case(&text.to_text()?), pattern.to_text()?);
+                let text = self.translate(expr)?;
+                let pattern = self.translate(pattern)?;
+                let text = ascii_case(&text.to_text()?);
+                let pattern = pattern.to_text()?;
                 format!("{text} {}ILIKE {pattern} ESCAPE {escape}", not(negated))
             }
             _ => return None,
@@ -253,7 +255,8 @@ impl<'a> Translator<'a> {
             And | Or => (vec![self.test(left)?, self.test(right)?], Type::Boolean),
             // In SQLite, this operator binds more tightly than multiplication.
             StringConcat if !matches!(left, Expr::BinaryOp { op, .. } if op != operator) => {
-                let (left, right) = (self.translate(left)?, self.translate(right)?);
+                let left = self.translate(left)?;
+                let right = self.translate(right)?;
                 (vec![left.to_text()?, right.to_text()?], Type::Text)
             }
             Plus | Minus | Multiply | Divide | Modulo => {

@@ -128,10 +128,13 @@ impl Schema {
         let mut entries = entries.map_err(explain)?;
         let only = choose(&entries, options)?;
         entries.retain(|it| only.as_ref().is_none_or(|name| it.table.eq_ignore_ascii_case(name)));
-        let (mut tables, mut left_out, mut names) = (Vec::new(), Vec::new(), NewNames::default());
+        let mut tables = Vec::new();
+        let mut left_out = Vec::new();
+        let mut names = NewNames::default();
         for entry in &entries {
             let Entry { kind, name, sql, .. } = entry;
-            let (name, is_virtual) = (shown(name), kind == "virtual");
+            let name = shown(name);
+            let is_virtual = kind == "virtual";
             if !entry.has_rows() {
                 left_out.push(match kind.as_str() {
                     "shadow" => format!("table {name}, the storage of a virtual table"),
@@ -214,7 +217,8 @@ impl Table {
         options: &Import,
         left_out: &mut Vec<String>,
     ) -> rusqlite::Result<Table> {
-        let (source, is_virtual) = (entry.name.as_str(), entry.kind == "virtual");
+        let source = entry.name.as_str();
+        let is_virtual = entry.kind == "virtual";
         let clauses =
             if is_virtual { Some(TableClauses::default()) } else { TableClauses::of(&entry.sql) };
         let clauses = clauses.unwrap_or_else(|| {
@@ -229,7 +233,9 @@ impl Table {
         if is_virtual && entry.sql.to_ascii_lowercase().contains("using fts") {
             query += " UNION ALL SELECT 'rowid', 'INTEGER', 1, NULL, 0, 1";
         }
-        let (mut names, mut key, mut at) = (NewNames::default(), Vec::new(), 0);
+        let mut names = NewNames::default();
+        let mut key = Vec::new();
+        let mut at = 0;
         let columns = database.select(&query, [source], |row| {
             let source: String = row.get(0)?;
             key.push((row.get::<_, i64>(5)?, at));
@@ -282,7 +288,8 @@ impl Table {
         let declared: Vec<_> =
             self.columns.iter().map(|it| Type::declared(&it.declaration)).collect();
         let mut statement = database.connection.prepare(&self.query())?;
-        let (mut rows, bar) = (statement.raw_query(), progress::bar("checking", None));
+        let mut rows = statement.raw_query();
+        let bar = progress::bar("checking", None);
         while let Some(row) = rows.next()? {
             for (at, column) in self.columns.iter_mut().enumerate() {
                 column.values.add(row.get_ref(at)?, declared[at]);
@@ -338,7 +345,8 @@ fn foreign_keys(database: &Database, table: &str) -> rusqlite::Result<Vec<Foreig
     let mut keys: Vec<ForeignKey> = Vec::new();
     database.select(query, [table], |row| {
         if row.get::<_, i64>(0)? == 0 {
-            let (columns, parent_columns) = (Vec::new(), Vec::new());
+            let columns = Vec::new();
+            let parent_columns = Vec::new();
             keys.push(ForeignKey {
                 parent: row.get(1)?,
                 columns,

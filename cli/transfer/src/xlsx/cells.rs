@@ -46,7 +46,8 @@ fn position(reference: &str) -> Option<(usize, u64)> {
 
 impl<'a> Cells<'a> {
     pub(super) fn open(book: &'a Workbook, tab: &Tab, margin: usize) -> anyhow::Result<Self> {
-        let (xml, found) = (book.package.part(&tab.part)?, Findings::default());
+        let xml = book.package.part(&tab.part)?;
+        let found = Findings::default();
         Ok(Cells { book, xml, margin, first_data_line: u64::MAX, line: 0, found })
     }
 
@@ -117,7 +118,9 @@ impl<'a> Cells<'a> {
 
     /// Returns a cell's value, which is empty if it has none.
     fn read_cell(&mut self, cell: &Element) -> anyhow::Result<(String, Class)> {
-        let (mut value, mut inline, mut has_formula) = (None, None, false);
+        let mut value = None;
+        let mut inline = None;
+        let mut has_formula = false;
         while let Some(element) = self.xml.next_in(cell.depth)? {
             match element.name() {
                 "v" => value = Some(self.xml.text(&element)?),
@@ -178,7 +181,8 @@ impl<'a> Cells<'a> {
 
     pub(super) fn notes(&self) -> Vec<String> {
         const RECALCULATE: &str = "open and save the workbook in a spreadsheet to calculate them";
-        let (found, mut results) = (&self.found, "as the saved result".to_owned());
+        let found = &self.found;
+        let mut results = "as the saved result".to_owned();
         if self.book.is_uncalculated {
             results += &format!(", but the workbook marks its results as outdated; {RECALCULATE}");
         }

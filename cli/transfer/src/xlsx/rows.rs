@@ -39,16 +39,23 @@ impl Sheet {
             }
             None => choose(&book, known)?,
         };
-        let (skip_lines, bar) = (options.skip_lines.unwrap_or(0), progress::bar("opening", None));
-        let (mut cells, mut row) = (Cells::open(&book, &book.tabs[tab], 0)?, Record::default());
-        let (mut margin, mut end, mut last_line, mut bytes) = (usize::MAX, 0, 0, 0);
+        let skip_lines = options.skip_lines.unwrap_or(0);
+        let bar = progress::bar("opening", None);
+        let mut cells = Cells::open(&book, &book.tabs[tab], 0)?;
+        let mut row = Record::default();
+        let mut margin = usize::MAX;
+        let mut end = 0;
+        let mut last_line = 0;
+        let mut bytes = 0;
         while cells.read(&mut row)? {
             // Cells can repeat a shared string, which is compression too.
             bytes += row.bytes() as u64;
             input.limit.check(bytes)?;
             let first = row.fields().position(|field| !field.text.trim().is_empty());
             if let Some(first) = first.filter(|_| row.line > skip_lines) {
-                (margin, end, last_line) = (margin.min(first), end.max(row.used_width()), row.line);
+                margin = margin.min(first);
+                end = end.max(row.used_width());
+                last_line = row.line;
             }
             if row.line.is_multiple_of(progress::STEP_ROWS) {
                 bar.set_position(row.line);
@@ -73,7 +80,9 @@ impl fmt::Display for Sheet {
 
 /// Returns the first rows after `skip_lines` that are not blank.
 fn sample(mut cells: Cells<'_>, skip_lines: u64) -> anyhow::Result<Vec<Record>> {
-    let (mut rows, mut row, mut bytes) = (Vec::new(), Record::default(), 0);
+    let mut rows = Vec::new();
+    let mut row = Record::default();
+    let mut bytes = 0;
     while rows.len() < SAMPLE_ROWS && bytes < SAMPLE_BYTES && cells.read(&mut row)? {
         if row.line > skip_lines && !row.is_blank() {
             bytes += row.bytes() as u64;
@@ -149,7 +158,8 @@ pub(crate) struct SheetRows<'a> {
 impl<'a> SheetRows<'a> {
     pub(crate) fn open(sheet: &'a Sheet, options: &'a Import) -> anyhow::Result<Self> {
         let Sheet { book, tab, margin, last_line, grid } = sheet;
-        let (cells, ahead) = (Cells::open(book, &book.tabs[*tab], *margin)?, Record::default());
+        let cells = Cells::open(book, &book.tabs[*tab], *margin)?;
+        let ahead = Record::default();
         let mut lines = Lines { cells, line: grid.skip_lines, last_line: *last_line, ahead };
         let body = Body::start(grid, options, |record| lines.read(record))?;
         lines.cells.first_data_line = lines.line.saturating_add(1);

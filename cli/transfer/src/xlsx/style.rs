@@ -39,7 +39,8 @@ impl Style {
 
     /// Classifies a format by its section for positive numbers.
     pub(super) fn of_code(code: &str) -> Style {
-        let (mut marks, mut characters) = (String::new(), code.chars());
+        let mut marks = String::new();
+        let mut characters = code.chars();
         while let Some(character) = characters.next() {
             match character {
                 ';' => break,
@@ -105,8 +106,10 @@ impl Style {
             return Some((text.trim_end_matches(" 00:00:00").to_owned(), Class::Unstated));
         }
         let millis = Some((days.abs() * DAY_MILLIS).round()).filter(|it| *it < 1e15)? as u64;
-        let (sign, seconds) = (if days < 0.0 { "-" } else { "" }, millis / 1000);
-        let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+        let sign = if days < 0.0 { "-" } else { "" };
+        let seconds = millis / 1000;
+        let hours = seconds / 3600;
+        let minutes = seconds / 60 % 60;
         let text =
             format!("{sign}{hours:02}:{minutes:02}:{:02}.{:03}", seconds % 60, millis % 1000);
         let is_time = self != Style::Duration && days >= 0.0 && hours < 24;

@@ -39,7 +39,8 @@ impl Package {
         let mut buffer = vec![0; rawzip::RECOMMENDED_BUFFER_SIZE];
         let archive =
             ZipArchive::from_file(File::open(&input.path)?, &mut buffer).context(DAMAGED)?;
-        let (mut entries, mut bytes) = (BTreeMap::new(), 0_u64);
+        let mut entries = BTreeMap::new();
+        let mut bytes = 0_u64;
         let mut directory = archive.entries(&mut buffer);
         while let Some(entry) = directory.next_entry().context(DAMAGED)? {
             // Reading an entry fails as soon as it exceeds the size that it claims.
@@ -83,7 +84,8 @@ impl Package {
         let (directory, file) = part.split_at(part.rfind('/').map_or(0, |at| at + 1));
         let name = format!("{directory}_rels/{file}.rels");
         ensure!(self.entries.contains_key(&name), NOT_XLSX);
-        let (mut xml, mut found) = (self.shared_part(&name)?, Vec::new());
+        let mut xml = self.shared_part(&name)?;
+        let mut found = Vec::new();
         while let Some(element) = xml.next_in(PART)? {
             let Some(target) = element.attribute("Target")? else { continue };
             let kind = element.attribute("Type")?.unwrap_or_default();
@@ -139,7 +141,9 @@ impl Workbook {
         let sheets = related.iter().filter(|it| it.kind == "worksheet");
         let sheets: BTreeMap<_, _> = sheets.map(|it| (it.id.as_str(), &it.part)).collect();
         ensure!(!sheets.is_empty(), NOT_XLSX);
-        let (mut tabs, mut dates, mut is_uncalculated) = (Vec::new(), DateSystem::From1900, false);
+        let mut tabs = Vec::new();
+        let mut dates = DateSystem::From1900;
+        let mut is_uncalculated = false;
         let mut xml = package.shared_part(&main)?;
         while let Some(element) = xml.next_in(PART)? {
             match element.name() {
@@ -163,7 +167,8 @@ impl Workbook {
         let part_of = |kind: &str| related.iter().find(|it| it.kind == kind).map(|it| &it.part);
         let styles = part_of("styles").map(|part| read_styles(package.shared_part(part)?));
         let styles = styles.transpose()?.unwrap_or_default();
-        let (mut strings, mut string_ends) = (String::new(), Vec::new());
+        let mut strings = String::new();
+        let mut string_ends = Vec::new();
         // Some writers refer to this part although they have no use for it and omit it.
         if let Some(part) = part_of("sharedStrings").filter(|part| package.size(part) > 0) {
             let mut xml = package.shared_part(part)?;
@@ -186,7 +191,8 @@ impl Workbook {
 
 /// Returns the style of each cell format.
 fn read_styles(mut xml: Xml<'_>) -> anyhow::Result<Vec<Style>> {
-    let (mut custom, mut ids) = (BTreeMap::new(), Vec::new());
+    let mut custom = BTreeMap::new();
+    let mut ids = Vec::new();
     while let Some(list) = xml.next_in(PART)? {
         // The same elements in other lists belong to named styles and conditional formats.
         if !matches!(list.name(), "numFmts" | "cellXfs") {

@@ -140,7 +140,8 @@ pub(super) fn unescaped(text: &str) -> anyhow::Result<String> {
     if !text.contains("_x") {
         return Ok(text.to_owned());
     }
-    let (mut units, mut rest) = (Vec::<u16>::new(), text);
+    let mut units = Vec::<u16>::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once("_x") {
         units.extend(before.encode_utf16());
         let digits = after.get(..5).and_then(|it| it.strip_suffix('_'));

@@ -21,7 +21,8 @@ pub(super) struct Sizes {
 
 impl Sizes {
     pub(super) fn new(scale: f64) -> Sizes {
-        let (warehouses, share) = (scaled(1, scale), scale.min(1.0));
+        let warehouses = scaled(1, scale);
+        let share = scale.min(1.0);
         Sizes { warehouses, items: scaled(100_000, share), customers: scaled(3_000, share) }
     }
 
@@ -53,19 +54,22 @@ fn name_address_tax(rng: &mut Rng) -> String {
 }
 
 pub(crate) async fn load(db: &mut Connection, scale: f64) -> anyhow::Result<()> {
-    let (sizes, rng) = (Sizes::new(scale), &mut Rng::with_seed(1));
+    let sizes = Sizes::new(scale);
+    let rng = &mut Rng::with_seed(1);
     db.script(include_str!("schema.sql")).await?;
     let item = |i| format!("{i}|{}|{}|{}", text(rng, 14..=24), money(rng, 100), text(rng, 26..=50));
     db.copy("item", (1..=sizes.items).map(item)).await?;
     // Every customer has paid 10.00.
-    let (paid, next_order) = (10 * sizes.customers, sizes.customers + 1);
+    let paid = 10 * sizes.customers;
+    let next_order = sizes.customers + 1;
     let warehouse = |w| format!("{w}|{}|{}", name_address_tax(rng), paid * DISTRICTS);
     db.copy("warehouse", (1..=sizes.warehouses).map(warehouse)).await?;
     for w in 1..=sizes.warehouses {
         let district = |d| format!("{w}|{d}|{}|{paid}|{next_order}", name_address_tax(rng));
         db.copy("district", (1..=DISTRICTS).map(district)).await?;
         let stock = |i| {
-            let (quantity, districts) = (rng.u32(10..=100), text(rng, 240..=240));
+            let quantity = rng.u32(10..=100);
+            let districts = text(rng, 240..=240);
             format!("{w}|{i}|{quantity}|{districts}|0|0|0|{}", text(rng, 26..=50))
         };
         db.copy("stock", (1..=sizes.items).map(stock)).await?;
@@ -85,7 +89,8 @@ async fn load_customers(
     let customers = keys.clone().map(|(d, c)| {
         let last = if c <= sizes.customers / 3 { last_name(c - 1) } else { sizes.random_name(rng) };
         let [first, address, data] = [8..=16, 57..=87, 300..=500].map(|length| text(rng, length));
-        let (credit, discount) = (if rng.u32(..10) == 0 { "BC" } else { "GC" }, rng.u32(..=5_000));
+        let credit = if rng.u32(..10) == 0 { "BC" } else { "GC" };
+        let discount = rng.u32(..=5_000);
         format!("{w}|{d}|{c}|{first}|{last}|{address}|{credit}|0.{discount:04}|-10|10|1|0|{data}")
     });
     db.copy("customer", customers).await?;
@@ -100,19 +105,23 @@ async fn load_orders(
     sizes: Sizes,
     w: u64,
 ) -> anyhow::Result<()> {
-    let (mut orders, mut new_orders, mut lines) = (Vec::new(), Vec::new(), Vec::new());
+    let mut orders = Vec::new();
+    let mut new_orders = Vec::new();
+    let mut lines = Vec::new();
     for d in 1..=DISTRICTS {
         let mut customers: Vec<u64> = (1..=sizes.customers).collect();
         rng.shuffle(&mut customers);
         for (o, c) in (1_u64..).zip(customers) {
-            let (is_new, count) = (o * 10 > sizes.customers * 7, rng.u32(5..=15));
+            let is_new = o * 10 > sizes.customers * 7;
+            let count = rng.u32(5..=15);
             let carrier = if is_new { NULL.into() } else { rng.u32(1..=10).to_string() };
             orders.push(format!("{w}|{d}|{o}|{c}|{LOADED_AT}|{carrier}|{count}|t"));
             new_orders.extend(is_new.then(|| format!("{w}|{d}|{o}")));
             for number in 1..=count {
                 let (date, amount) =
                     if is_new { (NULL, money(rng, 9_999)) } else { (LOADED_AT, "0".into()) };
-                let (item, info) = (rng.u64(1..=sizes.items), text(rng, 24..=24));
+                let item = rng.u64(1..=sizes.items);
+                let info = text(rng, 24..=24);
                 lines.push(format!("{w}|{d}|{o}|{number}|{item}|{w}|{date}|5|{amount}|{info}"));
             }
         }

@@ -12,8 +12,10 @@ pub(crate) async fn operation(
     rng: &mut Rng,
     scale: f64,
 ) -> anyhow::Result<&'static str> {
-    let (sizes, choice) = (Sizes::new(scale), rng.u32(..100));
-    let (w, d) = (rng.u64(1..=sizes.warehouses), rng.u64(1..=DISTRICTS));
+    let sizes = Sizes::new(scale);
+    let choice = rng.u32(..100);
+    let w = rng.u64(1..=sizes.warehouses);
+    let d = rng.u64(1..=DISTRICTS);
     db.query(if choice < 92 { "BEGIN" } else { "BEGIN READ ONLY" }).await?;
     let mut terminal = Terminal { db: &mut *db, rng, sizes, w, d };
     let name = match choice {
@@ -64,7 +66,8 @@ impl Terminal<'_> {
     /// Returns false for the 1% of orders that name an unknown item and must roll back.
     async fn new_order(&mut self) -> anyhow::Result<bool> {
         let Terminal { w, d, sizes, .. } = *self;
-        let (c, count) = (non_uniform(self.rng, 1_023, sizes.customers), self.rng.usize(5..=15));
+        let c = non_uniform(self.rng, 1_023, sizes.customers);
+        let count = self.rng.usize(5..=15);
         let mut lines: Vec<(u64, u64)> = (0..count)
             .map(|_| (non_uniform(self.rng, 8_191, sizes.items), self.warehouse(1)))
             .collect();
@@ -85,7 +88,8 @@ impl Terminal<'_> {
         self.db.execute(sql, &[&w, &d, &o, &c, &count, &is_local]).await?;
         self.db.execute("INSERT INTO new_order VALUES ($1, $2, $3)", &[&w, &d, &o]).await?;
         for (number, (item, from)) in (1_u32..).zip(lines) {
-            let (quantity, remote) = (self.rng.u32(1..=10), u8::from(from != w));
+            let quantity = self.rng.u32(1..=10);
+            let remote = u8::from(from != w);
             let sql = "SELECT i_price * $2, i_name, i_data FROM item WHERE i_id = $1";
             let Some(amount) = first(self.db.execute(sql, &[&item, &quantity]).await?) else {
                 return Ok(false);
@@ -105,7 +109,8 @@ impl Terminal<'_> {
 
     async fn payment(&mut self) -> anyhow::Result<()> {
         let Terminal { w, d, .. } = *self;
-        let (amount, c_w) = (money(self.rng, 5_000), self.warehouse(15));
+        let amount = money(self.rng, 5_000);
+        let c_w = self.warehouse(15);
         let c_d = if c_w == w { d } else { self.rng.u64(1..=DISTRICTS) };
         let sql = "UPDATE warehouse SET w_ytd = w_ytd + $2 WHERE w_id = $1
             RETURNING w_name, w_address";
@@ -127,7 +132,8 @@ impl Terminal<'_> {
     }
 
     async fn delivery(&mut self) -> anyhow::Result<()> {
-        let (w, carrier) = (self.w, self.rng.u32(1..=10));
+        let w = self.w;
+        let carrier = self.rng.u32(1..=10);
         for d in 1..=DISTRICTS {
             let sql = "SELECT no_o_id FROM new_order WHERE no_w_id = $1 AND no_d_id = $2
                 ORDER BY no_o_id LIMIT 1 FOR UPDATE";
@@ -164,7 +170,9 @@ impl Terminal<'_> {
     }
 
     async fn stock_level(&mut self) -> anyhow::Result<()> {
-        let (w, d, threshold) = (self.w, self.d, self.rng.u32(10..=20));
+        let w = self.w;
+        let d = self.d;
+        let threshold = self.rng.u32(10..=20);
         let sql = "SELECT d_next_o_id FROM district WHERE d_w_id = $1 AND d_id = $2";
         let next: u64 = self.db.value(sql, &[&w, &d]).await?;
         let sql = "SELECT count(DISTINCT s_i_id) FROM order_line, stock

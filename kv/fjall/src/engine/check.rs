@@ -42,8 +42,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Returns a table's size, and whether it is exactly as fjall wrote it.
 fn verify(table: &Table) -> io::Result<(u64, bool)> {
-    let (mut file, mut hasher) = (File::open(&*table.path)?, Xxh3Default::new());
-    let (mut buffer, mut size) = (vec![0; 256 << 10], 0);
+    let mut file = File::open(&*table.path)?;
+    let mut hasher = Xxh3Default::new();
+    let mut buffer = vec![0; 256 << 10];
+    let mut size = 0;
     loop {
         match file.read(&mut buffer)? {
             0 => return Ok((size, hasher.digest128() == table.checksum().into_u128())),
@@ -83,7 +85,8 @@ impl FjallEngine {
         let metadata = Bytes::from_static(&[Space::Store as u8])
             ..Bytes::from_static(&[Space::RangeLocal as u8]);
         // Only a point read uses the filters. One of an absent key asks every table.
-        let (view, mut seen) = (self.snapshot(), 0_usize);
+        let view = self.snapshot();
+        let mut seen = 0_usize;
         let mut probes = vec![vec![Space::Store as u8, b'~', b'?']];
         let visited = view.visit(metadata, false, &mut |key: &[u8], _: &[u8]| {
             probes.extend(seen.is_multiple_of(KEYS_PER_PROBE).then(|| key.to_vec()));
@@ -136,7 +139,8 @@ impl FjallEngine {
         let _turn = lock(&self.repairs.turn);
         let tail = lock(&self.repairs.tails).get(&table.id()).cloned();
         let repair = Repair::of(table, tail.as_deref())?;
-        let (corrected, discarded) = (repair.corrected.len(), repair.discarded.len());
+        let corrected = repair.corrected.len();
+        let discarded = repair.discarded.len();
         if corrected > 0 {
             repair.write(&table.path, repair.corrected.iter())?;
         }
@@ -146,7 +150,8 @@ impl FjallEngine {
         if corrected + discarded > 0 || repair.is_unrepaired {
             let file = shown(&table.path);
             let what = format!("{file}: {corrected} blocks corrected, {discarded} discarded");
-            (check.damage, check.is_unrepaired) = (Some(what), repair.is_unrepaired);
+            check.damage = Some(what);
+            check.is_unrepaired = repair.is_unrepaired;
             self.suspects.repaired();
         }
         Ok(check)

@@ -27,7 +27,8 @@ impl RaftEngineLog {
     pub(super) fn check_files(&self) -> Result<LogCheck, LogError> {
         // Without a purge, no file is deleted.
         let _purging = self.shrink_policy.lock().expect("no purge follows a panic");
-        let (dir, mut check) = (Path::new(self.engine.path()), LogCheck::default());
+        let dir = Path::new(self.engine.path());
+        let mut check = LogCheck::default();
         for (queue, log_queue, extension) in QUEUES {
             let synced = Synced::read(dir, queue).unwrap_or_default();
             let (first, active) = self.engine.file_span(log_queue);

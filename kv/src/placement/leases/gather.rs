@@ -44,7 +44,8 @@ pub(super) struct Groups {
 
 impl Groups {
     pub(super) fn new(groups: &[Group], by_node: &CandidateIndex) -> Groups {
-        let (mut members, mut all) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut all = Vec::new();
         for group in groups {
             members.extend(group.ranges.iter().map(|range| (*range, all.len())));
             let gateway = group.gateway.and_then(|node| by_node.find(node));

@@ -102,7 +102,8 @@ impl Kind for Batch {
                         damaged("copy from an unknown space", state.descriptor.id())
                     })?;
                     let from = keys::transient_engine_key(space, &op.key, &[]);
-                    let (len, checksum) = (copied.len as usize, copied.checksum);
+                    let len = copied.len as usize;
+                    let checksum = copied.checksum;
                     batch.put_copy(key, prefix, CopySource { key: from, len, checksum });
                 }
                 (None, _) => batch.delete(key),

@@ -65,7 +65,8 @@ impl Kind for Split {
         let size = state.applied.size;
         right.applied.size = size.half();
         state.applied.size = size - size.half();
-        (right.applied.is_counted, state.applied.is_counted) = (false, false);
+        right.applied.is_counted = false;
+        state.applied.is_counted = false;
         right.save(batch);
         let RangeDescriptor { start, end, .. } = &right.descriptor;
         right.spans = Arc::new(state.spans.within(start, end));

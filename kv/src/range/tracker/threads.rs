@@ -33,7 +33,8 @@ fn concurrently<T: Send + 'static, F: FnOnce(Arc<Tracker>) -> T + Send + 'static
 #[test]
 fn no_slot_is_open_after_a_revoked_lease_has_drained() {
     explore(SCHEDULES, || {
-        let (tracker, is_drained) = (Arc::default(), Arc::new(AtomicBool::default()));
+        let tracker = Arc::default();
+        let is_drained = Arc::new(AtomicBool::default());
         let requests = [None, Some(ts(5))].map(|write_ts| {
             let is_drained = is_drained.clone();
             concurrently(&tracker, move |tracker| {
@@ -71,7 +72,8 @@ fn the_closed_timestamp_stays_below_every_open_writer() {
 #[test]
 fn a_writer_that_races_a_cohort_writes_above_what_the_cohort_closed_for_it() {
     explore(SCHEDULES, || {
-        let (tracker, cohort) = (Arc::default(), Arc::new(Cohort::default()));
+        let tracker = Arc::default();
+        let cohort = Arc::new(Cohort::default());
         let writer = concurrently(&tracker, |tracker| tracker.enter(LEASE, Some(ts(1))).unwrap());
         let has_joined = tracker.join(&cohort, RANGE, LEASE);
         let is_closed = |target: &u64| {
@@ -87,7 +89,8 @@ fn a_writer_that_races_a_cohort_writes_above_what_the_cohort_closed_for_it() {
 #[test]
 fn a_lease_does_not_shrink_while_its_range_leaves_a_cohort() {
     explore(SCHEDULES, || {
-        let (tracker, cohort) = (Arc::new(Tracker::default()), Arc::new(Cohort::default()));
+        let tracker = Arc::new(Tracker::default());
+        let cohort = Arc::new(Cohort::default());
         assert!(tracker.join(&cohort, RANGE, LEASE));
         cohort.last_until(ts(10));
         let reader = concurrently(&tracker, |tracker| [(); 4].map(|()| tracker.lasts()));
@@ -102,7 +105,8 @@ fn a_lease_does_not_shrink_while_its_range_leaves_a_cohort() {
 #[test]
 fn a_cohort_does_not_extend_a_lease_that_was_revoked_while_it_joined() {
     explore(SCHEDULES, || {
-        let (tracker, cohort) = (Arc::default(), Arc::new(Cohort::default()));
+        let tracker = Arc::default();
+        let cohort = Arc::new(Cohort::default());
         let revoker = concurrently(&tracker, |tracker| tracker.revoke(LEASE));
         tracker.join(&cohort, RANGE, LEASE);
         assert!(revoker());

@@ -73,7 +73,8 @@ impl Assessment {
 
     /// What prevents stopping `node` in a cluster of `members` nodes.
     fn obstacles_to_stop(&self, node: NodeId, members: usize) -> Obstacles {
-        let (mut waiting, mut warnings) = (Findings::default(), Findings::default());
+        let mut waiting = Findings::default();
+        let mut warnings = Findings::default();
         for range in &self.ranges {
             if range.has_quorum(|voter| voter != node && self.problem(range, voter).is_none()) {
                 continue;
@@ -119,7 +120,8 @@ impl Findings {
 
 /// What prevents stopping this node. Once it drains, that includes the leases it still holds.
 pub(in crate::service) async fn check_stop(env: &Env, store: &StoreHandle) -> Obstacles {
-    let (node, local) = (store.node(), local_voters(store));
+    let node = store.node();
+    let local = local_voters(store);
     let known = local.iter().map(|range| range.range_id).collect();
     let assessment = Assessment::take(env, store, node, known).await;
     let mut obstacles = assessment.obstacles_to_stop(node, member_count(store));
@@ -143,16 +145,19 @@ pub(in crate::service) async fn check_removal(
     store: &StoreHandle,
     node: NodeId,
 ) -> Obstacles {
-    let (shared, nodes) = (store.shared(), store.nodes());
-    let (directory, rules, base) =
-        (shared.directory(), shared.zone_configs(), shared.default_zone_config());
+    let shared = store.shared();
+    let nodes = store.nodes();
+    let directory = shared.directory();
+    let rules = shared.zone_configs();
+    let base = shared.default_zone_config();
     let ranges: Vec<_> = directory
         .from(&[])
         .filter(|range| range.replicas.iter().any(|replica| replica.node() == node))
         .collect();
     let known = ranges.iter().map(|range| range.range_id).collect();
     let assessment = Assessment::take(env, store, node, known).await;
-    let (mut waiting, mut blocking) = (Findings::default(), Findings::default());
+    let mut waiting = Findings::default();
+    let mut blocking = Findings::default();
     for range in &assessment.ranges {
         for problem in assessment.problems(range, node) {
             waiting.add(format!("{problem}, which affects"), range.range());

@@ -196,7 +196,8 @@ impl State {
 
     /// Keeps the oldest unmet target of each range in which its leader still counts on this node.
     fn update_targets(&mut self, store: &StoreHandle, answers: &Answers, now: Duration) {
-        let (shared, before) = (store.shared(), std::mem::take(&mut self.targets));
+        let shared = store.shared();
+        let before = std::mem::take(&mut self.targets);
         let leaders = answers.values().flat_map(|answer| &answer.replicas);
         for leader in leaders.filter(|leader| leader.has_voter(store.node())) {
             let range = leader.range();
@@ -212,7 +213,8 @@ impl State {
     /// Decides whether the node is ready, and returns the reason if it is not.
     fn readiness(&mut self, cannot_compare: Option<String>, now: Duration) -> Option<String> {
         if cannot_compare.is_some() {
-            (self.is_ready, self.compared_since) = (false, None);
+            self.is_ready = false;
+            self.compared_since = None;
             return cannot_compare;
         }
         let compared_for = now.saturating_sub(*self.compared_since.get_or_insert(now));

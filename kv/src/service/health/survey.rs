@@ -67,7 +67,8 @@ pub(in crate::service) fn progress(
     selected.extend(&named);
     selected.sort_unstable();
     selected.dedup();
-    let (rules, base) = (shared.zone_configs(), shared.default_zone_config());
+    let rules = shared.zone_configs();
+    let base = shared.default_zone_config();
     let describe = |id: RangeId| {
         let published = shared.published(id)?;
         let range = &published.descriptor;

@@ -51,7 +51,8 @@ impl Dispatcher {
 
     /// Applies or queues the work of a turn. An error stops the store, which the next turn sees.
     pub(crate) fn send(&mut self, all: Vec<Work>) {
-        let (mut small, mut bytes) = (SmallVec::new(), 0);
+        let mut small = SmallVec::new();
+        let mut bytes = 0;
         for work in all {
             let is_next = |task: &ApplyTask| self.lazy.iter().all(|it| it.range != task.range);
             match work {

@@ -150,7 +150,9 @@ impl Applier {
     /// Begins to install a snapshot, now that everything before it is applied.
     pub(super) fn install(&mut self, staged: Staged) -> Result<(), EngineError> {
         let Staged { range, replica, from, mut note, answer } = staged;
-        let (descriptor, index, term) = (note.descriptor.clone(), note.index, note.term);
+        let descriptor = note.descriptor.clone();
+        let index = note.index;
+        let term = note.term;
         let head = SnapshotHead { descriptor, index, term, large_bytes: 0, from: from.0 };
         // A split may have been applied since it was staged.
         let old = match self.check_snapshot(&head, replica) {
@@ -216,7 +218,8 @@ impl Applier {
         if let Some(lease) = own.cloned() {
             // A transferred lease's start comes from another node's clock.
             let _ = self.env.clock.update(lease.start_ts());
-            let (summary, previous_start) = (None, lease.start_ts());
+            let summary = None;
+            let previous_start = lease.start_ts();
             let event = RangeEvent::LeaseAcquired {
                 descriptor,
                 lease,

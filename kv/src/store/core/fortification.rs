@@ -134,7 +134,8 @@ pub(super) struct MessageSummary {
 
 impl MessageSummary {
     pub(super) fn of(message: &RaftMessage) -> MessageSummary {
-        let (is_unasked, is_candidates) = (!message.is_answer(), message.is_candidates());
+        let is_unasked = !message.is_answer();
+        let is_candidates = message.is_candidates();
         let led_in = match is_candidates {
             true => message.log_term,
             false if is_unasked => message.term,
@@ -327,7 +328,8 @@ impl Core {
         now: Timestamp,
         state: &Published,
     ) -> bool {
-        let (tick, lasts) = (self.ticks, state.tracker.lasts());
+        let tick = self.ticks;
+        let lasts = state.tracker.lasts();
         let due = lasts.saturating_sub(self.support_renewal_margin());
         let calls = |replica: &&mut Replica| replica.fortifications.fortified().is_some();
         let Some(replica) = self.replicas.get_mut(&range).filter(calls) else { return false };
@@ -457,7 +459,8 @@ impl Core {
     /// Updates fortification state after the group has processed a message.
     pub(super) fn consider_fortifying(&mut self, range: RangeId, summary: &MessageSummary) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
-        let (group, fortifications) = (&mut replica.group, &mut replica.fortifications);
+        let group = &mut replica.group;
+        let fortifications = &mut replica.fortifications;
         // Remember the promises that voters report, since a new lease must start after all of them
         // (STORE-LIVENESS-2).
         if !summary.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
@@ -541,8 +544,8 @@ impl Core {
             // A quiesced leader's silence is not a failure.
             replica.peers.mark_live(leader, self.ticks);
         }
-        (fortifications.promised, fortifications.plain_in) =
-            (fortifications.promised.max(until), self.ticks);
+        fortifications.promised = fortifications.promised.max(until);
+        fortifications.plain_in = self.ticks;
         self.wake(range);
     }
 

@@ -161,7 +161,8 @@ impl Core {
     /// Destroys the replica if the leaseholder's descriptor `now` proves its removal
     /// (REMOVAL-1).
     pub(super) fn end_removed(&mut self, now: &RangeDescriptor) -> Result<(), LogError> {
-        let (range, store) = (now.id(), self.own.store);
+        let range = now.id();
+        let store = self.own.store;
         // Recovery may need this log to replay a split that is not yet durable
         // (REMOVAL-5).
         let owes_split =

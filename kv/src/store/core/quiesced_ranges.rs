@@ -123,7 +123,8 @@ impl QuiescedRanges {
             parties.cohort.last_until(parties.lasts);
             !parties.is_back && *soon <= parties.cohort.lasts()
         });
-        let (mut revoked, mut due) = (Vec::new(), Vec::new());
+        let mut revoked = Vec::new();
+        let mut due = Vec::new();
         for range in &self.single {
             let (quiesced_range, supporter_set) = &self.all[range];
             let SupportedRanges { lasts, is_back, .. } = self.pacts[supporter_set];

@@ -57,7 +57,8 @@ impl Refills {
     /// turn holds back may be the cause, and each further snapshot would extend the turn.
     pub(super) fn refused(&mut self, range: RangeId, ticks: u64) {
         if self.holds(range) {
-            (self.turn, self.until) = (None, ticks + PAUSE_TICKS);
+            self.turn = None;
+            self.until = ticks + PAUSE_TICKS;
         }
     }
 
@@ -108,7 +109,8 @@ impl Core {
             return;
         };
         self.refills.turn = Some(Turn { range, from: replica.group.hard_state().commit });
-        (self.refills.last, self.refills.until) = (Some(range), self.ticks + REFILL_TIMEOUT_TICKS);
+        self.refills.last = Some(range);
+        self.refills.until = self.ticks + REFILL_TIMEOUT_TICKS;
         if let Some(leader) = replica.group.leader() {
             // The leader may be quiesced.
             replica.group.acknowledge(leader);

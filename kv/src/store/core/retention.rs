@@ -120,7 +120,8 @@ impl Core {
 
     /// Compares the logs with their budget (TRUNCATION-7).
     pub(super) fn measure_logs(&mut self) {
-        let (mut used, mut long) = (0, Vec::new());
+        let mut used = 0;
+        let mut long = Vec::new();
         for (range, replica) in &self.replicas {
             let bytes = replica.excess_log_bytes(&self.config);
             used += bytes;

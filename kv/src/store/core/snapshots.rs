@@ -27,7 +27,8 @@ pub(super) struct Reset {
 impl Core {
     /// Schedules a snapshot that Raft requested for a follower.
     pub(super) fn order_snapshot(&mut self, range: RangeId, message: &RaftMessage) {
-        let (from, to) = (ReplicaId(message.from), ReplicaId(message.to));
+        let from = ReplicaId(message.from);
+        let to = ReplicaId(message.to);
         if !self.start_snapshot(range, (from, to), message.index) {
             self.refused.push((range, to));
             // The gate stays open during a large snapshot, so Raft would ask again at each append.
@@ -186,7 +187,8 @@ impl Core {
         }
         reset.is_written = true;
         let state = &reset.installed.state;
-        let (index, term) = (state.applied_index, state.applied_term);
+        let index = state.applied_index;
+        let term = state.applied_term;
         // Later entries may be acknowledged (DAMAGE-4).
         let has_entry = match self.log.term(range, index) {
             Err(LogError::NoEntry { .. }) => false,

@@ -140,7 +140,8 @@ impl Core {
         if message.to < floor.max(1) || is_full || is_coming {
             return Ok(false);
         }
-        let (log, recent) = (self.log.clone(), self.recent.clone());
+        let log = self.log.clone();
+        let recent = self.recent.clone();
         let storage = GroupStorage::uninitialised(log, range, recent)?;
         let id = ReplicaId(message.to);
         let group = Group::new(range, id, storage, 0, self.env.rng.clone())?;
@@ -219,7 +220,8 @@ impl Core {
         let replica = self.replicas.get(&range)?;
         let has = if replica.state.is_some() { "" } else { " without data" };
         let is_installing = if replica.is_installing { ", installing" } else { "" };
-        let (id, term) = (replica.group.id(), replica.group.term());
+        let id = replica.group.id();
+        let term = replica.group.term();
         Some(format!("{id}{has}, term {term}{is_installing}"))
     }
 }

@@ -71,9 +71,11 @@ impl StoreHandle {
             let size = |batch: &WriteBatch| batch.bytes() + OP_OVERHEAD * batch.ops.len();
             pause(parts.iter().map(|part| size(&part.batch)).sum(), rate)
         });
-        let (mut prepared, mut writes) = (Parts::new(), Parts::new());
+        let mut prepared = Parts::new();
+        let mut writes = Parts::new();
         for JointPart { eval, batch, write_ts, callbacks } in parts {
-            let (range, callbacks) = (eval.descriptor.id(), Some(callbacks));
+            let range = eval.descriptor.id();
+            let callbacks = Some(callbacks);
             let command = match batch_command(&self.env, &eval, batch, write_ts) {
                 Ok(command) => Box::new(command),
                 Err(why) => return Box::pin(std::future::ready(Err(self.rejected(range, why)))),
@@ -130,7 +132,8 @@ impl StoreHandle {
         let callbacks = parts[0].callbacks.as_deref();
         let urgency = callbacks.map_or(Urgency::Immediate, ProposalCallbacks::urgency);
         let is_contended = callbacks.is_some_and(ProposalCallbacks::is_contended);
-        let (mut proposals, mut results) = (Parts::new(), Parts::new());
+        let mut proposals = Parts::new();
+        let mut results = Parts::new();
         for Prepared { range, command, slot, callbacks, queued } in parts {
             let span = command.kind.as_ref().and_then(CommandKind::span);
             let (waiter, result) = Waiter::new(callbacks);
@@ -138,7 +141,8 @@ impl StoreHandle {
             results.push(result);
         }
         // Keep the span to report its new ranges if the command races with a split.
-        let (span, mut result) = (proposals[0].span.clone(), results.swap_remove(0));
+        let span = proposals[0].span.clone();
+        let mut result = results.swap_remove(0);
         place.send(match results.is_empty() {
             true => Input::Propose(proposals.remove(0)),
             false => Input::ProposeJointly(proposals.into_vec()),

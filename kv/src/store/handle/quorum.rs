@@ -16,9 +16,11 @@ impl Drop for RemoteRound {
 impl StoreHandle {
     /// Begins a round. It leaves the region unless the range's live voters there are a majority.
     pub(super) fn remote_round(&self, range: RangeId) -> Option<RemoteRound> {
-        let (regions, trip) = (&self.env.regions, Trip::begin());
+        let regions = &self.env.regions;
+        let trip = Trip::begin();
         trip.so_far()?;
-        let (published, now) = (self.shared.published(range)?, self.env.clock.monotonic());
+        let published = self.shared.published(range)?;
+        let now = self.env.clock.monotonic();
         let is_silent = |node| regions.distances().is_some_and(|it| it.is_silent(node, now));
         let is_near = |node: &NodeId| !regions.is_remote(*node) && !is_silent(*node);
         let voters = published.descriptor.voters().map(|voter| voter.node());

@@ -20,7 +20,8 @@ impl StoreHandle {
         if !self.shared.is_slow() {
             return None;
         }
-        let (now, offset) = (self.env.clock.now(), self.env.clock.max_offset());
+        let now = self.env.clock.now();
+        let offset = self.env.clock.max_offset();
         let supports = self.shared.supports();
         let nodes: Vec<_> = supports.neighbours().iter().copied().chain([self.node()]).collect();
         // The promise ends by the durable clock bound, which a restart awaits (CLOCK-BOUND-2).
@@ -45,7 +46,8 @@ impl StoreHandle {
 
     /// Like [`Self::abstains`], but includes what the node may have promised before a restart.
     pub(in crate::store) fn may_abstain(&self) -> bool {
-        let (clock, now) = (&self.env.clock, self.env.clock.now());
+        let clock = &self.env.clock;
+        let now = self.env.clock.now();
         self.abstains(now) || now < clock.restart_bound()
     }
 }
@@ -67,7 +69,8 @@ pub(in crate::store) fn collect_abstentions(env: &Env, shared: &SharedRef) {
     slow.extend(listed.map(|node| node.id()).filter(|node| *node != env.node_id));
     for node in slow {
         let call = env.transport.call(node, RpcRequest { body: Some(RequestBody::Horizon(())) });
-        let (clock, shared) = (env.clock.clone(), shared.clone());
+        let clock = env.clock.clone();
+        let shared = shared.clone();
         let collect = async move {
             let answer = clock.timeout(super::RECENT, call).await.and_then(Result::ok);
             if let Some(ResponseBody::Horizon(report)) = answer.and_then(|answer| answer.body)

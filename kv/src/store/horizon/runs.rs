@@ -23,7 +23,8 @@ pub(super) fn unpack(runs: &[u64]) -> Option<Vec<u64>> {
             nodes.push(number / 2);
             continue;
         }
-        let (last, count) = (*nodes.last()?, number / 2);
+        let last = *nodes.last()?;
+        let count = number / 2;
         if count > MAX_NODES.saturating_sub(nodes.len()) as u64 {
             return None;
         }

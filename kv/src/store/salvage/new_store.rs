@@ -30,10 +30,12 @@ impl<'a> NewStore<'a> {
         let meta = &initial[0];
         let pieces = survey.pieces.iter().map(|p| (&p.span, p.kept_until_ms, p.gc_threshold));
         let missing = survey.missing.iter().map(|span| (span, 0, Timestamp::ZERO));
-        let (mut ranges, mut directory) = (BTreeMap::new(), vec![meta.clone()]);
+        let mut ranges = BTreeMap::new();
+        let mut directory = vec![meta.clone()];
         let mut next_id = FIRST_ALLOCATED_ID;
         for (span, kept_until_ms, gc_threshold) in pieces.chain(missing) {
-            let (start, end) = (span.start.clone(), span.end.clone());
+            let start = span.start.clone();
+            let end = span.end.clone();
             let fixed = initial.iter().find(|range| range.start == start);
             let range_id = fixed.map_or(next_id, |range| range.range_id);
             next_id += u64::from(fixed.is_none());

@@ -38,7 +38,8 @@ impl RangeLog {
             true => log.term(range, group.last_index)?,
             false => group.truncated.1,
         };
-        let (last, is_outdated) = ((term, group.last_index), store.is_outdated);
+        let last = (term, group.last_index);
+        let is_outdated = store.is_outdated;
         Ok(Some(RangeLog {
             log: log.clone(),
             store: store.ident.store(),
@@ -50,7 +51,8 @@ impl RangeLog {
 
     /// Whether the log has entries that follow `state`.
     fn continues(&self, state: &RangeState) -> bool {
-        let (range, applied) = (state.descriptor.id(), &state.applied);
+        let range = state.descriptor.id();
+        let applied = &state.applied;
         self.last.1 > applied.index
             && self.log.term(range, applied.index).ok() == Some(applied.term)
     }
@@ -126,7 +128,8 @@ fn can_elect(
         return Ok(false);
     }
     // Apply to a copy, to find each configuration and merge without changing the store.
-    let (range, mut state) = (state.descriptor.id(), state.clone());
+    let range = state.descriptor.id();
+    let mut state = state.clone();
     while state.applied.index < leader.last.1 {
         let next = state.applied.index + 1;
         for entry in leader.log.entries(range, next, leader.last.1 + 1, REPLAY_BYTES)? {
@@ -182,7 +185,8 @@ fn apply(
                 store.replicas.insert(right.descriptor.id(), *right);
             }
             if let Some(taken) = effects.taken {
-                let (id, is_whole) = (taken.right.id(), can_absorb(store, &taken));
+                let id = taken.right.id();
+                let is_whole = can_absorb(store, &taken);
                 let right = store.replicas.remove(&id).filter(|_| is_whole).ok_or_else(|| {
                     EngineError::Corrupt(format!("{range} cannot merge incomplete {id}"))
                 })?;

@@ -78,7 +78,8 @@ impl Survivor {
         let known = ident.into_iter().chain(read_ident(&*engine)?);
         let ident = known.max_by_key(StoreIdent::newest_version);
         let ident = ident.ok_or(OpenError::Empty)?;
-        let (view, mut replicas) = (engine.snapshot(), BTreeMap::new());
+        let view = engine.snapshot();
+        let mut replicas = BTreeMap::new();
         let mut lost = SpanSet::default();
         for range in initial_ranges(&[NodeId(ident.node_id)]) {
             if range.id() != META_RANGE {
@@ -115,7 +116,8 @@ impl Survivor {
             Err(error @ LogError::Full(_)) => return Err(error.into()),
             log => log,
         };
-        let (view, mut replicas) = (engine.snapshot(), BTreeMap::new());
+        let view = engine.snapshot();
+        let mut replicas = BTreeMap::new();
         for state in RangeState::load_all(&*view)? {
             let range = state.descriptor.id();
             // A removed replica may be partly deleted (REMOVAL-2).
@@ -187,7 +189,8 @@ impl Survivor {
 /// Repairs all files, and returns the spans that the store has lost now or earlier, or `None` if
 /// they include its own records.
 fn find_lost(engine: &dyn Engine) -> Result<Option<SpanSet>, EngineError> {
-    let (mut lost, mut below) = (SpanSet::default(), u64::MAX);
+    let mut lost = SpanSet::default();
+    let mut below = u64::MAX;
     while let Some(file) = engine.check_file(FileChoice::Below(below), &mut |blocks| {
         blocks.iter().for_each(|block| damage::add_block(&mut lost, block));
         // A working copy is never opened again, so it needs no record.

@@ -105,7 +105,8 @@ impl ClosedTsReceiver {
             }
         }
         // Advance the timestamp last, so that the ranges withdrawn above keep the previous one.
-        (known.number, known.through) = (number, Timestamp::from_raw(news.closed_ts));
+        known.number = number;
+        known.through = Timestamp::from_raw(news.closed_ts);
         true
     }
 }

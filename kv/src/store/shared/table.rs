@@ -165,7 +165,8 @@ impl Table {
         if let Some((old, new)) = old.zip(new) {
             self.entries_applied += new.applied_index.saturating_sub(old.applied_index);
         }
-        let (old, new) = (holder(old), holder(new));
+        let old = holder(old);
+        let new = holder(new);
         if old != new {
             self.lease_changes += u64::from(old.is_some() && new.is_some());
             old.into_iter().for_each(|old| *self.leases.entry(old).or_insert(1) -= 1);

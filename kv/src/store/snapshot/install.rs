@@ -45,7 +45,8 @@ pub(crate) fn wipe(engine: &dyn Engine, span: &mut Range<Bytes>) -> Result<bool,
         found = keys.collect::<Result<_, EngineError>>()?;
         Ok(())
     })?;
-    let (is_full, last) = (found.len() == WIPED_MAX, found.last().cloned());
+    let is_full = found.len() == WIPED_MAX;
+    let last = found.last().cloned();
     let mut batch = EngineBatch::default();
     found.into_iter().for_each(|key| batch.delete(key));
     engine.apply(batch)?;
@@ -136,10 +137,12 @@ impl Install {
     /// Reads staged parts into one batch, up to and including the first that is not full.
     fn next_parts(&mut self, engine: &dyn Engine) -> Result<EngineBatch, EngineError> {
         let range = self.note.descriptor.id();
-        let (mut batch, mut bytes) = (EngineBatch::default(), 0);
+        let mut batch = EngineBatch::default();
+        let mut bytes = 0;
         batch.mark_bulk_load();
         while self.next_part < self.note.parts && bytes < INGESTED_BYTES {
-            let (key, mut part) = (part_key(range, self.next_part), None);
+            let key = part_key(range, self.next_part);
+            let mut part = None;
             engine.read_through(&mut |view| view.get(&key).map(|found| part = found))?;
             let len = part.as_ref().map_or(0, Bytes::len);
             let entries = part.and_then(snapshot::entries).ok_or_else(|| {

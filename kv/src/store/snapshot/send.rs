@@ -59,7 +59,8 @@ async fn run_slot(sender: &Sender, is_large: bool) {
     let shared = &sender.shared;
     loop {
         let order = shared.snapshot_order(is_large).await;
-        let (range, to) = (order.range, order.to);
+        let range = order.range;
+        let to = order.to;
         let sent = match send(sender, &order).await {
             Ok(bytes) => {
                 tracing::info!(%range, replica = %to, bytes, "a snapshot was sent");
@@ -104,7 +105,9 @@ impl OutgoingSnapshot {
         });
         let Some(RangeState { descriptor, applied, .. }) = state else { return Ok(None) };
         let parts = Parts::new(view, &descriptor, bytes_max);
-        let (index, term, from) = (applied.index, applied.term, order.from.0);
+        let index = applied.index;
+        let term = applied.term;
+        let from = order.from.0;
         let large_bytes = if order.is_large { applied.size.total().max(1) } else { 0 };
         let part = SnapshotPart {
             snapshot,
@@ -131,17 +134,22 @@ impl OutgoingSnapshot {
 /// Sends one snapshot and returns its size.
 async fn send(sender: &Sender, order: &SnapshotRequest) -> Result<usize, SnapshotSendError> {
     let Sender { env, engine, shared, config, paid_until } = sender;
-    let (number, bytes_max) = (env.rng.next_u64(), config.snapshot_part_bytes);
+    let number = env.rng.next_u64();
+    let bytes_max = config.snapshot_part_bytes;
     let sending = OutgoingSnapshot::begin(engine.snapshot(), order, number, bytes_max);
     let Some(mut sending) = sending.map_err(SnapshotSendError::Engine)? else {
         return Err(SnapshotSendError::Otherwise("the replica is not a member".into()));
     };
     // The first part goes alone, because it opens the stream.
-    let (mut bytes, mut window) = (0, 1);
+    let mut bytes = 0;
+    let mut window = 1;
     loop {
         let rate = shared.overrides().snapshot_bytes_per_second;
         let rate = rate.unwrap_or(config.snapshot_bytes_per_second);
-        let (began, mut calls, mut len, mut last) = (env.clock.monotonic(), Vec::new(), 0, None);
+        let began = env.clock.monotonic();
+        let mut calls = Vec::new();
+        let mut len = 0;
+        let mut last = None;
         while last.is_none() && calls.len() < window && len as u64 <= rate / WINDOWS_PER_SECOND {
             let part = sending.next_part().map_err(SnapshotSendError::Engine)?;
             len += part.entries.len();
@@ -211,10 +219,13 @@ async fn deliver(env: &Env, order: &SnapshotRequest, part: SnapshotPart) -> Resu
 /// Sends the last part once, and waits while the receiver reports that it is installing
 /// (STORE-SNAPSHOT-12).
 async fn install(env: &Env, order: &SnapshotRequest, last: SnapshotPart) -> Result<(), String> {
-    let (snapshot, range_id) = (last.snapshot, last.range_id);
+    let snapshot = last.snapshot;
+    let range_id = last.range_id;
     let probe = SnapshotPart { snapshot, range_id, is_probe: true, ..SnapshotPart::default() };
-    let (mut answer, mut has_arrived) = (pin!(call(env, order, last).fuse()), false);
-    let (mut reported, mut is_lost) = (env.clock.monotonic(), false);
+    let mut answer = pin!(call(env, order, last).fuse());
+    let mut has_arrived = false;
+    let mut reported = env.clock.monotonic();
+    let mut is_lost = false;
     loop {
         match env.clock.timeout(PROBE_INTERVAL, &mut answer).await {
             Some(Ok(verdict)) => return verdict,
@@ -224,7 +235,8 @@ async fn install(env: &Env, order: &SnapshotRequest, last: SnapshotPart) -> Resu
             None => {}
         }
         if deliver(env, order, probe.clone()).await.is_ok() {
-            (reported, has_arrived) = (env.clock.monotonic(), true);
+            reported = env.clock.monotonic();
+            has_arrived = true;
         } else if is_lost || env.clock.monotonic() >= reported + PART_TIMEOUT {
             // If the installation failed after all, the replica rejects the next append.
             return if has_arrived { Ok(()) } else { Err("no answer".into()) };

@@ -192,7 +192,9 @@ impl Staging {
             is_in_place: self.in_place.is_some(),
             ..InstallNote::default()
         };
-        let (range, replica, from) = (self.range, self.replica, ReplicaId(self.head.from));
+        let range = self.range;
+        let replica = self.replica;
+        let from = ReplicaId(self.head.from);
         Ok(Some(Staged { range, replica, from, note, answer }))
     }
 }

@@ -61,12 +61,14 @@ impl CommittedState {
         prefix: &[u8],
         mut visit: impl FnMut(Bytes, Version) -> Result<()>,
     ) -> Result<()> {
-        let (range, span) = (self.range_of(prefix), sql::row::prefix_span(prefix));
+        let range = self.range_of(prefix);
+        let span = sql::row::prefix_span(prefix);
         let entries = |space| range.scan(keys::engine_span(space, &span.start, &span.end));
         let get = |space, key: &[u8]| range.get(&keys::engine_key(space, key, &[]));
         for entry in entries(Space::Data) {
             let (key, stored) = entry?;
-            let (key, version) = (user_key(&key)?, Version::decode(stored)?);
+            let key = user_key(&key)?;
+            let version = Version::decode(stored)?;
             let intent = get(Space::Lock, &key)?.map(|intent| self.resolve(&intent));
             let newer = intent.transpose()?.flatten().filter(|newer| newer.ts >= version.ts);
             visit(key, newer.unwrap_or(version))?;

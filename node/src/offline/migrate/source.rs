@@ -92,9 +92,11 @@ struct Replica<'a> {
 impl Replica<'_> {
     /// Applies the rest of the log. Commands of format 1 are a subset of the current ones.
     fn replay(&mut self, report: &mut Report) -> Result<()> {
-        let (range, end) = (self.state.descriptor.id(), self.last.1 + 1);
+        let range = self.state.descriptor.id();
+        let end = self.last.1 + 1;
         while self.state.applied.index + 1 < end {
-            let (mut batch, next) = (EngineBatch::default(), self.state.applied.index + 1);
+            let mut batch = EngineBatch::default();
+            let next = self.state.applied.index + 1;
             for entry in self.store.log.entries(range, next, end, REPLAY_BYTES)? {
                 // A rejected command has no effect, and its proposer acknowledged nothing.
                 let _outcome = self.state.apply(&entry, &mut batch, &|_| false)?;

@@ -70,7 +70,8 @@ pub(super) async fn write_stores(
     mut membership: Membership,
     directory: impl Fn(NodeId) -> PathBuf,
 ) -> Result<()> {
-    let (rng, mut files) = (os_rng()?, BTreeMap::new());
+    let rng = os_rng()?;
+    let mut files = BTreeMap::new();
     membership.cluster_id = cluster_id;
     membership.version = ClusterVersion::NEWEST;
     for (node, member) in &mut membership.members {

@@ -96,7 +96,8 @@ pub async fn recover(
 }
 
 fn read_catalog(cut: &Cut<'_>, sequence_gap: u64) -> Result<SalvagedCatalog> {
-    let (mut catalog, mut failure) = (SalvagedCatalog::default(), None);
+    let mut catalog = SalvagedCatalog::default();
+    let mut failure = None;
     let mut read = |catalog: &mut SalvagedCatalog, span| {
         cut.scan(&span, |key, value, later| {
             if let Err(error) = catalog.add(key, value.as_ref(), &later, sequence_gap) {
@@ -127,8 +128,10 @@ fn repair_catalog(survey: &Survey, cut: &Cut<'_>) -> Result<Repairs> {
 }
 
 async fn write_store(directory: &Path, plan: &Plan<'_>) -> Result<Recovered> {
-    let (rng, sources) = (os_rng()?, plan.sources);
-    let (cluster_id, version) = (rng.next_u64().max(1), sources.version());
+    let rng = os_rng()?;
+    let sources = plan.sources;
+    let cluster_id = rng.next_u64().max(1);
+    let version = sources.version();
     let engine = FjallEngine::open(directory.join("data"))?;
     let ident = StoreIdent::first(cluster_id, NEW_NODE).at_version(version);
     let mut store = NewStore::new(&engine, ident, plan.survey);

@@ -79,7 +79,8 @@ impl Plan<'_> {
         let Sources { survivors, directories } = self.sources;
         writeln!(f, "Recovery plan for cluster {:016x}", survivors[0].ident.cluster_id)?;
         for (store, directory) in survivors.iter().zip(directories) {
-            let (node, path) = (store.node(), directory.path.display());
+            let node = store.node();
+            let path = directory.path.display();
             write!(f, "Store {path}: node {node}, {} replicas", store.replica_count())?;
             if store.damaged_count() > 0 {
                 write!(f, ", {} of them damaged", store.damaged_count())?;
@@ -97,19 +98,22 @@ impl Plan<'_> {
         }
         let Survey { pieces, replayed_entries, .. } = self.survey;
         let complete = pieces.iter().filter(|piece| piece.is_complete()).count();
-        let (partial, missing) = (pieces.len() - complete, self.missing().count());
+        let partial = pieces.len() - complete;
+        let missing = self.missing().count();
         writeln!(f, "Spans: {complete} with a quorum, {partial} without, {missing} missing")?;
         writeln!(f, "Log entries replayed: {replayed_entries}")?;
         let missing = self.missing().map(|span| ("MISSING", span));
         for (state, span) in missing.chain(self.damaged().map(|span| ("DAMAGED", span))) {
-            let (start, end) = (span.start.escape_ascii(), span.end.escape_ascii());
+            let start = span.start.escape_ascii();
+            let end = span.end.escape_ascii();
             writeln!(f, "{state}: keys [{start}, {end}) of {}", self.describe(span))?;
         }
         self.repairs.findings.iter().try_for_each(|finding| writeln!(f, "CATALOG: {finding}"))
     }
 
     fn write_loss(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (cut, mode) = (self.cut, self.options.mode);
+        let cut = self.cut;
+        let mode = self.options.mode;
         let open = cut.open_transaction.as_ref();
         let Some(safe) = open.map(|(ts, _)| *ts).or(cut.oldest.map(|piece| piece.closed)) else {
             let outside = match (self.missing().next(), self.damaged().next()) {
@@ -121,7 +125,8 @@ impl Plan<'_> {
             return self.write_gap(f);
         };
         if let Some(piece) = cut.oldest {
-            let (range, node) = (piece.range, piece.node);
+            let range = piece.range;
+            let node = piece.node;
             writeln!(
                 f,
                 "Oldest replica: {range} on {node}, complete through {}",

@@ -125,7 +125,8 @@ impl Message {
         let message = match frame.tag {
             b'Q' => Message::Query(fields.string()?),
             b'P' => {
-                let (name, text) = (fields.string()?, fields.string()?);
+                let name = fields.string()?;
+                let text = fields.string()?;
                 let count = fields.count(4)?;
                 let types = (0..count).map(|_| fields.u32()).collect::<SqlResult<_>>()?;
                 Message::Parse { name, text, types }
@@ -152,7 +153,8 @@ impl Message {
             b'X' => Message::Terminate,
             b'd' => return Ok(Message::CopyData(fields.rest())),
             b'F' => {
-                let (oid, arguments) = (fields.u32()?, values(&mut fields)?);
+                let oid = fields.u32()?;
+                let arguments = values(&mut fields)?;
                 let result_formats = vec![format(&mut fields)?];
                 Message::FunctionCall(oid, Bind { result_formats, ..arguments })
             }
@@ -165,7 +167,8 @@ impl Message {
 }
 
 fn bind(fields: &mut Fields) -> SqlResult<Bind> {
-    let (portal, statement) = (fields.string()?, fields.string()?);
+    let portal = fields.string()?;
+    let statement = fields.string()?;
     let values = values(fields)?;
     Ok(Bind { portal, statement, result_formats: formats(fields)?, ..values })
 }

@@ -38,7 +38,8 @@ pub fn stream_message(out: &mut BytesMut, sent: &StreamMessage) {
 pub fn standby_status(data: &[u8]) -> SqlResult<Option<StandbyStatus>> {
     let fault = match data {
         [b'r', fields @ ..] if fields.len() >= 33 => {
-            let (mut positions, wants_reply) = (fields, fields[32] != 0);
+            let mut positions = fields;
+            let wants_reply = fields[32] != 0;
             let [write_lsn, flush_lsn, replay_lsn] = [(); 3].map(|()| positions.get_u64());
             return Ok(Some(StandbyStatus { write_lsn, flush_lsn, replay_lsn, wants_reply }));
         }

@@ -52,7 +52,8 @@ pub fn decode(body: Bytes) -> SqlResult<StartupPacket> {
             Ok(StartupPacket::Cancel { pid, key })
         }
         _ => {
-            let (major, minor) = (code >> 16, code & 0xffff);
+            let major = code >> 16;
+            let minor = code & 0xffff;
             if major != 3 {
                 let what = format!(
                     "unsupported frontend protocol {major}.{minor}: server supports 3.0 to \

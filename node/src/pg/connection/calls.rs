@@ -84,7 +84,8 @@ where
             let mirror = &*mirror;
             let answer = async {
                 let answer = Answer::new(number, session.serve_callback(callback).await);
-                let (answer, renewal) = (Some(Box::new(answer)), session.guarantor(None).renewal());
+                let answer = Some(Box::new(answer));
+                let renewal = session.guarantor(None).renewal();
                 mirror.call(Action::Answer, Request { answer, renewal, ..Request::default() }).await
             };
             let news = async {

@@ -158,7 +158,8 @@ where
             let formats = self.formats.get(portal);
             let mut sink = WireSink::portal(&mut self.wire.writer, &mut self.values, formats);
             let call = self.session.execute(portal, max_rows, last, &mut sink);
-            let (cancel, reader) = (&self.registration.signals.cancel, &mut self.wire.reader);
+            let cancel = &self.registration.signals.cancel;
+            let reader = &mut self.wire.reader;
             unless_gone(cancel, reader, &self.clock, call).await?
         };
         loop {

@@ -25,14 +25,16 @@ where
         };
         let bind = Bind { portal: NAME.into(), statement: NAME.into(), ..arguments };
         let result = {
-            let (session, writer) = (&mut self.session, &mut self.wire.writer);
+            let session = &mut self.session;
+            let writer = &mut self.wire.writer;
             let mut sink = WireSink::function(writer, &mut self.values, &bind.result_formats);
             let call = async {
                 session.parse(NAME, &text, &types).await?;
                 session.bind(&bind).await?;
                 session.execute(NAME, 0, true, &mut sink).await
             };
-            let (cancel, reader) = (&self.registration.signals.cancel, &mut self.wire.reader);
+            let cancel = &self.registration.signals.cancel;
+            let reader = &mut self.wire.reader;
             unless_gone(cancel, reader, &self.clock, call).await?
         };
         let result: SqlResult<()> = match result {

@@ -40,7 +40,8 @@ where
     /// Relays the client's messages until its session is back on this node.
     pub(super) async fn forward(&mut self, route: Route) -> Result<(), End> {
         let Role::Gateway(forwarding) = &mut self.role else { return Ok(()) };
-        let (session, now) = (sql_of(&mut self.session), self.clock.monotonic());
+        let session = sql_of(&mut self.session);
+        let now = self.clock.monotonic();
         let mirrors = &mut forwarding.mirrors;
         mirrors.retain(|mirror| now < mirror.used + PARKED_LIFETIME / 2);
         let mut mirror = match mirrors.iter().position(|mirror| mirror.host == route.host) {
@@ -53,7 +54,8 @@ where
         let changes = session.leave(&mut mirror.peer);
         forwarding.lacks_user_schema = changes.has_user_schema.is_none();
         mirror.guarantor = session.guarantor(None);
-        let (changes, is_chosen_by_key) = (Some(Box::new(changes)), route.by_key.is_some());
+        let changes = Some(Box::new(changes));
+        let is_chosen_by_key = route.by_key.is_some();
         let mut request = Request { opening, changes, is_chosen_by_key, ..Request::default() };
         let mut away = Away::new(mirror, is_in_block);
         loop {
@@ -135,7 +137,8 @@ where
         route: &Route,
     ) -> (Option<Warrant>, bool) {
         let session = sql_of(&mut self.session);
-        let (engine, batch) = (session.engine(), &exchange.last);
+        let engine = session.engine();
+        let batch = &exchange.last;
         let destination = &route.known.destination;
         let is_impatient = session.statement_timeout().is_some_and(|it| it < TIME_TO_SETTLE);
         let is_old = self.clock.monotonic() > away.named_at + YOUNG;
@@ -184,7 +187,8 @@ where
 
     /// Takes the input of an exchange from the buffer, if there is enough for one.
     fn take_input(&mut self, away: &mut Away) -> Result<Option<Exchange>, End> {
-        let (session, input) = (sql_of(&mut self.session), self.wire.reader.buffered());
+        let session = sql_of(&mut self.session);
+        let input = self.wire.reader.buffered();
         let mut exchange = Exchange::default();
         let mut bytes = away.owed.min(input.len());
         if bytes > 0 {
@@ -211,7 +215,8 @@ where
             && let Some(length) = crate::pg::codec::first_length(input).map_err(WireError::Frame)?
             && input.len() >= CHUNK_BYTES
         {
-            (bytes, away.owed) = (input.len(), length - input.len());
+            bytes = input.len();
+            away.owed = length - input.len();
         }
         exchange.input = self.wire.reader.take(bytes);
         Ok((bytes > 0).then_some(exchange))
@@ -230,7 +235,8 @@ where
             self.registration.signals.cancel.clear();
         }
         away.mirror.exchanges += 1;
-        let (input, warrant) = (exchange.input.clone(), exchange.warrant.clone());
+        let input = exchange.input.clone();
+        let warrant = exchange.warrant.clone();
         let is_distant = engine.env.regions.is_remote(away.mirror.host);
         let mut next = (Action::Exchange, Request { input, warrant, is_distant, ..request });
         let mut callback = None;
@@ -274,8 +280,8 @@ where
                 exchange.earlier.extend(exchange.warrant.take());
                 exchange.earlier.retain(|warrant| warrant.outlasts(&question.wanted));
                 exchange.warrant = Some(engine.db.warrants().grant(question.wanted));
-                (exchange.ending, exchange.follows_commit) =
-                    (question.ending, question.follows_commit);
+                exchange.ending = question.ending;
+                exchange.follows_commit = question.follows_commit;
                 next.1.warrant.clone_from(&exchange.warrant);
             }
             match reply.progress() {

@@ -66,7 +66,8 @@ impl<S: PgSession> Host<S> {
         cancels: CancelTable,
         open: Box<Open<S>>,
     ) -> Arc<Self> {
-        let (places, links) = (Arc::new(Semaphore::new(MAX_SESSIONS)), Arc::default());
+        let places = Arc::new(Semaphore::new(MAX_SESSIONS));
+        let links = Arc::default();
         let host = Arc::new(Host { env, cancels, open, places, links });
         let weak = Arc::downgrade(&host);
         reports.register(SERVICE, move |request| {
@@ -102,7 +103,8 @@ impl<S: PgSession> Host<S> {
             return None;
         }
         let permit = self.places.clone().try_acquire_owned().ok()?;
-        let (registration, clock) = (self.cancels.register(KEY_BYTES), self.env.clock.clone());
+        let registration = self.cancels.register(KEY_BYTES);
+        let clock = self.env.clock.clone();
         let link = Link::new(clock.clone(), registration.signals.clone(), opening);
         let mut session = (self.open)(&opening.identity, link.clone()).ok()?;
         let mut handles = session.attach(link.clone());
@@ -117,7 +119,9 @@ impl<S: PgSession> Host<S> {
         let gateway = NodeId(opening.gateway);
         driver.spawn(Box::pin(for_gateway(gateway, Box::pin(connection.serve()))));
         lock(&self.links).insert(id, (link.clone(), driver.clone()));
-        let (links, watched, owner) = (self.links.clone(), link.clone(), Owner(driver.clone()));
+        let links = self.links.clone();
+        let watched = link.clone();
+        let owner = Owner(driver.clone());
         let serve = async move {
             let mut connection = pin!(owner.0.clone().run().fuse());
             // The link outlives its connection, until the gateway has fetched the last output.

@@ -122,7 +122,8 @@ pub(super) async fn authenticate<T: AsyncRead + AsyncWrite + Unpin + Send>(
     let binding = arrival.channel_binding.as_deref();
     sasl::offer(&mut wire.writer.out, scram::mechanisms(binding));
     let (mechanism, first) = sasl::initial_response(response(wire).await?).map_err(End::Fatal)?;
-    let (verifier, nonce) = (credential.verifier.clone(), authenticator.nonce());
+    let verifier = credential.verifier.clone();
+    let nonce = authenticator.nonce();
     let exchange =
         Exchange::begin(verifier, &mechanism, &first, binding, &nonce).map_err(End::Fatal)?;
     attempt.note("mechanism", &mechanism);

@@ -154,7 +154,8 @@ where
             return Ok(false);
         }
         self.come_back("");
-        let (mut unreported, mut time) = (Vec::new(), Duration::ZERO);
+        let mut unreported = Vec::new();
+        let mut time = Duration::ZERO;
         match away.log.take().filter(|_| !is_rollback) {
             Some(mut log) => {
                 // A host that has never had the session cannot have used its cached values.
@@ -181,7 +182,8 @@ where
         let is_unverified = (*bytes > 0).then(|| self.wire.writer.skip(*bytes, digest.finish()));
         sql_of(&mut self.session).repeat_batch(time, is_unverified);
         if let Role::Gateway(forwarding) = &mut self.role {
-            (forwarding.stays, forwarding.is_cut) = (true, exchange.is_cut);
+            forwarding.stays = true;
+            forwarding.is_cut = exchange.is_cut;
         }
         Ok(true)
     }

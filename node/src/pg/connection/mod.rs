@@ -488,7 +488,8 @@ where
 
     /// Flushes the output. The wait is bounded only once the connection is being terminated.
     async fn flush(&mut self) {
-        let (end, clock) = (&self.registration.signals.end, &self.clock);
+        let end = &self.registration.signals.end;
+        let clock = &self.clock;
         let is_over = async {
             end.wait().await;
             clock.sleep(CLOSE_TIMEOUT).await;

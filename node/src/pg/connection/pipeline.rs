@@ -35,7 +35,8 @@ impl Pipeline {
     /// Discards the retained messages.
     pub(super) fn end(&mut self) {
         self.messages.clear();
-        (self.bytes, self.is_whole) = (0, false);
+        self.bytes = 0;
+        self.is_whole = false;
     }
 
     /// Records an executed message.

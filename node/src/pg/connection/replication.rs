@@ -35,7 +35,8 @@ where
             Stop::Cancelled => return Ok(None),
             Stop::Failed(error) => error,
             Stop::CopyDone => {
-                let (cancel, reader) = (&self.registration.signals.cancel, &mut self.wire.reader);
+                let cancel = &self.registration.signals.cancel;
+                let reader = &mut self.wire.reader;
                 match until_gone(cancel, reader, &self.clock, self.session.stream_end()).await? {
                     None => return Ok(None),
                     Some(Err(error)) => error,

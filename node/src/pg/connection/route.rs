@@ -114,7 +114,8 @@ where
     pub(super) fn route(&mut self, first: &Frame) -> Option<Route> {
         let Role::Gateway(forwarding) = &mut self.role else { return None };
         let session = sql_of(&mut self.session);
-        let (placement, writer) = (session.placement(), &self.wire.writer);
+        let placement = session.placement();
+        let writer = &self.wire.writer;
         if placement == Placement::Here
             || writer.digest.is_some()
             || std::mem::take(&mut forwarding.stays)
@@ -128,7 +129,8 @@ where
         let rest = self.wire.reader.buffered();
         let all = || std::iter::once((first.tag, &first.body[..])).chain(messages(rest));
         let batch @ Batch { key, .. } = Batch::read(all(), session, Some(forwarding.seed));
-        let (engine, now) = (session.engine(), self.clock.monotonic());
+        let engine = session.engine();
+        let now = self.clock.monotonic();
         if placement == Placement::AnyHost && first.tag != b'X' {
             let destination = Destination::of_database(engine.database);
             let host = destination.leaseholder(&engine.db).unwrap_or(engine.env.node_id);
@@ -155,7 +157,8 @@ where
             session.begin_survey();
             return None;
         };
-        let (mut known, mut by_key) = (known?, None);
+        let mut known = known?;
+        let mut by_key = None;
         let mut found = known.destination.leaseholders(&engine.db);
         if found == Leaseholders::Several {
             let is_alone = is_idle && batch.statements == 1 && batch.first != Verb::Prepare;

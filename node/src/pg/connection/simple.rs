@@ -20,7 +20,8 @@ where
         let mut step = {
             let mut sink = WireSink::simple(&mut self.wire.writer, &mut self.values);
             let call = self.session.simple_query(text, &mut sink);
-            let (cancel, reader) = (&self.registration.signals.cancel, &mut self.wire.reader);
+            let cancel = &self.registration.signals.cancel;
+            let reader = &mut self.wire.reader;
             unless_gone(cancel, reader, &self.clock, call).await?
         };
         // A text may hold several COPY statements.

@@ -48,7 +48,8 @@ impl<F: SessionFactory> Server<F> {
                 SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the database system is shutting down");
             return Err(End::Fatal(error.detail("The node is draining its clients.")));
         }
-        let (clock, limit) = (&self.clock, self.limits.startup);
+        let clock = &self.clock;
+        let limit = self.limits.startup;
         if let Some(authenticator) = &self.authenticator {
             authenticate(authenticator, wire, arrival, &startup, attempt, (clock, limit)).await?;
         }
@@ -81,7 +82,8 @@ impl<F: SessionFactory> Server<F> {
     where
         T: AsyncRead + AsyncWrite + Unpin + Send,
     {
-        let (mut asked_ssl, mut asked_gssenc) = (false, false);
+        let mut asked_ssl = false;
+        let mut asked_gssenc = false;
         loop {
             let Some(body) = wire.reader.startup().await? else { return Ok(None) };
             match decode(body).map_err(End::Fatal)? {
@@ -157,7 +159,9 @@ fn read_options(options: &str) -> Result<Vec<(String, String)>, SqlError> {
 }
 
 fn split_words(text: &str) -> Vec<String> {
-    let (mut words, mut word, mut within) = (Vec::new(), String::new(), false);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut within = false;
     let mut chars = text.chars();
     while let Some(char) = chars.next() {
         if char.is_ascii_whitespace() {

@@ -136,7 +136,8 @@ impl State {
         let commit = &mut self.commit;
         // The output stays, so that the gateway can still repeat the exchange (FORWARDING-2).
         if let Some(wanted) = commit.wanted.take() {
-            let (ending, follows_commit) = (commit.ending.clone(), commit.follows_commit);
+            let ending = commit.ending.clone();
+            let follows_commit = commit.follows_commit;
             reply.question = Some(Question { wanted, ending, follows_commit });
             reply.returns_warrant = !commit.is_used;
             reply.set_progress(Progress::Asking);
@@ -225,7 +226,8 @@ impl Link {
             Action::Exchange => {
                 self.conclude();
                 let Request { exchange, changes, input, warrant, is_warrant_unused, .. } = request;
-                (state.exchange, state.taken) = (exchange, 0);
+                state.exchange = exchange;
+                state.taken = 0;
                 if !input.is_empty() {
                     let unused = warrant.clone().filter(|_| is_warrant_unused);
                     let trip = Trips::one(true, request.is_distant);
@@ -233,7 +235,9 @@ impl Link {
                     state.prelude = Some(Prelude { changes, is_chosen_by_key, trip, unused });
                     state.commit = Commit { warrant, ..Commit::default() };
                     state.effect = None;
-                    (state.is_waiting, state.is_parked, state.report) = (false, false, None);
+                    state.is_waiting = false;
+                    state.is_parked = false;
+                    state.report = None;
                     state.input.extend_from_slice(&input);
                 }
                 return None;
@@ -316,7 +320,9 @@ impl Link {
     }
 
     fn close(&self, state: &mut State) {
-        (state.is_closed, state.commit.answer, state.calling) = (true, None, None);
+        state.is_closed = true;
+        state.commit.answer = None;
+        state.calling = None;
         state.wake_connection();
         self.interrupt();
         self.closed.notify_one();
@@ -420,11 +426,13 @@ impl Gateway for Link {
             if !ending.tag.is_empty() {
                 backend::command_complete(&mut output, ending.tag);
             }
-            let (offset, output) = (state.taken, output.freeze());
+            let offset = state.taken;
+            let output = output.freeze();
             Bytes::from(Ending { offset, output, changes: ending.changes }.encode_to_vec())
         };
         let ending = ending.map(encode).unwrap_or_default();
-        (state.commit.ending, state.commit.follows_commit) = (ending, !is_first);
+        state.commit.ending = ending;
+        state.commit.follows_commit = !is_first;
         state.commit.is_granted = false;
     }
 }
@@ -474,7 +482,8 @@ impl WarrantSource for Link {
             let granted = {
                 let mut state = self.state();
                 state.seals += 1;
-                let (is_closed, seals) = (state.is_closed, state.seals);
+                let is_closed = state.is_closed;
+                let seals = state.seals;
                 let commit = &mut state.commit;
                 if commit.is_granted && commit.warrant.as_ref().is_some_and(|it| it.allows(&wanted))
                 {
@@ -494,14 +503,17 @@ impl WarrantSource for Link {
                     return None;
                 }
                 let (answer, granted) = oneshot::channel();
-                (commit.warrant, commit.wanted, commit.answer) = (None, Some(wanted), Some(answer));
+                commit.warrant = None;
+                commit.wanted = Some(wanted);
+                commit.answer = Some(answer);
                 granted
             };
             self.news.notify_waiters();
             let warrant = granted.await.ok()?;
             let commit = &mut self.state().commit;
-            (commit.warrant, commit.is_used, commit.is_granted) =
-                (Some(warrant.clone()), true, true);
+            commit.warrant = Some(warrant.clone());
+            commit.is_used = true;
+            commit.is_granted = true;
             if commit.follows_commit {
                 // The gateway now knows that it cannot repeat the exchange.
                 self.conclude();
@@ -522,7 +534,8 @@ impl AsyncRead for Pipe {
     ) -> Poll<io::Result<()>> {
         let mut state = self.0.state();
         if state.input.is_empty() && !state.is_closed {
-            (state.is_waiting, state.connection) = (true, Some(context.waker().clone()));
+            state.is_waiting = true;
+            state.connection = Some(context.waker().clone());
             drop(state);
             self.0.news.notify_waiters();
             return Poll::Pending;

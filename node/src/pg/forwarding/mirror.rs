@@ -49,10 +49,13 @@ pub(crate) struct Mirror {
 
 impl Mirror {
     pub(crate) fn new(env: &Env, host: NodeId) -> Mirror {
-        let (session, used) = (env.rng.next_u64(), env.clock.monotonic());
-        let (peer, farewell) = (Peer::default(), Action::Close);
+        let session = env.rng.next_u64();
+        let used = env.clock.monotonic();
+        let peer = Peer::default();
+        let farewell = Action::Close;
         let key = seal::new_key(&*env.rng);
-        let (env, guarantor) = (env.clone(), Guarantor::default());
+        let env = env.clone();
+        let guarantor = Guarantor::default();
         let pulse = Mutex::new(Pulse { timer: env.clock.sleep(HEARTBEAT), last: used });
         Mirror { env, host, session, key, exchanges: 0, peer, guarantor, used, farewell, pulse }
     }
@@ -71,7 +74,8 @@ impl Mirror {
         if matches!(action, Action::Exchange | Action::Continue | Action::Touch) {
             self.pulse().last = self.env.clock.monotonic();
         }
-        (request.session, request.exchange) = (self.session, self.exchanges);
+        request.session = self.session;
+        request.exchange = self.exchanges;
         request.action = action.into();
         request.renewal = request.renewal.or_else(|| self.guarantor.renewal());
         let request =
@@ -117,7 +121,8 @@ impl Mirror {
 
     /// Sends a request that carries nothing else.
     pub(crate) fn signal(&self, action: Action) -> BoxFuture<'static, Result<Reply, RpcError>> {
-        let (call, clock) = (self.call(action, Request::default()), self.env.clock.clone());
+        let call = self.call(action, Request::default());
+        let clock = self.env.clock.clone();
         Box::pin(async move { clock.timeout(TIMEOUT, call).await.ok_or(RpcError::Unknown)? })
     }
 }

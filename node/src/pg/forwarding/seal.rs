@@ -34,6 +34,7 @@ pub(crate) fn seal(key: &[u8], number: u64, ending: &[u8]) -> Option<Bytes> {
 /// Returns `None` unless [`seal`] has made these bytes with this key.
 pub(crate) fn open(key: &[u8], sealed: &[u8]) -> Option<Bytes> {
     let (body, number) = sealed.split_last_chunk()?;
-    let (mut body, nonce) = (body.to_vec(), nonce(u64::from_le_bytes(*number)));
+    let mut body = body.to_vec();
+    let nonce = nonce(u64::from_le_bytes(*number));
     Some(Bytes::copy_from_slice(cipher(key)?.open_in_place(nonce, Aad::empty(), &mut body).ok()?))
 }

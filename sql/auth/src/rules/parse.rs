@@ -135,7 +135,8 @@ fn single(field: Option<Field>, what: &str) -> Result<String, String> {
 fn names(field: Option<Field>, what: &str) -> Result<Field, String> {
     let field = field.ok_or_else(|| format!("the {what} is missing"))?;
     for word in &field {
-        let (text, keyword) = (&word.text, word.keyword().unwrap_or_default());
+        let text = &word.text;
+        let keyword = word.keyword().unwrap_or_default();
         if keyword.starts_with('@') || text.starts_with('/') {
             return Err(format!("files and regular expressions are not supported: \"{text}\""));
         }

@@ -24,8 +24,10 @@ pub(super) async fn start(
     execution: &mut Execution<'_>,
     as_of: Option<Timestamp>,
 ) -> SqlResult<()> {
-    let (engine, command) = (cx.session.engine, execution.command);
-    let (env, passphrase) = (&engine.env, command.option("encryption_passphrase"));
+    let engine = cx.session.engine;
+    let command = execution.command;
+    let env = &engine.env;
+    let passphrase = command.option("encryption_passphrase");
     let keep = keep(command)?;
     let protect_ms = duration(command, "protect_for")?.map(|time| time.as_millis() as u64);
     let source = Source::cluster(engine, snapshot_time(engine, as_of).await?).await;
@@ -38,7 +40,8 @@ pub(super) async fn start(
         cluster_version: env.version.active().0,
         ..Header::default()
     };
-    let (mut cipher, mut closing) = (Cipher::default(), None);
+    let mut cipher = Cipher::default();
+    let mut closing = None;
     match Box::pin(chain::find_predecessor(engine, execution, &header)).await? {
         Predecessor::Extend(parent) => {
             cipher = parent.unlock(env, passphrase)?;
@@ -81,7 +84,8 @@ async fn resolve(
         let found = known.iter().find(|database| database.name == name);
         found.map(|database| database.id).ok_or_else(|| databases::unknown(name))
     };
-    let (mut scope, mut ranges) = (Scope::default(), image::shared_spans());
+    let mut scope = Scope::default();
+    let mut ranges = image::shared_spans();
     match targets {
         BackupTargets::All => {
             ranges.extend(image::cluster_spans());
@@ -110,7 +114,8 @@ async fn resolve(
                 let schemas = cx.session.settings.present().schemas_of(name);
                 let table = selection::find(&contents, &schemas, &name.name)?;
                 ids.push(table.id.0);
-                let (schema, name) = (table.schema.clone(), table.name.clone());
+                let schema = table.schema.clone();
+                let name = table.name.clone();
                 scope.tables.push(TableName { schema, name });
             }
             let all = &mut contents.descriptors;

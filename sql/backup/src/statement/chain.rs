@@ -100,7 +100,8 @@ pub(super) async fn close(
     full: &mut Header,
     ranges: Vec<Range<Bytes>>,
 ) -> SqlResult<Option<(Header, Cipher)>> {
-    let (env, command) = (&engine.env, execution.command);
+    let env = &engine.env;
+    let command = execution.command;
     // With `keep = 1`, the job would delete the increment at once.
     if keep(command)? == Some(1) || env.mutation(Mutant::BackupLeavesGap) {
         return Ok(None);

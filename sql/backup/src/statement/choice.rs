@@ -54,7 +54,8 @@ pub(super) async fn choose(
     }
     let is_unqualified = matches!(&command.targets, BackupTargets::Tables(names)
         if names.iter().any(|name| name.database.is_none()));
-    let (mut candidates, mut elsewhere) = (BTreeSet::new(), None);
+    let mut candidates = BTreeSet::new();
+    let mut elsewhere = None;
     for id in ids.iter().rev() {
         let manifest = repository.manifest(id).await?;
         let scope = &manifest.header.scope;
@@ -92,7 +93,9 @@ async fn check_holds_everything(
     if chosen.is_cluster() {
         return Ok(());
     }
-    let (mut newest, mut visited, mut is_partial) = (BTreeMap::new(), BTreeSet::new(), false);
+    let mut newest = BTreeMap::new();
+    let mut visited = BTreeSet::new();
+    let mut is_partial = false;
     for id in ids.iter().rev() {
         if visited.contains(id) {
             continue;

@@ -195,7 +195,8 @@ fn time(ts: Timestamp) -> Datum {
 }
 
 fn describe(manifest: &Manifest) -> Vec<Datum> {
-    let (header, files) = (&manifest.header, manifest.files().iter());
+    let header = &manifest.header;
+    let files = manifest.files().iter();
     let is_full = header.ancestors.is_empty();
     vec![
         Datum::text(header.id.as_str()),

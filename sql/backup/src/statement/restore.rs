@@ -70,10 +70,12 @@ pub(super) async fn start(
     execution: &mut Execution<'_>,
     as_of: Option<Timestamp>,
 ) -> SqlResult<()> {
-    let (engine, command) = (cx.session.engine, execution.command);
+    let engine = cx.session.engine;
+    let command = execution.command;
     let (manifest, at) = choose(execution, &database_of(cx, &[])?, as_of).await?;
     let cipher = manifest.unlock(&engine.env, command.option("encryption_passphrase"))?;
-    let (header, repository) = (manifest.header, execution.repository.clone());
+    let header = manifest.header;
+    let repository = execution.repository.clone();
     if header.cluster_version > engine.env.version.active().0 {
         return Err(refused(format!(
             "the backup needs cluster version {}",
@@ -109,7 +111,9 @@ async fn resolve(
     let command = execution.command;
     let mut known = source.image(Vec::new()).await?.databases()?;
     known.retain(|database| !is_built_in_template(database));
-    let (mut scope, mut tables, mut default_target) = (Scope::default(), Vec::new(), None);
+    let mut scope = Scope::default();
+    let mut tables = Vec::new();
+    let mut default_target = None;
     match &command.targets {
         BackupTargets::All if backed_up.tables.is_empty() => {
             known.retain(|one| source.covers(&row::prefix_span(&row::database_prefix(one.id))));

@@ -105,8 +105,8 @@ impl Undo {
             Some(at) => at,
             None => Box::pin(before_last_loss(cx, names, &mut notices)).await?,
         };
-        let (source, started) =
-            (Source::cluster(engine, at).await, snapshot_time(engine, None).await?);
+        let source = Source::cluster(engine, at).await;
+        let started = snapshot_time(engine, None).await?;
         let past = source.image(image::database_spans(engine.database, Some(&[]))).await?;
         let then = past.contents(engine.database)?;
         let mut txn = engine.db.begin(TxnOptions::default());
@@ -118,7 +118,8 @@ impl Undo {
         let mut scope = Scope { databases: vec![database.name.clone()], ..Scope::default() };
         let is_detached = command.option("detached").is_some();
         let skips_keys = command.option("skip_missing_foreign_keys").is_some();
-        let (id, name) = (database.id.0, database.name.clone());
+        let id = database.id.0;
+        let name = database.name.clone();
         let mut plan = RestorePlan {
             at: at.raw(),
             history_until: started.raw().max(at.raw()),
@@ -255,7 +256,8 @@ async fn before_last_loss(
     names: &[Name],
     notices: &mut Vec<SqlError>,
 ) -> SqlResult<Timestamp> {
-    let (all, mut last) = (losses::all(cx).await?, None::<&Loss>);
+    let all = losses::all(cx).await?;
+    let mut last = None::<&Loss>;
     let hint = "Give a time with AS OF SYSTEM TIME. SHOW DROPPED TABLES lists the recent ones.";
     for name in names {
         let schemas = cx.session.settings.present().schemas_of(name);

@@ -119,7 +119,8 @@ pub async fn sync_ttl(txn: &mut TxnHandle, table: &TableDescriptor, now: i64) ->
     let Some(ttl) = Ttl::of(table) else { return Ok(()) };
     let database = table.database.0;
     let name = ttl_name(table);
-    let (cron, next_run) = (ttl.cron.to_owned(), Some(next_time(ttl.cron, now)?));
+    let cron = ttl.cron.to_owned();
+    let next_run = Some(next_time(ttl.cron, now)?);
     let ttl_table = Some(table.id.0);
     let schedule = match get(txn, database, &name).await? {
         Some(old) if old.cron == cron => return Ok(()),

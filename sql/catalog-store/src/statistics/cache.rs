@@ -80,7 +80,8 @@ impl Entry {
 
     /// True if the table may need an analysis, or has enough changes to tell other nodes.
     pub(super) fn is_due(&self) -> bool {
-        let (summary, pending) = (self.summary(), self.pending.changes.modified);
+        let summary = self.summary();
+        let pending = self.pending.changes.modified;
         match summary.analyzed_rows {
             Some(rows) => {
                 summary.is_stale() || self.lacks_columns || pending >= MIN_ROWS + rows / 20
@@ -100,7 +101,8 @@ impl Entry {
             }
             return decoded.clone();
         }
-        let (decoded, summary) = (Arc::new(self.record.decode(table, rows)), &self.record.summary);
+        let decoded = Arc::new(self.record.decode(table, rows));
+        let summary = &self.record.summary;
         self.lacks_columns = decoded.columns.len()
             < table.columns.len() + decoded.expressions.len()
             && table.version > summary.table_version
@@ -177,12 +179,14 @@ impl Cache {
     /// Caches a record, unless the cached one is newer.
     pub(super) fn install(&mut self, table: QualifiedTableId, record: Record) {
         let entry = self.entry(table);
-        let (old, new) = (entry.record.summary, record.summary);
+        let old = entry.record.summary;
+        let new = record.summary;
         if (new.epoch, new.modified) < (old.epoch, old.modified) {
             return;
         }
         if new.epoch > old.epoch {
-            (entry.decoded, entry.lacks_columns) = (None, false);
+            entry.decoded = None;
+            entry.lacks_columns = false;
             entry.pending.changes = entry.pending.since(&new);
             entry.publishing.changes = entry.publishing.since(&new);
             entry.next_refresh = Duration::ZERO;

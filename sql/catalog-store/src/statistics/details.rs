@@ -37,7 +37,9 @@ fn correlation(ty: SqlType, values: &[&Datum]) -> Option<f64> {
 }
 
 fn of_elements(ty: SqlType, arrays: &[&Datum], target: usize) -> Details {
-    let (mut all, mut counts, mut with_null) = (Vec::new(), Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut counts = Vec::new();
+    let mut with_null = 0;
     for array in arrays {
         let Datum::Array(array) = array else { continue };
         let mut own: Vec<&Datum> = array.iter().filter(|element| !element.is_null()).collect();

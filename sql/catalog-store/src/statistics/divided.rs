@@ -80,8 +80,10 @@ impl Nominator<'_> {
         let share = u128::from(capacity) * u128::from(part.weight) / u128::from(weight.max(1));
         let quota = (2 * share as u64 + SPARE_KEYS) as usize;
         let max_bytes = MAX_PART_BYTES.min(quota * MAX_AVERAGE_KEY_BYTES);
-        let (mut found, mut txn) = (Nomination::default(), self.snapshot().await);
-        let (mut lowest, mut key_bytes) = (BinaryHeap::new(), 0);
+        let mut found = Nomination::default();
+        let mut txn = self.snapshot().await;
+        let mut lowest = BinaryHeap::new();
+        let mut key_bytes = 0;
         for span in &part.spans {
             let mut pages = Pages::new(span.range());
             while let Some(page) = pages.next(&mut txn).await? {

@@ -37,7 +37,8 @@ pub(super) async fn read(
     txn: &mut TxnHandle,
     table: &TableDescriptor,
 ) -> SqlResult<Vec<StatisticsObject>> {
-    let (mut objects, mut described) = (Vec::new(), vec![table.id]);
+    let mut objects = Vec::new();
+    let mut described = vec![table.id];
     described.extend(&table.family.parents);
     let mut next = 0;
     while let Some(&owner) = described.get(next) {

@@ -272,7 +272,8 @@ impl Record {
     /// stale as they were.
     pub(super) fn completed_by(&self, old: &Record) -> Record {
         let decode = |bytes: &Bytes| codec::decode::<StoredColumns>(bytes).unwrap_or_default();
-        let (mut stored, mut kept) = (decode(&self.columns), decode(&old.columns));
+        let mut stored = decode(&self.columns);
+        let mut kept = decode(&old.columns);
         let is_analyzed = |id: &u32| stored.columns.iter().any(|new| new.stored_id == *id);
         kept.columns.retain(|column| !is_analyzed(&column.stored_id));
         kept.groups.retain(|group| stored.groups.iter().all(|new| new.columns != group.columns));
@@ -303,7 +304,8 @@ impl Record {
     /// of `rows` rows. Unreadable statistics count as missing, since no result depends on them.
     pub fn decode(&self, table: &TableDescriptor, rows: f64) -> TableStatistics {
         let stored = codec::decode::<StoredColumns>(&self.columns).unwrap_or_default();
-        let (mut columns, mut expressions) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut expressions = Vec::new();
         for column in &stored.columns {
             let Some(statistics) = column.statistics(table) else { continue };
             expressions.extend(column.expression.clone().map(|text| (statistics.id, text)));

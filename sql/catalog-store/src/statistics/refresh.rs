@@ -141,7 +141,9 @@ impl Refresher {
                 || self.cache.lock().entry(table).pending.latest > at;
             return Ok(if is_new { Next::At(0) } else { Next::Never });
         };
-        let (memory, interrupt, compiler) = (&self.memory, &self.interrupt, self.compiler);
+        let memory = &self.memory;
+        let interrupt = &self.interrupt;
+        let compiler = self.compiler;
         let sampler = Sampler { target: DEFAULT_TARGET, columns: &[], memory, interrupt, compiler };
         let mut sample = sampler.begin(&descriptor);
         if self.cached(table).summary.analyzed_rows.is_none() {
@@ -194,8 +196,10 @@ impl Refresher {
         changes: Committed,
         at: Timestamp,
     ) -> SqlResult<Option<(Summary, bool)>> {
-        let (table, version) = (descriptor.place(), descriptor.version);
-        let (now_ms, is_enabled) = (self.now_ms(), is_enabled(descriptor));
+        let table = descriptor.place();
+        let version = descriptor.version;
+        let now_ms = self.now_ms();
+        let is_enabled = is_enabled(descriptor);
         let lacks_columns = self.cache.lock().entry(table).lacks_columns;
         let change = move |record: &mut Record| {
             let summary = &mut record.summary;

@@ -140,7 +140,8 @@ pub(super) struct Sample<'a> {
 impl Sample<'_> {
     /// Reads the table's statistics objects. Skips those with a part that is not analyzed.
     pub(super) async fn read_objects(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
-        let (table, sampler) = (self.table, self.sampler);
+        let table = self.table;
+        let sampler = self.sampler;
         for object in objects::read(txn, table).await? {
             let position = |name: &String| {
                 let at = table.columns.iter().position(|it| !it.hidden && it.name == *name)?;
@@ -158,7 +159,9 @@ impl Sample<'_> {
         if !self.expressions.is_empty() {
             // The rows that were read so far lack the expressions' values.
             self.unread = Some(row::index_span(table.place(), table.primary_id()));
-            (self.rows, self.bytes, self.hash_limit) = (0, 0, u64::MAX);
+            self.rows = 0;
+            self.bytes = 0;
+            self.hash_limit = u64::MAX;
             self.kept.clear();
             self.held.shrink(self.held.bytes());
         }
@@ -192,7 +195,8 @@ impl Sample<'_> {
         if self.kept.is_empty() {
             return Ok(Vec::new());
         }
-        let (mut ranked, mut held) = (BTreeMap::new(), self.pool.reserve());
+        let mut ranked = BTreeMap::new();
+        let mut held = self.pool.reserve();
         for at in self.requests.positions() {
             held.grow(self.kept.len() * (size_of::<u32>() + size_of::<&Datum>()))?;
             let is_kept = |row: &SampledRow| row.wide.iter().all(|(wide, _)| *wide != at);
@@ -288,7 +292,9 @@ impl Sample<'_> {
 
     fn keep(&mut self, hash: u64, encoded: &[u8]) -> SqlResult<()> {
         self.sampled += 1;
-        let (number, values, wide) = (self.sampled, Row::new(), Vec::new());
+        let number = self.sampled;
+        let values = Row::new();
+        let wide = Vec::new();
         let row = match encoded.len() <= MAX_VALUE_BYTES && self.expressions.is_empty() {
             true => SampledRow { number, values, wide, stored: Some(encoded.into()) },
             false => self.decode(number, encoded)?,
@@ -371,7 +377,8 @@ impl Sample<'_> {
                 continue;
             }
             let (id, ty) = self.column(at);
-            let (mut sample, mut widest) = (ColumnSample::default(), 0);
+            let mut sample = ColumnSample::default();
+            let mut widest = 0;
             // Many columns ascend with the key, and then sort in one pass.
             for row in &in_order {
                 match (row.wide.binary_search_by_key(&at, |(at, _)| *at), &row.values[at]) {

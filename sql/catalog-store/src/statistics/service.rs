@@ -37,7 +37,9 @@ impl Statistics {
     /// Enables loading and refreshing in the background. Without it, the planner knows only the
     /// results of this node's ANALYZE statements.
     pub fn start(&self, memory: Memory, interrupt: Interrupt, compiler: Compiler) {
-        let (db, env, cache) = (self.db.clone(), self.env.clone(), self.cache.clone());
+        let db = self.db.clone();
+        let env = self.env.clone();
+        let cache = self.cache.clone();
         self.refresher.get_or_init(|| Refresher { db, env, cache, memory, interrupt, compiler });
     }
 

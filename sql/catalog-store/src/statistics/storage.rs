@@ -89,7 +89,8 @@ pub(super) async fn update<T: Send + 'static>(
     change: impl Fn(&mut Record) -> T + Clone + Send + 'static,
 ) -> SqlResult<Option<(Record, T)>> {
     let updated = db.run(TxnOptions::default(), move |txn| {
-        let (cached, change) = (cached.clone(), change.clone());
+        let cached = cached.clone();
+        let change = change.clone();
         Box::pin(async move {
             // This read conflicts with DROP TABLE, so no record outlives its table.
             if txn.get(keys::descriptor(table.database, table.id)).await?.is_none() {

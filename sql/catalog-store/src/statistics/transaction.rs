@@ -168,7 +168,8 @@ impl TxnStatistics {
             storage::write(txn, table, &stored, &record).or_sql()?;
             txn.flush(Flush::IfFull).await.or_sql()?;
         }
-        let (record, is_written) = (Some(Arc::new(record)), self.is_written(table.id));
+        let record = Some(Arc::new(record));
+        let is_written = self.is_written(table.id);
         let own = Uncommitted {
             record,
             is_written,

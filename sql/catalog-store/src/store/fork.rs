@@ -78,7 +78,8 @@ impl TxnCatalog {
     fn replace_with(&mut self, fork: &mut TxnCatalog) {
         fork.pending_drops.append(&mut self.pending_drops);
         swap(&mut fork.creator, &mut self.creator);
-        (fork.statement, fork.change_level) = (self.statement, self.change_level);
+        fork.statement = self.statement;
+        fork.change_level = self.change_level;
         fork.lock_timeout = self.lock_timeout;
         fork.reserved = fork.reserved.take().or(self.reserved.take());
         swap(self, fork);

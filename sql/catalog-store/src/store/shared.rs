@@ -105,9 +105,11 @@ impl TxnCatalog {
         self.note_held(txn, wider.as_ref().unwrap_or(&lease));
         lease.table.types.hold();
         let mut used = Used::of(lease.table.clone());
-        (used.lease, used.leased_since) = (Some(lease), [self.mark, LockMark::default()]);
-        (used.snapshot_version, used.period, used.stays_childless) =
-            (Some(version), Some(period), true);
+        used.lease = Some(lease);
+        used.leased_since = [self.mark, LockMark::default()];
+        used.snapshot_version = Some(version);
+        used.period = Some(period);
+        used.stays_childless = true;
         if let Some(wider) = wider {
             used.add_wider_lease(wider, self.mark);
         }

@@ -364,8 +364,8 @@ impl Rights {
         grants.retain_mut(|grant| {
             let same = others.iter().filter(|other| other.grantee == grant.grantee);
             let held = same.fold(Privileges::NONE, |held, other| held.and(other.privileges));
-            (grant.privileges, grant.options) =
-                (grant.privileges.among(held), grant.options.among(held));
+            grant.privileges = grant.privileges.among(held);
+            grant.options = grant.options.among(held);
             !grant.privileges.is_empty()
         });
         self.grants = Some(grants);

@@ -187,7 +187,8 @@ impl SequenceDescriptor {
         is_called: bool,
     ) -> SqlResult<SequenceState> {
         if !(self.min..=self.max).contains(&value) {
-            let (min, max) = (self.min, self.max);
+            let min = self.min;
+            let max = self.max;
             let text = format!(
                 "setval: value {value} is out of bounds for sequence \"{name}\" ({min}..{max})"
             );

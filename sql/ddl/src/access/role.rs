@@ -283,7 +283,8 @@ async fn uses_of_role(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<St
     }
     for table in cx.open.catalog.known().filter_map(Descriptor::relation) {
         for policy in table.row_security.naming(role) {
-            let (name, table) = (&policy.name, named(table, &table.name));
+            let name = &policy.name;
+            let table = named(table, &table.name);
             found.push((policy.oid, format!("target of policy {name} on table {table}")));
         }
     }

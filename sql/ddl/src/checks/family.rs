@@ -63,7 +63,8 @@ pub(crate) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> S
         child.triggers.iter().find(|trigger| trigger.is_row && trigger.has_tables())
     {
         let what = if parent.is_partitioned() { "a partition" } else { "an inheritance child" };
-        let (name, table) = (&trigger.name, &child.name);
+        let name = &trigger.name;
+        let table = &child.name;
         let text = format!("trigger \"{name}\" prevents table \"{table}\" from becoming {what}");
         return Err(not_supported(text)
             .detail("ROW triggers with transition tables are not supported on child tables."));

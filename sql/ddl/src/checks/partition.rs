@@ -50,7 +50,8 @@ pub(crate) fn check_apart(
 
 /// Returns the next smaller or larger modulus, with its partition, if it and `modulus` do not divide.
 fn unfitting_modulus(table: &TableDescriptor, modulus: u32) -> Option<(u32, TableId)> {
-    let (family, children) = (&table.family, &table.family.children);
+    let family = &table.family;
+    let children = &table.family.children;
     let below = family.moduli().take_while(|(other, _)| *other <= modulus).last();
     let below = below.map(|(other, positions)| (other, children[positions.end - 1].table));
     let above = family.moduli().find(|(other, _)| *other > modulus);

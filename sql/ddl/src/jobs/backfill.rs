@@ -236,7 +236,9 @@ async fn put_entries(
     if !index.is_ordered() {
         return rows::add_search_entries(cx, table, index, rows).await;
     }
-    let (mut entries, mut exclusive, mut side) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let mut entries = BTreeMap::new();
+    let mut exclusive = Vec::new();
+    let mut side = Vec::new();
     for row in rows {
         let mut entry = store::entry(table, index, row)?;
         side.extend(store::side_entries((table, index), row, &mut entry)?);
@@ -335,7 +337,8 @@ pub async fn validate_batch(
 
 /// Acquires the schema lock of the job's table. Returns `None` if the table was dropped.
 async fn change_for(cx: &mut CatalogEditor<'_>, job: &Job) -> SqlResult<Option<Table>> {
-    let (id, mut locked) = (job.place().id, Ok(()));
+    let id = job.place().id;
+    let mut locked = Ok(());
     if cx.open.catalog.change_level() == Level::Writes {
         locked = crate::level::lock_one_when_unused(cx, id).await;
     }

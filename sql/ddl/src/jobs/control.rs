@@ -81,7 +81,8 @@ async fn steer(
     if job == old {
         return Ok(());
     }
-    (job.runner, job.modified) = (None, cx.session.statement_time);
+    job.runner = None;
+    job.modified = cx.session.statement_time;
     cx.open.jobs.push((job.key(), false));
     jobs::put(&mut cx.open.txn, &job).or_sql()
 }

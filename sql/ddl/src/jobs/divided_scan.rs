@@ -79,13 +79,15 @@ impl<'a, 'c> Builder<'a, 'c> {
     }
 
     async fn scan(&mut self, part: &Part) -> SqlResult<Totals> {
-        let (engine, interrupt) = (self.cx.session.engine, self.cx.session.interrupt);
+        let engine = self.cx.session.engine;
+        let interrupt = self.cx.session.interrupt;
         let table = self.staged_table.clone();
         let mut writer = BulkWriter::new(&engine.db, table.clone(), &self.staged, self.cx.memory());
         let source = self.load.zip(part.spans.first());
         let source = source.map(|(load, first)| RunSource { load, part: first.start.clone() });
         writer.make_repeatable(self.at, source.as_ref());
-        let (mut txn, mut count) = (pages::snapshot(&engine.db, self.at), 0);
+        let mut txn = pages::snapshot(&engine.db, self.at);
+        let mut count = 0;
         let columns = KeyColumns::new(&table, &self.staged, self.table.primary_id());
         let mut counter = engine.monitor.tallies.count(self.job, part.start());
         for span in &part.spans {
@@ -109,7 +111,8 @@ impl<'a, 'c> Builder<'a, 'c> {
     async fn check(&mut self, part: &Part) -> SqlResult<Totals> {
         let engine = self.cx.session.engine;
         let mut txn = pages::snapshot(&engine.db, self.at);
-        let (mut entries, mut checksum) = (0, Checksum::default());
+        let mut entries = 0;
+        let mut checksum = Checksum::default();
         for span in &part.spans {
             let mut pages = Pages::new(span.range());
             while let Some(page) = pages.next(&mut txn).await? {
@@ -127,15 +130,16 @@ impl<'a, 'c> Builder<'a, 'c> {
         let bytes: u64 = parts.iter().map(|part| part.weight).sum();
         // The indexes of a table that is already spread are spread too.
         let is_spread = parts.iter().any(|part| part.node != parts[0].node);
-        let (span, total) =
-            (row::table_span(self.table.place()), if is_spread { u64::MAX } else { bytes });
+        let span = row::table_span(self.table.place());
+        let total = if is_spread { u64::MAX } else { bytes };
         let count = (bytes / team.bytes_worth_a_range(&span.start, total)) as usize;
         // Each part sends a run to each range, and small runs cost more for each entry.
         let count = count.min(team.size().max(MIN_PREPARED_RANGES)).min(MAX_PREPARED_RANGES);
         if count < 2 {
             return Ok(());
         }
-        let (engine, table) = (self.cx.session.engine, self.staged_table.clone());
+        let engine = self.cx.session.engine;
+        let table = self.staged_table.clone();
         let mut txn = pages::snapshot(&engine.db, self.at);
         let indexes = table.maintained().filter(|index| self.staged.contains(&index.id));
         let mut samples: Vec<_> = indexes.map(|index| (index, Vec::new())).collect();
@@ -225,7 +229,8 @@ impl DividedScan {
             load: None,
         };
         let totals = Totals { written: at.raw(), ..Totals::default() };
-        let (load, is_prepared) = (None, false);
+        let load = None;
+        let is_prepared = false;
         Ok(Some(DividedScan { team, arguments, unread, secondary, load, is_prepared, totals }))
     }
 
@@ -237,7 +242,8 @@ impl DividedScan {
         job: &Job,
     ) -> SqlResult<Option<Timestamp>> {
         if !self.unread.is_empty() {
-            let (at, unread) = (self.arguments.at, self.unread.clone());
+            let at = self.arguments.at;
+            let unread = self.unread.clone();
             let env = &cx.session.engine.env;
             // The parts of an unfinished round may have written entries that others repeat
             // (DIVIDED-SCAN-3).
@@ -250,7 +256,8 @@ impl DividedScan {
             return Ok(None);
         }
         cx.session.engine.monitor.tallies.set_phase(job, Phase::Verifying);
-        let (written, mut found) = (self.totals.written, Totals::default());
+        let written = self.totals.written;
+        let mut found = Totals::default();
         for mut unread in self.secondary.clone() {
             while !unread.is_empty() {
                 let (totals, rest) =

@@ -64,7 +64,8 @@ async fn next_table(
     root: TableId,
     start: &Bytes,
 ) -> SqlResult<Option<Table>> {
-    let (mut pending, mut remaining) = (vec![root], Vec::new());
+    let mut pending = vec![root];
+    let mut remaining = Vec::new();
     while let Some(id) = pending.pop() {
         let Some(table) = catalog.table_by_id(id).await? else {
             continue;

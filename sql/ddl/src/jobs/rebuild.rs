@@ -128,7 +128,8 @@ impl Rebuild {
                             || error.state.as_str().starts_with("XX")) =>
                 {
                     tracing::info!(state = error.state.as_str(), "repeating a build on one node");
-                    (self.build, self.stays_undivided) = (None, true);
+                    self.build = None;
+                    self.stays_undivided = true;
                     self.attempts -= 1;
                 }
                 done => done?,
@@ -165,8 +166,8 @@ impl Rebuild {
         }
         // Another schema change may have copied the rows.
         self.unfilled.take_if(|(known, ..)| known.version != table.version);
-        let (engine, span) =
-            (cx.session.engine, row::index_span(table.place(), table.primary_id()));
+        let engine = cx.session.engine;
+        let span = row::index_span(table.place(), table.primary_id());
         let tallies = &engine.monitor.tallies;
         let start = || (table.clone(), Some(Pages::new(span)), tallies.count(job, None));
         let (_, unfilled, counter) = self.unfilled.get_or_insert_with(start);
@@ -288,14 +289,17 @@ impl Build {
         self.failures = if done.is_ok() { 0 } else { self.failures + 1 };
         self.is_intact = self.failures < MAX_DIVIDED_FAILURES;
         if let Some(written) = done? {
-            (self.scan, self.divided, self.written) = (None, None, written);
+            self.scan = None;
+            self.divided = None;
+            self.written = written;
         }
         Ok(())
     }
 
     async fn scan(&mut self, cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
         let Some((pages, writer)) = &mut self.scan else { return Ok(()) };
-        let (table, interrupt) = (&self.table, cx.session.interrupt);
+        let table = &self.table;
+        let interrupt = cx.session.interrupt;
         let is_plain = self.recipe.computed.is_empty()
             && table.layout.transition.as_ref().is_none_or(|next| next.checks.is_empty());
         let mut txn = pages::snapshot(&cx.session.engine.db, self.snapshot.read_ts());
@@ -321,7 +325,8 @@ impl Build {
                     written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
                 tallies.set_phase(job, Phase::Verifying);
                 writer.verify(&cx.session.engine.env, self.written, interrupt).await?;
-                (self.scan, self.is_intact) = (None, true);
+                self.scan = None;
+                self.is_intact = true;
                 return Ok(());
             };
             let count = page.rows as u64;
@@ -351,13 +356,16 @@ impl Build {
         cx: &mut DataEditor<'_>,
         to: Timestamp,
     ) -> SqlResult<Option<Vec<Bytes>>> {
-        let (engine, span) = (cx.session.engine, row::prefix_span(&self.log));
+        let engine = cx.session.engine;
+        let span = row::prefix_span(&self.log);
         let span = row::after(&span.start)..span.end;
         let mut feed = engine.db.subscribe(span, self.snapshot.read_ts(), FeedOptions::default());
-        let (mut keys, mut bytes) = (BTreeSet::new(), 0);
+        let mut keys = BTreeSet::new();
+        let mut bytes = 0;
         while feed.resolved() < to {
             let _listed = cx.open.catalog.list_wait(self.table.id, Level::Writes);
-            let (waits, txn) = (cx.open.catalog.session_waits(), cx.open.txn.meta());
+            let waits = cx.open.catalog.session_waits();
+            let txn = cx.open.txn.meta();
             let next = Box::pin(engine.env.clock.timeout(LOG_TIMEOUT, feed.catch_up(to)));
             let next = waits.behind_writers(txn.clone(), self.table.id, next);
             let Some(batch) = next.await.or_sql()? else {
@@ -379,8 +387,8 @@ impl Build {
     /// Runs a round that advances the staged indexes to `to`, or abandons the build.
     async fn catch_up(&mut self, cx: &mut DataEditor<'_>, to: Timestamp) -> SqlResult<()> {
         let db = &cx.session.engine.db;
-        let (mut before, mut after) =
-            (pages::snapshot(db, self.snapshot.read_ts()), pages::snapshot(db, to));
+        let mut before = pages::snapshot(db, self.snapshot.read_ts());
+        let mut after = pages::snapshot(db, to);
         let keys = self.changed_keys(cx, to).await?;
         let has_token = after.get(self.log.clone()).await.or_sql()?.as_ref() == Some(&self.token);
         self.is_intact = false;
@@ -391,7 +399,8 @@ impl Build {
         }
         // Remove all old entries first, because a unique key may have moved to another row.
         for (source, adds) in [(&mut before, false), (&mut after, true)] {
-            let (mut unread, mut found) = (keys.chunks(CHUNK_ROWS), Vec::<Bytes>::new());
+            let mut unread = keys.chunks(CHUNK_ROWS);
+            let mut found = Vec::<Bytes>::new();
             while unread.len() + found.len() > 0 {
                 if found.is_empty()
                     && let Some(keys) = unread.next()
@@ -417,7 +426,8 @@ impl Build {
                 self.written = cx.session.engine.env.clock.reach(committed).await;
             }
         }
-        (self.snapshot, self.is_intact) = (after, true);
+        self.snapshot = after;
+        self.is_intact = true;
         self.rounds_left =
             if keys.len() <= FEW_CHANGES { 0 } else { self.rounds_left.saturating_sub(1) };
         Ok(())
@@ -444,7 +454,8 @@ impl Build {
         if !self.is_intact {
             return Ok(());
         }
-        let (open, mut table) = (&mut *cx.open, (*old).clone());
+        let open = &mut *cx.open;
+        let mut table = (*old).clone();
         open.txn.require(Condition::After(self.written));
         open.catalog.publish(&mut open.txn, &mut table, &self.staging).await?;
         open.catalog.update(&mut open.txn, &old, table)?;
@@ -470,7 +481,8 @@ fn read_ahead(
     columns: Option<Arc<KeyColumns>>,
 ) -> Receiver<Page> {
     let (mut sender, receiver) = mpsc::channel(STEP_PAGES);
-    let (mut txn, env) = (pages::snapshot(&engine.db, ts), engine.env.clone());
+    let mut txn = pages::snapshot(&engine.db, ts);
+    let env = engine.env.clone();
     let read = async move {
         let deadline = env.clock.monotonic() + STEP_TIME;
         for number in 0..STEP_PAGES_MAX {
@@ -544,7 +556,8 @@ async fn write_entries(
     rows: &[Row],
     adds: bool,
 ) -> SqlResult<()> {
-    let (mut entries, mut exclusive) = (Vec::new(), BTreeMap::new());
+    let mut entries = Vec::new();
+    let mut exclusive = BTreeMap::new();
     for row in rows {
         for entry in bulk::all_entries(table, index, row)? {
             if adds && entry.exclusive && exclusive.insert(entry.key.clone(), row).is_some() {

@@ -223,7 +223,8 @@ impl Planner<'_> {
     }
 
     fn build(&mut self, index: &IndexDescriptor, unique: bool, becomes: Option<usize>) {
-        let (id, key) = (IndexId(self.form.during.next_index), self.key(index));
+        let id = IndexId(self.form.during.next_index);
+        let key = self.key(index);
         let include = self.copied(index);
         self.form.during.next_index += 1;
         self.form.during.building.push(IndexDescriptor {
@@ -290,7 +291,8 @@ impl Planner<'_> {
     /// Plans foreign key validation. Returns false if a referenced key changes or is new, because
     /// writers could not look it up during the transition.
     fn demand_foreign_keys(&mut self) -> bool {
-        let (before, after) = (self.before, self.after);
+        let before = self.before;
+        let after = self.after;
         let is_noted = |table, oid| self.notes.foreign_keys.contains(&(table, oid));
         // Partitions have their own copies of the foreign key recorded here.
         let is_referred = self.notes.foreign_keys.iter().any(|(table, _)| *table != after.id);

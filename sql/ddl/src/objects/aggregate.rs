@@ -194,7 +194,8 @@ async fn create_aggregate(cx: &mut CatalogEditor<'_>, create: &CreateAggregate) 
         let count = if create.end_takes_all { given.len() } else { 1 };
         let found = lookup::resolve(cx, |it| function_for(it, name, &given[..count])).await?;
         rights::check_may_execute(cx, found.callable).await?;
-        (result, end) = (found.result, Some(found.callable));
+        result = found.result;
+        end = Some(found.callable);
     }
     if let Some(names) = result.lacks(inputs.iter().copied()) {
         let ty = result.name();

@@ -77,7 +77,8 @@ impl Run for CreateCollation {
                 def => (def.locale.clone(), def.is_icu, def.is_deterministic),
             },
         };
-        let (name, stored) = (self.name.name.clone(), collation_name(&self.name.name));
+        let name = self.name.name.clone();
+        let stored = collation_name(&self.name.name);
         if Catalog::of(cx).is_named(&schema, &stored).await? {
             let text = format!("collation \"{name}\" already exists");
             return match self.if_not_exists {

@@ -181,7 +181,8 @@ async fn alter_domain(cx: &mut DataEditor<'_>, alter: &AlterDomain) -> SqlResult
         }
         AlterDomainAction::NotNull(not_null, _) if *not_null == ty.not_null => {}
         AlterDomainAction::NotNull(not_null, name) => {
-            (ty.not_null, ty.not_null_name) = (*not_null, name.clone());
+            ty.not_null = *not_null;
+            ty.not_null_name = name.clone();
         }
         AlterDomainAction::Add(name, expr, validate) => {
             let oid = Catalog::of(cx).allocate(1).await?;

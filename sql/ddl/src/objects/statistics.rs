@@ -73,7 +73,8 @@ async fn define(
     if let Some(column) =
         table.columns.iter().find(|it| columns.contains(&it.name) && !it.ty.is_ordered())
     {
-        let (name, ty) = (&column.name, column.ty.name());
+        let name = &column.name;
+        let ty = column.ty.name();
         let text = format!(
             "column \"{name}\" cannot be used in statistics because its type {ty} has no default btree operator class"
         );

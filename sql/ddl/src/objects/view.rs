@@ -271,7 +271,8 @@ async fn create_view(cx: &mut CatalogEditor<'_>, create: &CreateView) -> SqlResu
     let mut view = definition::view(cx, &provisional, view).await?;
     let provisional = Arc::new(provisional.with_view(view.clone()));
     let writable = writable(cx, &provisional).await?;
-    (view.written, view.updatable) = (writable.columns, writable.refused.is_none());
+    view.written = writable.columns;
+    view.updatable = writable.refused.is_none();
     let name = &create.name.name;
     let mut persistence_spec = create.persistence;
     let mut notices = Vec::new();

@@ -203,7 +203,8 @@ pub(super) async fn adopt_index(
     let id = found.id;
     for index in table.indexes.iter_mut().chain(&mut table.building) {
         if index.id == id {
-            (index.constraint, index.name) = (true, name.to_owned());
+            index.constraint = true;
+            index.name = name.to_owned();
         }
     }
     Catalog::of(cx).update(old, table)

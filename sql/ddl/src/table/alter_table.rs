@@ -400,7 +400,8 @@ impl Alter for DataEditor<'_> {
         match (&prepared, table.columns.last_mut()) {
             // The sequence was created when the job started.
             (Some(shadow), Some(column)) if !spec.generated.is_empty() => {
-                (column.default, column.identity) = (shadow.default.clone(), shadow.identity);
+                column.default = shadow.default.clone();
+                column.identity = shadow.identity;
             }
             _ => generated::generate(self, &mut table, spec).await?,
         }

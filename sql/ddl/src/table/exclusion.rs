@@ -30,7 +30,8 @@ pub(super) async fn add_exclusion(
             return Err(duplicate_constraint(&table, name));
         }
     }
-    let (schema, name) = (Some(table.schema.clone()), table.name.clone());
+    let schema = Some(table.schema.clone());
+    let name = table.name.clone();
     let create = CreateIndex {
         name: constraint.name.clone(),
         table: Name { database: None, schema, name, position: None },

@@ -118,8 +118,8 @@ pub(super) async fn create_on(
     create: &CreateIndex,
     (exclusion, deferral): (Vec<ExclusionOperator>, Deferral),
 ) -> SqlResult<()> {
-    let (method, constraint) =
-        (index_method::named(create.method.as_deref())?, !exclusion.is_empty());
+    let method = index_method::named(create.method.as_deref())?;
+    let constraint = !exclusion.is_empty();
     let (old, key) = key_of_parts(cx, table, create, !constraint).await?;
     let mut table = (*old).clone();
     let include = create.include.iter().map(|name| Ok(column(&old, name)?.id));
@@ -151,7 +151,8 @@ pub(super) async fn create_on(
     let id = IndexId(table.next_index);
     let index = IndexDescriptor::new(id, Catalog::of(cx).allocate(1).await?, name, key);
     let partial = create.predicate.is_some();
-    let (unique, nulls_equal) = (create.unique, create.unique && create.nulls_equal);
+    let unique = create.unique;
+    let nulls_equal = create.unique && create.nulls_equal;
     let mut index = IndexDescriptor {
         unique,
         nulls_equal,

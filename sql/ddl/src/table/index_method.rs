@@ -81,7 +81,8 @@ pub(super) async fn check_extensions(
 
 fn check_clauses(index: &IndexDescriptor) -> SqlResult<()> {
     use IndexMethod::{Btree, Gist, Hash, Spgist};
-    let (method, is_tree) = (index.method, matches!(index.method, Gist | Spgist));
+    let method = index.method;
+    let is_tree = matches!(index.method, Gist | Spgist);
     let feature = match () {
         () if method == Btree => return Ok(()),
         () if index.unique => "unique indexes",
@@ -107,7 +108,8 @@ pub(super) fn check_column(index: &IndexDescriptor, at: usize, ty: SqlType) -> S
         return Err(invalid_value("column does not have dimensions"));
     }
     let Some(operator) = index.exclusion.get(at) else { return Ok(()) };
-    let (name, method) = (operator.name(), index.method.name());
+    let name = operator.name();
+    let method = index.method.name();
     let is_range = ty.underlying().subtype().is_some()
         || *operator == ExclusionOperator::Overlaps && ty.is_network();
     if operator.takes_ranges() && !is_range || !ty.is_ordered() {

@@ -330,7 +330,8 @@ pub(crate) async fn check_not_referred(cx: &mut DataEditor<'_>, part: &Table) ->
         let shown = shown.map(|name| format!("p.{name}")).collect::<Vec<_>>().join(", ");
         let text = format!("{} f join {} p on {equal}", quoted(&from), quoted(part));
         if let Some(row) = violation::find(cx, &shown, &text).await? {
-            let (name, fkey) = (&part.name, &key.name);
+            let name = &part.name;
+            let fkey = &key.name;
             let text =
                 format!("removing partition \"{name}\" violates foreign key constraint \"{fkey}\"");
             let shown = shown_key(part, reference.columns.iter().copied(), &row);

@@ -221,8 +221,8 @@ pub(crate) async fn reindex(
         for index in &mut new.indexes {
             if let Some(form) = outdated.iter().find(|form| form.oid == index.oid) {
                 index.stores_include = form.stores_include;
-                (index.has_terms, index.predicate_buckets) =
-                    (form.has_terms, form.predicate_buckets);
+                index.has_terms = form.has_terms;
+                index.predicate_buckets = form.predicate_buckets;
             }
         }
         Catalog::of(cx).update(&old, new)?;
@@ -289,7 +289,8 @@ async fn changed_values(
     table: &Table,
     indexes: &[u32],
 ) -> SqlResult<Option<Vec<Expr>>> {
-    let (mut values, mut pairs) = (rows::values_of_rows(table, table)?, Vec::new());
+    let mut values = rows::values_of_rows(table, table)?;
+    let mut pairs = Vec::new();
     for (at, column) in table.columns.iter().enumerate() {
         let is_chosen =
             table.index_computing(column.id).is_some_and(|it| indexes.contains(&it.oid));
@@ -332,8 +333,10 @@ async fn has_its_entries(
     table: &Table,
     index: &IndexDescriptor,
 ) -> SqlResult<bool> {
-    let (txn, interrupt) = (&mut cx.open.txn, cx.session.interrupt);
-    let (mut expected, mut stored) = (0, 0);
+    let txn = &mut cx.open.txn;
+    let interrupt = cx.session.interrupt;
+    let mut expected = 0;
+    let mut stored = 0;
     let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()))
         .loading(Loader::new(table, None));
     while let Some(page) = pages.next(txn).await? {

@@ -98,7 +98,8 @@ pub(super) async fn make_sequence(
 ) -> SqlResult<TableId> {
     let id = TableId(Catalog::of(cx).allocate(1).await?);
     // The sequence of a column belongs to the table's owner, whoever adds the column.
-    let (role, roles) = (cx.current_role.role, cx.roles().await?);
+    let role = cx.current_role.role;
+    let roles = cx.roles().await?;
     let owning = sequence.owner.and_then(|owner| cx.open.catalog.known_by_id(owner.table));
     let owner = owning.map_or(role, |table| table.rights.own.owner);
     let kind = RelationKind::Sequence(SequenceDescriptor { is_with_data: true, ..sequence });
@@ -241,9 +242,11 @@ pub(super) fn described(
     ty: SqlType,
 ) -> SqlResult<(SequenceDescriptor, SequenceState)> {
     let before = old.map(|(sequence, _)| sequence);
-    let (mut reset_min, mut reset_max) = (old.is_none(), old.is_none());
+    let mut reset_min = old.is_none();
+    let mut reset_max = old.is_none();
     // Bounds at the old type's limits move to the new type's, in either direction.
-    let (mut type_min, mut type_max) = (false, false);
+    let mut type_min = false;
+    let mut type_max = false;
     let mut sequence = before.unwrap_or(SequenceDescriptor {
         ty,
         start: 0,

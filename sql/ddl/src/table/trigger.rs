@@ -423,13 +423,15 @@ pub(super) async fn propagate_triggers(
             continue;
         }
         if old.trigger(&whole.name).is_some() {
-            let (name, table) = (&whole.name, &old.name);
+            let name = &whole.name;
+            let table = &old.name;
             let text = format!("trigger \"{name}\" for relation \"{table}\" already exists");
             return Err(duplicate_object(text));
         }
         let columns = super::counterpart::there(above, &whole.columns, &old);
         let columns = columns.ok_or_else(|| SqlError::internal("a partition without a column"))?;
-        let (oid, parent) = (Catalog::of(cx).allocate(1).await?, Some(whole.oid));
+        let oid = Catalog::of(cx).allocate(1).await?;
+        let parent = Some(whole.oid);
         let mut table = (*old).clone();
         table.put_trigger(TriggerDescriptor { oid, columns, parent, ..whole.clone() });
         Catalog::of(cx).update(&old, table)?;

@@ -45,7 +45,8 @@ pub(super) async fn by_span(
     if has_job(&old) || ids(&old) != staging.replaced {
         return crate::rows::clear_table(cx, &old).await.map(|()| true);
     }
-    let (open, mut new) = (&mut *cx.open, (*old).clone());
+    let open = &mut *cx.open;
+    let mut new = (*old).clone();
     open.catalog.publish(&mut open.txn, &mut new, &staging).await?;
     open.catalog.statistics.truncate(&mut open.txn, &new).await?;
     Catalog::of(cx).update(&old, new).map(|()| true)
@@ -62,7 +63,8 @@ async fn is_large(
     table: &TableDescriptor,
     mut rows: usize,
 ) -> SqlResult<bool> {
-    let (mut span, mut bytes) = (row::index_span(table.place(), table.primary_id()), 0);
+    let mut span = row::index_span(table.place(), table.primary_id());
+    let mut bytes = 0;
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     loop {
         let rest = (span.start, span.end.clone());

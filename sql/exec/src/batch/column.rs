@@ -338,8 +338,8 @@ fn read_each(
     fn plain<T>(datum: impl Fn(T) -> Datum) -> impl Fn(T) -> SqlResult<Datum> {
         move |value| Ok(datum(value))
     }
-    let (int32, int64) =
-        (|| column.as_primitive::<Int32Type>(), || column.as_primitive::<Int64Type>());
+    let int32 = || column.as_primitive::<Int32Type>();
+    let int64 = || column.as_primitive::<Int64Type>();
     match ty.form() {
         Form::Bool => each!(column.as_boolean(), plain(Datum::Bool)),
         Form::Int2 => each!(column.as_primitive::<Int16Type>(), plain(Datum::Int2)),

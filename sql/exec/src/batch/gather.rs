@@ -71,7 +71,8 @@ impl Batch {
         bytes: usize,
         pool: &Pool,
     ) -> SqlResult<Option<Batch>> {
-        let (width, mut size) = (self.width_fn(), 0);
+        let width = self.width_fn();
+        let mut size = 0;
         let fits = |row: &u32| {
             let fits = size < bytes;
             size += width(*row);
@@ -156,7 +157,8 @@ impl RowBuffer {
         let slots = self.parts.iter_mut().zip(&self.types);
         let columns = slots.map(|(parts, ty)| column::concat(*ty, &std::mem::take(parts)));
         let columns = columns.collect::<SqlResult<_>>()?;
-        let (len, held) = (std::mem::take(&mut self.len), vec![Arc::new(self.held.take())]);
+        let len = std::mem::take(&mut self.len);
+        let held = vec![Arc::new(self.held.take())];
         Ok(Batch { len, types: self.types.clone(), columns, held })
     }
 }

@@ -152,7 +152,8 @@ impl Batch {
 
     /// Returns a range of the columns.
     pub(crate) fn project(&self, slots: Range<usize>) -> Batch {
-        let (types, columns) = (self.types[slots.clone()].to_vec(), self.columns[slots].to_vec());
+        let types = self.types[slots.clone()].to_vec();
+        let columns = self.columns[slots].to_vec();
         Batch { len: self.len, types, columns, held: self.held.clone() }
     }
 
@@ -225,7 +226,8 @@ impl BatchBuilder {
     /// Adds a row.
     pub(crate) fn push(&mut self, row: &[Datum]) -> SqlResult<()> {
         if row.len() != self.columns.len() {
-            let (given, wanted) = (row.len(), self.columns.len());
+            let given = row.len();
+            let wanted = self.columns.len();
             return Err(SqlError::internal(format!("{given} values for {wanted} slots")));
         }
         self.count(row.iter().map(heap_bytes).sum())?;
@@ -244,7 +246,8 @@ impl BatchBuilder {
         missing: &[Datum],
     ) -> SqlResult<()> {
         if columns.width() != self.columns.len() {
-            let (given, wanted) = (columns.width(), self.columns.len());
+            let given = columns.width();
+            let wanted = self.columns.len();
             return Err(SqlError::internal(format!("{given} columns for {wanted} slots")));
         }
         self.len += 1;

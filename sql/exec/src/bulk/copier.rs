@@ -28,7 +28,8 @@ pub async fn copy_staged(
         (Pages::new(row::prefix_span(&from)), txn.gateway().config().sorted_room());
     let mut has_ended = false;
     while !has_ended {
-        let (mut part, mut bytes) = (Vec::new(), 0);
+        let mut part = Vec::new();
+        let mut bytes = 0;
         while part.len() < max_keys && bytes < max_bytes {
             let Some(page) = pages.next(source).await? else {
                 has_ended = true;

@@ -173,7 +173,9 @@ impl IndexWriter {
             let ts = self.flush().await?.max_ts;
             earlier = Some(snapshot(&self.db, ts));
         }
-        let (mut last, mut unchecked, mut unchecked_bytes) = (Vec::new(), Vec::new(), 0);
+        let mut last = Vec::new();
+        let mut unchecked = Vec::new();
+        let mut unchecked_bytes = 0;
         while let Some(record) = merge.peek() {
             if record.key == last {
                 self.note_duplicate(record.into());

@@ -104,7 +104,8 @@ impl KeyColumns {
         first: u64,
     ) -> SqlResult<Option<&str>> {
         let mut row = vec![Datum::Null; self.table.columns.len()];
-        let (mut unread, mut next) = (stored.iter(), 0);
+        let mut unread = stored.iter();
+        let mut next = 0;
         for number in first..first + rows as u64 {
             let stored = unread.next().map(|(_, stored)| stored);
             if next == values.len() {

@@ -61,7 +61,8 @@ pub(super) async fn totals(
     // This snapshot holds back garbage collection between those of the tasks.
     let _protection = snapshot(db, ts);
     let mut unread: Vec<_> = parts.into_iter().rev().map(Pages::new).collect();
-    let (mut tasks, mut totals) = (FuturesUnordered::new(), (0, Checksum::default()));
+    let mut tasks = FuturesUnordered::new();
+    let mut totals = (0, Checksum::default());
     loop {
         while tasks.len() < TASKS
             && let Some(pages) = unread.pop()
@@ -87,7 +88,8 @@ async fn read(
     mut txn: TxnHandle,
     mut pages: Pages,
 ) -> SqlResult<(u64, Checksum, Option<Pages>)> {
-    let (mut count, mut checksum) = (0, Checksum::default());
+    let mut count = 0;
+    let mut checksum = Checksum::default();
     for _ in 0..TASK_PAGES {
         let Some(page) = pages.next(&mut txn).await? else { return Ok((count, checksum, None)) };
         count += page.len() as u64;

@@ -105,11 +105,13 @@ impl SortedWriter {
     ) -> Self {
         let unsent = |(index, is_checked): (&IndexDescriptor, bool)| {
             let prefix = row::index_prefix(table.place(), index.id);
-            let (sorter, ascending) = (EntrySorter::new(prefix.len()), Some(Vec::new()));
+            let sorter = EntrySorter::new(prefix.len());
+            let ascending = Some(Vec::new());
             let is_primary = index.id == table.primary_id();
             Unsent { prefix, is_checked, is_primary, sorter, count: 0, ascending, repeat: None }
         };
-        let (indexes, held) = (indexes.map(unsent).collect(), pool.reserve());
+        let indexes = indexes.map(unsent).collect();
+        let held = pool.reserve();
         SortedWriter { indexes, unconfirmed: None, has_sent: false, pool: pool.clone(), held }
     }
 
@@ -215,13 +217,14 @@ impl SortedWriter {
         let mut left = std::mem::take(&mut self.indexes[position].count);
         // Parts of equal size leave no small rest.
         let keys = left.div_ceil(left.div_ceil(keys.max(1)).max(1));
-        let (mut sorted, mut part) =
-            (self.indexes[position].sorter.take_sorted()?, Part::default());
+        let mut sorted = self.indexes[position].sorter.take_sorted()?;
+        let mut part = Part::default();
         while let Some(Record { key, value, row: number }) = sorted.peek() {
             let value = (!value.is_empty()).then(|| Bytes::copy_from_slice(value));
             match part.writes.last_mut().filter(|(last, _)| last == key) {
                 Some((key, _)) if is_checked => {
-                    let (key, value) = (key.clone(), value.unwrap_or_default());
+                    let key = key.clone();
+                    let value = value.unwrap_or_default();
                     self.indexes[position].note(Repeat { key, value, number });
                 }
                 Some((_, last)) => *last = value,

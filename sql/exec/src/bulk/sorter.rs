@@ -33,7 +33,8 @@ impl<'a> Record<'a> {
     fn read(packed: &'a [u8]) -> Self {
         let (header, packed) = packed.split_first_chunk().expect("a record has a header");
         let header = u128::from_le_bytes(*header);
-        let (key_len, value_len) = (header as u32 as usize, (header >> 32) as u32 as usize);
+        let key_len = header as u32 as usize;
+        let value_len = (header >> 32) as u32 as usize;
         let row = (header >> 64) as u64;
         let (key, rest) = packed.split_at(key_len);
         Record { key, value: &rest[..value_len], row }
@@ -95,7 +96,8 @@ impl EntrySorter {
 
     /// Buffers a record.
     pub fn push(&mut self, record: Record<'_>) {
-        let (rest, mut head) = (&record.key[self.shared..], [0; 16]);
+        let rest = &record.key[self.shared..];
+        let mut head = [0; 16];
         let length = rest.len().min(head.len());
         head[..length].copy_from_slice(&rest[..length]);
         let head = u128::from_be_bytes(head);
@@ -134,7 +136,8 @@ impl EntrySorter {
     /// Frees the memory of an empty buffer.
     pub(super) fn release(&mut self) {
         if self.slots.is_empty() {
-            (self.buffer, self.slots) = (Vec::new(), Vec::new());
+            self.buffer = Vec::new();
+            self.slots = Vec::new();
         }
     }
 
@@ -145,7 +148,8 @@ impl EntrySorter {
             Some(file) => file,
             none => none.insert(pool.temp_file()?),
         };
-        let (mut run, mut block) = (Vec::new(), Vec::new());
+        let mut run = Vec::new();
+        let mut block = Vec::new();
         for (at, slot) in self.slots.iter().enumerate() {
             touch(&self.buffer, &self.slots[at..]);
             Record::read(&self.buffer[slot.offset..]).write(&mut block);

@@ -40,7 +40,8 @@ pub fn all_entries(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<impl Iterator<Item = Entry> + use<>> {
-    let (mut all, mut side) = (entries(table, index, row)?.peekable(), Vec::new());
+    let mut all = entries(table, index, row)?.peekable();
+    let mut side = Vec::new();
     if let Some(entry) = all.peek_mut() {
         side = store::side_entries((table, index), row, entry)?;
     }
@@ -95,14 +96,16 @@ pub struct BulkWriter {
 impl BulkWriter {
     /// Creates a writer for the `staged` indexes of `table`.
     pub fn new(db: &Db, table: Arc<TableDescriptor>, staged: &[IndexId], pool: Pool) -> Self {
-        let (mut indexes, mut keys) = (Vec::new(), Vec::new());
+        let mut indexes = Vec::new();
+        let mut keys = Vec::new();
         for index in table.maintained().filter(|index| staged.contains(&index.id)) {
             let prefix = row::index_prefix(table.place(), index.id);
             let prefix_len = prefix.len();
             indexes.push((index.clone(), IndexWriter::new(db, prefix_len)));
             keys.push((prefix, prefix_len));
         }
-        let (db, value) = (db.clone(), Vec::new());
+        let db = db.clone();
+        let value = Vec::new();
         let held = pool.reserve();
         BulkWriter { db, table, indexes, keys, source_ts: None, value, pool, held, kept: 0 }
     }
@@ -123,7 +126,8 @@ impl BulkWriter {
 
     /// Returns the count and the checksum of the entries that were added to secondary indexes.
     pub fn secondary_totals(&self) -> (u64, Checksum) {
-        let (mut count, mut checksum) = (0, Checksum::default());
+        let mut count = 0;
+        let mut checksum = Checksum::default();
         for (_, writer) in self.indexes.iter().filter(|(index, _)| !self.table.holds_rows(index)) {
             count += writer.totals.0;
             checksum.merge(writer.totals.1);
@@ -189,7 +193,8 @@ impl BulkWriter {
     /// Returns the writer of an index's side span, which it creates for the first entry.
     fn side_writer(&mut self, id: IndexId) -> SqlResult<&mut IndexWriter> {
         let position = |id: IndexId| self.indexes.iter().position(|(index, _)| index.id == id);
-        let (own, side) = (position(id), position(id.side()));
+        let own = position(id);
+        let side = position(id.side());
         let at = side.unwrap_or(self.indexes.len());
         if side.is_none() {
             let index =

@@ -75,7 +75,8 @@ pub(super) async fn row(
     let computed = (0..row.len()).filter(|slot| origins[*slot].iter().any(|it| !it.is_copy));
     let selections = lineage::selections(input, computed.collect(), &is_source);
     let changed_tables = locked.iter().filter(|it| !it.changed.is_empty()).count();
-    let (mut needs_rerun, mut replacements) = (false, Vec::new());
+    let mut needs_rerun = false;
+    let mut replacements = Vec::new();
     for (scan, Locked { stored, changed, .. }) in scans.iter().copied().zip(locked) {
         let Some(stored) = stored.as_ref().filter(|_| !changed.is_empty()) else { continue };
         let selection = selections.iter().find(|it| it.scan == lineage::address(scan));
@@ -143,7 +144,8 @@ pub(super) async fn row(
     let outer = std::mem::replace(&mut run.shared.replaced, replaced);
     let outer_rows = std::mem::replace(&mut run.shared.kept_rows, kept_rows);
     let found = rerun(input, &row, &fixed, &origins, run).await;
-    (run.shared.replaced, run.shared.kept_rows) = (outer, outer_rows);
+    run.shared.replaced = outer;
+    run.shared.kept_rows = outer_rows;
     if may_repeat && found.is_ok() && run.txn.writes().last_write != last_write {
         return restart(run).await;
     }

@@ -149,7 +149,8 @@ async fn lock_wanted(
     source: Source,
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Option<Bytes>>> {
-    let (wanted, mut skipped) = (of_row(lock, run), BTreeSet::new());
+    let wanted = of_row(lock, run);
+    let mut skipped = BTreeSet::new();
     // A cursor skips the rows that its transaction has since written.
     if run.shared.is_paused && run.txn.reads().has_snapshot {
         skipped = written::written_since_pin(run.txn, keys).await.or_sql()?;
@@ -194,7 +195,8 @@ async fn await_locks(
     lock: RowLock,
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Option<Bytes>>> {
-    let (wanted, mut wait) = (of_row(lock, run), SuspendedWait::default());
+    let wanted = of_row(lock, run);
+    let mut wait = SuspendedWait::default();
     if !moves::may_go_stale(keys, lock, run) {
         return lock_except(keys, &skipped, wanted, run).await.or_sql();
     }
@@ -305,7 +307,8 @@ async fn lock_span(
     lock: RowLock,
     run: &mut Run<'_>,
 ) -> SqlResult<Option<(Rows, Option<Bytes>)>> {
-    let (wanted, batch) = (of_row(lock, run), moves::begin_batch(lock, run));
+    let wanted = of_row(lock, run);
+    let batch = moves::begin_batch(lock, run);
     // Open inserts must neither hold up a referential action, which has no snapshot, nor fail NOWAIT.
     let passes = match wanted.policy {
         WaitPolicy::Block => !run.txn.reads().has_snapshot && moves::is_watching(run),

@@ -55,7 +55,8 @@ impl Lookup {
         run: &mut Run<'_>,
     ) -> SqlResult<()> {
         let Some(lock) = self.movable else { return Ok(()) };
-        let (keys, values) = (std::slice::from_ref(key), std::slice::from_ref(value));
+        let keys = std::slice::from_ref(key);
+        let values = std::slice::from_ref(value);
         moves::check_keys(keys, values, lock, run).await.or_sql()
     }
 

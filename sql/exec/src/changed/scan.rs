@@ -67,8 +67,10 @@ async fn follows(
         return Ok(true);
     }
     outcome::accept_newer(scan.lock.or(scan.looks), run)?;
-    let (table, index) = (&scan.table, index_of(scan)?);
-    let (old, new) = (run.decode(table, None, old).await?, run.decode(table, None, new).await?);
+    let table = &scan.table;
+    let index = index_of(scan)?;
+    let old = run.decode(table, None, old).await?;
+    let new = run.decode(table, None, new).await?;
     let has_moved = store::entry_key(table, index, &old)? != store::entry_key(table, index, &new)?;
     if has_moved && !is_in_spans(scan, &new, run).await? {
         return Ok(false);

@@ -163,7 +163,8 @@ async fn keys_of(
 ) -> SqlResult<(Vec<usize>, Vec<Bytes>)> {
     let table = &source.table;
     let index = table.primary().ok_or_else(|| SqlError::internal("a table without a key"))?;
-    let (mut places, mut keys) = (Vec::new(), Vec::new());
+    let mut places = Vec::new();
+    let mut keys = Vec::new();
     for (at, row) in rows.iter().enumerate() {
         let Some(row) = row else { continue };
         if let Some(oid) = &source.table_oid

@@ -59,7 +59,8 @@ pub(super) struct Query {
 impl Query {
     /// Compiles `top` and the WITH queries that it may read.
     pub(super) fn of(top: &Node, ctes: &[Arc<Node>]) -> Option<Query> {
-        let (query, has_ctes) = (Query::default(), !ctes.is_empty());
+        let query = Query::default();
+        let has_ctes = !ctes.is_empty();
         let mut compiler = Compiler { query, top, has_ctes, work_tables: Vec::new(), parts: 0 };
         let is_accepted = compiler.node(top) && ctes.iter().all(|cte| compiler.node(cte));
         is_accepted.then(|| {
@@ -212,7 +213,8 @@ fn supports(node: &Node) -> bool {
         }
         Node::Join(join) => {
             let compares_alike = |(left, right): &(Expr, Expr)| {
-                let (left, right) = (left.ty(), right.ty());
+                let left = left.ty();
+                let right = right.ty();
                 let is_plain = left.text_order().is_none() && right.text_order().is_none();
                 is_comparable(left) && hash_alike(left, right) && is_plain
             };

@@ -188,7 +188,8 @@ impl<'a> Frame<'a> {
             self.query.accesses.iter().zip(self.counts.iter().chain(&self.more_counts))
         {
             if rows.is_ok() && *scans > 0 {
-                let (scans, rows_read) = (u64::from(*scans), u64::from(*read));
+                let scans = u64::from(*scans);
+                let rows_read = u64::from(*read);
                 count(*key, Access { scans, rows_read, ..Access::default() });
             }
         }
@@ -270,9 +271,11 @@ impl<'a> Frame<'a> {
 
     fn compute(&mut self, expr: &Expr, row: &[Datum]) -> Step<Datum> {
         let context = self.context()?;
-        let (mut local, calls) = (BTreeMap::new(), BTreeMap::new());
+        let mut local = BTreeMap::new();
+        let calls = BTreeMap::new();
         let scratch = context.eval.memory.scratch();
-        let (mut blocked, mut answered) = (Vec::new(), Ok(()));
+        let mut blocked = Vec::new();
+        let mut answered = Ok(());
         if self.query.has_subqueries {
             // Their reads share a round, and the evaluation need not start over for them.
             unconditional_subqueries(expr, &mut |subquery| {
@@ -334,7 +337,8 @@ impl<'a> Frame<'a> {
         row: &[Datum],
         out: &mut RowList,
     ) -> Step<()> {
-        let (values, mut waits) = (out.begin_row(), Waits::reading(true));
+        let values = out.begin_row();
+        let mut waits = Waits::reading(true);
         for expr in exprs {
             values.push(waits.pass(self.value(expr, row))?.unwrap_or(Datum::Null));
         }

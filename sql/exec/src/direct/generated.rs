@@ -49,7 +49,8 @@ impl Frame<'_> {
                 false => Some(body(&self.context()?.eval, &args).map_err(Stop::of_call)?),
             });
         }
-        let (width, mut number) = (node.types.len(), 0);
+        let width = node.types.len();
+        let mut number = 0;
         let mut page = RowList::with_capacity(width, 0);
         loop {
             self.spend(1)?;

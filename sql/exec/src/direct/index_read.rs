@@ -79,7 +79,8 @@ impl<'p> IndexRead<'p> {
         if next.is_none() && index.unique {
             return None;
         }
-        let (mut equal, mut bounds) = (Vec::with_capacity(span.prefix.len()), [None, None]);
+        let mut equal = Vec::with_capacity(span.prefix.len());
+        let mut bounds = [None, None];
         for (given, ty) in span.prefix.iter().zip(self.resolved.encoder.types()) {
             let KeyValues::One(expr) = given else { return None };
             equal.push(frame.value(expr, &[]).ok().filter(|it| spans::is_key_as_given(*ty, it))?);
@@ -178,7 +179,8 @@ impl<'p> IndexRead<'p> {
         {
             return frame.spend(keys.len()).map(|()| values);
         }
-        let (mut values, mut waits) = (Vec::with_capacity(keys.len()), Waits::reading(true));
+        let mut values = Vec::with_capacity(keys.len());
+        let mut waits = Waits::reading(true);
         for (at, key) in keys.iter().enumerate() {
             frame.spend(1)?;
             match self.get(key, frame) {
@@ -260,7 +262,8 @@ impl<'p> IndexRead<'p> {
         frame.counts_of(self.number).0 += 1;
         let Some(mut value) = value else { return Ok(RowList::default()) };
         if self.resolved.has_pointers {
-            let (table, index) = (&self.scan.table, self.index);
+            let table = &self.scan.table;
+            let index = self.index;
             let key = row::primary_key_of_entry(table, index, key, &value)?;
             value = self.get(&key, frame)?.ok_or_else(|| store::missing_row(table, index))?;
         }
@@ -294,7 +297,9 @@ impl<'p> IndexRead<'p> {
                 .try_for_each(|(key, value)| self.decode(key, value, &mut rows, frame))?;
             return self.filtered(rows, frame);
         }
-        let (table, index, mut waits) = (&self.scan.table, self.index, Waits::reading(true));
+        let table = &self.scan.table;
+        let index = self.index;
+        let mut waits = Waits::reading(true);
         let decoder = row::PointerDecoder::new(table, index)?;
         for keys in decoder.primary_keys(entries.iter(), entries.len())?.chunks(self.step()) {
             for stored in waits.pass(self.get_all(keys, frame))?.unwrap_or_default() {
@@ -345,7 +350,8 @@ impl<'p> IndexRead<'p> {
             keys.reverse();
         }
         let expected = if let Demand::About(rows) = demand { rows.min(left) } else { left };
-        let (is_whole, is_exact) = (expected > MAX_ROWS, self.scan.filter.is_none());
+        let is_whole = expected > MAX_ROWS;
+        let is_exact = self.scan.filter.is_none();
         let spans = keys.iter().filter(|keys| !matches!(keys, Keys::Point(_))).count();
         if !is_whole && spans > MAX_SEPARATE_SPANS {
             return Err(Stop::Many);
@@ -356,8 +362,10 @@ impl<'p> IndexRead<'p> {
         let is_costly = is_exact && self.resolved.has_pointers;
         let least = if is_costly { FIRST_PAGE / 4 } else { FIRST_PAGE };
         let first = expected.clamp(least, step).min(expected.max(1).saturating_mul(4));
-        let (mut page, mut read) = (frame.txn.gateway().config().page_rows(first), 0);
-        let (mut waits, mut more) = (Waits::reading(is_whole), true);
+        let mut page = frame.txn.gateway().config().page_rows(first);
+        let mut read = 0;
+        let mut waits = Waits::reading(is_whole);
+        let mut more = true;
         while more && left > 0 && !keys.is_empty() {
             // A later pass finds a page by its size, which a blocked page must not change.
             let size = page.min(if is_exact && !is_whole { left } else { most + 1 });

@@ -29,7 +29,8 @@ impl Pairs<'_> {
         frame: &mut Frame<'_>,
     ) -> Step<()> {
         let keeps_pairs = matches!(self.kind, JoinKind::Inner | JoinKind::Left);
-        let (mut is_matched, width) = (false, out.width());
+        let mut is_matched = false;
+        let width = out.width();
         for right in candidates {
             let len = out.len();
             let values = out.begin_row();
@@ -111,7 +112,9 @@ impl Frame<'_> {
         sink: Sink<'_>,
     ) -> Step<bool> {
         let pairs = Pairs { kind: join.kind, condition: join.condition.as_ref() };
-        let (mut built, mut compared, mut has_left) = (None, 0, false);
+        let mut built = None;
+        let mut compared = 0;
+        let mut has_left = false;
         let more = self.rows(&join.left, pairs.left_demand(demand), &mut |left, frame| {
             has_left = true;
             if built.is_none() {

@@ -158,7 +158,8 @@ impl Program {
         };
         let inputs =
             Inputs { params: ctx.params, interrupt: ctx.eval.interrupt, context: Some(ctx) };
-        let (mut fetches, indexes) = (Fetches::default(), LookupCache::new());
+        let mut fetches = Fetches::default();
+        let indexes = LookupCache::new();
         let mut frame = Frame::new(query, &plan.root, txn, inputs, &mut fetches);
         frame.ctes = &self.ctes;
         frame.row_indexes = Some(&indexes);
@@ -217,7 +218,8 @@ impl<'p> ShortQuery<'p> {
     ) -> SqlResult<Option<RowList>> {
         let ShortQuery { program, query, root } = self;
         program.reference_tables.declare(txn);
-        let (demand, mut fetches) = (wanted.map_or(Demand::All, Demand::First), Fetches::default());
+        let demand = wanted.map_or(Demand::All, Demand::First);
+        let mut fetches = Fetches::default();
         loop {
             if inputs.interrupt.is_due() {
                 Box::pin(inputs.interrupt.give_way()).await?;

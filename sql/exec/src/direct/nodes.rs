@@ -78,7 +78,8 @@ impl Frame<'_> {
                 });
             }
             Node::Append(append) => {
-                let (mut waits, mut more) = (Waits::reading(demand == Demand::All), true);
+                let mut waits = Waits::reading(demand == Demand::All);
+                let mut more = true;
                 for input in self.inputs_of(append)? {
                     more = more && waits.pass(self.rows(input, demand, sink))? != Some(false);
                 }
@@ -151,7 +152,9 @@ impl Frame<'_> {
         let Some(choice) = append.choice.as_ref().filter(|choice| !choice.spans.is_empty()) else {
             return Ok(append.inputs.iter().collect());
         };
-        let (context, types, mut ranges) = (self.context()?, choice.key_types(), Vec::new());
+        let context = self.context()?;
+        let types = choice.key_types();
+        let mut ranges = Vec::new();
         for span in &choice.spans {
             let values = span.exprs().into_iter().map(|expr| self.value(expr, &[]));
             let values = values.collect::<Step<Vec<_>>>()?;
@@ -168,7 +171,8 @@ impl Frame<'_> {
         rows: usize,
         demand: Demand,
     ) -> Step<RowList> {
-        let (inputs, mut all) = (self.inputs_of(append)?, RowList::default());
+        let inputs = self.inputs_of(append)?;
+        let mut all = RowList::default();
         // The operator reads only a share of each input. Partitions are exempt, because a
         // program has them only for each outer row, where the operator would take a round trip.
         let is_wasteful = demand != Demand::All && rows.saturating_mul(inputs.len()) > MAX_ROWS;
@@ -224,7 +228,8 @@ impl Frame<'_> {
         sink: Sink<'_>,
     ) -> Step<bool> {
         let keys = node.distinct.then(|| Keys::grouping(node.base.types()));
-        let (mut seen, mut waits) = (RowList::default(), Waits::reading(demand == Demand::All));
+        let mut seen = RowList::default();
+        let mut waits = Waits::reading(demand == Demand::All);
         let mut rows = self.collect(&node.base, Demand::All)?;
         loop {
             if let Some(keys) = &keys {
@@ -252,7 +257,8 @@ impl Frame<'_> {
         local: &mut BTreeMap<usize, SubqueryResult>,
     ) -> Step<()> {
         let Expr::Subquery { kind, plan, .. } = subquery else { return Err(Stop::Unevaluated) };
-        let (id, bytes_left) = (address(plan), self.bytes_left);
+        let id = address(plan);
+        let bytes_left = self.bytes_left;
         if local.contains_key(&id) || self.answers.contains_key(&id) {
             return Ok(());
         }

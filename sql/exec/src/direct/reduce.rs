@@ -68,8 +68,9 @@ impl Frame<'_> {
             return self.collect(&sort.input, Demand::All);
         };
         let ordered = &sort.keys[..count];
-        let (keys, mut all, mut values) =
-            (Keys::ordering(ordered), RowList::default(), RowList::default());
+        let keys = Keys::ordering(ordered);
+        let mut all = RowList::default();
+        let mut values = RowList::default();
         self.rows(&sort.input, Demand::About(limit + 1), &mut |rows, frame| {
             values.append(frame.project(ordered.iter().map(|key| &key.expr), &rows)?);
             all.append(rows);
@@ -84,7 +85,8 @@ impl Frame<'_> {
     pub(super) fn aggregate(&mut self, node: &node::Aggregate) -> Step<RowList> {
         let rows = self.collect(&node.input, Demand::All)?;
         let mut positions: Vec<usize> = (0..rows.len()).collect();
-        let (mut groups, mut values) = (Vec::<&[usize]>::new(), None);
+        let mut groups = Vec::<&[usize]>::new();
+        let mut values = None;
         if node.keys.is_empty() {
             groups.push(&positions);
         } else {
@@ -98,7 +100,8 @@ impl Frame<'_> {
         }
         let mut out = RowList::with_capacity(node.keys.len() + node.aggregates.len(), groups.len());
         self.each(groups.len(), |at, frame| {
-            let (row, group) = (out.begin_row(), groups[at]);
+            let row = out.begin_row();
+            let group = groups[at];
             if let Some(values) = &values {
                 row.extend_from_slice(values.row(group[0]));
             }
@@ -130,7 +133,8 @@ impl Frame<'_> {
             Keys::ordering(&call.order).sort(&mut positions, &keys, self)?;
             args = args.pick(&positions);
         }
-        let (eval, mut state) = (&self.context()?.eval, constructor(&call.function)?());
+        let eval = &self.context()?.eval;
+        let mut state = constructor(&call.function)?();
         for args in args.iter().filter(|it| !call.function.strict || !it.iter().any(Datum::is_null))
         {
             state.add(eval, args).map_err(Stop::of_call)?;

@@ -175,7 +175,8 @@ impl Parts {
     }
 
     async fn run_many(&self, runs: Vec<(&Node, Row)>, run: &mut Run<'_>) -> SqlResult<()> {
-        let (mut waiting, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut waiting = Vec::new();
+        let mut seen = BTreeSet::new();
         for (plan, row) in runs {
             let Some((node, part)) = self.part_of(plan) else { continue };
             run.shared.computed.remove(&address(node));
@@ -188,7 +189,9 @@ impl Parts {
             }
         }
         let [(first, ..), _, ..] = waiting[..] else { return Ok(()) };
-        let (measurement, mut fetches, mut bytes) = (run.begin_measuring(), Fetches::default(), 0);
+        let measurement = run.begin_measuring();
+        let mut fetches = Fetches::default();
+        let mut bytes = 0;
         loop {
             for (node, part, key, row) in std::mem::take(&mut waiting) {
                 run.step().await?;
@@ -252,7 +255,8 @@ impl Part {
             Err(Stop::Blocked) => return Ok(None),
             Err(Stop::Error(error)) => return Err(*error),
         };
-        let (row_counts, held) = (row_counts.unwrap_or_default(), run.shared.pool.reserve());
+        let row_counts = row_counts.unwrap_or_default();
+        let held = run.shared.pool.reserve();
         Ok(Some(Computed { rows, row_counts, held }))
     }
 }

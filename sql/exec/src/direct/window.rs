@@ -31,7 +31,8 @@ impl Input<'_> {
     fn add(&mut self, page: RowList, frame: &mut Frame<'_>) -> Step<Vec<usize>> {
         let node::Window { partition, order, calls, .. } = self.node;
         let exprs = || partition.iter().chain(order.iter().map(|key| &key.expr));
-        let (first, width) = (self.rows.len(), partition.len() + order.len());
+        let first = self.rows.len();
+        let width = partition.len() + order.len();
         let per_row = calls.iter().map(|it| it.args.len() + usize::from(it.filter.is_some()));
         let operand_width = order.len().min(1) + per_row.sum::<usize>();
         frame.charge_rows(page.len(), width + operand_width)?;
@@ -59,9 +60,11 @@ impl Input<'_> {
         self.keys.append(keys);
         self.operands.append(operands);
         let by_partition = Keys::grouping(partition.iter().map(Expr::ty));
-        let (by_peers, mut ended) = (Keys::grouping(exprs().map(Expr::ty)), Vec::new());
+        let by_peers = Keys::grouping(exprs().map(Expr::ty));
+        let mut ended = Vec::new();
         for at in first..self.rows.len() {
-            let (before, row) = (self.keys.row(at.saturating_sub(1)), self.keys.row(at));
+            let before = self.keys.row(at.saturating_sub(1));
+            let row = self.keys.row(at);
             self.starts_group.append(by_peers.compare(before, row).is_ne());
             if by_partition.compare(before, row).is_ne() {
                 ended.push(at - std::mem::replace(&mut self.open, at));
@@ -77,10 +80,12 @@ impl Input<'_> {
         window: &mut ListedWindow<'_>,
         frame: &mut Frame<'_>,
     ) -> Step<RowList> {
-        let (count, width) = (sizes.iter().sum(), self.rows.width());
+        let count = sizes.iter().sum();
+        let width = self.rows.width();
         frame.charge_rows(count, width + self.node.calls.len())?;
         let mut out = RowList::with_capacity(width + self.node.calls.len(), count);
-        let (eval, mut rows) = (&frame.context()?.eval, end - count..end);
+        let eval = &frame.context()?.eval;
+        let mut rows = end - count..end;
         for size in sizes {
             window.begin(*size).map_err(Stop::of_call)?;
             for at in rows.by_ref().take(*size) {

@@ -51,7 +51,9 @@ impl<'n> ListedWindow<'n> {
         ctx: &EvalContext<'_>,
     ) -> SqlResult<Self> {
         check_offsets(&node.frame, &offsets)?;
-        let (slots, held, cursor) = (call_slots(node, 0), ctx.memory.reserve(), Cursor::default());
+        let slots = call_slots(node, 0);
+        let held = ctx.memory.reserve();
+        let cursor = Cursor::default();
         Ok(ListedWindow { node, offsets, slots, held, calls: Vec::new(), cursor, base: 0 })
     }
 
@@ -76,7 +78,8 @@ impl<'n> ListedWindow<'n> {
         out: &mut Vec<Datum>,
         ctx: &EvalContext<'_>,
     ) -> SqlResult<usize> {
-        let (reader, groups) = (&mut Listed(operands, self.base), (starts_group, self.base));
+        let reader = &mut Listed(operands, self.base);
+        let groups = (starts_group, self.base);
         let (place, frame) =
             self.cursor.advance(self.node, &self.offsets, groups, (reader, 0), ctx)?;
         for (call, slots) in self.calls.iter_mut().zip(&self.slots) {

@@ -39,7 +39,8 @@ impl Evaluator<'_> {
         sides: &'e (Expr, Expr),
         row: &[Datum],
     ) -> Value<'e> {
-        let (left, right) = (self.eval(&sides.0, row)?, self.eval(&sides.1, row)?);
+        let left = self.eval(&sides.0, row)?;
+        let right = self.eval(&sides.1, row)?;
         Ok(Datum::Bool(match (left.is_null(), right.is_null()) {
             (true, true) => false,
             (false, false) => truth(&self.apply(equals, &[left, right])?)? != Some(true),

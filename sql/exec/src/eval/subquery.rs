@@ -204,7 +204,8 @@ impl Run<'_> {
         }
         let mut op = (self.shared.open)(plan);
         let mut held = self.shared.pool.reserve();
-        let (mut values, mut any) = (Vec::new(), Datum::Bool(false));
+        let mut values = Vec::new();
+        let mut any = Datum::Bool(false);
         while let Some(batch) = op.next(plan, self).await? {
             match kind {
                 SubqueryKind::Any => {
@@ -249,7 +250,8 @@ impl Run<'_> {
         let programs = self.batched_subprograms().filter(|_| first + 1 < batch.len());
         let Some(programs) = programs else { return Ok(()) };
         // A volatile call must not run ahead, but its arguments may.
-        let (mut exprs, mut at) = (exprs.to_vec(), 0);
+        let mut exprs = exprs.to_vec();
+        let mut at = 0;
         while let Some(&expr) = exprs.get(at) {
             if let Expr::Call { args, .. } = expr
                 && expr.is_volatile()
@@ -259,7 +261,8 @@ impl Run<'_> {
             at += 1;
         }
         let mut reads = |part: &Expr| matches!(part, Expr::Subquery { plan, .. } if programs.reads_for_each_row(plan));
-        let (mut runs, scratch) = (Vec::new(), self.shared.pool.scratch());
+        let mut runs = Vec::new();
+        let scratch = self.shared.pool.scratch();
         for expr in exprs.iter().filter(|expr| expr.any(&mut reads) && !expr.is_volatile()) {
             for at in first..batch.len().min(first + AHEAD_ROWS) {
                 let row = batch.row(at)?;

@@ -63,7 +63,8 @@ impl Run<'_> {
             return slot_of(batch, *slot);
         }
         if !self.ctx.routines.has_changed_settings() && !self.may_wait(expr) {
-            let (local, calls) = (BTreeMap::new(), BTreeMap::new());
+            let local = BTreeMap::new();
+            let calls = BTreeMap::new();
             let answers = ResultCache::new(&self.shared.answers, &local, &calls);
             let sets = Some(&self.shared.value_sets);
             let evaluator = Evaluator { answers, sets, ..Evaluator::new(self.ctx, &self.outer) };
@@ -76,7 +77,8 @@ impl Run<'_> {
         let pool = self.shared.pool.clone();
         let mut made = ColumnMemory::new(&pool);
         let mut builder = ColumnBuilder::new(expr.ty());
-        let (slots, mut row) = (expr.slots(), vec![Datum::Null; batch.types().len()]);
+        let slots = expr.slots();
+        let mut row = vec![Datum::Null; batch.types().len()];
         for at in 0..batch.len() {
             if at.is_multiple_of(AHEAD_ROWS) && self.shared.subprograms.is_some() {
                 Box::pin(self.run_ahead(&[expr], batch, at)).await?;
@@ -245,7 +247,8 @@ impl Evaluator<'_> {
                 })
             }
             Expr::Case { branches, otherwise, ty } => {
-                let (mut open, mut choices) = (mask.clone(), Vec::new());
+                let mut open = mask.clone();
+                let mut choices = Vec::new();
                 for (condition, result) in branches {
                     let chosen = &open & &rows_with(booleans(&truth(condition, &open)?)?, true);
                     open = &open ^ &chosen;
@@ -257,7 +260,8 @@ impl Evaluator<'_> {
                 choose(choices, *ty, batch.len())
             }
             Expr::Coalesce(parts, ty) => {
-                let (mut open, mut choices) = (mask.clone(), Vec::new());
+                let mut open = mask.clone();
+                let mut choices = Vec::new();
                 for part in parts {
                     let values = spread(self.vector(part, batch, &open)?, batch.len())?;
                     let chosen = values.nulls().map_or(open.clone(), |nulls| &open & nulls.inner());
@@ -406,7 +410,8 @@ fn rows_with(values: &BooleanArray, value: bool) -> BooleanBuffer {
 
 /// Takes each row's value from the choice whose mask has the row. Other rows are NULL.
 fn choose(choices: Vec<(ArrayRef, BooleanBuffer)>, ty: SqlType, len: usize) -> SqlResult<ArrayRef> {
-    let (mut parts, mut places) = (vec![column::nulls(ty, 1)], vec![(0, 0); len]);
+    let mut parts = vec![column::nulls(ty, 1)];
+    let mut places = vec![(0, 0); len];
     for (values, rows) in choices.into_iter().filter(|(_, rows)| rows.count_set_bits() > 0) {
         check_broadcast(&values, len)?;
         let last = values.len() - 1;

@@ -69,7 +69,8 @@ impl IntegerNumbers {
         if low > high {
             return;
         }
-        let (span, count) = (u128::from(high.abs_diff(low)) + 1, count as u128);
+        let span = u128::from(high.abs_diff(low)) + 1;
+        let count = count as u128;
         match &mut self.form {
             Form::Hashed(table) if span <= DENSE_POSITIONS * count => {
                 let mut numbers = vec![NONE; span as usize];
@@ -97,7 +98,8 @@ impl IntegerNumbers {
                 let last = if high > last { high.saturating_add(spare) } else { last };
                 let mut grown = vec![NONE; position(first, last) + 1];
                 grown[position(first, *base)..][..numbers.len()].copy_from_slice(numbers);
-                (*base, *numbers) = (first, grown);
+                *base = first;
+                *numbers = grown;
             }
         }
     }

@@ -55,7 +55,8 @@ impl Aggregate {
     pub(super) fn open(node: &node::Aggregate) -> Self {
         let exprs = node.keys.iter().chain(node.aggregates.iter().flat_map(inputs_of));
         let input = Some(Op::open_for(&node.input, exprs));
-        let (waiting, join_filters) = (Vec::new(), Vec::new());
+        let waiting = Vec::new();
+        let join_filters = Vec::new();
         Aggregate {
             input,
             chunks: None,
@@ -150,7 +151,8 @@ impl Aggregate {
         node: &node::Aggregate,
         run: &mut Run<'_>,
     ) -> SqlResult<Groups> {
-        let (pool, sets) = (run.ctx.eval.memory, &node.sets);
+        let pool = run.ctx.eval.memory;
+        let sets = &node.sets;
         let mut table = GroupTable::new(node, threshold(node), 0, pool)?;
         // An empty grouping set always yields one group, even for empty input.
         if !sets.is_empty() {
@@ -162,7 +164,8 @@ impl Aggregate {
             table.create(Batch::nulls(&[], 1), run)?;
         }
         let step = MAX_ROWS.div_ceil(sets.len().max(1));
-        let (mut parts, scratch) = (Parts::new(), pool.scratch());
+        let mut parts = Parts::new();
+        let scratch = pool.scratch();
         while let Some(batch) = match &mut input {
             Rows::All(source) => source.next(run).await?,
             Rows::Chunk(chunks, keys) => chunks.next(&node.input, keys, run).await?,
@@ -189,7 +192,8 @@ impl Aggregate {
         node: &node::Aggregate,
         run: &mut Run<'_>,
     ) -> SqlResult<Box<Sorter>> {
-        let (pool, width) = (run.ctx.eval.memory, node.input.types().len());
+        let pool = run.ctx.eval.memory;
+        let width = node.input.types().len();
         let mut output = Box::new(Sorter::by_row_number(&node.types(), pool)?);
         while let Some(Partition { rows, depth }) = self.waiting.pop() {
             let mut table = GroupTable::new(node, Threshold::WorkMem, depth, pool)?;

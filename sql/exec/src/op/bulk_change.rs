@@ -132,13 +132,16 @@ async fn delete_all(
 ) -> SqlResult<u64> {
     let places: Vec<_> = scan.columns.iter().map(|id| table.position(*id)).collect();
     let scan = Node::Scan(scan);
-    let (mut input, mut row) = (Input::new(&scan), vec![Datum::Null; table.columns.len()]);
+    let mut input = Input::new(&scan);
+    let mut row = vec![Datum::Null; table.columns.len()];
     let indexes = table.indexes.iter().map(|index| (index, false));
-    let (mut count, mut writer) =
-        (0, SortedWriter::new(table, indexes, &run.shared.pool).with_sides(table));
+    let mut count = 0;
+    let mut writer = SortedWriter::new(table, indexes, &run.shared.pool).with_sides(table);
     let prefix = |index: &IndexDescriptor| row::index_prefix(table.place(), index.id);
     let prefixes: Vec<_> = table.indexes.iter().map(prefix).collect();
-    let (mut key, mut value, mut unchecked) = (Vec::new(), Vec::new(), 0);
+    let mut key = Vec::new();
+    let mut value = Vec::new();
+    let mut unchecked = 0;
     while let Some(values) = input.next(&scan, run).await? {
         for (at, value) in places.iter().zip(values) {
             if let Some(at) = at {

@@ -46,7 +46,8 @@ impl Distinct {
                 }
                 types.extend(on.iter().map(Expr::ty));
                 let key = if on.is_empty() { 0..width } else { width..types.len() };
-                let (threshold, pool) = (streaming_threshold(input, on, run), &run.shared.pool);
+                let threshold = streaming_threshold(input, on, run);
+                let pool = &run.shared.pool;
                 none.insert((KeyFilter::new(Rule::DISTINCT, types, key, threshold, pool)?, width))
             }
         };

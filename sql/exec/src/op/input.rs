@@ -69,7 +69,8 @@ impl Input {
 
     /// Returns the rows of a whole batch from `at` on to the input.
     pub(super) fn put_back(&mut self, batch: Batch, at: usize) {
-        (self.batch, self.at) = (Some(batch), at);
+        self.batch = Some(batch);
+        self.at = at;
     }
 
     /// Returns the next batch, or only its next row if `singly`.

@@ -48,7 +48,9 @@ pub(super) struct JoinOutput {
 
 impl JoinOutput {
     pub(super) fn new(kind: JoinKind, left: Batch) -> Self {
-        let (found, left, pairs) = (vec![false; left.len()], Side::new(left), VecDeque::new());
+        let found = vec![false; left.len()];
+        let left = Side::new(left);
+        let pairs = VecDeque::new();
         JoinOutput {
             kind,
             left,
@@ -99,7 +101,8 @@ impl JoinOutput {
     pub(super) fn fail(&mut self, row: u32, error: SqlError) {
         debug_assert!(!self.needs_one_match(), "the row may have a match among the queued pairs");
         self.end_rows_before(row);
-        (self.failure, self.is_complete) = (Some((row, error)), true);
+        self.failure = Some((row, error));
+        self.is_complete = true;
     }
 
     fn end_rows_before(&mut self, row: u32) {
@@ -115,7 +118,8 @@ impl JoinOutput {
         condition: Option<&Expr>,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let (mut pairs, mut bytes) = (Vec::new(), 0);
+        let mut pairs = Vec::new();
+        let mut bytes = 0;
         while pairs.len() < MAX_ROWS
             && bytes < FULL_BYTES
             && let Some(pair) = self.pairs.pop_front()
@@ -143,7 +147,8 @@ impl JoinOutput {
     pub(super) fn finish(output: &mut Option<Self>) -> SqlResult<Option<Batch>> {
         let mut rows = None;
         if let Some(own) = output.as_mut().filter(|it| it.needs_one_match() && !it.is_finished) {
-            let (end, is_semi) = (own.failed_row(), own.kind == JoinKind::Semi);
+            let end = own.failed_row();
+            let is_semi = own.kind == JoinKind::Semi;
             let keep = own.found.iter().zip(0..).map(|(found, row)| row < end && *found == is_semi);
             rows = own.left.batch.clone().filter(&BooleanArray::from(keep.collect::<Vec<_>>()))?;
             own.is_finished = true;

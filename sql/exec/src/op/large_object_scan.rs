@@ -37,11 +37,13 @@ pub(super) async fn next_rows(
     rest: &mut Range<Bytes>,
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Row>> {
-    let (mut rows, catalog) = (Vec::new(), run.ctx.eval.catalog);
+    let mut rows = Vec::new();
+    let catalog = run.ctx.eval.catalog;
     for stored in large_object::next_page(run.txn, rest).await? {
         let (prefix, number) = last_number(&stored.key)?;
         if node.table.id == LARGE_OBJECT_PAGES {
-            let (oid, first) = (last_number(prefix)?.1, number * (CHUNK_BYTES / ROW_BYTES) as u32);
+            let oid = last_number(prefix)?.1;
+            let first = number * (CHUNK_BYTES / ROW_BYTES) as u32;
             for (data, page) in payload(&stored.value)?.chunks(ROW_BYTES as usize).zip(first..) {
                 let data = Datum::Bytea(Bytes::copy_from_slice(data));
                 rows.push(vec![Datum::Oid(oid), Datum::Int4(page as i32), data]);

@@ -43,7 +43,8 @@ impl Limit {
         {
             skip = 0;
         }
-        let (mut result, demand) = (None, run.shared.demand);
+        let mut result = None;
+        let demand = run.shared.demand;
         // Stop reading the input once the limit is reached.
         while result.is_none() && (give > 0 || self.last.is_some()) {
             // Only the row after the limit shows whether there are ties.

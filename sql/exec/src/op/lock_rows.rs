@@ -94,7 +94,8 @@ impl LockRows {
                         && self.looks < LOOKS =>
                     {
                         catch_up(run).await?;
-                        (self.input, self.seen) = (Op::open(&node.input), 0);
+                        self.input = Op::open(&node.input);
+                        self.seen = 0;
                         self.looks += 1;
                     }
                     None => break,

@@ -80,7 +80,8 @@ impl LockSources {
         let wanted = left.min(run.shared.demand);
         while let Some(batch) = self.candidates(node, wanted, run).await? {
             if let Some(locked) = self.locks.lock(node, batch, began, is_locked, run).await? {
-                (self.progress, self.passes_left) = (Some((began, left - locked.len() as u64)), 0);
+                self.progress = Some((began, left - locked.len() as u64));
+                self.passes_left = 0;
                 return Ok(Some(locked));
             }
         }
@@ -107,7 +108,8 @@ impl LockSources {
                     return Ok(None);
                 }
                 lock_rows::catch_up(run).await?;
-                (self.input, self.seen) = (Op::open(&node.input), 0);
+                self.input = Op::open(&node.input);
+                self.seen = 0;
                 self.passes_left -= 1;
             }
         }

@@ -121,7 +121,8 @@ impl LookupJoin {
             let may_reject = scan.filter.is_some() || node.condition.is_some();
             queue.set_entries_per_span(if may_reject { FIRST_CANDIDATES } else { 1 });
         }
-        let (index, scratch) = (read::index_of(scan)?, run.shared.pool.scratch());
+        let index = read::index_of(scan)?;
+        let scratch = run.shared.pool.scratch();
         let mut row = vec![Datum::Null; outer.types().len()];
         let mut count = 0;
         while count < outer.len() && !queue.is_full() {

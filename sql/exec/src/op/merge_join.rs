@@ -74,7 +74,8 @@ pub(crate) struct MergeJoin {
 
 impl MergeJoin {
     pub(super) fn open(node: &node::Join, left_is_unique: bool) -> Self {
-        let (left, right) = (Cursor::new(&node.left), Cursor::new(&node.right));
+        let left = Cursor::new(&node.left);
+        let right = Cursor::new(&node.right);
         MergeJoin { left, right, left_is_unique, output: None }
     }
 
@@ -125,7 +126,8 @@ impl MergeJoin {
 fn merge(left: &mut Cursor, right: &mut Cursor, left_is_unique: bool) -> Vec<(u32, u32)> {
     let mut pairs = Vec::new();
     if let (Some(ones), Some(others)) = (&left.integers, &right.integers) {
-        let (mut a, mut b) = (left.at, right.at);
+        let mut a = left.at;
+        let mut b = right.at;
         while let (Some(one), Some(other)) = (ones.get(a), others.get(b)) {
             if one == other {
                 pairs.push((a as u32, b as u32));
@@ -134,7 +136,8 @@ fn merge(left: &mut Cursor, right: &mut Cursor, left_is_unique: bool) -> Vec<(u3
         }
         // Once either input reaches its NULLs, no further left row has a match.
         let is_left_done = a == ones.len() || b < right.len();
-        (left.at, right.at) = (if is_left_done { left.len() } else { a }, b);
+        left.at = if is_left_done { left.len() } else { a };
+        right.at = b;
         return pairs;
     }
     while let (Some(one), Some(other)) = (left.keys.get(left.at), right.keys.get(right.at)) {

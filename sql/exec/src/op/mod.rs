@@ -293,14 +293,16 @@ impl Op {
             // Release temporaries afterwards. The returned batch has its own reservation.
             let scratch = run.shared.pool.scratch();
             let measurement = run.begin_measuring();
-            let (demand, joined) = (run.shared.demand, run.shared.likely_demand);
+            let demand = run.shared.demand;
+            let joined = run.shared.likely_demand;
             if !passes_demand(node) {
                 run.shared.demand = u64::MAX;
                 run.shared.likely_demand =
                     if matches!(node, Node::Apply(_)) { joined.min(demand) } else { u64::MAX };
             }
             let batch = self.operator.next_here(node, run).await;
-            (run.shared.demand, run.shared.likely_demand) = (demand, joined);
+            run.shared.demand = demand;
+            run.shared.likely_demand = joined;
             if measurement.is_some() {
                 let rows = batch.iter().flatten().map(Batch::len).sum();
                 run.end_measuring(measurement, node, is_first.into(), rows);

@@ -46,7 +46,8 @@ pub(crate) async fn one_row(
             _ => return Err(SqlError::internal("a single-row plan over many rows")),
         };
         steps.push((source, lookup, measurement));
-        (source, measurement) = (input, run.begin_measuring());
+        source = input;
+        measurement = run.begin_measuring();
     };
     run.end_measuring(measurement, source, 1, row.is_some().into());
     while let Some((step, lookup, measurement)) = steps.pop() {

@@ -72,7 +72,8 @@ impl Chunks {
             return Ok(Some(batch));
         }
         // The ties of the last row may continue in the next batch, so the cut precedes them.
-        let (mut cut, mut tie) = (0, batch.len() - 1);
+        let mut cut = 0;
+        let mut tie = batch.len() - 1;
         let last = key_of(keys, &batch, tie)?;
         while cut < tie {
             let middle = cut.midpoint(tie);
@@ -87,7 +88,8 @@ impl Chunks {
         if continues {
             return Ok(Some(batch));
         }
-        (self.rest, self.ends_chunk) = (batch.slice(cut, batch.len() - cut), cut > 0);
+        self.rest = batch.slice(cut, batch.len() - cut);
+        self.ends_chunk = cut > 0;
         Ok(batch.slice(0, cut))
     }
 }
@@ -156,7 +158,8 @@ impl Merge {
         append: &node::Append,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let (keys, is_in_turn) = (&sort.keys[..], sort.method == SortMethod::Concatenate);
+        let keys = &sort.keys[..];
+        let is_in_turn = sort.method == SortMethod::Concatenate;
         let waiting = match &mut self.waiting {
             Some(waiting) => waiting,
             none => {

@@ -157,7 +157,8 @@ async fn rows_of<'e>(
     let exprs: Vec<&Expr> = exprs.collect();
     let types: Vec<SqlType> = exprs.iter().map(|expr| expr.ty()).collect();
     let mut columns: Vec<_> = types.iter().map(|ty| ColumnBuilder::new(*ty)).collect();
-    let (mut count, mut bytes) = (0_usize, 0);
+    let mut count = 0_usize;
+    let mut bytes = 0;
     'rows: while count < batch.len() && bytes <= FULL_BYTES {
         if count.is_multiple_of(AHEAD_ROWS) && run.shared.subprograms.is_some() {
             Box::pin(run.run_ahead(&exprs, batch, count)).await?;

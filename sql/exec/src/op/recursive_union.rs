@@ -63,7 +63,8 @@ impl Seen {
 
 impl RecursiveUnion {
     pub(super) fn open(node: &node::RecursiveUnion) -> Self {
-        let (op, types) = (Op::open(&node.base), node.base.types());
+        let op = Op::open(&node.base);
+        let types = node.base.types();
         RecursiveUnion { op, last: None, added: None, seen: None, types }
     }
 

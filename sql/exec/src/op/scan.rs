@@ -159,7 +159,8 @@ impl Scan {
                         return Box::pin(found.next(node, &mut self.failure, run)).await;
                     }
                     if let Some((points, held)) = found.into_points(node)? {
-                        (keys, self._held) = (points, Some(held));
+                        keys = points;
+                        self._held = Some(held);
                     }
                 }
                 let prefetched = prefetched_rows(node, &keys, run);
@@ -228,7 +229,8 @@ impl Scan {
                     ReadMode::Plain if !may_push_down && reads_to_limit => (MAX_ROWS, page),
                     _ => (page, MAX_ROWS),
                 };
-                let (omissions, reduction) = (&self.omissions, self.reduction.take());
+                let omissions = &self.omissions;
+                let reduction = self.reduction.take();
                 none.insert(ScanState {
                     pushed: pushed_scan(node, &keys, omissions, reduction, run),
                     keys,
@@ -278,7 +280,8 @@ impl Scan {
                     && started.merge.is_none()
                     && !started.is_locking
                 {
-                    let (keys, failure) = (&mut started.keys, &mut self.failure);
+                    let keys = &mut started.keys;
+                    let failure = &mut self.failure;
                     match Box::pin(pushed.step(node, keys, started.left, failure, run)).await? {
                         Step::Rows(batch) => {
                             let wanted = started.left.min(batch.len() as u64);
@@ -502,8 +505,8 @@ impl ScanState {
         index: &IndexDescriptor,
         run: &mut Run<'_>,
     ) -> SqlResult<bool> {
-        let (table, page) =
-            (&node.table, run.txn.gateway().config().page_rows(self.page.min(MAX_ROWS)));
+        let table = &node.table;
+        let page = run.txn.gateway().config().page_rows(self.page.min(MAX_ROWS));
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         if self.candidates.is_none()
             && let Some(pushed) = self.pushed.as_mut().filter(|pushed| pushed.is_due())
@@ -563,7 +566,8 @@ impl ScanState {
             true => page.min(FIRST_PAGE.max(matched.rows.len())),
             false => next_count(page, &matched.page, MAX_ROWS),
         };
-        (self.rows, self.candidates) = (matched.rows, matched.rest);
+        self.rows = matched.rows;
+        self.candidates = matched.rest;
         Ok(true)
     }
 

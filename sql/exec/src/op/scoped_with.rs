@@ -62,7 +62,8 @@ pub(super) async fn fill(number: usize, run: &mut Run<'_>) -> SqlResult<()> {
 }
 
 async fn all_rows(query: &Node, run: &mut Run<'_>) -> SqlResult<Arc<Spool>> {
-    let (types, mut op) = (query.types(), Op::open(query));
+    let types = query.types();
+    let mut op = Op::open(query);
     let mut rows = Spool::new(&types, &run.shared.pool);
     while let Some(batch) = op.next(query, run).await? {
         rows.push(batch.with_types(&types)?)?;

@@ -29,9 +29,10 @@ impl SetOp {
         let filter = match &mut self.filter {
             Some(filter) => filter,
             none => {
-                let (rule, types) =
-                    (Rule { except: node.except, all: node.all }, node.left.types());
-                let (key, threshold) = (0..types.len(), streaming_threshold(&node.left, &[], run));
+                let rule = Rule { except: node.except, all: node.all };
+                let types = node.left.types();
+                let key = 0..types.len();
+                let threshold = streaming_threshold(&node.left, &[], run);
                 let filter =
                     none.insert(KeyFilter::new(rule, types, key, threshold, &run.shared.pool)?);
                 let mut right = Op::open(&node.right);

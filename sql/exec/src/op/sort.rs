@@ -99,7 +99,8 @@ async fn read(
     }
     let mut types = node.input.types();
     let width = types.len();
-    let (mut by, mut computed) = (Vec::new(), Vec::new());
+    let mut by = Vec::new();
+    let mut computed = Vec::new();
     for key in &node.keys {
         match &key.expr {
             Expr::Slot(slot, _) if types.get(*slot) == Some(&key.ty()) => {
@@ -113,7 +114,8 @@ async fn read(
         }
     }
     let mut sorter = Sorter::new(&types, &by, limit, &run.shared.pool)?;
-    let (mut parts, scratch) = (Parts::new(), run.shared.pool.scratch());
+    let mut parts = Parts::new();
+    let scratch = run.shared.pool.scratch();
     while let Some(batch) = chunks.next(&node.input, &node.keys[..ordered], run).await? {
         if computed.is_empty() {
             sorter.push(batch, &run.ctx.eval).await?;

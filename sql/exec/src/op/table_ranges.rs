@@ -30,7 +30,8 @@ pub(super) async fn rows(args: &[Datum], run: &mut Run<'_>) -> SqlResult<SetRows
     let unbound = || SqlError::unsupported("meridian_table_ranges in this context");
     let [Datum::Oid(id), leaves @ ..] = args else { return Err(unbound()) };
     let has_family = table(*id, run)?.has_family();
-    let (mut parts, mut oids) = (Vec::<(String, u64)>::new(), Vec::new());
+    let mut parts = Vec::<(String, u64)>::new();
+    let mut oids = Vec::new();
     for leaf in leaves.chunks(2) {
         let [Datum::Oid(oid), Datum::Bool(divides)] = leaf else { return Err(unbound()) };
         let leaf = table(*oid, run)?;
@@ -164,7 +165,8 @@ async fn divide_bucket(
 /// keys vary in length, so [`bytes_between`] would divide them unevenly.
 fn number_between(low: &Datum, high: &Datum, at: i128, count: i128) -> Option<Datum> {
     let between = |low: i64, high: i64| {
-        let (low, high) = (i128::from(low), i128::from(high));
+        let low = i128::from(low);
+        let high = i128::from(high);
         i64::try_from(low + (high - low) * at / count).ok().filter(|_| low != high)
     };
     Some(match (low, high) {

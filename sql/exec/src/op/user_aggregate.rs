@@ -31,7 +31,8 @@ impl State {
                 return Ok(());
             }
             if let (false, Some(first)) = (self.has_begun, args.first()) {
-                (self.value, self.has_begun) = (first.clone(), true);
+                self.value = first.clone();
+                self.has_begun = true;
                 return Ok(());
             }
             // A strict function that has given NULL is not called again.

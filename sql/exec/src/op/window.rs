@@ -83,14 +83,16 @@ impl Partition {
         row: &mut Row,
         run: &mut Run<'_>,
     ) -> SqlResult<()> {
-        let (ctx, reader) = (&run.ctx.eval, &mut segment.rows);
+        let ctx = &run.ctx.eval;
+        let reader = &mut segment.rows;
         let groups = (&segment.starts_group, reader.base);
         let (place, frame) =
             self.cursor.advance(node, &setup.offsets, groups, (reader, setup.width), ctx)?;
         row.clear();
         for (number, call) in self.calls.iter_mut().enumerate() {
             ctx.interrupt.spend(1)?;
-            let (slots, written) = (&setup.slots[number], &node.calls[number]);
+            let slots = &setup.slots[number];
+            let written = &node.calls[number];
             row.push(match call {
                 Call::Aggregate(aggregate) => {
                     aggregate.value(&frame, reader, slots, ctx, &mut setup.held)?
@@ -157,7 +159,8 @@ pub(crate) struct Window {
 
 impl Window {
     pub(super) fn open(node: &node::Window) -> Self {
-        let (input, partition) = (Segments::new(node), Partition::default());
+        let input = Segments::new(node);
+        let partition = Partition::default();
         Window { input, setup: None, segment: None, partition }
     }
 
@@ -166,11 +169,13 @@ impl Window {
         node: &node::Window,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let (pool, interrupt) = (run.ctx.eval.memory, run.ctx.eval.interrupt);
+        let pool = run.ctx.eval.memory;
+        let interrupt = run.ctx.eval.interrupt;
         let setup = match &mut self.setup {
             Some(setup) => setup,
             none => {
-                let (width, offsets) = (node.input.types().len(), offsets(&node.frame, run).await?);
+                let width = node.input.types().len();
+                let offsets = offsets(&node.frame, run).await?;
                 let slots = call_slots(node, width);
                 none.insert(Setup { width, slots, offsets, held: pool.reserve() })
             }
@@ -179,7 +184,8 @@ impl Window {
         if partition.cursor.at == partition.cursor.count
             && self.segment.as_ref().is_none_or(|segment| segment.partitions.is_empty())
         {
-            (self.segment, *partition) = (None, Partition::default());
+            self.segment = None;
+            *partition = Partition::default();
             self.segment = Box::pin(self.input.next(node, run)).await?;
         }
         let Some(segment) = &mut self.segment else { return Ok(None) };
@@ -187,7 +193,9 @@ impl Window {
         let input = block.project(0..setup.width);
         let types: Vec<SqlType> = node.calls.iter().map(|call| call.ty).collect();
         let mut results = BatchBuilder::new(&types, pool);
-        let (scratch, mut row, mut end) = (pool.scratch(), Row::new(), start);
+        let scratch = pool.scratch();
+        let mut row = Row::new();
+        let mut end = start;
         while end < input.len() && !results.is_full() {
             if partition.cursor.at == partition.cursor.count
                 && let Some(count) = segment.partitions.pop_front()

@@ -69,7 +69,9 @@ pub(crate) async fn complete_write(
 }
 
 async fn write_batches(node: &Node, written: &mut WriteResult, run: &mut Run<'_>) -> SqlResult<()> {
-    let (mut source, mut may_erase, mut may_defer) = (Input::new(input_of(node)?), true, true);
+    let mut source = Input::new(input_of(node)?);
+    let mut may_erase = true;
+    let mut may_defer = true;
     let singly = run.shared.pace.writes_singly(node, input_of(node)?);
     let most = if singly { 1 } else { run.txn.gateway().config().page_rows(batch_rows(node)) };
     loop {
@@ -172,7 +174,8 @@ pub(crate) async fn write_each(
     let input = input_of(root).map_err(|error| (0, error))?;
     run.begin_write(root).await.map_err(|error| (0, error))?;
     let mut rows = Vec::with_capacity(params.len());
-    let (mut failed, mut bytes) = (None, 0);
+    let mut failed = None;
+    let mut bytes = 0;
     let mut written = WriteResult::new(run);
     // A volatile default sees the rows that precede its own.
     let singly = input.effects() == Effects::Tables;
@@ -267,7 +270,8 @@ async fn update_again(update: node::Update, run: &mut Run<'_>) -> SqlResult<u64>
     run.shared.pending.hide_flushes(run.txn)?;
     run.shared.pending.defer(writer);
     let node = &Node::Update(update);
-    let (mut source, mut written) = (Input::new(input_of(node)?), WriteResult::new(run));
+    let mut source = Input::new(input_of(node)?);
+    let mut written = WriteResult::new(run);
     let mut validated = run.txn.gateway().config().erase_from as u64;
     while write_batch(&mut source, node, batch_rows(node), &mut written, run).await? {
         // On a busy table, the attempt should fail long before its commit.

@@ -54,7 +54,8 @@ struct WireSearch {
 
 /// Returns the description of a [`WireSearch`] column.
 pub(super) fn describe_search(start: usize, is_value: bool) -> Option<Bytes> {
-    let (ty, missing) = (WireType::of(SqlType::Bytea)?, encode_datum(&Datum::Null).ok()?);
+    let ty = WireType::of(SqlType::Bytea)?;
+    let missing = encode_datum(&Datum::Null).ok()?;
     let search = Some(WireSearch { start: start as u32, is_value });
     Some(WireColumn { ty, stored: 0, missing, entry: None, search }.encode_to_vec().into())
 }
@@ -140,7 +141,8 @@ impl InputColumn {
             }
             return Some(Arc::new(builder.finish()));
         }
-        let (layout, mut builder) = (self.entry.as_ref()?, ColumnBuilder::new(self.ty));
+        let layout = self.entry.as_ref()?;
+        let mut builder = ColumnBuilder::new(self.ty);
         let mut datum = [Datum::Null];
         for (key, value) in entries.iter() {
             layout.decode(key, value, &mut datum).ok()?;
@@ -158,7 +160,8 @@ pub(super) fn decode(columns: &[&InputColumn], rows: &Rows, pool: &Pool) -> Opti
     let types: Vec<_> = columns.iter().map(|column| column.ty).collect();
     let stored: Vec<_> = columns.iter().map(|column| column.stored).collect();
     let missing: Vec<_> = columns.iter().map(|column| column.missing.clone()).collect();
-    let (wanted, mut builder) = (Projection::new(&stored), BatchBuilder::new(&types, pool));
+    let wanted = Projection::new(&stored);
+    let mut builder = BatchBuilder::new(&types, pool);
     for (_, row) in rows.iter() {
         builder.push_stored(row, &wanted, &missing).ok()?;
     }

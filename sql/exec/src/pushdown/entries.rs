@@ -76,7 +76,8 @@ impl EntryReader {
         &mut self,
         run: &mut Run<'_>,
     ) -> SqlResult<(Vec<Arc<PackedKeys>>, usize)> {
-        let (program, mut packer) = (WireSearch::of_postings(self.start), Packer::default());
+        let program = WireSearch::of_postings(self.start);
+        let mut packer = Packer::default();
         let mut pack = |key: &[u8], _: &[u8]| packer.push(key);
         let blocks = match self.search(Some(&program), run, &mut pack).await? {
             Some(output) => PackedBlocks::receive(&output)

@@ -38,7 +38,8 @@ impl JoinFilter {
         if keys.len() > MAX_BITS / MIN_BITS_PER_KEY {
             return None;
         }
-        let (values, nulls) = (column::integers(keys)?, keys.nulls());
+        let values = column::integers(keys)?;
+        let nulls = keys.nulls();
         let rows = (0..keys.len()).filter(|row| nulls.is_none_or(|nulls| nulls.is_valid(*row)));
         let values = rows.map(|row| values[row]);
         let min = values.clone().min()?;
@@ -60,7 +61,9 @@ impl JoinFilter {
     /// Returns a function that says whether a key passes.
     #[inline]
     pub(super) fn test_fn(&self) -> impl Fn(i64) -> bool {
-        let (min, range, bits) = (self.min, self.range, &self.bits[..]);
+        let min = self.min;
+        let range = self.range;
+        let bits = &self.bits[..];
         let mask = (bits.len() * 8).wrapping_sub(1);
         move |key| {
             let offset = key.wrapping_sub(min) as u64;
@@ -71,7 +74,8 @@ impl JoinFilter {
 
     fn test(&self, rows: &Batch) -> Option<BooleanBuffer> {
         let keys = rows.column(self.slot as usize)?;
-        let (values, passes) = (column::integers(keys)?, self.test_fn());
+        let values = column::integers(keys)?;
+        let passes = self.test_fn();
         let passes = BooleanBuffer::collect_bool(values.len(), |row| passes(values[row]));
         Some(keys.nulls().map(|nulls| &passes & nulls.inner()).unwrap_or(passes))
     }

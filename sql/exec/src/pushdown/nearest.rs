@@ -30,12 +30,15 @@ impl Nearest {
         (effort, capacity): (Effort, usize),
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Nearest>> {
-        let (start, pool) = (space.start.len(), run.ctx.eval.memory);
+        let start = space.start.len();
+        let pool = run.ctx.eval.memory;
         let program = WireSearch::of_vectors(start, kind, to, effort);
         let mut reader = EntryReader::new(space.span(&[]), start, true);
         let mut found = Nearest { closest: Closest::new(capacity), is_exhaustive: true };
-        let (mut target, mut has_failed) = (None, false);
-        let (mut held, mut read_ahead) = (run.shared.pool.reserve(), pool.reserve());
+        let mut target = None;
+        let mut has_failed = false;
+        let mut held = run.shared.pool.reserve();
+        let mut read_ahead = pool.reserve();
         while !reader.is_done() {
             let mut offer = |key: &[u8], value: &[u8]| match target
                 .get_or_insert_with(|| Target::new(kind, to.clone()))

@@ -156,7 +156,8 @@ fn unpack_as<T: ArrowPrimitiveType>(
         rows.map_or(with_offsets!(numbers, |offsets| offsets.len()), <[u32]>::len)
     };
     let len = parts.iter().map(count).sum();
-    let (mut values, mut nulls) = (Vec::with_capacity(len), NullBufferBuilder::new(len));
+    let mut values = Vec::with_capacity(len);
+    let mut nulls = NullBufferBuilder::new(len);
     for part @ &(numbers, rows) in parts {
         let min = numbers.min;
         with_offsets!(numbers, |offsets| append(&mut values, (offsets, rows), |n| value(min, n)));
@@ -220,12 +221,14 @@ fn numbers<T: ArrowPrimitiveType<Native: Into<i128>>>(
         _ if size_of::<T::Native>() == size_of::<u32>() => return None,
         _ => Offsets::U32(offsets.map(|n| n as u32).collect()),
     };
-    let (ty, nulls) = (values.data_type().clone(), values.nulls().cloned());
+    let ty = values.data_type().clone();
+    let nulls = values.nulls().cloned();
     Some(Packed::Numbers(Numbers { ty, min, offsets, nulls }))
 }
 
 fn dictionary<K: Ord>(values: &ArrayRef, keys: impl Iterator<Item = K>) -> Option<Packed> {
-    let (mut known, mut first_rows) = (BTreeMap::new(), Vec::new());
+    let mut known = BTreeMap::new();
+    let mut first_rows = Vec::new();
     let mut rows = Vec::with_capacity(values.len());
     for (row, key) in keys.enumerate() {
         let position = *known.entry(key).or_insert_with(|| {

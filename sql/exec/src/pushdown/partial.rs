@@ -99,9 +99,12 @@ impl<'a> PartialGroups<'a> {
     pub(super) fn finish(mut self, ctx: &EvalContext<'_>) -> SqlResult<Vec<Batch>> {
         let keys = self.keys.finish()?;
         let types: Vec<SqlType> = self.aggregation.calls.iter().map(|call| call.ty).collect();
-        let (mut batches, mut row, mut done) = (Vec::new(), Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut row = Vec::new();
+        let mut done = 0;
         while done < keys.len() {
-            let (start, rows) = (done, MAX_ROWS.min(keys.len() - done));
+            let start = done;
+            let rows = MAX_ROWS.min(keys.len() - done);
             let calls = self.states.iter().map(|it| Some(&**it)).zip(types.iter().copied());
             if let Some(results) = results_of(calls, start..start + rows) {
                 batches.extend(keys.slice(start, rows).map(|keys| keys.zip(results)));

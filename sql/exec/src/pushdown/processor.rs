@@ -154,7 +154,8 @@ impl ScanProgram for Program {
         let reducer = self.reduction.as_ref().map(|it| Reducer::new(it, &context.pool));
         let reducer = reducer.transpose().ok()?;
         let stages = self.stages.iter().map(|stage| context.run(|it| stage.start(it)));
-        let (stages, output) = (stages.collect::<Option<_>>()?, Batches::default());
+        let stages = stages.collect::<Option<_>>()?;
+        let output = Batches::default();
         let collected = Collected::default();
         Some(Box::new(Task { program: self, context, collected, stages, groups, reducer, output }))
     }
@@ -185,7 +186,8 @@ impl Task<'_> {
         if len == 0 {
             return Some(());
         }
-        let (mut batch, mut parts) = (Batch::nulls(&[], len), Vec::with_capacity(chunks.len()));
+        let mut batch = Batch::nulls(&[], len);
+        let mut parts = Vec::with_capacity(chunks.len());
         for (slot, input) in self.program.columns.iter().enumerate() {
             let values = match &self.program.unread[slot] {
                 Some(nulls) => nulls.slice(0, len),
@@ -265,7 +267,8 @@ impl ScanTask for Task<'_> {
 
 /// Concatenates the small batches that a selective filter leaves.
 fn coalesce(batches: Vec<Batch>, pool: &Pool) -> SqlResult<Vec<Batch>> {
-    let (mut full, mut rows) = (Vec::new(), RowBuffer::new(batches[0].types(), pool));
+    let mut full = Vec::new();
+    let mut rows = RowBuffer::new(batches[0].types(), pool);
     for batch in batches {
         if rows.len() + batch.len() > MAX_ROWS {
             full.push(rows.finish()?);

@@ -81,7 +81,8 @@ impl Reduction {
         };
         let keys = wire.keys.iter().map(|key| key.expr.resolve(functions));
         let keys: Vec<Expr> = keys.collect::<Option<_>>()?;
-        let (order, limit) = (wire.keys.iter().map(options).collect(), wire.limit as usize);
+        let order = wire.keys.iter().map(options).collect();
+        let limit = wire.limit as usize;
         (!keys.is_empty() && limit <= MAX_ROWS).then_some(Reduction { keys, order, limit })
     }
 }
@@ -116,7 +117,8 @@ impl<'a> Reducer<'a> {
         rows: Batch,
         evaluator: &Evaluator<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let (ctx, limit) = (&evaluator.ctx.eval, self.reduction.limit);
+        let ctx = &evaluator.ctx.eval;
+        let limit = self.reduction.limit;
         let keys = evaluate(&self.reduction.keys, &rows, evaluator)?;
         match &mut self.state {
             State::Distinct(index) => {

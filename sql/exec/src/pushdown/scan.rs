@@ -191,7 +191,8 @@ impl PushedScan {
         let split = SplitAggregate::of(node, &evaluator)?;
         let compiled = compile(scan, Some(&split), stages, &self.omissions, None, &evaluator)?;
         self.compiled = Some(compiled);
-        (self.stream, self.wait_rows) = (None, 0);
+        self.stream = None;
+        self.wait_rows = 0;
         Some(split)
     }
 
@@ -217,8 +218,8 @@ impl PushedScan {
     ) -> SqlResult<Step> {
         run.step().await?;
         if self.compiled.is_none() && matches!(keys.last(), Some(Keys::Span(..))) {
-            let (evaluator, reduction) =
-                (Evaluator::new(run.ctx, &run.outer), self.reduction.as_ref());
+            let evaluator = Evaluator::new(run.ctx, &run.outer);
+            let reduction = self.reduction.as_ref();
             self.compiled = compile(scan, None, Vec::new(), &self.omissions, reduction, &evaluator);
             self.wait_rows = if self.compiled.is_some() { 0 } else { usize::MAX };
         }
@@ -255,7 +256,8 @@ impl PushedScan {
             let was_useful = stream.outputs >= READ_AHEAD_AFTER;
             let longer = self.backoff.saturating_mul(2).max(self.chunk_rows as usize);
             self.backoff = if was_useful { self.chunk_rows as usize } else { longer };
-            (self.stream, self.wait_rows) = (None, self.backoff);
+            self.stream = None;
+            self.wait_rows = self.backoff;
             return Ok(Step::Page);
         };
         stream.outputs += 1;

@@ -20,7 +20,8 @@ pub(super) fn splice(
             *values = new_null_array(base.data_type(), values.len());
         }
         if base.data_type() == values.data_type() && runs.len() > 1 {
-            let (base, values) = (base.to_data(), values.to_data());
+            let base = base.to_data();
+            let values = values.to_data();
             let len = runs.iter().map(|run| run.rows.len()).sum();
             let mut merged = MutableArrayData::new(vec![&base, &values], false, len);
             for Run { is_patch, rows } in runs {

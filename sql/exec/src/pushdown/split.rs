@@ -90,7 +90,8 @@ impl Splitter<'_> {
         if call.distinct || call.fold.is_some() || !call.order.is_empty() {
             return None;
         }
-        let (functions, ty) = (self.functions, call.ty);
+        let functions = self.functions;
+        let ty = call.ty;
         let apply =
             |oid, args| Some(Expr::Call { function: functions.function(oid)?.into(), args, ty });
         match &*call.function.name {

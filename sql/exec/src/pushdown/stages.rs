@@ -144,7 +144,8 @@ impl StageTask<'_> {
         input: &[Batch],
         evaluator: &Evaluator<'_>,
     ) -> SqlResult<Vec<Batch>> {
-        let (mut output, mut budget) = (Vec::new(), MAX_PAIRS);
+        let mut output = Vec::new();
+        let mut budget = MAX_PAIRS;
         for rows in input {
             let values = evaluate(self.exprs, rows, evaluator)?;
             let Some(table) = &mut self.table else {
@@ -174,7 +175,8 @@ struct Table<'a> {
 
 impl<'a> Table<'a> {
     fn new(join: &'a Join, evaluator: &Evaluator<'_>) -> SqlResult<Self> {
-        let (ctx, columns) = (&evaluator.ctx.eval, join.columns.clone());
+        let ctx = &evaluator.ctx.eval;
+        let columns = join.columns.clone();
         let bytes = columns.iter().map(column::variable_bytes).sum();
         let rows = Batch::of_columns(join.rows, join.types.clone(), columns, bytes, ctx.memory)?;
         let types: Vec<SqlType> = join.keys.iter().map(Expr::ty).collect();

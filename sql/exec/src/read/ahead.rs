@@ -64,7 +64,9 @@ pub(crate) fn pays(inner: &Node, run: &Run<'_>) -> bool {
 
 /// Prepares for complete runs of `inner` with each of the `outer` rows.
 pub(crate) async fn request(inner: &Node, outer: Vec<Row>, run: &mut Run<'_>) -> SqlResult<()> {
-    let (mut lookups, mut locks, scratch) = (Vec::new(), Vec::new(), run.shared.pool.scratch());
+    let mut lookups = Vec::new();
+    let mut locks = Vec::new();
+    let scratch = run.shared.pool.scratch();
     for (at, row) in outer.iter().enumerate() {
         run.outer.push(row.clone());
         let added = add_lookups(inner, at, &mut lookups, run).await;
@@ -79,7 +81,8 @@ pub(crate) async fn request(inner: &Node, outer: Vec<Row>, run: &mut Run<'_>) ->
     while !lookups.is_empty() {
         run.step().await?;
         lookups.truncate(MAX_LOOKUPS);
-        let (mut read, mut spans) = (Vec::new(), Vec::<Range<Bytes>>::new());
+        let mut read = Vec::new();
+        let mut spans = Vec::<Range<Bytes>>::new();
         for lookup in std::mem::take(&mut lookups) {
             match (ReadMode::of(lookup.scan, run), &lookup.keys) {
                 (ReadMode::Locked(lock), Keys::Point(key))

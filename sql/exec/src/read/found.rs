@@ -88,7 +88,8 @@ impl FoundRows {
         mut self,
         scan: &node::Scan,
     ) -> SqlResult<Option<(Vec<Keys>, Reservation)>> {
-        let (mut points, mut bytes) = (Vec::with_capacity(self.keys.len()), 0);
+        let mut points = Vec::with_capacity(self.keys.len());
+        let mut bytes = 0;
         for key in self.keys {
             let key = key.in_table(&scan.table)?;
             bytes += size_of::<Keys>() + key.len();
@@ -143,7 +144,8 @@ impl FoundRows {
     /// Removes the keys of the next fetch.
     fn next_keys(&mut self, scan: &node::Scan) -> SqlResult<Rows> {
         let count = if self.is_exact { self.fetch.min(self.left) } else { self.fetch };
-        let (primary, mut keys) = (index_of(scan)?, RowsBuilder::default());
+        let primary = index_of(scan)?;
+        let mut keys = RowsBuilder::default();
         let mut encoded = row::index_prefix(scan.table.place(), primary.id);
         let prefix = encoded.len();
         while keys.len() < count
@@ -162,7 +164,8 @@ impl FoundRows {
 
     /// Builds a batch from the next keys alone.
     fn decode_keys(&mut self, scan: &node::Scan, run: &Run<'_>) -> SqlResult<Option<Batch>> {
-        let (primary, count) = (index_of(scan)?, self.keys.len().min(self.left).min(MAX_ROWS));
+        let primary = index_of(scan)?;
+        let count = self.keys.len().min(self.left).min(MAX_ROWS);
         run.ctx.eval.interrupt.spend(count as u32)?;
         let position = |id: &ColumnId| primary.key.iter().position(|(key, _)| key == id);
         let positions: Option<Vec<usize>> = self.columns.iter().map(position).collect();
@@ -174,7 +177,8 @@ impl FoundRows {
         let fields = (0..=last).map(|at| row::key_column(&scan.table, primary, at));
         let fields = fields.collect::<SqlResult<Vec<_>>>()?;
         let mut builder = BatchBuilder::with_capacity(&self.types, count, &run.shared.pool);
-        let (mut encoded, mut values) = (Vec::new(), vec![Datum::Null; positions.len()]);
+        let mut encoded = Vec::new();
+        let mut values = vec![Datum::Null; positions.len()];
         for _ in 0..count {
             let Some(key) = self.pop(scan) else { break };
             encoded.clear();

@@ -95,7 +95,8 @@ impl LookupQueue {
             (None, Some(_)) => return Err(SqlError::internal("buckets in a batched lookup")),
             (None, None) => return Ok(None),
         }
-        let (mut entries, mut owners) = (RowsBuilder::default(), Vec::new());
+        let mut entries = RowsBuilder::default();
+        let mut owners = Vec::new();
         while entries.len() < most
             && let Some(page) = self.pages.front_mut()
         {

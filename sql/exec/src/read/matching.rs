@@ -207,7 +207,8 @@ impl<'n> Matcher<'n> {
         let (page, locked, last) = loop {
             let read_ts = run.txn.read_ts();
             let (page, mut has_more) = candidates.read(page_size, how, run).await?;
-            let (mut keys, mut last) = (Vec::new(), None);
+            let mut keys = Vec::new();
+            let mut last = None;
             for row in page.to_vec() {
                 if self.selected.matches(&row, run).await? {
                     keys.push(row.key.clone());

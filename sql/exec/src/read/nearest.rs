@@ -68,7 +68,8 @@ pub(super) async fn candidates(
     };
     let (count, kept) = (count.max(1), count.max(10).saturating_mul(kept).min(max_rows));
     let mut effort = effort(index, count.saturating_mul(asked).min(max_rows), run);
-    let (mut verdicts, mut held) = (BTreeMap::new(), run.shared.pool.reserve());
+    let mut verdicts = BTreeMap::new();
+    let mut held = run.shared.pool.reserve();
     loop {
         let capacity = kept.max(effort.entries);
         let found = Nearest::find(&space, target, (effort, capacity), run).await?;
@@ -115,7 +116,9 @@ async fn first_passing<'e>(
     let Some(filter) = &scan.filter else {
         return Ok((entries.iter().take(count).collect(), count.min(entries.len())));
     };
-    let (table, mut passed, mut examined) = (&*scan.table, Vec::new(), 0);
+    let table = &*scan.table;
+    let mut passed = Vec::new();
+    let mut examined = 0;
     for part in entries.chunks(FETCHED_ROWS) {
         let untested: Vec<&RowKey> =
             part.iter().map(|it| &it.key).filter(|key| !verdicts.contains_key(*key)).collect();

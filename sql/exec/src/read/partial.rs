@@ -28,7 +28,8 @@ pub(super) async fn take(
         let tested: Vec<ColumnId> = filter.slots().into_iter().map(|slot| columns[slot]).collect();
         (filter, Loader::new(table, Some(&tested)))
     });
-    let (mut taken, mut bytes) = (Vec::new(), 0);
+    let mut taken = Vec::new();
+    let mut bytes = 0;
     for (_, stored) in rows.iter().take(most) {
         run.step().await?;
         let stored = run.stored_row(table, Bytes::copy_from_slice(stored)).await?;

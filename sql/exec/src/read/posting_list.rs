@@ -79,7 +79,9 @@ impl List {
         if !self.is_complete() || self.is_ordered() {
             return;
         }
-        let (mut keys, mut packer, mut bytes) = (self.keys(), Packer::default(), Vec::new());
+        let mut keys = self.keys();
+        let mut packer = Packer::default();
+        let mut bytes = Vec::new();
         keys.sort();
         keys.dedup();
         for key in keys {
@@ -87,7 +89,8 @@ impl List {
             key.append_to(&mut bytes);
             packer.push(&bytes);
         }
-        (self.blocks, self.len) = (Vec::new(), 0);
+        self.blocks = Vec::new();
+        self.len = 0;
         self.push(Arc::new(packer.finish()));
     }
 
@@ -98,13 +101,16 @@ impl List {
         if !is_complete && !self.is_ordered() {
             return;
         }
-        let (mut blocks, mut cursor, mut bytes) = (&self.blocks[..], None, Vec::new());
+        let mut blocks = &self.blocks[..];
+        let mut cursor = None;
+        let mut bytes = Vec::new();
         for key in keys {
             bytes.clear();
             key.append_to(&mut bytes);
             let is_before = |block: &Arc<PackedKeys>| *block.last() < bytes[..];
             if blocks.first().is_some_and(is_before) {
-                (blocks, cursor) = (&blocks[blocks.partition_point(is_before)..], None);
+                blocks = &blocks[blocks.partition_point(is_before)..];
+                cursor = None;
             }
             match blocks.first() {
                 Some(block) => {
@@ -128,7 +134,8 @@ impl List {
         for part in keys.chunks(LOOKUPS_PER_REQUEST) {
             run.ctx.eval.interrupt.spend(part.len() as u32)?;
             run.step().await?;
-            let (mut wanted, mut entry) = (RowsBuilder::default(), prefix.to_vec());
+            let mut wanted = RowsBuilder::default();
+            let mut entry = prefix.to_vec();
             for key in part {
                 entry.truncate(prefix.len());
                 key.append_to(&mut entry);

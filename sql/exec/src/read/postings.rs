@@ -85,7 +85,8 @@ pub(super) async fn candidates(
     run: &mut Run<'_>,
 ) -> SqlResult<Option<(Vec<RowKey>, bool)>> {
     let held = run.shared.pool.reserve();
-    let (lists, mut spans) = (Vec::new(), Vec::new());
+    let lists = Vec::new();
+    let mut spans = Vec::new();
     let mut search =
         Search { lists, held, is_out_of_memory: false, saves_all_fetches, is_exact: true };
     let Some(mut tree) = search.add(query, &mut spans) else { return Ok(None) };
@@ -97,7 +98,8 @@ pub(super) async fn candidates(
             if search.held.grow(page.bytes() + page.len() * KEY_BYTES).is_err() {
                 return Ok(None);
             }
-            let (list, mut packer) = (&mut search.lists[*at], Packer::default());
+            let list = &mut search.lists[*at];
+            let mut packer = Packer::default();
             for (key, _) in page.iter() {
                 packer.push(suffix(key, list.start)?);
             }
@@ -224,7 +226,8 @@ impl Search {
             // A row that is in `count` parts is in one of any `parts.len() - count + 1`.
             let mut needed = (parts.len() + 1).saturating_sub(count);
             let each = if count > 1 { most.saturating_mul(INTERSECTION_FACTOR) } else { most };
-            let (mut keys, mut others) = (Vec::new(), Vec::new());
+            let mut keys = Vec::new();
+            let mut others = Vec::new();
             for part in parts {
                 if needed > 0
                     && let Some(found) = self.generate(part, each, run).await?
@@ -267,7 +270,8 @@ impl Search {
                     Tree::List(at) => self.probe(*at, false, &asked, run).await?,
                     Tree::Without(at) => self.probe(*at, true, &asked, run).await?,
                     Tree::AtLeast(count, parts) => {
-                        let (none, parts) = (vec![0; asked.len()], Vec::from_iter(parts));
+                        let none = vec![0; asked.len()];
+                        let parts = Vec::from_iter(parts);
                         self.count_hits(&asked, none, *count, &parts, run).await?
                     }
                 };
@@ -287,9 +291,11 @@ impl Search {
         keys: &[&RowKey],
         run: &mut Run<'_>,
     ) -> SqlResult<Vec<bool>> {
-        let (mut verdicts, mut misses) = (Vec::with_capacity(keys.len()), 0);
+        let mut verdicts = Vec::with_capacity(keys.len());
+        let mut misses = 0;
         loop {
-            let (list, decided) = (&self.lists[at], verdicts.len());
+            let list = &self.lists[at];
+            let decided = verdicts.len();
             list.decide(&keys[decided..], &mut verdicts);
             misses += verdicts[decided..].iter().filter(|has| **has == is_negated).count();
             let open = keys.len() - verdicts.len();

@@ -41,7 +41,8 @@ impl ResolvedScan {
     }
 
     fn yielding(scan: &node::Scan, columns: &[ColumnId]) -> Option<Self> {
-        let (table, index) = (&*scan.table, scan.table.index(scan.index)?);
+        let table = &*scan.table;
+        let index = scan.table.index(scan.index)?;
         let encoder = KeyEncoder::new(table, index).ok()?;
         let entries = scan.is_index_only().then(|| EntryLayout::new(table, index, columns));
         let used = scan.spans.iter().map(|it| it.prefix.len() + it.bounds.len().min(1)).max();

@@ -34,7 +34,8 @@ pub(crate) async fn run_search(
     if let SearchCondition::Column(index, _, test) = condition
         && let SearchTest::Nearest { to, count, .. } = &**test
     {
-        let (to, count) = (run.eval(to, &[]).await?, run.eval(count, &[]).await?);
+        let to = run.eval(to, &[]).await?;
+        let count = run.eval(count, &[]).await?;
         let count = count.as_i64().and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX);
         let source = (scan, index_of(&scan.table, *index)?);
         let keys = Box::pin(nearest::candidates(source, &to, (count, *max_rows), run)).await?;
@@ -80,7 +81,8 @@ fn query<'f>(
                 return Ok(if is_and { Query::all(parts) } else { Query::any(parts) });
             }
         };
-        let (space, column) = (TermSpace::new(table, index, at), search::column(table, index, at)?);
+        let space = TermSpace::new(table, index, at);
+        let column = search::column(table, index, at)?;
         *is_exact &= matches!(test, SearchTest::Match(..));
         match test {
             SearchTest::Match(operator, value) | SearchTest::MatchAny(operator, value) => {

@@ -41,7 +41,8 @@ fn number_term(path: u64, number: Numeric) -> SqlResult<[u8; 9]> {
 }
 
 pub(super) fn path_terms(json: Json<'_>, emit: &mut dyn FnMut(&[u8])) -> SqlResult<()> {
-    let (mut open, mut path) = (Vec::new(), ROOT);
+    let mut open = Vec::new();
+    let mut path = ROOT;
     for step in json.steps() {
         match step {
             Step::Array(_) | Step::Object(_) => open.push(path),

@@ -59,7 +59,8 @@ pub(crate) fn entries(
     index.check_current()?;
     let values = key_values(table, index, row);
     let is_excluded = index.partial && values.last().is_some_and(Datum::is_null);
-    let (mut prefixes, mut stored) = (Vec::new(), Bytes::from_static(&[VALUE_VERSION]));
+    let mut prefixes = Vec::new();
+    let mut stored = Bytes::from_static(&[VALUE_VERSION]);
     for (at, value) in values[..index.declared().len()].iter().enumerate() {
         if is_excluded || value.is_null() {
             continue;
@@ -100,14 +101,17 @@ impl ExclusionPlace {
         if !index.is_exclusion() || values.iter().any(Datum::is_null) {
             return Ok(None);
         }
-        let (mut equal, mut interval, mut range_column) = (Vec::new(), None, None);
+        let mut equal = Vec::new();
+        let mut interval = None;
+        let mut range_column = None;
         for (at, (operator, value)) in index.exclusion.iter().zip(values).enumerate() {
             let (_, ty) = column(table, index, at)?;
             if *operator == ExclusionOperator::Equal {
                 row::encode_key_datum(&mut equal, ty, value, false)?;
             } else if operator.takes_ranges() && interval.is_none() {
                 let Some(found) = interval::Interval::of(ty, value)? else { return Ok(None) };
-                (interval, range_column) = (Some((found, *operator)), Some(at));
+                interval = Some((found, *operator));
+                range_column = Some(at);
             }
         }
         let space = match range_column {

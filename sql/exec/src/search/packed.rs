@@ -94,7 +94,8 @@ fn apply(data: &mut &[u8], key: &mut Vec<u8>) -> Option<()> {
     }
     for byte in key.iter_mut().rev() {
         number += u64::from(*byte);
-        (*byte, number) = (number as u8, number >> 8);
+        *byte = number as u8;
+        number >>= 8;
         if number == 0 {
             return Some(());
         }
@@ -105,7 +106,8 @@ fn apply(data: &mut &[u8], key: &mut Vec<u8>) -> Option<()> {
 impl PackedKeys {
     /// The inverse of [`Self::data`]. Returns `None` if the data is malformed.
     pub(crate) fn from_data(data: Vec<u8>) -> Option<Self> {
-        let (mut keys, mut rest) = (PackedKeys::default(), &data[..]);
+        let mut keys = PackedKeys::default();
+        let mut rest = &data[..];
         while let Some(first) = rest.first() {
             if keys.len.is_multiple_of(GROUP_KEYS) {
                 keys.groups.push((*first == WHOLE).then_some(data.len() - rest.len())?);
@@ -172,7 +174,8 @@ impl Cursor<'_> {
         let next = self.read.div_ceil(GROUP_KEYS);
         if groups.get(next).is_some_and(is_reached) {
             let group = next + groups[next + 1..].partition_point(is_reached);
-            (self.rest, self.read) = (&data[groups[group]..], group * GROUP_KEYS);
+            self.rest = &data[groups[group]..];
+            self.read = group * GROUP_KEYS;
             self.advance();
         }
         while self.key[..] < *wanted && self.advance().is_some() {}

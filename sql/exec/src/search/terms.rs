@@ -234,7 +234,8 @@ fn of_tsquery(space: &TermSpace, query: TsQuery<'_>, may_negate: bool, depth: us
         }
         Node::Term(term) => Query::term(space, term.word),
         Node::Binary(outer, left, right) if depth < MAX_DEPTH => {
-            let (mut stack, mut parts) = (vec![right, left], Vec::new());
+            let mut stack = vec![right, left];
+            let mut parts = Vec::new();
             while let Some(next) = stack.pop() {
                 match next.node() {
                     Node::Binary(inner, left, right) if is_or(&inner) == is_or(&outer) => {

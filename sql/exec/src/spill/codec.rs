@@ -36,7 +36,8 @@ pub(crate) fn encode(batch: &Batch) -> Vec<u8> {
         }
         let data = values.to_data();
         if let Some(offsets) = column::offsets(values) {
-            let (start, end) = (offsets[0], offsets[values.len()]);
+            let start = offsets[0];
+            let end = offsets[values.len()];
             put(offsets.iter().map(|offset| offset - start).collect::<Vec<_>>().to_byte_slice());
             put(&data.buffers()[1][start as usize..end as usize]);
         } else if let Some(flags) = values.as_boolean_opt() {

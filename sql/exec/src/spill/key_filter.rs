@@ -154,7 +154,8 @@ impl KeyFilter {
                 waiting.extend(overflow.finish()?);
             }
             self.index = KeyIndex::new(&self.types[self.key.clone()], ctx.memory)?;
-            (self.counts, self.capacity) = (Vec::new(), usize::MAX);
+            self.counts = Vec::new();
+            self.capacity = usize::MAX;
             self.held.clear();
             let Some(Partition { rows, depth }) = waiting.pop() else { return Ok(()) };
             let mut cursor = 0;

@@ -99,7 +99,8 @@ fn merge(
     one: impl Iterator<Item = SqlResult<Entry>>,
     other: impl Iterator<Item = SqlResult<Entry>>,
 ) -> impl Iterator<Item = SqlResult<Entry>> {
-    let (mut one, mut other) = (one.peekable(), other.peekable());
+    let mut one = one.peekable();
+    let mut other = other.peekable();
     std::iter::from_fn(move || match (one.peek(), other.peek()) {
         (Some(Ok((first, _))), Some(Ok((second, _)))) if second < first => other.next(),
         (None, _) | (_, Some(Err(_))) => other.next(),
@@ -113,11 +114,13 @@ impl SortedRun {
         mut entries: impl Iterator<Item = SqlResult<Entry>>,
         ctx: &EvalContext<'_>,
     ) -> SqlResult<SortedRun> {
-        let (types, pool) = ([key_types, &[SqlType::Int8]].concat(), ctx.memory);
+        let types = [key_types, &[SqlType::Int8]].concat();
+        let pool = ctx.memory;
         let rows = Spool::on_disk(&types, pool);
         let mut run = SortedRun { rows, last_hashes: Vec::new(), held: pool.reserve() };
         loop {
-            let (mut block, mut last) = (BatchBuilder::with_capacity(&types, BLOCK_KEYS, pool), 0);
+            let mut block = BatchBuilder::with_capacity(&types, BLOCK_KEYS, pool);
+            let mut last = 0;
             let mut bytes = 0;
             for entry in entries.by_ref().take(BLOCK_KEYS) {
                 let (hash, mut row) = entry?;

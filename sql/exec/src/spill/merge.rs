@@ -39,7 +39,8 @@ impl Cursor {
     /// Returns the first bytes of the current key, which decide most comparisons.
     fn prefix(&self) -> u128 {
         let key = self.keys.row(self.row).data();
-        let (mut prefix, len) = ([0; 16], key.len().min(16));
+        let mut prefix = [0; 16];
+        let len = key.len().min(16);
         prefix[..len].copy_from_slice(&key[..len]);
         u128::from_be_bytes(prefix)
     }
@@ -114,7 +115,8 @@ impl Merge {
         let mut sources: Vec<Batch> = Vec::new();
         // For each run, the position of its current block in `sources`.
         let mut source_of = vec![None; self.cursors.len()];
-        let (mut places, mut bytes) = (Vec::new(), 0);
+        let mut places = Vec::new();
+        let mut bytes = 0;
         while places.len() < MAX_ROWS
             && bytes < BLOCK_BYTES
             && let Some(&(_, run)) = self.heap.first()

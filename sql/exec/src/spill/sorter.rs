@@ -233,7 +233,8 @@ async fn sorted_positions(keys: Rows, limit: usize, ctx: &EvalContext<'_>) -> Sq
         let entries = &mut entries[range];
         for entry in entries.iter_mut() {
             let rest = &key(*entry)[offset..];
-            let (mut prefix, len) = ([0; 16], rest.len().min(PREFIX));
+            let mut prefix = [0; 16];
+            let len = rest.len().min(PREFIX);
             prefix[..len].copy_from_slice(&rest[..len]);
             *entry = u128::from_be_bytes(prefix) | u128::from(*entry as u32);
         }

@@ -31,7 +31,8 @@ pub(crate) fn call_slots(node: &node::Window, width: usize) -> Vec<CallSlots> {
         if call.is_volatile() {
             return CallSlots { args: end..end, has_filter: false, is_lazy: true };
         }
-        let (args, has_filter) = (end..end + call.args.len(), call.filter.is_some());
+        let args = end..end + call.args.len();
+        let has_filter = call.filter.is_some();
         end = args.end + usize::from(has_filter);
         CallSlots { args, has_filter, is_lazy: false }
     });
@@ -73,7 +74,8 @@ impl Cursor {
         (reader, key_slot): (&mut dyn Buffered, usize),
         ctx: &EvalContext<'_>,
     ) -> SqlResult<(RowPosition<'g>, Rows)> {
-        let (at, groups) = (self.at, PeerGroups { starts, base, count: self.count });
+        let at = self.at;
+        let groups = PeerGroups { starts, base, count: self.count };
         if at == self.peers.end {
             (self.peers, self.groups) = (at..groups.end_of(at), self.groups + 1);
         }
@@ -107,7 +109,9 @@ impl<'a> View<'a> {
         slots: &'a CallSlots,
         known: &'a [((usize, usize), Datum)],
     ) -> Self {
-        let (rows, error, missing) = (RefCell::new(rows), OnceCell::new(), Cell::new(None));
+        let rows = RefCell::new(rows);
+        let error = OnceCell::new();
+        let missing = Cell::new(None);
         View { rows, place, frame, slots, error, known, missing }
     }
 

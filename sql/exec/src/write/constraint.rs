@@ -217,7 +217,8 @@ pub fn unique_violation(
     let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
     let mut error = SqlError::new(SqlState::UNIQUE_VIOLATION, message).about(object);
     if let Some((names, values)) = shown {
-        let (names, values) = (names.join(", "), values.join(", "));
+        let names = names.join(", ");
+        let values = values.join(", ");
         error = error.detail(format!("Key ({names})=({values}) already exists."));
     }
     error

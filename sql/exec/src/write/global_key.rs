@@ -52,7 +52,8 @@ pub(super) fn values_of<'k>(
         {
             continue;
         }
-        let (values, mut others) = (key_values(table, index, new), Vec::new());
+        let values = key_values(table, index, new);
+        let mut others = Vec::new();
         for table in keys.partitions.iter().filter(|other| other.id != table.id) {
             if let Some(index) = table.part_of(whole) {
                 others.push(UniqueKey {
@@ -115,7 +116,8 @@ pub(super) async fn read(global_values: &[GlobalValue<'_>], run: &mut Run<'_>) -
 async fn absent_keys(keys: Vec<Bytes>, txn: &mut TxnHandle) -> Result<Vec<Bytes>, TxnError> {
     let spans: Vec<_> = keys.iter().map(|key| key.clone()..row::after(key)).collect();
     let found = txn.prefetch(&spans, Prefetch::AllSpans).await?;
-    let (mut absent, mut unread) = (Vec::new(), Vec::new());
+    let mut absent = Vec::new();
+    let mut unread = Vec::new();
     for (key, rows) in keys.into_iter().zip(found) {
         match rows {
             Some(rows) => absent.extend(rows.is_empty().then_some(key)),

@@ -158,7 +158,8 @@ impl Run<'_> {
         if_taken: IfTaken,
     ) -> SqlResult<Option<(&'t IndexDescriptor, Bytes, Bytes)>> {
         // Most tables have one arbiter, whose key needs no list.
-        let (mut last, mut keys) = (None, Vec::new());
+        let mut last = None;
+        let mut keys = Vec::new();
         for index in table.maintained() {
             if arbiter.is_none_or(|id| id == index.id)
                 && let Some(key) = self.ctx.encoder.exclusive_key(table, index, row)?
@@ -200,7 +201,8 @@ impl Run<'_> {
         let there = &leaves.all[there.ok_or_else(|| SqlError::internal("partition not found"))?];
         let proposed = self.eval_all(&there.row, &shown(leaf, proposed, self)?).await?;
         let conflict = Conflict { clause: conflict.clause, leaf: Some((there, leaves)) };
-        let (entry, rules) = ((place.key.clone(), value), (&there.rules, policies.in_leaf(there)));
+        let entry = (place.key.clone(), value);
+        let rules = (&there.rules, policies.in_leaf(there));
         self.resolve(&there.table, place.index, entry, proposed, rules, &conflict).await
     }
 

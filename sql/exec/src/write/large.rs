@@ -134,8 +134,8 @@ impl Run<'_> {
         if self.shared.large_values.is_empty() || !table.holds_rows(index) {
             return Ok(());
         }
-        let (live, side) =
-            (row::references(holder)?, row::index_prefix(table.place(), index.id.side()));
+        let live = row::references(holder)?;
+        let side = row::index_prefix(table.place(), index.id.side());
         for dead in self.recorded((table, index), key).iter().filter(|it| !live.contains(it)) {
             dead.keys(&side).into_iter().try_for_each(|key| self.shared.pending.set(key, None))?;
         }

@@ -55,7 +55,8 @@ impl Run<'_> {
             value => output(self.ctx, value, ty).unwrap_or_default(),
         });
         let shown = shown.collect::<Vec<_>>().join(", ");
-        let (table, names) = (&division.table, key_names(&division.table));
+        let table = &division.table;
+        let names = key_names(&division.table);
         let text = format!("no partition of relation \"{}\" found for row", table.name);
         let about = ErrorObject {
             schema: Some(table.schema.clone()),

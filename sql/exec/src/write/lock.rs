@@ -148,7 +148,8 @@ impl Run<'_> {
         let Some(set) = key_assignments(&update.table, &update.assignments) else {
             return Ok(false);
         };
-        let (mut inputs, mut rows) = (vec![&*update.input], 0);
+        let mut inputs = vec![&*update.input];
+        let mut rows = 0;
         while rows < PREVIEWED_ROWS
             && let Some(input) = inputs.pop()
         {
@@ -181,7 +182,8 @@ impl Run<'_> {
         let table = &*scan.table;
         let index = table.index(scan.index).filter(|it| are_pure(&scan.spans) && it.is_ordered());
         let Some(index) = index else { return Ok(None) };
-        let (mut keys, mut is_whole) = (Vec::new(), true);
+        let mut keys = Vec::new();
+        let mut is_whole = true;
         for (at, found) in spans::keys(scan, index, self).await?.into_iter().enumerate() {
             match found {
                 Keys::Point(key) if at < PREVIEWED_ROWS => keys.push(key),
@@ -195,7 +197,8 @@ impl Run<'_> {
                 _ => is_whole = false,
             }
         }
-        let (filter, mut has_match) = (scan.filter.as_ref().filter(|it| it.is_pure()), false);
+        let filter = scan.filter.as_ref().filter(|it| it.is_pure());
+        let mut has_match = false;
         for (_, stored) in self.peek_rows(table, index, &keys).await? {
             let Ok(old) = self.decode(table, Some(&scan.columns), &stored).await else {
                 return Ok(None);
@@ -228,7 +231,8 @@ impl Run<'_> {
         let set = clause.update.as_deref().and_then(|set| key_assignments(table, set));
         let index = clause.index.and_then(|id| table.index(id)).filter(|it| it.is_ordered());
         let (Some(set), Some(index)) = (set, index) else { return Ok(()) };
-        let (mut keys, mut proposed) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut proposed = Vec::new();
         for row in rows {
             if let Ok(Some(key)) = self.ctx.encoder.exclusive_key(table, index, row) {
                 keys.push(key);

@@ -135,8 +135,8 @@ impl Run<'_> {
         let Some(stored) = Box::pin(self.locked(key)).await? else {
             return Ok(Successor::default());
         };
-        let (loader, mut rows) =
-            (Loader::new(table, None).in_index(table, index.id), [stored.clone()]);
+        let loader = Loader::new(table, None).in_index(table, index.id);
+        let mut rows = [stored.clone()];
         Box::pin(self.load(&loader, &mut rows)).await?;
         Ok(Successor { row: Some(row::decode_row(table, &rows[0])?), stored })
     }
@@ -242,7 +242,8 @@ impl Run<'_> {
             Box::pin(global_key::lock(&global_values, IfTaken::Fail, self)).await?;
             Box::pin(global_key::check(&global_values, table, new, self)).await?;
         }
-        let (mut successor, mut unrecorded) = (Successor::default(), None);
+        let mut successor = Successor::default();
+        let mut unrecorded = None;
         for (position, index) in table.maintained().enumerate() {
             let standing = match position < table.indexes.len() {
                 true => EntryState::Entered,

@@ -195,7 +195,8 @@ async fn prefetch_written(
         return Ok(());
     }
     let key = |row: &Row| {
-        let (primary, row) = (table.primary()?, stored_part(table, row).ok()?);
+        let primary = table.primary()?;
+        let row = stored_part(table, row).ok()?;
         store::entry_key(table, primary, row).ok()
     };
     let keys: Vec<Bytes> = rows.iter().filter_map(key).collect();

@@ -31,7 +31,8 @@ pub(super) fn replace(
         let all = row.map(|row| search::entries(table, index, row)).transpose();
         all.map(|all| all.into_iter().flatten().peekable())
     };
-    let (pending, interrupt) = (&mut run.shared.pending, run.ctx.eval.interrupt);
+    let pending = &mut run.shared.pending;
+    let interrupt = run.ctx.eval.interrupt;
     let mut set = |key, value| interrupt.spend(1).and_then(|()| pending.set(key, value));
     let mut after = entries(new)?;
     for entry in entries(old)? {
@@ -55,7 +56,8 @@ pub(super) async fn is_excluded(
     row: &[Datum],
     arbiter: Option<IndexId>,
 ) -> SqlResult<bool> {
-    let (pool, interrupt) = (&run.shared.pool, run.ctx.eval.interrupt);
+    let pool = &run.shared.pool;
+    let interrupt = run.ctx.eval.interrupt;
     for index in &table.indexes {
         if index.is_exclusion() && arbiter.is_none_or(|id| id == index.id) {
             let check = ExclusionCheck { table, index, pool, interrupt };

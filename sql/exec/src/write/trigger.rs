@@ -230,7 +230,8 @@ impl Run<'_> {
                 && trigger.timing == Timing::After
                 && self.applies(fires, table, old, new).await?
             {
-                let (old, new) = (old.map(Box::from), new.map(Box::from));
+                let old = old.map(Box::from);
+                let new = new.map(Box::from);
                 let trigger = trigger.oid;
                 self.ctx.changes.fire(QueuedTrigger {
                     table: table.id,

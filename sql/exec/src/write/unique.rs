@@ -223,8 +223,8 @@ impl Run<'_> {
         keys: &[RowKey<'_>],
         if_taken: IfTaken,
     ) -> SqlResult<Vec<Bytes>> {
-        let (most, mut outdated) =
-            (self.txn.gateway().config().page_rows(PREFETCHED_KEYS), Vec::new());
+        let most = self.txn.gateway().config().page_rows(PREFETCHED_KEYS);
+        let mut outdated = Vec::new();
         let mut rest = keys;
         // The halves of a page that have been set aside, the next one last.
         let mut later = Vec::new();
@@ -291,7 +291,8 @@ impl Run<'_> {
         let Some(values) = values else {
             return locks.give_up(self.txn, &[]).await.or_sql().map(|()| false);
         };
-        let (mut skipped, mut rest) = (Vec::new(), values.iter());
+        let mut skipped = Vec::new();
+        let mut rest = values.iter();
         for row in by_row(part) {
             let first_taken = row
                 .iter()

@@ -10,7 +10,8 @@ use crate::{EvalContext, SetRows};
 
 /// Has the columns of PostgreSQL 15, and takes several names as later versions do.
 pub(super) fn tables(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
-    let (all, mut named) = (publications(ctx.catalog)?, Vec::new());
+    let all = publications(ctx.catalog)?;
+    let mut named = Vec::new();
     for name in array(args, 0)?.iter().filter_map(optional_text) {
         named.push(all.iter().find(|it| it.name == name).cloned().ok_or_else(|| {
             SqlError::new(

@@ -120,7 +120,8 @@ fn is_horizontal(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn slope(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (point(args, 0)?, point(args, 1)?);
+    let a = point(args, 0)?;
+    let b = point(args, 1)?;
     Ok(Datum::Float8(match (equal(a.x, b.x), equal(a.y, b.y)) {
         (true, _) => f64::INFINITY,
         (_, true) => 0.0,
@@ -162,7 +163,8 @@ fn distance(args: &[Datum], signed: f64) -> SqlResult<Datum> {
 
 /// The distance between points or circles.
 fn round_distance(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (circle(args, 0)?, circle(args, 1)?);
+    let a = circle(args, 0)?;
+    let b = circle(args, 1)?;
     distance(args, a.center.distance(b.center) - (a.radius + b.radius))
 }
 
@@ -190,7 +192,8 @@ fn count_points(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn intersection(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (bounds(args, 0)?, bounds(args, 1)?);
+    let a = bounds(args, 0)?;
+    let b = bounds(args, 1)?;
     let high = Point { x: a.high.x.min(b.high.x), y: a.high.y.min(b.high.y) };
     let low = Point { x: a.low.x.max(b.low.x), y: a.low.y.max(b.low.y) };
     Ok(if a.overlaps(b) { Rectangle { high, low }.datum() } else { Datum::Null })

@@ -73,7 +73,8 @@ impl Point {
     }
 
     pub(super) fn length(self) -> f64 {
-        let (x, y) = (self.x.abs(), self.y.abs());
+        let x = self.x.abs();
+        let y = self.y.abs();
         if x.is_infinite() || y.is_infinite() {
             return f64::INFINITY;
         }
@@ -184,7 +185,8 @@ fn reported_distance(point: Point, (from, to): Edge) -> SqlResult<f64> {
 /// Fails if an edge passes a point so that deciding on which side leaves the range of
 /// `double precision`. An edge that lies wholly to one side needs no such product.
 fn check_passing(point: Point, (from, to): Edge) -> SqlResult<()> {
-    let (from, to) = (from.minus(point), to.minus(point));
+    let from = from.minus(point);
+    let to = to.minus(point);
     let passes = less(from.y.min(to.y), 0.0) && less(0.0, from.y.max(to.y));
     let is_right = at_most(0.0, to.x) && less(0.0, from.x);
     let is_left = less(to.x, 0.0) && at_most(from.x, 0.0);
@@ -201,8 +203,9 @@ fn along((from, to): Edge, share: f64) -> Point {
 
 /// Returns the share of `edge` at which `other` crosses it.
 fn crossing(edge: Edge, other: Edge) -> Option<f64> {
-    let (own, theirs, offset) =
-        (edge.1.minus(edge.0), other.1.minus(other.0), other.0.minus(edge.0));
+    let own = edge.1.minus(edge.0);
+    let theirs = other.1.minus(other.0);
+    let offset = other.0.minus(edge.0);
     let shares = [theirs, own].map(|direction| offset.cross(direction) / own.cross(theirs));
     shares.iter().all(|share| (0.0..=1.0).contains(share)).then_some(shares[0])
 }
@@ -377,7 +380,8 @@ impl Polygon {
     pub(super) fn contains(&self, ctx: &EvalContext<'_>, other: &Polygon) -> SqlResult<bool> {
         for edge in other.edges() {
             // The boundary cuts the edge into pieces, each of which is wholly inside or outside.
-            let (mut cuts, length) = (vec![0.0, 1.0], edge.0.distance(edge.1));
+            let mut cuts = vec![0.0, 1.0];
+            let length = edge.0.distance(edge.1);
             for own in self.edges() {
                 cuts.extend(crossing(edge, own));
                 if length > 0.0 && own.0.distance_to(edge) <= TOLERANCE {

@@ -39,7 +39,8 @@ fn text_element(ctx: &EvalContext<'_>, text: &str, place: i64, plain: bool) -> S
         0.. => place,
         _ => place + text_length(text)?,
     };
-    let (mut at, mut found) = (0, None);
+    let mut at = 0;
+    let mut found = None;
     parts(text, |part| {
         if at == place {
             found = Some(part);
@@ -78,7 +79,8 @@ fn jsonb_field_text(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Returns the element at an index. A scalar acts as a one-element array.
 fn element_of(args: &[Datum]) -> SqlResult<Option<Json<'_>>> {
-    let (json, place) = (jsonb(args, 0)?, int(args, 1)?);
+    let json = jsonb(args, 0)?;
+    let place = int(args, 1)?;
     Ok(if json.is_scalar() { matches!(place, 0 | -1).then_some(json) } else { json.at(place) })
 }
 

@@ -101,7 +101,8 @@ pub(super) fn write_json(
             write_string(text, out);
         }
         Datum::Int4(_) | Datum::Int8(_) => {
-            let (number, start) = (value.as_i64().unwrap_or_default(), out.len());
+            let number = value.as_i64().unwrap_or_default();
+            let start = out.len();
             out.push_str(if number < 0 { "-" } else { "" });
             push_decimal(out, number.unsigned_abs());
             ctx.reserve_piece(out.len() - start)?;

@@ -228,7 +228,8 @@ impl DateTimeItem {
 }
 
 fn needs_zone(from: Kind, to: Kind) -> SqlError {
-    let (from, to) = (from.name(), to.name());
+    let from = from.name();
+    let to = to.name();
     let text = format!("cannot convert value from {from} to {to} without time zone usage");
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
         .hint("Use *_tz() function for time zone support.")

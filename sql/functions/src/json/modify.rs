@@ -17,7 +17,8 @@ fn copy_elements(json: Json<'_>, writer: &mut Writer) {
 }
 
 fn concat(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (a, b) = (jsonb(args, 0)?, jsonb(args, 1)?);
+    let a = jsonb(args, 0)?;
+    let b = jsonb(args, 1)?;
     written(ctx, |writer| {
         if let (Node::Object(a), Node::Object(b)) = (a.node(), b.node()) {
             writer.object();
@@ -443,7 +444,8 @@ fn jsonb_strip_nulls(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
 
 fn pretty(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let json = jsonb(args, 0)?;
-    let (mut depth, mut blanks) = (0usize, 0usize);
+    let mut depth = 0usize;
+    let mut blanks = 0usize;
     for step in json.steps() {
         match step {
             Step::Array(_) | Step::Object(_) => depth += 1,

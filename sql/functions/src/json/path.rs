@@ -344,7 +344,8 @@ impl PathEvaluator<'_> {
                 Err(error(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, text))
             }
             (Accessor::Convert(conversion, modifiers), _) => {
-                let (ctx, with_zone) = (self.ctx, self.with_zone);
+                let ctx = self.ctx;
+                let with_zone = self.with_zone;
                 let converter = Converter { ctx, conversion: *conversion, modifiers, with_zone };
                 let (made, moment) = converter.apply(item.json, item.moment)?;
                 go(Item { json: made.json(), moment })
@@ -588,7 +589,8 @@ impl PathEvaluator<'_> {
         scope: Scope<'_>,
         test: impl Fn(Item<'_>) -> SqlResult<Option<bool>>,
     ) -> SqlResult<Option<bool>> {
-        let (mut holds, mut unknown) = (false, false);
+        let mut holds = false;
+        let mut unknown = false;
         self.unwrapped(expr, scope, &mut |item| {
             match test(item)? {
                 Some(found) => holds |= found,
@@ -679,7 +681,8 @@ pub(super) fn evaluate(
     variables: &Variables<'_>,
     sink: Sink<'_>,
 ) -> SqlResult<()> {
-    let (vars, moments) = (variables.values.json(), variables.moments.as_slice());
+    let vars = variables.values.json();
+    let moments = variables.moments.as_slice();
     let run = PathEvaluator {
         ctx,
         strict: path.strict,

@@ -61,13 +61,16 @@ impl<'a> Call<'a> {
             moments.retain(|(known, _)| *known != name);
             moments.extend(DateTimeItem::of(ctx, &pair[1]).map(|moment| (name, moment)));
         }
-        let (mut steps, mut width) = (Vec::new(), 0);
+        let mut steps = Vec::new();
+        let mut width = 0;
         for own in rest.as_chunks::<STEP_ARGUMENTS>().0 {
             ctx.spend(1)?;
             let step = Step::numbered(int4(own, 0)?);
             let path = packed(own, 1).ok().map(|path| Path::parse(text_of(path))).transpose()?;
             let ty = SqlType::numbered(int(own, 2)?).ok_or_else(malformed)?;
-            let (on_empty, on_error, column) = (&own[3], &own[4], optional_text(&own[5]));
+            let on_empty = &own[3];
+            let on_error = &own[4];
+            let column = optional_text(&own[5]);
             steps.push(PathStep { step, path, ty, on_empty, on_error, column, slot: width });
             width += usize::from(step.operation != Operation::Rows);
         }

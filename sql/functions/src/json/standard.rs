@@ -56,7 +56,9 @@ impl Members {
 }
 
 fn object_of(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (flags, mut members, mut kept) = (int4(args, 0)?, Members::default(), Vec::new());
+    let flags = int4(args, 0)?;
+    let mut members = Members::default();
+    let mut kept = Vec::new();
     for pair in args[1..].as_chunks::<2>().0 {
         if members.admits(ctx, pair, flags)? {
             kept.extend_from_slice(pair);
@@ -99,7 +101,8 @@ fn check(ctx: &EvalContext<'_>, text: &str, is_unique: bool) -> SqlResult<()> {
 }
 
 fn is_json(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (value, flags) = (text(args, 0)?, int4(args, 1)?);
+    let value = text(args, 0)?;
+    let flags = int4(args, 1)?;
     let refusal = match shape(value) {
         Shape::Object => NO_OBJECT,
         Shape::Array => NO_ARRAY,

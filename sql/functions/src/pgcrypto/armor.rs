@@ -49,8 +49,9 @@ fn header_parts<'a>(args: &'a [Datum], at: usize, what: &str) -> SqlResult<Vec<&
 }
 
 pub(super) fn armor(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (data, keys, values) =
-        (bytes(args, 0)?, header_parts(args, 1, "key")?, header_parts(args, 2, "value")?);
+    let data = bytes(args, 0)?;
+    let keys = header_parts(args, 1, "key")?;
+    let values = header_parts(args, 2, "value")?;
     if keys.len() != values.len() {
         return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "mismatched array dimensions"));
     }
@@ -94,7 +95,8 @@ pub(super) fn dearmor(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum>
 pub(super) fn headers(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let (lines, _) = parts(text(args, 0)?).ok_or_else(broken)?;
     ctx.reserve(lines.len())?;
-    let (lines, mut at) = (lines.to_owned(), 0);
+    let lines = lines.to_owned();
+    let mut at = 0;
     Ok(Box::new(std::iter::from_fn(move || {
         let line = lines[at..].split_inclusive('\n').next()?;
         at += line.len();

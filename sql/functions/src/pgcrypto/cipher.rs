@@ -108,7 +108,9 @@ pub(super) fn cipher<const IS_FORWARD: bool>(
     ctx: &EvalContext<'_>,
     args: &[Datum],
 ) -> SqlResult<Datum> {
-    let (data, key, algorithm) = (bytes(args, 0)?, bytes(args, 1)?, text(args, args.len() - 1)?);
+    let data = bytes(args, 0)?;
+    let key = bytes(args, 1)?;
+    let algorithm = text(args, args.len() - 1)?;
     let lower = algorithm.to_ascii_lowercase();
     let (name, option) = lower.split_once('/').unwrap_or((&lower, "pad:pkcs"));
     let (name, chaining) = name.split_once('-').unwrap_or((name, "cbc"));

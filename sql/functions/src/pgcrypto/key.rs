@@ -65,7 +65,9 @@ impl Key {
         packets: &[u8],
         is_secret: Option<bool>,
     ) -> SqlResult<Key> {
-        let (mut from, mut has_main, mut found) = (Reader(packets), false, None);
+        let mut from = Reader(packets);
+        let mut has_main = false;
+        let mut found = None;
         while let Some((tag, body)) = from.packet(ctx)? {
             match (tag, is_secret) {
                 (tag::PUBLIC_KEY | tag::SECRET_KEY, _)
@@ -105,7 +107,8 @@ impl Key {
                     password,
                     algorithm.key,
                 )?)?;
-                let (vector, mut numbers) = (from.take(cipher.size())?, from.0.to_vec());
+                let vector = from.take(cipher.size())?;
+                let mut numbers = from.0.to_vec();
                 feed_back(ctx, &*cipher, vector, &mut numbers, false)?;
                 numbers
             }
@@ -165,8 +168,8 @@ impl Key {
         algorithm: Algorithm,
         key: &[u8],
     ) -> SqlResult<Vec<u8>> {
-        let (modulus, payload) =
-            (&self.public[0], [&[0, algorithm.number][..], key, &checksum(key)].concat());
+        let modulus = &self.public[0];
+        let payload = [&[0, algorithm.number][..], key, &checksum(key)].concat();
         let size = modulus.bits().div_ceil(8) as usize;
         let padding = size.checked_sub(2 + payload.len()).filter(|padding| *padding >= 8);
         let padding = padding.ok_or_else(|| failed("Public key too short"))?;
@@ -195,9 +198,12 @@ impl Key {
         body: &[u8],
         password: Option<&[u8]>,
     ) -> SqlResult<(Algorithm, Vec<u8>)> {
-        let (exponent, modulus) = (self.exponent(ctx, password)?, &self.public[0]);
+        let exponent = self.exponent(ctx, password)?;
+        let modulus = &self.public[0];
         let mut from = Reader(body);
-        let (version, id, algorithm) = (from.byte()?, from.take(8)?, from.byte()?);
+        let version = from.byte()?;
+        let id = from.take(8)?;
+        let algorithm = from.byte()?;
         if id != self.id && id != [0; 8] || (algorithm == ELGAMAL) != (self.algorithm == ELGAMAL) {
             return Err(failed("Wrong key"));
         }
@@ -227,9 +233,8 @@ impl Key {
 
 /// `pgp_key_id`: returns the ID of a key, or of the key that a message is encrypted to.
 pub(super) fn id(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (packets, shown) = (bytes(args, 0)?, |id: &[u8]| {
-        id.iter().map(|byte| format!("{byte:02X}")).collect::<String>()
-    });
+    let packets = bytes(args, 0)?;
+    let shown = |id: &[u8]| id.iter().map(|byte| format!("{byte:02X}")).collect::<String>();
     let mut from = Reader(packets);
     Ok(Datum::text(loop {
         match from.packet(ctx)? {

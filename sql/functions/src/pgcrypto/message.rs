@@ -101,7 +101,8 @@ impl Options {
             count: self.count.unwrap_or_else(|| 96 + ((ctx.random)() & 31) as u8),
         };
         let outer = self.key_cipher.filter(|_| self.has_session_key).unwrap_or(self.cipher);
-        let (mut key, mut session_key) = (derivation.key(ctx, password, outer.key)?, Vec::new());
+        let mut key = derivation.key(ctx, password, outer.key)?;
+        let mut session_key = Vec::new();
         if self.has_session_key {
             let cipher = outer.with(&key)?;
             key = random_bytes(ctx, self.cipher.key);
@@ -265,7 +266,8 @@ fn literal(ctx: &EvalContext<'_>, packets: &[u8], may_inflate: bool) -> SqlResul
         }
         (Some((tag::LITERAL, mut body)), []) => {
             let mut head = Reader(&body);
-            let (kind, name) = (head.byte()?, head.integer(1)?);
+            let kind = head.byte()?;
+            let name = head.integer(1)?;
             // Skip the file name and the date.
             head.take(name + 4)?;
             Ok((kind, body.split_off(name + 6)))
@@ -283,7 +285,9 @@ pub(super) fn decrypt<const IS_TEXT: bool>(
         Datum::Text(_) => (None, Options::of(args.get(2))?),
         secret => (Some(Key::among(ctx, data(secret)?, Some(true))?), Options::of(args.get(3))?),
     };
-    let (mut from, mut key, mut content) = (Reader(bytes(args, 0)?), None, None);
+    let mut from = Reader(bytes(args, 0)?);
+    let mut key = None;
+    let mut content = None;
     while let Some((tag, body)) = from.packet(ctx)? {
         match (tag, &secret, &key) {
             (tag::MARKER, ..) => {}

@@ -190,7 +190,8 @@ impl Derivation {
     }
 
     pub(super) fn read(from: &mut Reader<'_>) -> SqlResult<Derivation> {
-        let (mode, hash) = (from.byte()?, from.byte()?);
+        let mode = from.byte()?;
+        let hash = from.byte()?;
         let (salt, count) = match mode {
             0 => (&[][..], 0),
             1 => (from.take(8)?, 0),

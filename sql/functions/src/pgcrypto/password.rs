@@ -84,7 +84,8 @@ pub(super) fn crypt(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ctx.spend(ROUND_WORK << cost)?;
     let hash = bcrypt::bcrypt(cost.unsigned_abs(), salt, &password);
     // The last byte is left out.
-    let (salt, hash) = (LETTERS.encode(salt), LETTERS.encode(&hash[..23]));
+    let salt = LETTERS.encode(salt);
+    let hash = LETTERS.encode(&hash[..23]);
     Ok(Datum::text(format!("$2a${cost:02}${salt}{hash}")))
 }
 

@@ -83,7 +83,8 @@ impl Alphabet {
         firsts.sort_unstable();
         firsts.dedup();
         // Each set splits the classes that it meets. `split` maps a class to its part in the set.
-        let (mut classes, mut split) = (vec![0; firsts.len()], vec![(usize::MAX, 0)]);
+        let mut classes = vec![0; firsts.len()];
+        let mut split = vec![(usize::MAX, 0)];
         let mut spare = Vec::new();
         let mut sizes = vec![firsts.len()];
         for (number, set) in sets().enumerate() {
@@ -105,7 +106,8 @@ impl Alphabet {
                 }
             }
         }
-        let (mut symbols, mut numbers) = (Vec::new(), vec![None; split.len()]);
+        let mut symbols = Vec::new();
+        let mut numbers = vec![None; split.len()];
         let mut symbol_of = |first: u32, class: usize| {
             *numbers[class].get_or_insert_with(|| {
                 let side = match word {

@@ -184,7 +184,8 @@ impl Parser<'_> {
             && !letters.is_empty()
             && letters.chars().all(|letter| options.set(letter))
         {
-            (self.options, self.rest) = (options, rest);
+            self.options = options;
+            self.rest = rest;
         }
     }
 
@@ -216,12 +217,14 @@ impl Parser<'_> {
     }
 
     fn set(&mut self, set: CharSet) -> SqlResult<Node> {
-        let (count, ranges) = (self.sets.len(), set.ranges().len());
+        let count = self.sets.len();
+        let ranges = set.ranges().len();
+        let bytes = size_of_val(set.ranges());
         self.ctx.interrupt.spend_on_cache(1 + ranges as u32 / 128)?;
         let number = *self.sets.entry(set).or_insert(count);
         if number == count {
             self.ranges += ranges;
-            self.ctx.reserve(ranges * size_of::<(u32, u32)>())?;
+            self.ctx.reserve(bytes)?;
         }
         if self.ranges > MAX_RANGES { Err(too_complex()) } else { Ok(Node::Set(number)) }
     }
@@ -244,7 +247,8 @@ impl Parser<'_> {
 
     /// Reads alternatives up to a closing parenthesis, which it leaves, or the end.
     fn branches(&mut self) -> SqlResult<NodeId> {
-        let (mut branches, mut branch) = (Vec::new(), Vec::new());
+        let mut branches = Vec::new();
+        let mut branch = Vec::new();
         loop {
             self.skip();
             if self.rest.is_empty() || self.depth > 0 && self.rest.starts_with(self.closer()) {
@@ -274,7 +278,8 @@ impl Parser<'_> {
             }
             syntax => syntax == Syntax::Literal,
         };
-        let (mut node, mut count) = (self.pattern.add(atom), 0);
+        let mut node = self.pattern.add(atom);
+        let mut count = 0;
         while !is_bare && let Some(quantifier) = self.quantifier()? {
             count += 1;
             if count > 1 {
@@ -297,7 +302,8 @@ impl Parser<'_> {
 
     fn quantifier(&mut self) -> SqlResult<Option<Quantifier>> {
         self.skip();
-        let (before, is_basic) = (self.rest, self.options.syntax == Syntax::Basic);
+        let before = self.rest;
+        let is_basic = self.options.syntax == Syntax::Basic;
         let (min, max, has_preference) = match () {
             () if self.eat("*") => (0, usize::MAX, true),
             () if is_basic && self.eat("\\{") => self.bound("\\}")?,
@@ -429,7 +435,8 @@ impl Parser<'_> {
             let outer = std::mem::replace(&mut self.in_lookaround, true);
             let body = self.enclosed(self.options)?;
             self.in_lookaround = outer;
-            let (is_behind, is_negated) = (opener.starts_with('<'), opener.ends_with('!'));
+            let is_behind = opener.starts_with('<');
+            let is_negated = opener.ends_with('!');
             self.pattern.lookarounds.push(Lookaround { body, is_behind, is_negated });
             return Ok(Some(Node::Look(self.pattern.lookarounds.len() - 1)));
         }
@@ -441,7 +448,9 @@ impl Parser<'_> {
         let is_first = self.pattern.nodes.is_empty()
             && self.depth == 0
             && self.rest.starts_with(char::is_alphabetic);
-        let (mut options, mut is_on, mut letters) = (self.options, true, 0);
+        let mut options = self.options;
+        let mut is_on = true;
+        let mut letters = 0;
         loop {
             match self.next() {
                 Some(':') => return self.group(options).map(Some),

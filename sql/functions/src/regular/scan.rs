@@ -117,10 +117,13 @@ impl Transitions {
         }
         if self.cached_bytes() > MAX_CACHE_BYTES || self.table.is_empty() {
             self.resets += 1;
-            (self.keys, self.rows) = (vec![Arc::from([])], BTreeMap::new());
-            (self.table, self.key_bytes) = (vec![DEAD; width], 0);
+            self.keys = vec![Arc::from([])];
+            self.rows = BTreeMap::new();
+            self.table = vec![DEAD; width];
+            self.key_bytes = 0;
         }
-        let (row, key) = (self.table.len() as u32, Arc::<[u32]>::from(key));
+        let row = self.table.len() as u32;
+        let key = Arc::<[u32]>::from(key);
         self.table.resize(self.table.len() + width, UNKNOWN);
         self.key_bytes += size_of_val(&*key) + 80;
         self.keys.push(key.clone());
@@ -176,7 +179,8 @@ impl<'s> Scanner<'s> {
         self.spend(ctx, START_STEPS)?;
         let (_, side) = alphabet.symbols[alphabet.symbol(self.beside(from, !scan.is_backward))];
         let key = [scan.code(), side as u32, scan.ends(self.automaton).0];
-        let (mut state, mut at) = (self.transitions.state(&key, alphabet.symbols.len()), from);
+        let mut state = self.transitions.state(&key, alphabet.symbols.len());
+        let mut at = from;
         loop {
             let c = self.beside(at, scan.is_backward);
             let symbol = alphabet.symbol(c);
@@ -204,7 +208,8 @@ impl<'s> Scanner<'s> {
         symbol: usize,
         at: usize,
     ) -> SqlResult<u32> {
-        let (automaton, known) = (self.automaton, &mut self.transitions);
+        let automaton = self.automaton;
+        let known = &mut self.transitions;
         let edges = if scan.is_backward { &automaton.backward } else { &automaton.forward };
         let (width, (first, goal)) = (automaton.alphabet.symbols.len(), scan.ends(automaton));
         let key = known.keys[row / width].clone();
@@ -213,8 +218,11 @@ impl<'s> Scanner<'s> {
         let (before, after) = if scan.is_backward { (ahead, behind) } else { (behind, ahead) };
         known.visits.resize(automaton.states, 0);
         known.visit += 1;
-        let (mut pending, mut next) = (key[2..].to_vec(), vec![scan.code(), ahead as u32]);
-        let (mut accepts, mut depends_on_position, mut visited) = (false, false, 0);
+        let mut pending = key[2..].to_vec();
+        let mut next = vec![scan.code(), ahead as u32];
+        let mut accepts = false;
+        let mut depends_on_position = false;
+        let mut visited = 0;
         while let Some(state) = pending.pop() {
             if std::mem::replace(&mut known.visits[state as usize], known.visit) == known.visit {
                 continue;
@@ -256,7 +264,8 @@ impl<'s> Scanner<'s> {
 }
 
 fn holds(assertion: Assertion, before: Side, after: Side) -> bool {
-    let (follows_word, precedes_word) = (before == Side::Word, after == Side::Word);
+    let follows_word = before == Side::Word;
+    let precedes_word = after == Side::Word;
     match assertion {
         Assertion::TextStart => before == Side::Edge,
         Assertion::TextEnd => after == Side::Edge,

@@ -90,7 +90,8 @@ impl<'m> Matches<'m> {
             let found = positions(ctx, &mut scanner, scan.floating(), span)?;
             scanner.lookarounds.push((found, lookaround.is_negated));
         }
-        let (workspace, groups) = (Some(workspace), Vec::new());
+        let workspace = Some(workspace);
+        let groups = Vec::new();
         Ok(Matches { expression, scanner, workspace, from, starts: None, groups })
     }
 
@@ -114,7 +115,8 @@ impl<'m> Matches<'m> {
 
     /// Returns the next match. [`Matches::groups`] then gives its groups.
     pub fn next(&mut self, ctx: &EvalContext<'_>) -> SqlResult<Option<Range<usize>>> {
-        let (text, root) = (self.scanner.text, self.expression.tree.root);
+        let text = self.scanner.text;
+        let root = self.expression.tree.root;
         let traits = self.part(root).traits;
         while let Some(start) = self.next_start(ctx)? {
             self.from = start + 1;
@@ -140,7 +142,8 @@ impl<'m> Matches<'m> {
     }
 
     fn next_start(&mut self, ctx: &EvalContext<'_>) -> SqlResult<Option<usize>> {
-        let (text, from) = (self.scanner.text, self.from);
+        let text = self.scanner.text;
+        let from = self.from;
         if self.expression.is_anchored || from > text.len() {
             return Ok((from == 0).then_some(0));
         }
@@ -166,7 +169,8 @@ impl<'m> Matches<'m> {
         if ends.start >= ends.end {
             return Ok(None);
         }
-        let (is_lazy, mut found) = (self.part(part).traits.is_lazy(), None);
+        let is_lazy = self.part(part).traits.is_lazy();
+        let mut found = None;
         let last = self.scanner.text.floor_char_boundary(ends.end - 1);
         self.scanner.run(ctx, Scan::forward(part), (start, last), |at| {
             found = ends.contains(&at).then_some(at);
@@ -258,7 +262,8 @@ impl<'m> Matches<'m> {
         let is_lazy = self.part(left).traits.is_lazy();
         let may_fail = self.part(left).traits.refers_back || self.part(right).traits.refers_back;
         // The scan finds the middles from right to left, which is the order of a greedy part.
-        let (mut middles, mut reserved) = (Vec::new(), Ok(()));
+        let mut middles = Vec::new();
+        let mut reserved = Ok(());
         self.scanner.run(ctx, Scan::backward(right), (end, start), |at| {
             if !left_ends.contains(at) {
                 return true;
@@ -314,7 +319,8 @@ impl<'m> Matches<'m> {
         // Beyond the minimum, an endless loop's number of repetitions makes no difference.
         let key =
             |number: usize, from| (if max == usize::MAX { number.min(min) } else { number }, from);
-        let (mut path, mut failed) = (vec![(start, ends_of(1, start))], BTreeSet::new());
+        let mut path = vec![(start, ends_of(1, start))];
+        let mut failed = BTreeSet::new();
         loop {
             let number = path.len();
             let Some((from, ends)) = path.last_mut() else { return Ok(may_skip) };
@@ -360,7 +366,8 @@ impl<'m> Matches<'m> {
         }
         let rules = self.expression.rules;
         let lower = |c: char| cases(c.into(), rules)[0];
-        let (mut rest, mut copies) = (text[span].chars(), 0);
+        let mut rest = text[span].chars();
+        let mut copies = 0;
         while !rest.as_str().is_empty() {
             let is_next = |c: char| {
                 rest.next().is_some_and(|next| next == c || ignore_case && lower(next) == lower(c))

@@ -193,7 +193,9 @@ impl Builder<'_> {
 
     /// Divides a sequence (REGULAR-TREE-3).
     fn sequence(&mut self, items: &[NodeId]) -> PartId {
-        let (mut parts, mut run, mut traits) = (Vec::new(), Vec::new(), Traits::default());
+        let mut parts = Vec::new();
+        let mut run = Vec::new();
+        let mut traits = Traits::default();
         for item in items {
             let count = self.parts.len();
             let part = self.atom(*item);

@@ -41,7 +41,8 @@ impl<'a> Analyzer<'a> {
 
     /// Adds a text. If it has lexemes, `gap` unused positions follow it.
     fn add(&mut self, text: &str, gap: u32) -> SqlResult<()> {
-        let (mut after, caller) = (0, (self.interrupt, self.session));
+        let mut after = 0;
+        let caller = (self.interrupt, self.session);
         let last = self.configuration.analyze(text, self.position, caller, &mut |word, at| {
             self.builder.add(word.as_bytes(), [Position::new(at, 0)]);
             after = gap;
@@ -92,7 +93,8 @@ fn json_filter(filter: &str) -> SqlResult<[bool; 4]> {
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
             .hint("Use \"string\", \"numeric\", \"boolean\", \"key\" or \"all\".")
     };
-    let (mut selected, mut reader) = ([false; 4], Reader::decoding(filter));
+    let mut selected = [false; 4];
+    let mut reader = Reader::decoding(filter);
     while let Some(event) = reader.next()? {
         match event {
             Event::Array | Event::End if reader.depth() <= 1 => {}
@@ -169,7 +171,8 @@ fn weight(value: &Datum) -> SqlResult<u8> {
 }
 
 fn set_weight(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (weight, selected) = (weight(&args[1])?, args.get(2).map(words));
+    let weight = weight(&args[1])?;
+    let selected = args.get(2).map(words);
     rebuild(ctx, args, &|builder, lexeme| {
         let is_selected = selected.as_ref().is_none_or(|words| words.contains(lexeme.text()));
         let weighted =
@@ -202,7 +205,8 @@ fn filter(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn concatenate(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (left, right) = (lexemes(ctx, args, 0)?, lexemes(ctx, args, 1)?);
+    let left = lexemes(ctx, args, 0)?;
+    let right = lexemes(ctx, args, 1)?;
     let last = left.iter().flat_map(|lexeme| lexeme.positions()).map(Position::number).max();
     let shifted = |old: Position| Position::new(old.number() + last.unwrap_or(0), old.weight());
     let mut builder = TsVectorBuilder::default();

@@ -98,7 +98,8 @@ impl<'a> Headline<'a> {
         let mut all = Vec::new();
         tokens::for_each(text, self.ctx.interrupt, &mut |kind, text| all.push((kind, text)))?;
         let terms: Vec<Term<'q>> = query.terms().collect();
-        let (mut hits, mut position) = (Vec::<Hit<'q>>::new(), 0);
+        let mut hits = Vec::<Hit<'q>>::new();
+        let mut position = 0;
         for (kind, text) in all.into_iter().filter(|(_, text)| text.len() <= MAX_WORD) {
             let known = configuration.lexeme(kind, text);
             position = MAX_POSITION.min(position + u32::from(known.is_some()));
@@ -266,7 +267,8 @@ impl<'a> Headline<'a> {
     fn write(&self) -> SqlResult<String> {
         let Options { start, stop, delimiter, highlights_all, .. } = self.options;
         let mut pieces: Vec<&str> = Vec::new();
-        let (mut has_started, mut was_shown) = (false, false);
+        let mut has_started = false;
+        let mut was_shown = false;
         for token in self.tokens.iter().filter(|token| !token.is_copy) {
             if token.is_shown && has_started && !was_shown {
                 pieces.push(delimiter);
@@ -312,7 +314,9 @@ fn headline(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Replaces the string values in JSON text, and removes its whitespace.
 fn map_strings(json: &str, map: &dyn Fn(&str) -> SqlResult<String>) -> SqlResult<String> {
-    let (mut reader, mut out, mut closers) = (Reader::decoding(json), String::new(), Vec::new());
+    let mut reader = Reader::decoding(json);
+    let mut out = String::new();
+    let mut closers = Vec::new();
     while let Some(event) = reader.next()? {
         if !matches!(event, Event::End) && out.ends_with(|c| !matches!(c, '[' | '{' | ':')) {
             out.push(',');

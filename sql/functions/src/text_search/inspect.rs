@@ -87,7 +87,8 @@ fn lexemes(dictionary: &Dictionary, token: &str) -> Option<Datum> {
 }
 
 fn lexize(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (dictionary, token) = (Dictionary::with_oid(ctx.catalog, oid(args, 0)?)?, text(args, 1)?);
+    let dictionary = Dictionary::with_oid(ctx.catalog, oid(args, 0)?)?;
+    let token = text(args, 1)?;
     ctx.reserve(2 * token.len())?;
     Ok(lexemes(&dictionary, token).unwrap_or(Datum::Null))
 }

@@ -129,7 +129,8 @@ impl Evaluation<'_> {
                     connective != Connective::Or && side.as_ref().is_some_and(Matches::is_empty)
                 };
                 let count = |side: &Option<Matches>| side.as_ref().map_or(0, |it| it.ends.len());
-                let (left, scratch) = (self.locate(left)?, self.ctx.memory.scratch());
+                let left = self.locate(left)?;
+                let scratch = self.ctx.memory.scratch();
                 // Each level of the query keeps its left side while the right one is located.
                 self.ctx.reserve(count(&left) * size_of::<u32>())?;
                 let right = if decides(&left) { None } else { self.locate(right)? };

@@ -26,7 +26,8 @@ fn normalize(
     is_phrase: bool,
 ) -> SqlResult<TsQueryBuilder> {
     let mut query: SqlResult<TsQueryBuilder> = Ok(TsQueryBuilder::default());
-    let (text, mut previous) = (String::from_utf8_lossy(term.word), None);
+    let text = String::from_utf8_lossy(term.word);
+    let mut previous = None;
     configuration.analyze(&text, 0, (ctx.interrupt, ctx.session), &mut |word, position| {
         let connective = match previous.replace(position) {
             Some(previous) if is_phrase => {
@@ -93,7 +94,8 @@ fn of_web_search(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let is_separator = |c: char| is_space(c) || "!&|()<".contains(c);
     let (configuration, text) = source(ctx, args)?;
     let mut rest = text;
-    let (mut alternatives, mut required) = (TsQueryBuilder::default(), TsQueryBuilder::default());
+    let mut alternatives = TsQueryBuilder::default();
+    let mut required = TsQueryBuilder::default();
     while !rest.is_empty() {
         let operand = rest.trim_start_matches(|c| c == '-' || is_separator(c));
         let mut negations = rest[..rest.len() - operand.len()].matches('-');
@@ -149,7 +151,8 @@ fn without_negations(query: TsQuery<'_>) -> SqlResult<TsQueryBuilder> {
         Node::Empty | Node::Not(_) => Ok(TsQueryBuilder::default()),
         Node::Term(term) => TsQueryBuilder::term(term),
         Node::Binary(connective, left, right) => {
-            let (left, right) = (without_negations(left)?, without_negations(right)?);
+            let left = without_negations(left)?;
+            let right = without_negations(right)?;
             match (left.is_empty() || right.is_empty(), connective) {
                 (true, Connective::Or) => Ok(TsQueryBuilder::default()),
                 (true, _) => left.join(Connective::And, right),
@@ -168,7 +171,8 @@ fn query_tree(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn matches<const DOCUMENT: usize>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (document, query) = (packed(args, DOCUMENT)?, packed(args, 1 - DOCUMENT)?);
+    let document = packed(args, DOCUMENT)?;
+    let query = packed(args, 1 - DOCUMENT)?;
     ctx.spend(query.len() / 256)?;
     satisfies(ctx, &TsVector::of(document), TsQuery::of(query)).map(Datum::Bool)
 }

@@ -75,7 +75,8 @@ impl<'a> Ranking<'a> {
             [Datum::Array(weights), rest @ ..] => (weights_of(weights)?, rest),
             _ => (DEFAULT_WEIGHTS, args),
         };
-        let (document, query) = (TsVector::of(packed(args, 0)?), TsQuery::of(packed(args, 1)?));
+        let document = TsVector::of(packed(args, 0)?);
+        let query = TsQuery::of(packed(args, 1)?);
         let normalization = args.get(2).and_then(Datum::as_i64).unwrap_or(0);
         Ok(Ranking { weights, document, query, normalization })
     }
@@ -111,13 +112,16 @@ impl<'a> Ranking<'a> {
         let mut rank = 0f32;
         for lexeme in terms.iter().flat_map(|term| self.document.find(term.word, term.is_prefix)) {
             ctx.spend(1 + lexeme.positions().len() / 64)?;
-            let (mut sum, mut heaviest, mut its_share) = (0f32, -1f32, 0f32);
+            let mut sum = 0f32;
+            let mut heaviest = -1f32;
+            let mut its_share = 0f32;
             for (position, nth) in occurrences(lexeme).zip(1u32..) {
                 let weight = self.weight(position);
                 let share = weight / (nth * nth) as f32;
                 sum += share;
                 if weight > heaviest {
-                    (heaviest, its_share) = (weight, share);
+                    heaviest = weight;
+                    its_share = share;
                 }
             }
             rank = (f64::from(rank) + f64::from(heaviest + sum - its_share) / SERIES_LIMIT) as f32;
@@ -142,7 +146,8 @@ impl<'a> Ranking<'a> {
 
     /// Scores how close the terms are to each other.
     fn proximity(&self, ctx: &EvalContext<'_>, terms: &[Term<'a>]) -> SqlResult<f32> {
-        let (mut rank, mut earlier) = (None, Vec::<Lexeme<'a>>::new());
+        let mut rank = None;
+        let mut earlier = Vec::<Lexeme<'a>>::new();
         for term in terms {
             let mut last = None;
             for lexeme in self.document.find(term.word, term.is_prefix) {
@@ -219,8 +224,12 @@ fn rank_covers(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let covers = |first: usize, last: usize| {
         ctx.spend(1).and_then(|()| satisfies(ctx, &Excerpt(&hits[first..=last]), ranking.query))
     };
-    let (mut rank, mut count, mut nearness, mut previous) = (0.0, 0u32, 0.0, f64::MAX);
-    let (mut from, mut last) = (0, 0);
+    let mut rank = 0.0;
+    let mut count = 0u32;
+    let mut nearness = 0.0;
+    let mut previous = f64::MAX;
+    let mut from = 0;
+    let mut last = 0;
     while last < hits.len() {
         if !covers(from, last)? {
             last += 1;
@@ -230,8 +239,9 @@ fn rank_covers(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         while first > from && !covers(first, last)? {
             first -= 1;
         }
-        let (start, end, steps) =
-            (hits[first].0.number(), hits[last].0.number(), (last - first) as u32);
+        let start = hits[first].0.number();
+        let end = hits[last].0.number();
+        let steps = (last - first) as u32;
         let inverses = hits[first..=last].iter().map(|hit| 1.0 / f64::from(ranking.weight(hit.0)));
         let others = (end - start).checked_sub(steps).unwrap_or(steps / 2);
         rank += f64::from(steps + 1) / inverses.sum::<f64>() / f64::from(others + 1);

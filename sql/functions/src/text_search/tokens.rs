@@ -140,7 +140,8 @@ impl Scanner<'_> {
             return None;
         }
         let label = |at| self.some(at, |c| c.is_ascii_alphanumeric());
-        let (mut end, mut longest) = (label(start)?, None);
+        let mut end = label(start)?;
+        let mut longest = None;
         while let Some(next) = self.after(end, b".-_").and_then(label) {
             let is_alphabetic = self.skip(end + 1, |c| c.is_ascii_alphabetic()) == next;
             if self.byte(end) == b'.' && next - end > 2 && is_alphabetic {
@@ -206,7 +207,8 @@ impl Scanner<'_> {
 
     /// Finds the token that starts with a letter or digit.
     fn word(&self, start: usize) -> Found {
-        let (end, digits) = (self.skip(start, continues_word), self.digits(start));
+        let end = self.skip(start, continues_word);
+        let digits = self.digits(start);
         if let Some(found) = digits.and_then(|end| self.exponent(end)) {
             return found;
         }
@@ -304,7 +306,8 @@ pub(super) fn for_each<'a>(
     interrupt: &Interrupt,
     visit: &mut dyn FnMut(Kind, &'a str),
 ) -> SqlResult<()> {
-    let (mut scanner, mut start) = (Scanner { text, is_hidden: false, work: Cell::new(0) }, 0);
+    let mut scanner = Scanner { text, is_hidden: false, work: Cell::new(0) };
+    let mut start = 0;
     while let Some(first) = text[start..].chars().next() {
         let (kind, mut end) = scanner.token(start, first);
         if kind == Kind::Host

@@ -110,7 +110,8 @@ impl BackupAction {
 
 impl BackupCommand {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Option<Self>> {
-        let (mut targets, mut backup) = (BackupTargets::All, None);
+        let mut targets = BackupTargets::All;
+        let mut backup = None;
         let action = match word {
             "backup" => {
                 targets = parse_targets(cursor)?;
@@ -144,7 +145,8 @@ impl BackupCommand {
             BackupAction::Undo | BackupAction::ListDropped => String::new(),
             _ => cursor.string().ok_or_else(|| cursor.error())?,
         });
-        let (as_of, options) = (cursor.source.source_map.as_of(), parse_options(cursor, action)?);
+        let as_of = cursor.source.source_map.as_of();
+        let options = parse_options(cursor, action)?;
         if as_of.is_some() && !matches!(word, "backup" | "restore") {
             return Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"));
         }
@@ -172,7 +174,8 @@ fn parse_options(
     cursor: &mut Cursor<'_>,
     action: BackupAction,
 ) -> SqlResult<BTreeMap<&'static str, String>> {
-    let (known, mut options) = (action.options(), BTreeMap::new());
+    let known = action.options();
+    let mut options = BTreeMap::new();
     if known.is_empty() || !cursor.eat("with") {
         return Ok(options);
     }

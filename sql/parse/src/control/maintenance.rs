@@ -132,7 +132,8 @@ fn maintained(cursor: &mut Cursor<'_>) -> SqlResult<Vec<Maintained>> {
     }
     cursor.list(|cursor| {
         let only = cursor.eat("only");
-        let (name, mut columns) = (cursor.name()?, Vec::new());
+        let name = cursor.name()?;
+        let mut columns = Vec::new();
         cursor.eat_token(&Token::Mul);
         if cursor.eat_token(&Token::LParen) {
             columns = cursor.list(|cursor| cursor.ident())?;

@@ -49,7 +49,8 @@ impl Begin {
             "start" => cursor.expect("transaction")?,
             _ => noise(cursor),
         }
-        let (as_of, is_start) = (cursor.source.source_map.as_of(), word == "start");
+        let as_of = cursor.source.source_map.as_of();
+        let is_start = word == "start";
         Ok(Some(Begin { modes: modes(cursor)?, as_of, is_start }))
     }
 }

@@ -160,7 +160,8 @@ impl Converter<'_> {
         self.refuse(&[(excluded.is_some() && window_frame.is_none(), "exclude")])?;
         let (exclude, is_placeholder) = excluded.unwrap_or((FrameExclude::Nothing, false));
         let base = window_name.filter(|_| !is_placeholder).map(|name| self.ident(name));
-        let (partition_by, order_by) = (self.exprs(partition_by)?, self.order(order_by)?);
+        let partition_by = self.exprs(partition_by)?;
+        let order_by = self.order(order_by)?;
         let frame = window_frame.map(|frame| self.frame(frame, exclude)).transpose()?;
         Ok(Window { base, partition_by, order_by, frame })
     }
@@ -208,7 +209,8 @@ fn postfix(mut clauses: Vec<Clause>) -> Result<Expr, Vec<Clause>> {
         "IS NOT JSON" => true,
         _ => return Err(clauses),
     };
-    let (mut kind, mut unique_keys) = (None, None);
+    let mut kind = None;
+    let mut unique_keys = None;
     for clause in rest {
         match clause.words.as_str() {
             "VALUE" => kind = Some(JsonKind::Value),

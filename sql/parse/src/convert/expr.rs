@@ -78,7 +78,8 @@ impl Converter<'_> {
                 self.test(expr, negated, Test::Normalized(form))
             }
             E::In { expr, target: ast::InTarget::List(list), negated, global: false } => {
-                let (value, list) = (self.boxed(*expr)?, self.exprs(list)?);
+                let value = self.boxed(*expr)?;
+                let list = self.exprs(list)?;
                 let position = list.first().and_then(|first| self.operator_before(first));
                 Ok(Expr::InList { value, negated, list, position })
             }
@@ -91,7 +92,9 @@ impl Converter<'_> {
                     E::Prefixed { prefix, value } if prefix.value == SYMMETRIC => (true, *value),
                     low => (false, low),
                 };
-                let (value, low, high) = (self.boxed(*expr)?, self.boxed(low)?, self.boxed(*high)?);
+                let value = self.boxed(*expr)?;
+                let low = self.boxed(low)?;
+                let high = self.boxed(*high)?;
                 let position = self.operator_before(&low);
                 Ok(Expr::Between { value, negated, is_symmetric, low, high, position })
             }
@@ -293,7 +296,8 @@ impl Converter<'_> {
             }
         };
         for (op, right) in earlier.into_iter().rev().chain([(op, right)]) {
-            let (left, right) = (Box::new(expr), self.boxed(*right)?);
+            let left = Box::new(expr);
+            let right = self.boxed(*right)?;
             expr = match op {
                 BinaryOperator::And => Expr::Logic { left, connective: Connective::And, right },
                 BinaryOperator::Or => Expr::Logic { left, connective: Connective::Or, right },
@@ -344,7 +348,8 @@ impl Converter<'_> {
     }
 
     fn distinct_from(&mut self, left: E, negated: bool, right: E) -> SqlResult<Expr> {
-        let (left, right) = (self.boxed(left)?, self.boxed(right)?);
+        let left = self.boxed(left)?;
+        let right = self.boxed(right)?;
         let position = self.operator_before(&right);
         Ok(Expr::DistinctFrom { left, negated, right, position })
     }
@@ -357,14 +362,16 @@ impl Converter<'_> {
         pattern: E,
         escape: Option<Box<E>>,
     ) -> SqlResult<Expr> {
-        let (value, pattern) = (self.expr(value)?, self.expr(pattern)?);
+        let value = self.expr(value)?;
+        let pattern = self.expr(pattern)?;
         let escape = self.optional(escape.map(|it| *it))?;
         let position = self.operator_before(&pattern);
         Ok(Expr::Pattern(Box::new(Pattern { value, negated, kind, pattern, escape, position })))
     }
 
     fn quantified(&mut self, left: E, op: BinaryOperator, all: bool, right: E) -> SqlResult<Expr> {
-        let (left, right) = (self.boxed(left)?, self.boxed(right)?);
+        let left = self.boxed(left)?;
+        let right = self.boxed(right)?;
         Ok(Expr::Quantified { left, operator: self.infix(op, &right), all, right })
     }
 
@@ -396,7 +403,8 @@ impl Converter<'_> {
             }
             Brackets(ast::Subscript::Slice { lower_bound, upper_bound, stride }) => {
                 this.refuse(&[(stride.is_some(), ":")])?;
-                let (lower, upper) = (this.optional(lower_bound)?, this.optional(upper_bound)?);
+                let lower = this.optional(lower_bound)?;
+                let upper = this.optional(upper_bound)?;
                 Ok(Step::Subscript(Subscript::Slice { lower, upper }))
             }
         })

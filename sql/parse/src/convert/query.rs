@@ -312,7 +312,8 @@ impl Converter<'_> {
 
     /// Converts an item without an alias, which expands if it ends in a star, even in parentheses.
     fn unnamed_item(&mut self, written: ast::Expr) -> SqlResult<SelectItem> {
-        let (mut inner, mut parentheses) = (&written, 0);
+        let mut inner = &written;
+        let mut parentheses = 0;
         while let ast::Expr::Nested(next) = inner {
             inner = next;
             parentheses += 1;
@@ -362,7 +363,8 @@ impl Converter<'_> {
             (opt_alias.is_some() && table.is_none(), "AS"),
         ])?;
         let span = wildcard_token.0.span;
-        let (own, table) = (self.place(span), table.map(|name| self.name(name)).transpose()?);
+        let own = self.place(span);
+        let table = table.map(|name| self.name(name)).transpose()?;
         Ok(SelectItem::Star(Box::new(Star {
             position: table.as_ref().map_or(own, |table| table.position),
             table,

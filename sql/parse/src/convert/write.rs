@@ -80,7 +80,8 @@ impl Converter<'_> {
             return Err(SqlError::unsupported("INSERT into a non-table target"));
         };
         let alias = table_alias.map(|ast::TableAliasWithoutColumns { explicit: _, alias }| alias);
-        let (is_only, alias) = (self.removed.is_only(&name), alias.map(name::into_folded));
+        let is_only = self.removed.is_only(&name);
+        let alias = alias.map(name::into_folded);
         let overriding = match overriding {
             None => self.removed.overriding(insert_token.0.span),
             Some(ast::InsertOverriding::System) => Some(Overriding::System),

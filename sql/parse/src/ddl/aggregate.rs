@@ -100,8 +100,12 @@ impl CreateAggregate {
         // PostgreSQL's old syntax gives the single argument type in the BASETYPE option.
         let is_old = matches!(cursor.rest().get(2).map(|t| &t.token), Some(Token::Eq));
         let mut parameters = if is_old { Vec::new() } else { taken(cursor)? };
-        let (mut step, mut state, mut start, mut end) = (None, None, None, None);
-        let (mut end_takes_all, mut unknown) = (false, Vec::new());
+        let mut step = None;
+        let mut state = None;
+        let mut start = None;
+        let mut end = None;
+        let mut end_takes_all = false;
+        let mut unknown = Vec::new();
         for (option, value) in options(cursor)? {
             let own = || Cursor { tokens: value, index: 0, ..*cursor };
             match option.as_str() {
@@ -116,7 +120,9 @@ impl CreateAggregate {
                 "finalfunc_extra" => end_takes_all = !own().is("false"),
                 "basetype" if is_old => {
                     if own().string().is_none_or(|text| !text.eq_ignore_ascii_case("any")) {
-                        let (name, default, ty) = (String::new(), None, type_of(cursor, value)?);
+                        let name = String::new();
+                        let default = None;
+                        let ty = type_of(cursor, value)?;
                         parameters.push(ParameterSpec {
                             name,
                             mode: ParameterModeSpec::In,

@@ -40,7 +40,8 @@ pub(super) fn of_key(cursor: &mut Cursor<'_>) -> SqlResult<Storage> {
 /// `USING hash` before the columns is PostgreSQL's method.
 pub(super) fn of_index(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Storage)> {
     let mut part = Cursor { index: 0, ..*cursor };
-    let (mut kept, mut storage) = (Vec::with_capacity(part.tokens.len()), Storage::default());
+    let mut kept = Vec::with_capacity(part.tokens.len());
+    let mut storage = Storage::default();
     let mut is_behind_columns = false;
     while !part.at_end() && !part.is("where") {
         if is_behind_columns
@@ -62,7 +63,8 @@ pub(super) fn of_index(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, St
 
 /// Consumes the next token or parenthesized group.
 pub(super) fn group<'t>(cursor: &mut Cursor<'t>) -> &'t [TokenWithSpan] {
-    let (start, mut depth) = (cursor.index, 0usize);
+    let start = cursor.index;
+    let mut depth = 0usize;
     while let Some(token) = cursor.peek() {
         cursor.index += 1;
         match token {

@@ -82,7 +82,8 @@ impl DropCast {
         if !cursor.eat("cast") {
             return Ok(None);
         }
-        let (if_exists, types) = (cursor.eat("if exists"), types(cursor)?);
+        let if_exists = cursor.eat("if exists");
+        let types = types(cursor)?;
         let cascade = !cursor.eat("restrict") && cursor.eat("cascade");
         Ok(Some(DropCast { types, if_exists, cascade }))
     }

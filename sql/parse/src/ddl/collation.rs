@@ -40,7 +40,8 @@ impl CreateCollation {
         if !cursor.eat("collation") {
             return Ok(None);
         }
-        let (if_not_exists, name) = (cursor.eat("if not exists"), cursor.name()?);
+        let if_not_exists = cursor.eat("if not exists");
+        let name = cursor.name()?;
         if cursor.eat("from") {
             return Ok(Some(CreateCollation {
                 name,
@@ -112,8 +113,10 @@ pub(super) fn of_new_types(
     tokens: &[TokenWithSpan],
 ) -> SqlResult<(Vec<TokenWithSpan>, Vec<Option<Name>>)> {
     let mut at = Cursor { tokens, index: 0, ..*cursor };
-    let (mut kept, mut collations) = (Vec::new(), Vec::new());
-    let (mut depth, mut is_in_type) = (0, false);
+    let mut kept = Vec::new();
+    let mut collations = Vec::new();
+    let mut depth = 0;
+    let mut is_in_type = false;
     while let Some(token) = tokens.get(at.index) {
         let mut ahead = Cursor { ..at };
         if depth == 0 && at.index > 0 && ahead.eat("alter") {

@@ -204,7 +204,9 @@ pub(super) fn column_spec(
     };
     for option in &column.options {
         let constraint = option.name.as_ref().map(fold);
-        let (mut characteristics, mut nulls_equal, mut no_inherit) = (None, false, false);
+        let mut characteristics = None;
+        let mut nulls_equal = false;
+        let mut no_inherit = false;
         let kind = match &option.option {
             ColumnOption::Null => {
                 spec.null = true;
@@ -345,7 +347,8 @@ pub(super) fn constraint_spec(
     }
     let nulls_equal = matches!(constraint, TableConstraint::Unique(key) if
         key.nulls_distinct == ast::NullsDistinctOption::NotDistinct);
-    let (name, deferrable) = (name.as_ref().map(fold), deferrable(characteristics)?);
+    let name = name.as_ref().map(fold);
+    let deferrable = deferrable(characteristics)?;
     let no_inherit = matches!(constraint, TableConstraint::Check(check) if check.no_inherit);
     let include = match constraint {
         TableConstraint::PrimaryKey(key) => key.include.iter().map(fold).collect(),

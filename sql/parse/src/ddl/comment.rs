@@ -129,6 +129,7 @@ fn column(cursor: &mut Cursor<'_>) -> SqlResult<CommentTarget> {
         parts.push(cursor.ident()?);
     }
     let (Some(column), Some(name)) = (parts.pop(), parts.pop()) else { return Err(cursor.error()) };
-    let (schema, database) = (parts.pop(), parts.pop());
+    let schema = parts.pop();
+    let database = parts.pop();
     Ok(CommentTarget::Column(Name { database, schema, name, position }, column))
 }

@@ -184,9 +184,12 @@ fn split_class_options(
     let open = tokens.iter().position(|token| token.token == Token::LParen);
     let index = open.map_or(tokens.len(), |open| open + 1);
     let mut rest = Cursor { source: cursor.source, tokens, end: cursor.end, index };
-    let (mut kept, mut all, mut options) = (tokens[..index].to_vec(), Vec::new(), Vec::new());
+    let mut kept = tokens[..index].to_vec();
+    let mut all = Vec::new();
+    let mut options = Vec::new();
     // A class follows the part's first name or parenthesis, whereas a function begins the part.
-    let (mut is_past_value, mut follows_item) = (false, false);
+    let mut is_past_value = false;
+    let mut follows_item = false;
     while rest.peek().is_some_and(|token| *token != Token::RParen) {
         let item = super::buckets::group(&mut rest);
         kept.extend_from_slice(item);

@@ -48,7 +48,8 @@ impl CreateTable {
         if !cursor.is("table") {
             return Ok(None);
         }
-        let (mut locality, mut head) = (None, Cursor { ..*cursor });
+        let mut locality = None;
+        let mut head = Cursor { ..*cursor };
         if let Some(at) = regions::find_locality(cursor) {
             let mut clause = Cursor { index: at + 1, ..*cursor };
             locality = Some(regions::locality(&mut clause)?);
@@ -110,7 +111,8 @@ fn of(
     for constraint in &create.constraints {
         constraints.push(constraint_spec(constraint, source_map, clauses, false)?);
     }
-    let (name, likes) = (object(&create.name, source_map)?, Vec::new());
+    let name = object(&create.name, source_map)?;
+    let likes = Vec::new();
     let if_not_exists = create.if_not_exists;
     Ok(CreateTable {
         name,
@@ -159,8 +161,10 @@ type Parameters = Vec<(String, String)>;
 /// nothing for a table without rows.
 fn without_own_clauses(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Parameters)> {
     let mut rest = Cursor { ..*cursor };
-    let (mut kept, mut parameters) = (Vec::new(), Vec::new());
-    let (mut depth, mut may_be_invalid) = (0usize, false);
+    let mut kept = Vec::new();
+    let mut parameters = Vec::new();
+    let mut depth = 0usize;
+    let mut may_be_invalid = false;
     while let Some(token) = rest.tokens.get(rest.index) {
         let is_list = rest.rest().get(1).is_some_and(|next| next.token == Token::LParen);
         if depth == 0 && is_list && parameters.is_empty() && rest.eat("with") {

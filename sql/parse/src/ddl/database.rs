@@ -75,7 +75,8 @@ impl CreateDatabase {
         if !cursor.eat("database") {
             return Ok(None);
         }
-        let (name, mut regions) = (cursor.ident()?, RegionClauses::default());
+        let name = cursor.ident()?;
+        let mut regions = RegionClauses::default();
         let options = options(cursor, Some(&mut regions))?;
         Ok(Some(CreateDatabase { name, options, regions }))
     }
@@ -97,7 +98,8 @@ impl DropDatabase {
         if !cursor.eat("database") {
             return Ok(None);
         }
-        let (if_exists, name) = (cursor.eat("if exists"), cursor.ident()?);
+        let if_exists = cursor.eat("if exists");
+        let name = cursor.ident()?;
         let force = !cursor.at_end();
         if force {
             cursor.eat("with");

@@ -10,7 +10,8 @@ pub struct DoBlock(pub String);
 
 impl DoBlock {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
-        let (mut text, mut language) = (None, None);
+        let mut text = None;
+        let mut language = None;
         while !cursor.at_end() {
             let is_again = match cursor.eat("language") {
                 true => {

@@ -87,7 +87,8 @@ pub(super) fn columns(
     if !table.constraints.is_empty() {
         return Err(cursor.error());
     }
-    let (mut columns, mut constraints) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut constraints = Vec::new();
     for column in &table.columns {
         let source_map = &cursor.source.source_map;
         columns.push(column_spec(column, source_map, &mut identities, &mut constraints)?);

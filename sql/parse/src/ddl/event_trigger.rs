@@ -119,7 +119,8 @@ impl DropEventTrigger {
         if !cursor.eat("event trigger") {
             return Ok(None);
         }
-        let (if_exists, names) = (cursor.eat("if exists"), cursor.list(Cursor::ident)?);
+        let if_exists = cursor.eat("if exists");
+        let names = cursor.list(Cursor::ident)?;
         // Nothing depends on an event trigger.
         if !cursor.eat("cascade") {
             cursor.eat("restrict");

@@ -53,7 +53,9 @@ impl CreateExtension {
         let if_not_exists = cursor.eat("if not exists");
         let name = cursor.ident()?;
         cursor.eat("with");
-        let (mut schema, mut version, mut cascade) = (None, None, false);
+        let mut schema = None;
+        let mut version = None;
+        let mut cascade = false;
         loop {
             if cursor.eat("schema") {
                 schema = Some(name_or_string(cursor)?);

@@ -202,7 +202,8 @@ fn granting(cursor: &mut Cursor<'_>, revokes: bool) -> SqlResult<GrantSpec> {
 
 /// Parses the list after WITH in a grant of roles. Returns the ADMIN and INHERIT options.
 fn membership_options(cursor: &mut Cursor<'_>) -> SqlResult<(bool, Option<bool>)> {
-    let (mut admin, mut inherit) = (false, None);
+    let mut admin = false;
+    let mut inherit = None;
     loop {
         let Some(name) = ["admin", "inherit", "set"].into_iter().find(|name| cursor.eat(name))
         else {
@@ -245,7 +246,8 @@ impl DefaultPrivileges {
         if !cursor.eat("default privileges") {
             return Ok(None);
         }
-        let (mut makers, mut schemas) = (Vec::new(), Vec::new());
+        let mut makers = Vec::new();
+        let mut schemas = Vec::new();
         loop {
             if cursor.eat("for role") || cursor.eat("for user") {
                 makers = cursor.list(RoleSpec::parse)?;

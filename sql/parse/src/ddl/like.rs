@@ -64,8 +64,11 @@ pub(super) fn taken(
     let Some(open) = open.filter(|_| (1..tokens.len()).any(begins)) else {
         return Ok((tokens.to_vec(), Vec::new()));
     };
-    let (mut kept, mut likes) = (tokens[..=open].to_vec(), Vec::new());
-    let (mut columns, mut start, mut depth) = (0, open + 1, 0);
+    let mut kept = tokens[..=open].to_vec();
+    let mut likes = Vec::new();
+    let mut columns = 0;
+    let mut start = open + 1;
+    let mut depth = 0;
     for (index, token) in tokens.iter().enumerate().skip(open + 1) {
         match token.token {
             Token::LParen => depth += 1,

@@ -64,7 +64,8 @@ pub(super) fn eat_keyword(cursor: &mut Cursor<'_>) -> bool {
 
 /// Parses `[schema.]symbol`.
 fn symbol(cursor: &mut Cursor<'_>) -> SqlResult<Name> {
-    let (position, mut schema) = (cursor.position(), None);
+    let position = cursor.position();
+    let mut schema = None;
     if matches!(cursor.peek(), Some(Token::Word(_))) {
         schema = Some(cursor.ident()?);
         cursor.expect_token(&Token::Period)?;
@@ -120,8 +121,12 @@ impl CreateOperator {
             return Ok(None);
         }
         let mut operator = OperatorName { name: symbol(cursor)?, sides: Box::default() };
-        let (mut function, mut commutator, mut negator) = (None, None, None);
-        let (mut hashes, mut merges, mut unknown) = (false, false, Vec::new());
+        let mut function = None;
+        let mut commutator = None;
+        let mut negator = None;
+        let mut hashes = false;
+        let mut merges = false;
+        let mut unknown = Vec::new();
         for (option, value) in options(cursor)? {
             let own = &mut Cursor { tokens: value, index: 0, ..*cursor };
             match option.as_str() {
@@ -171,7 +176,8 @@ impl DropOperator {
         if !eat_keyword(cursor) {
             return Ok(None);
         }
-        let (if_exists, operators) = (cursor.eat("if exists"), cursor.list(OperatorName::parse)?);
+        let if_exists = cursor.eat("if exists");
+        let operators = cursor.list(OperatorName::parse)?;
         let cascade = !cursor.eat("restrict") && cursor.eat("cascade");
         Ok(Some(DropOperator { operators, if_exists, cascade }))
     }

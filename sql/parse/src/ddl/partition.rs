@@ -87,7 +87,9 @@ pub(super) struct PartitionClauses {
 /// Splits a parenthesized list into the tokens of each expression.
 fn expressions<'a>(cursor: &mut Cursor<'a>) -> SqlResult<Vec<&'a [TokenWithSpan]>> {
     cursor.expect_token(&Token::LParen)?;
-    let (mut found, mut depth, mut start) = (Vec::new(), 0, cursor.index);
+    let mut found = Vec::new();
+    let mut depth = 0;
+    let mut start = cursor.index;
     loop {
         let token = cursor.peek().ok_or_else(|| cursor.error())?;
         match token {
@@ -134,7 +136,8 @@ fn key_part(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Partitio
         tokens => (tokens, None),
     };
     let expr = cursor.source.parse(tokens, cursor.end, |parser| parser.parse_expr())?;
-    let (mut bare, mut collated) = (&*expr, None);
+    let mut bare = &*expr;
+    let mut collated = None;
     while let ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } = bare {
         if let ast::Expr::Collate { collation, .. } = bare
             && crate::name::parts(collation)?
@@ -174,7 +177,8 @@ pub(super) fn bound(cursor: &mut Cursor<'_>) -> SqlResult<PartitionBound> {
     }
     cursor.expect("with")?;
     cursor.expect_token(&Token::LParen)?;
-    let (mut modulus, mut remainder) = (None, None);
+    let mut modulus = None;
+    let mut remainder = None;
     loop {
         let start = cursor.index;
         let (place, word) = match cursor.ident()?.as_str() {
@@ -235,7 +239,10 @@ fn typed(cursor: &Cursor<'_>, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
     if open > 0 && (Cursor { tokens: &tokens, index: open - 1, ..*cursor }).is("with") {
         return tokens;
     }
-    let (mut typed, mut depth, mut begins, mut closed) = (Vec::new(), 0, false, false);
+    let mut typed = Vec::new();
+    let mut depth = 0;
+    let mut begins = false;
+    let mut closed = false;
     let mut index = 0;
     while let Some(token) = tokens.get(index) {
         let here = Cursor { tokens: &tokens, index, ..*cursor };
@@ -268,8 +275,8 @@ fn typed(cursor: &Cursor<'_>, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
 /// Extracts PARTITION BY, PARTITION OF and INHERITS from CREATE TABLE.
 pub(super) fn taken(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, PartitionClauses)> {
     let mut rest = Cursor { ..*cursor };
-    let (mut kept, mut taken) =
-        (Vec::with_capacity(cursor.tokens.len()), PartitionClauses::default());
+    let mut kept = Vec::with_capacity(cursor.tokens.len());
+    let mut taken = PartitionClauses::default();
     let mut depth = 0;
     rest.index = 0;
     while let Some(token) = cursor.tokens.get(rest.index) {

@@ -69,7 +69,8 @@ pub(super) fn condition(cursor: &mut Cursor<'_>, keywords: &str) -> SqlResult<Op
     if !cursor.eat(keywords) {
         return Ok(None);
     }
-    let (start, mut depth) = (cursor.index, 1);
+    let start = cursor.index;
+    let mut depth = 1;
     cursor.expect_token(&Token::LParen)?;
     while depth > 0 {
         match cursor.peek() {
@@ -80,7 +81,8 @@ pub(super) fn condition(cursor: &mut Cursor<'_>, keywords: &str) -> SqlResult<Op
         }
         cursor.index += 1;
     }
-    let (first, last) = (&cursor.tokens[start], &cursor.tokens[cursor.index - 1]);
+    let first = &cursor.tokens[start];
+    let last = &cursor.tokens[cursor.index - 1];
     Ok(Some(cursor.source.slice(first, last).to_owned()))
 }
 

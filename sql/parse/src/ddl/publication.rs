@@ -101,7 +101,8 @@ impl PublishedTableSpec {
 impl PublishedObjects {
     /// An item without TABLE or TABLES IN SCHEMA has the kind of the one before it.
     fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Self> {
-        let (mut objects, mut is_schema) = (PublishedObjects::default(), None);
+        let mut objects = PublishedObjects::default();
+        let mut is_schema = None;
         cursor.list(|cursor| {
             if cursor.eat("table") {
                 is_schema = Some(false);
@@ -142,7 +143,8 @@ impl CreatePublication {
         if !cursor.eat("publication") {
             return Ok(None);
         }
-        let (name, all_tables) = (cursor.ident()?, cursor.eat("for all tables"));
+        let name = cursor.ident()?;
+        let all_tables = cursor.eat("for all tables");
         let objects = match !all_tables && cursor.eat("for") {
             true => PublishedObjects::parse(cursor)?,
             false => PublishedObjects::default(),

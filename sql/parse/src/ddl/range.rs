@@ -25,7 +25,9 @@ impl NewRange {
     /// Parses the parenthesized options.
     pub(super) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Self> {
         cursor.expect_token(&Token::LParen)?;
-        let (mut subtype, mut multirange, mut difference) = (None, None, None);
+        let mut subtype = None;
+        let mut multirange = None;
+        let mut difference = None;
         let mut collation = None;
         loop {
             let position = cursor.position();

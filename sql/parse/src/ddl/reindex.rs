@@ -111,7 +111,8 @@ pub(crate) fn options(
         return Ok(Vec::new());
     }
     let options = cursor.list(|cursor| {
-        let (position, name) = (cursor.position(), cursor.ident()?);
+        let position = cursor.position();
+        let name = cursor.ident()?;
         if !known.split(' ').any(|known| known == name) {
             let text = format!("unrecognized {statement} option \"{name}\"");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));

@@ -195,7 +195,8 @@ pub(super) fn type_of(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResul
 
 /// Consumes tokens up to the next top-level comma or closing parenthesis.
 pub(super) fn item<'a>(cursor: &mut Cursor<'a>) -> &'a [TokenWithSpan] {
-    let (start, mut depth) = (cursor.index, 0);
+    let start = cursor.index;
+    let mut depth = 0;
     while let Some(token) = cursor.peek() {
         match token {
             Token::LParen | Token::LBracket => depth += 1,
@@ -466,7 +467,8 @@ impl CreateRoutine {
         if !is_procedure && !cursor.is_at(1, "null") && cursor.eat("returns") {
             returned = returns(cursor, &mut parameters)?;
         }
-        let (mut language, mut body) = (None, None);
+        let mut language = None;
+        let mut body = None;
         let mut options = RoutineOptions::default();
         while !cursor.at_end() {
             let new = if cursor.eat("language") {

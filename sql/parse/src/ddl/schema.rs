@@ -64,7 +64,8 @@ fn starts_element(cursor: &Cursor<'_>) -> bool {
 
 /// Parses one schema element, up to the next one.
 fn element(cursor: &mut Cursor<'_>) -> SqlResult<Ddl> {
-    let (from, mut depth) = (cursor.index, 0usize);
+    let from = cursor.index;
+    let mut depth = 0usize;
     let Some(verb) = ["create", "grant"].into_iter().find(|verb| cursor.is(verb)) else {
         return Err(cursor.error());
     };

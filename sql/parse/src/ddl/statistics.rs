@@ -73,7 +73,8 @@ impl CreateStatistics {
         let from = (1..cursor.rest().len()).rfind(|ahead| cursor.is_at(*ahead, "from"));
         let (parts, rest) = cursor.rest().split_at(from.ok_or_else(|| cursor.error())?);
         let list = |parser: &mut Parser<'_>| parser.parse_comma_separated(Parser::parse_expr);
-        let (mut columns, mut expressions) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut expressions = Vec::new();
         for mut part in cursor.source.parse(parts, rest.first(), list)?.iter() {
             while let ast::Expr::Nested(inner) = part {
                 part = inner;
@@ -94,7 +95,8 @@ impl AlterStatistics {
         if !cursor.eat("statistics") {
             return Ok(None);
         }
-        let (if_exists, name) = (cursor.eat("if exists"), cursor.name()?);
+        let if_exists = cursor.eat("if exists");
+        let name = cursor.name()?;
         let action = if cursor.eat("owner to") {
             AlterStatisticsAction::Owner(RoleSpec::parse(cursor)?)
         } else if cursor.eat("rename to") {

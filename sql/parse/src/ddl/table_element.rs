@@ -75,7 +75,8 @@ pub(super) fn plain(
     let element_depth = usize::from(rest.is("create"));
     let mut kept = Vec::with_capacity(tokens.len());
     // The start of the current definition, and whether it has a check or a foreign key so far.
-    let (mut start, mut is_enforceable) = (None, false);
+    let mut start = None;
+    let mut is_enforceable = false;
     let mut depth = 0usize;
     while let Some(token) = tokens.get(rest.index) {
         if rest.is("without") && rest.is_at(1, "overlaps") {
@@ -138,7 +139,8 @@ pub(super) fn plain(
         }
         rest.keep(token, &mut kept, &mut depth);
         if depth == element_depth && matches!(token.token, Token::LParen | Token::Comma) {
-            (start, is_enforceable) = ((element_depth == 1).then_some(rest.index), false);
+            start = (element_depth == 1).then_some(rest.index);
+            is_enforceable = false;
         }
     }
     Ok(kept)

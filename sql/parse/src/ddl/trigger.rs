@@ -77,7 +77,8 @@ pub enum Triggers {
 }
 
 fn events(cursor: &mut Cursor<'_>) -> SqlResult<(Vec<&'static str>, Vec<String>)> {
-    let (mut events, mut columns) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut columns = Vec::new();
     loop {
         let words = ["INSERT", "UPDATE", "DELETE", "TRUNCATE"];
         let event = words.into_iter().find(|word| cursor.eat(&word.to_lowercase()));
@@ -100,7 +101,8 @@ fn events(cursor: &mut Cursor<'_>) -> SqlResult<(Vec<&'static str>, Vec<String>)
 /// `(condition)`.
 fn condition(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     cursor.expect_token(&Token::LParen)?;
-    let (start, mut depth) = (cursor.index, 0);
+    let start = cursor.index;
+    let mut depth = 0;
     loop {
         match cursor.peek() {
             Some(Token::LParen) => depth += 1,
@@ -147,7 +149,9 @@ impl CreateTrigger {
         let (events, columns) = events(cursor)?;
         cursor.expect("on")?;
         let table = cursor.name()?;
-        let (mut about, mut deferral, mut referencing) = (None, None, Vec::new());
+        let mut about = None;
+        let mut deferral = None;
+        let mut referencing = Vec::new();
         if is_constraint {
             if cursor.eat("from") {
                 about = Some(cursor.name()?);

@@ -190,10 +190,13 @@ impl CreateTableAs {
             }
         }
         let query = Box::new(query::parse(cursor.source, tokens, cursor.end)?);
-        let (statement, as_of) = (Statement::Query(query), cursor.source.source_map.as_of());
+        let statement = Statement::Query(query);
+        let as_of = cursor.source.source_map.as_of();
         let query = Parsed { text, statement, as_of, query_id: Default::default(), _held: None };
-        let (columns, query) = (Vec::new(), Box::new(query));
-        let (if_not_exists, with_data) = (false, true);
+        let columns = Vec::new();
+        let query = Box::new(query);
+        let if_not_exists = false;
+        let with_data = true;
         let parameters = Vec::new();
         Ok(Some(CreateTableAs {
             name,
@@ -213,7 +216,8 @@ fn execute_with_tail(cursor: &mut Cursor<'_>) -> SqlResult<(Box<Parsed>, Option<
     let (tokens, tail) = without_tail(cursor, &DATA);
     let statement = query::execute(&mut Cursor { tokens, ..*cursor })?;
     cursor.index = cursor.tokens.len();
-    let (text, as_of) = (String::new(), None);
+    let text = String::new();
+    let as_of = None;
     Ok((
         Box::new(Parsed { text, statement, as_of, query_id: Default::default(), _held: None }),
         tail,
@@ -352,8 +356,8 @@ fn switches(parameters: &[(String, String)]) -> SqlResult<ViewFlags> {
 /// Rewrites a recursive view's query as WITH RECURSIVE.
 fn recursive(name: &str, columns: &[String], query: &str) -> SqlResult<Box<Parsed>> {
     let quote = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
-    let (name, columns) =
-        (quote(&name.to_owned()), columns.iter().map(quote).collect::<Vec<_>>().join(", "));
+    let name = quote(&name.to_owned());
+    let columns = columns.iter().map(quote).collect::<Vec<_>>().join(", ");
     let text =
         format!("WITH RECURSIVE {name}({columns}) AS ({query}\n) SELECT {columns} FROM {name}");
     let query = Box::new(crate::parse_written_query(&text)?);

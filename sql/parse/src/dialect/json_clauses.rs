@@ -93,7 +93,8 @@ fn begins_clause(tokens: &[TokenWithSpan], open: usize, at: usize) -> bool {
 
 /// Returns the opening parentheses of the calls that have SQL/JSON clauses, in order.
 fn calls_with_clauses(tokens: &[TokenWithSpan]) -> Vec<usize> {
-    let (mut found, mut open) = (Vec::new(), Vec::<Option<usize>>::new());
+    let mut found = Vec::new();
+    let mut open = Vec::<Option<usize>>::new();
     let first = tokens.iter().position(|it| FUNCTIONS.iter().any(|name| is(&it.token, name)));
     for (at, token) in tokens.iter().enumerate().skip(first.unwrap_or(tokens.len())) {
         match token.token {

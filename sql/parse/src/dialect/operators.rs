@@ -229,11 +229,9 @@ pub(crate) fn prefix(
         }
         // sqlparser forgets the precision.
         token if is_word(token, Keyword::INTERVAL) => {
-            let (open, digits, close) = (
-                &parser.peek_nth_token_ref(1).token,
-                &parser.peek_nth_token_ref(2).token,
-                &parser.peek_nth_token_ref(3).token,
-            );
+            let open = &parser.peek_nth_token_ref(1).token;
+            let digits = &parser.peek_nth_token_ref(2).token;
+            let close = &parser.peek_nth_token_ref(3).token;
             return match (open, digits, close) {
                 (Token::LParen, Token::Number(digits, _), Token::RParen) => {
                     let digits = digits.parse().ok()?;
@@ -335,7 +333,8 @@ fn infix(
         Token::CustomBinaryOperator(name) => BinaryOperator::Custom(name.clone()),
         Token::DoubleColon => {
             let data_type = parser.parse_data_type()?;
-            let (kind, expr) = (CastKind::DoubleColon, Box::new(left));
+            let kind = CastKind::DoubleColon;
+            let expr = Box::new(left);
             return Ok(Expr::Cast { kind, expr, data_type, format: None });
         }
         _ => return parser.expected("an operator", token),
@@ -434,7 +433,8 @@ fn substring(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
         parser.expect_token(&Token::RParen)?;
         return Ok(plain_call(name, args));
     }
-    let (mut substring_from, mut substring_for) = (None, None);
+    let mut substring_from = None;
+    let mut substring_for = None;
     let special = parser.parse_keyword(Keyword::SIMILAR);
     if special {
         substring_from = Some(Box::new(parser.parse_expr()?));
@@ -589,7 +589,8 @@ fn like(
         None
     };
     not_associative(parser, LIKE, kind)?;
-    let (any, expr) = (false, left);
+    let any = false;
+    let expr = left;
     Ok(match keyword {
         Keyword::LIKE => Expr::Like { negated, any, expr, pattern, escape_char },
         Keyword::ILIKE => Expr::ILike { negated, any, expr, pattern, escape_char },

@@ -113,7 +113,8 @@ fn skip_blanks(text: &str, from: usize) -> usize {
         let comment = if rest.starts_with("--") {
             rest.find(['\n', '\r']).unwrap_or(rest.len())
         } else if rest.starts_with("/*") {
-            let (mut depth, mut end) = (0, 0);
+            let mut depth = 0;
+            let mut end = 0;
             while end < rest.len() {
                 let pair = rest.as_bytes().get(end..end + 2);
                 match pair {
@@ -138,7 +139,10 @@ fn skip_blanks(text: &str, from: usize) -> usize {
 
 impl<'t> Reader<'t> {
     pub(super) fn new(text: &'t str) -> SqlResult<Self> {
-        let (mut pieces, mut at, mut line, mut counted) = (Vec::new(), 0, 1, 0);
+        let mut pieces = Vec::new();
+        let mut at = 0;
+        let mut line = 1;
+        let mut counted = 0;
         cancel::begin_text();
         loop {
             cancel::step(1)?;
@@ -239,8 +243,11 @@ impl<'t> Reader<'t> {
     /// Consumes and returns the text before the next semicolon or stop word outside parentheses,
     /// CASE and BEGIN ATOMIC.
     pub(super) fn until(&mut self, stops: &[&str]) -> String {
-        let (first, mut depth, mut blocks) = (self.at, 0usize, 0usize);
-        let (creates, mut is_label) = (self.is("create"), false);
+        let first = self.at;
+        let mut depth = 0usize;
+        let mut blocks = 0usize;
+        let creates = self.is("create");
+        let mut is_label = false;
         while let Some(piece) = self.peek() {
             let is_free = depth == 0 && blocks == 0;
             if piece.kind == Kind::Plain {
@@ -290,7 +297,8 @@ impl<'t> Reader<'t> {
     ) -> SqlResult<(String, Option<super::Destination>)> {
         let mut stops = stops.to_vec();
         stops.push("into");
-        let (mut text, mut found) = (String::new(), None);
+        let mut text = String::new();
+        let mut found = None;
         loop {
             text.push_str(&self.until(&stops));
             // `INSERT INTO` names a table.
@@ -325,7 +333,8 @@ impl<'t> Reader<'t> {
     pub(super) fn path(&mut self) -> SqlResult<Vec<PathItem>> {
         let mut path = vec![PathItem::Name(self.expect_name()?)];
         loop {
-            let (mut bounds, mut is_slice) = (Vec::new(), false);
+            let mut bounds = Vec::new();
+            let mut is_slice = false;
             while self.eat("[") {
                 let first = self.until(&["]", ":"]);
                 is_slice |= self.is(":");

@@ -93,7 +93,8 @@ impl Reader<'_> {
                 Action::Open(cursor, rows, scrolls)
             }
             () if self.eat("fetch") => {
-                let (direction, cursor) = (self.direction(), self.target()?);
+                let direction = self.direction();
+                let cursor = self.target()?;
                 self.expect("into")?;
                 let into = Destination { targets: self.targets()?, is_strict: false };
                 Action::Fetch(direction, cursor, Some(into))
@@ -220,7 +221,8 @@ impl Reader<'_> {
 
     fn execute(&mut self) -> SqlResult<Action> {
         let text = self.until(&["into", "using"]);
-        let (mut into, mut using) = (None, Vec::new());
+        let mut into = None;
+        let mut using = Vec::new();
         loop {
             if self.eat("into") {
                 let is_strict = self.eat("strict");

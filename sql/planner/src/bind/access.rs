@@ -146,7 +146,8 @@ impl Binder<'_> {
 
     /// Binds `jsonb` subscripts as text, and returns whether the first is an array index.
     fn jsonb_path(&mut self, written: &[&Subscript]) -> SqlResult<(Vec<LocatedExpr>, bool)> {
-        let (mut path, mut begins_with_place) = (Vec::with_capacity(written.len()), false);
+        let mut path = Vec::with_capacity(written.len());
+        let mut begins_with_place = false;
         for subscript in written {
             let index = match subscript {
                 Subscript::Index(index) => index,
@@ -325,7 +326,8 @@ impl Binder<'_> {
                     }
                     _ => before,
                 };
-                let (array, value) = (Box::new(before), Box::new(value));
+                let array = Box::new(before);
+                let value = Box::new(value);
                 let changed = Expr::Changed { array, places, is_slice, value };
                 self.assign(changed, name, ty, position)
             }

@@ -149,7 +149,8 @@ fn ungrouped(
 /// Returns how many levels out an aggregate over `args` belongs. If they read only outer columns,
 /// it is the nearest query that supplies one.
 pub(crate) fn query_of<'e>(args: impl Iterator<Item = &'e Expr>) -> usize {
-    let (mut own, mut nearest) = (false, None);
+    let mut own = false;
+    let mut nearest = None;
     for part in args {
         part.look(&mut |e, depth| {
             own |= own_slot(e, depth).is_some();

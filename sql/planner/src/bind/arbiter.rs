@@ -71,7 +71,8 @@ impl Binder<'_> {
         let given = key.condition.as_ref().map(bind);
         let given = given.transpose()?.unwrap_or(Expr::And(Vec::new()));
         let table: &Arc<TableDescriptor> = target;
-        let (mut fitting, mut candidates) = (Vec::new(), Vec::new());
+        let mut fitting = Vec::new();
+        let mut candidates = Vec::new();
         for index in table.indexes.iter().filter(|index| index.demands_unique()) {
             let mut columns = Vec::with_capacity(index.key.len());
             for (id, _) in &index.key {

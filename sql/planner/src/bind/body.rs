@@ -182,7 +182,8 @@ fn bind_statements(
     // A function that returns a table's row type follows the table's columns.
     let returns_rows = matches!(routine.result, ParamType::Exact(SqlType::Composite(_)));
     let rename = rename.filter(|rename| rename.from != rename.to);
-    let (mut body, mut texts) = (BoundDefinition::default(), Vec::new());
+    let mut body = BoundDefinition::default();
+    let mut texts = Vec::new();
     let statements = statements_of(routine)?;
     for (at, statement) in statements.iter().enumerate() {
         let keeps_stars = returns_rows && at + 1 == statements.len();

@@ -192,7 +192,8 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<CallArguments> {
         let name = callee.name.as_str();
-        let (mut args, mut named) = (Vec::new(), Vec::new());
+        let mut args = Vec::new();
+        let mut named = Vec::new();
         for arg in written {
             let is_plain = !matches!(arg, Argument::Named { .. } | Argument::Variadic(_));
             if is_plain && !named.is_empty() {
@@ -461,7 +462,8 @@ impl Binder<'_> {
         given: CallArguments,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        let (mut order, mut places) = (Vec::new(), Vec::new());
+        let mut order = Vec::new();
+        let mut places = Vec::new();
         for key in &call.order {
             let (expr, place) = self.located(&key.expr)?;
             let expr = self.settle(expr, place)?;
@@ -630,7 +632,8 @@ impl Binder<'_> {
         let ([(_, only)], Body::Scalar(_)) = (columns.as_slice(), &function.body) else {
             return Ok((Some(function), args, columns));
         };
-        let (has_checks, domain) = (reads_rows(&function), populated_domain(&function, &args));
+        let has_checks = reads_rows(&function);
+        let domain = populated_domain(&function, &args);
         let row = Expr::Call { function, args, ty };
         let row =
             if let Some(domain) = domain { self.with_domain_checks(row, domain)? } else { row };

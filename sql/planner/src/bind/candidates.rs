@@ -110,7 +110,8 @@ fn candidate(
     names: &[String],
     is_variadic: bool,
 ) -> Option<Candidate> {
-    let (repeats, is_doubled) = (false, false);
+    let repeats = false;
+    let is_doubled = false;
     let element = repeated(function).filter(|_| !is_variadic);
     if is_variadic && !function.variadic || !names.is_empty() && element.is_some() {
         return None;
@@ -129,7 +130,8 @@ fn candidate(
     if let Some((fixed, element)) = more {
         let mut params = fixed.to_vec();
         params.resize(count, element);
-        let (places, repeats) = ((0..count).collect(), repeated(function).is_some());
+        let places = (0..count).collect();
+        let repeats = repeated(function).is_some();
         return Some(Candidate { function: function.clone(), params, places, repeats, is_doubled });
     }
     let places = places(function, count, names)?;

@@ -108,7 +108,8 @@ impl Binder<'_> {
         if to.holds_names() && is_string(from) || from.holds_names() && is_string(to) {
             self.resolver.look_up(CatalogPreload::Objects);
         }
-        let (from_base, to_base) = (from.base(), to.base());
+        let from_base = from.base();
+        let to_base = to.base();
         match (from_base, to_base) {
             (SqlType::Record, SqlType::Composite(ty)) => {
                 return self.cast_row(expr, ty, context, position).map(Some);
@@ -284,8 +285,8 @@ impl Binder<'_> {
                 Ok(modified(one, read_as, ty, explicit))
             }
             _ => {
-                let (zone, style) =
-                    (self.resolver.catalog.time_zone(), self.resolver.catalog.style());
+                let zone = self.resolver.catalog.time_zone();
+                let style = self.resolver.catalog.style();
                 let earlier = self.origin.source_map.earlier_format(zone, style);
                 if let Some(now) = self.origin.source_map.literal_time {
                     let (zone, style) =
@@ -325,7 +326,8 @@ impl Binder<'_> {
 
     /// Applies `xmloption` to a literal. A stored definition's literals were checked at its creation.
     fn check_xml_option(&mut self, text: &str, ty: SqlType) -> SqlResult<()> {
-        let (zone, style) = (self.resolver.catalog.time_zone(), self.resolver.catalog.style());
+        let zone = self.resolver.catalog.time_zone();
+        let style = self.resolver.catalog.style();
         let style = self.origin.source_map.earlier_format(zone, style).map_or(style, |it| it.1);
         if style.xml_documents && ty.holds(SqlType::Xml.oid()) && !self.origin.is_in_bound_sql() {
             Datum::parse_text(ty.base(), text, &TextFormat::new(zone, 0).with_style(style))?;
@@ -462,7 +464,8 @@ impl Resolver<'_> {
         to: SqlType,
         context: CastContext,
     ) -> bool {
-        let (from, to) = (from.base(), to.base());
+        let from = from.base();
+        let to = to.base();
         if from == to || from == SqlType::Unknown {
             return true;
         }

@@ -445,7 +445,8 @@ fn further_in_collation(
     else {
         return Ok((written, args));
     };
-    let (oid, name) = (written.oid, written.name.clone());
+    let oid = written.oid;
+    let name = written.name.clone();
     let strict = || Function { oid, name, strict: true, ..Function::clone(&function) };
     Ok((FunctionRef::define(("collated", oid), strict)?, args))
 }

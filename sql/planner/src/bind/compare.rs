@@ -54,7 +54,8 @@ impl Binder<'_> {
             ((Expr::Row(left, _), l), (Expr::Row(right, _), r))
                 if name.eq_ignore_ascii_case("overlaps") =>
             {
-                let (left, right) = (left.into_iter(), right.into_iter());
+                let left = left.into_iter();
+                let right = right.into_iter();
                 let args = left.map(|part| (part, l)).chain(right.map(|part| (part, r)));
                 self.invoke("overlaps", args.collect(), position)
             }
@@ -126,8 +127,8 @@ impl Binder<'_> {
                 continue;
             };
             let shared = SharedOperand::take_both(&mut left.0, &mut right.0);
-            let (one, other) =
-                (self.budget.copy_located(&left)?, self.budget.copy_located(&right)?);
+            let one = self.budget.copy_located(&left)?;
+            let other = self.budget.copy_located(&right)?;
             let before = self.compare_or_call(&strict, one, other, position)?;
             let same = self.compare_or_call("=", left, right, position)?;
             result = Some(shared.around(Expr::Or(vec![before, Expr::And(vec![same, rest])])));
@@ -338,8 +339,8 @@ impl Binder<'_> {
             if !(has_array && is_fixed)
                 && let (Some(left), Some(right)) = (written_parts(&input.0), written_parts(&item.0))
             {
-                (input.0, item.0) =
-                    (Expr::Row(left.to_vec(), None), Expr::Row(right.to_vec(), None));
+                input.0 = Expr::Row(left.to_vec(), None);
+                item.0 = Expr::Row(right.to_vec(), None);
             }
             tests.push(self.compare_or_call("=", input, item, position)?);
         }

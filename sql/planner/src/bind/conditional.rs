@@ -72,7 +72,8 @@ impl Binder<'_> {
         };
         let ty = value.ty();
         let null = Expr::Const(Datum::Null, ty);
-        let (branches, otherwise) = (vec![(same, null)], Some(Box::new(value)));
+        let branches = vec![(same, null)];
+        let otherwise = Some(Box::new(value));
         Ok(shared.around(Expr::Case { branches, otherwise, ty }))
     }
 

@@ -155,8 +155,8 @@ impl Binder<'_> {
             // The constructor of a user's range type, which `record_syntax` qualifies.
             _ if function.oid >= FIRST_USER_OID && geometry::has_name(name) => return,
             _ => {
-                let (provider, core) =
-                    (Provider::of_oid(function.oid), self.resolver.functions.functions(name));
+                let provider = Provider::of_oid(function.oid);
+                let core = self.resolver.functions.functions(name);
                 if provider != Provider::Core || newer::is_qualified(function, core) {
                     self.origin.record(position, || {
                         Resolution::Function(provider.qualifier(), name.to_owned())
@@ -181,7 +181,8 @@ impl Binder<'_> {
         let Some(recorder) = self.origin.recorder() else { return };
         for (row, start) in rows {
             let SqlType::Composite(ty) = row.underlying() else { continue };
-            let (source, ty) = (TableId(FIELD_SOURCE | ty.oid()), ty.get());
+            let source = TableId(FIELD_SOURCE | ty.oid());
+            let ty = ty.get();
             let entries = scope.entries.iter_mut().skip(*start).zip(ty.fields.iter());
             for ((entry, field), at) in entries.zip(0..) {
                 entry.source.get_or_insert((source, ColumnId(at)));
@@ -194,7 +195,8 @@ impl Binder<'_> {
         let mut is_needed = false;
         for (row, start) in rows.iter().rev() {
             let SqlType::Composite(old) = row.underlying() else { continue };
-            let (old, new) = (old.get(), new.get());
+            let old = old.get();
+            let new = new.get();
             let end = start + old.fields.len();
             if old.identity.oid != new.identity.oid || end > alias.columns.len() {
                 continue;
@@ -533,7 +535,8 @@ impl Origin {
                 Some(ConstantMode::Stored(Some(UserType::Composite(new)))) if *new == old => *new,
                 _ => old,
             };
-            let (named, old) = (named.get(), old.get());
+            let named = named.get();
+            let old = old.get();
             let names = named.fields.iter().take(old.fields.len()).map(|it| it.name.to_string());
             self.record(item.position, || Resolution::Fields(names.collect()));
         }

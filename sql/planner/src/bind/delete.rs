@@ -42,7 +42,8 @@ impl Binder<'_> {
             Some(family) => Some(Arc::new(self.bind_leaves(family, None, false, &writes)?)),
             None => None,
         };
-        let (table, input) = (written.into_table(), Box::new(node));
+        let table = written.into_table();
+        let input = Box::new(node);
         Ok((Node::Delete(node::Delete { table, input, rules, leaves, returning }), columns))
     }
 }

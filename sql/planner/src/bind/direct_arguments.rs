@@ -40,7 +40,8 @@ pub(super) fn compute(
         return Ok(input);
     }
     // The row's number follows the input's slots, and then come the arguments.
-    let (width, mut used) = (input.types().len(), Vec::<usize>::new());
+    let width = input.types().len();
+    let mut used = Vec::<usize>::new();
     for call in &mut level.aggregates {
         for expr in call.args.iter_mut().chain(&mut call.filter) {
             expr.map_slots(&mut |slot, ty| {

@@ -85,7 +85,8 @@ impl Binder<'_> {
         }
         let shared = SharedOperand::take(&mut value);
         let checked = |input: Expr, checks: Vec<(String, Expr)>| {
-            let (identity, within) = (identity.clone(), within.clone());
+            let identity = identity.clone();
+            let within = within.clone();
             let rule = DomainConstraints::Domain { identity, not_null, checks, within };
             Expr::Checked { input: Box::new(input), rule: Some(Arc::new(rule)), ty }
         };
@@ -133,7 +134,8 @@ impl Binder<'_> {
             not_null.then_some(is_null).into_iter().chain(checks.into_iter().map(|it| it.1));
         let refused =
             checks.map(|check| self.violation(check, &value)).collect::<SqlResult<_>>()?;
-        let (branches, base) = (vec![(Expr::Or(refused), fallback)], value.ty());
+        let branches = vec![(Expr::Or(refused), fallback)];
+        let base = value.ty();
         let chosen =
             shared.around(Expr::Case { branches, otherwise: Some(Box::new(value)), ty: base });
         self.with_domain_checks(chosen, ty)
@@ -169,7 +171,9 @@ impl Binder<'_> {
         &mut self,
         domain: Handle<DomainType>,
     ) -> SqlResult<Option<DomainConstraints>> {
-        let (mut not_null, mut checks, mut levels) = (false, Vec::new(), Vec::new());
+        let mut not_null = false;
+        let mut checks = Vec::new();
+        let mut levels = Vec::new();
         let mut over = SqlType::Domain(domain);
         while let SqlType::Domain(next) = over {
             let next = next.get();
@@ -268,7 +272,8 @@ impl Binder<'_> {
                 ))
             })?);
         }
-        let (input, ty) = (Box::new(Expr::Row(fields, None)), SqlType::Composite(ty));
+        let input = Box::new(Expr::Row(fields, None));
+        let ty = SqlType::Composite(ty);
         Ok(Expr::Cast { input, ty, explicit: false })
     }
 

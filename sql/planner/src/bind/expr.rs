@@ -53,7 +53,8 @@ impl Binder<'_> {
             E::Prefix { operator, operand } => self.prefix(operator, operand),
             E::Is { operand, negated, test } => self.bind_test(operand, *test, *negated),
             E::DistinctFrom { left, negated, right, position } => {
-                let (left, right) = (self.located(left)?, self.located(right)?);
+                let left = self.located(left)?;
+                let right = self.located(right)?;
                 self.bind_distinct_from(left, right, *negated, *position)
             }
             E::InList { value, negated, list, position } => {
@@ -153,7 +154,8 @@ impl Binder<'_> {
         }
         let (mut expr, mut place) = self.located(first)?;
         for (operator, right) in spine.into_iter().rev() {
-            let (written, position) = (right, operator.position);
+            let written = right;
+            let position = operator.position;
             let right = match (&expr, right.bare()) {
                 (Expr::Row(parts, None), syntax::Expr::Subquery(query)) => {
                     (self.compared_subquery(query, parts.len(), position)?, right.position())
@@ -280,7 +282,8 @@ impl Binder<'_> {
         let shared =
             operand.as_mut().map(|(value, _)| SharedOperand::take(value)).unwrap_or_default();
         let mut whens = Vec::new();
-        let (mut results, mut places) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut places = Vec::new();
         for (when, then) in &case.branches {
             let (when, place) = self.located(when)?;
             whens.push(match &operand {
@@ -314,7 +317,8 @@ impl Binder<'_> {
         elements: &[syntax::Expr],
         cast: Option<(SqlType, SqlType)>,
     ) -> SqlResult<Expr> {
-        let (mut exprs, mut places) = (Vec::new(), Vec::new());
+        let mut exprs = Vec::new();
+        let mut places = Vec::new();
         for element in elements {
             let (expr, place) = match element {
                 syntax::Expr::Array(inner) => {

@@ -93,7 +93,8 @@ pub(super) fn provided_functions(
     callee: &Callee,
     types: &[SqlType],
 ) -> SqlResult<Vec<FunctionRef>> {
-    let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
+    let schema = callee.schema.as_deref();
+    let name = callee.name.as_str();
     let core = resolver.functions.functions(name);
     let members = resolver.functions.extension_functions(name);
     if let Some(extension) = members.first().and_then(|member| Extension::of_oid(member.oid)) {

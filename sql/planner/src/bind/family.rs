@@ -203,7 +203,8 @@ impl Binder<'_> {
         &mut self,
         table: &Arc<TableDescriptor>,
     ) -> SqlResult<(Option<Expr>, DefaultOf)> {
-        let (mut conditions, mut default_of) = (Vec::new(), Vec::new());
+        let mut conditions = Vec::new();
+        let mut default_of = Vec::new();
         let mut child = table.clone();
         while child.family.is_partition {
             let parent = child.family.parents.first();

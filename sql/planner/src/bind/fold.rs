@@ -61,7 +61,8 @@ pub(crate) fn constant_cast(
     functions: &'static Functions,
     catalog: &dyn sql_catalog::CatalogView,
 ) -> SqlResult<Datum> {
-    let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
+    let interrupt = Interrupt::bounded(MAX_WORK);
+    let memory = Pool::new(MAX_BYTES);
     let context = EvalContext::detached(functions, catalog, &interrupt, &memory);
     context.cast(value, SqlType::Text, ty, true)
 }
@@ -73,7 +74,8 @@ pub(crate) fn object_name(
     functions: &'static Functions,
     catalog: &dyn sql_catalog::CatalogView,
 ) -> SqlResult<String> {
-    let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
+    let interrupt = Interrupt::bounded(MAX_WORK);
+    let memory = Pool::new(MAX_BYTES);
     EvalContext::detached(functions, catalog, &interrupt, &memory).output(ty, &Datum::Oid(oid))
 }
 
@@ -99,7 +101,8 @@ pub(crate) fn fold_call(
             if function.strict && values.iter().any(Datum::is_null) {
                 return Ok(Expr::Const(Datum::Null, *ty));
             }
-            let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
+            let interrupt = Interrupt::bounded(MAX_WORK);
+            let memory = Pool::new(MAX_BYTES);
             let session = &NoticeDetector::default();
             let context = EvalContext {
                 session,

@@ -77,7 +77,8 @@ impl Binder<'_> {
             move_outer(&mut source.node, 1);
         }
         let mut before = Level::new(left.cloned().unwrap_or_default(), Clause::From);
-        (before.closed, before.is_before) = (true, true);
+        before.closed = true;
+        before.is_before = true;
         let mut source = self.within(before, |binder| binder.joins(source, &tables.joins))?.0;
         source.lateral = reads_row(&mut source.node);
         if !source.lateral {
@@ -271,7 +272,8 @@ impl Binder<'_> {
         let mut exprs = exprs.into_iter();
         let percent =
             exprs.next().ok_or_else(|| SqlError::internal("missing TABLESAMPLE percentage"))?;
-        let (input, seed) = (Box::new(input), exprs.next());
+        let input = Box::new(input);
+        let seed = exprs.next();
         Ok(Node::Sample(node::Sample { input, percent, seed }))
     }
 
@@ -311,11 +313,13 @@ impl Binder<'_> {
     }
 
     fn function_item(&mut self, item: &FunctionItem, left: Option<&Scope>) -> SqlResult<Source> {
-        let (ordinality, alias) = (item.ordinality, item.alias.as_ref());
+        let ordinality = item.ordinality;
+        let alias = item.alias.as_ref();
         let call = match &item.source {
             FunctionSource::Call(call) => call,
             FunctionSource::RowsFrom { functions, position } => {
-                let (mut calls, mut declared) = (Vec::new(), Vec::new());
+                let mut calls = Vec::new();
+                let mut declared = Vec::new();
                 for (function, columns) in functions {
                     calls.extend(self.zipped_calls(function)?);
                     declared.resize(calls.len(), self.declared_columns(columns)?);
@@ -323,7 +327,9 @@ impl Binder<'_> {
                 return self.function_source(calls, declared, ordinality, alias, left, *position);
             }
         };
-        let (name, args, position) = (self.callee(&call.name)?, &call.args, call.name.position);
+        let name = self.callee(&call.name)?;
+        let args = &call.args;
+        let position = call.name.position;
         if !ordinality && let Some(mut rows) = self.bind_system_view_call(&name, args, position)? {
             rename(&mut rows.scope, alias)?;
             return Ok(rows);
@@ -399,7 +405,9 @@ impl Binder<'_> {
         let lateral = args.any(|arg| !arg.slots().is_empty());
         let is_scalar = matches!(bound.as_slice(), [(_, function, args, columns)]
             if !ordinality && columns.len() == 1 && !returns_rows(function.as_deref(), args));
-        let (mut columns, mut set_calls, mut row) = (Vec::new(), Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut set_calls = Vec::new();
+        let mut row = Vec::new();
         let mut scalars = Vec::new();
         for (name, function, mut args, mut of_function) in bound {
             for arg in &mut args {
@@ -461,7 +469,8 @@ impl Binder<'_> {
             (place, scope.items.first(), self.origin.recorder.is_some())
         {
             let columns = scope.entries.iter().map(|entry| entry.name.clone()).collect();
-            let (name, is_written) = (item.name.clone(), alias.is_some());
+            let name = item.name.clone();
+            let is_written = alias.is_some();
             let alias = FunctionAlias { position, is_written, name, columns };
             self.record_alias(alias, &rows, &mut scope);
         }
@@ -502,7 +511,8 @@ impl Binder<'_> {
         }
         for (slot, value) in scalars {
             functions.types[slot] = SqlType::Int4;
-            let (ty, marker) = (value.ty(), Box::new(Expr::Slot(slot, SqlType::Int4)));
+            let ty = value.ty();
+            let marker = Box::new(Expr::Slot(slot, SqlType::Int4));
             let branches = vec![(Expr::IsNull(marker), Expr::Const(Datum::Null, ty))];
             exprs[slot] = Expr::Case { branches, otherwise: Some(Box::new(value)), ty };
         }

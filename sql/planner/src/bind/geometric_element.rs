@@ -28,7 +28,8 @@ impl Binder<'_> {
             let text = "slices of fixed-length arrays not implemented";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         };
-        let (ty, position) = (value.0.ty().underlying().name(), value.1);
+        let ty = value.0.ty().underlying().name();
+        let position = value.1;
         let name = format!("{ty}_{}element", if new.is_some() { "set_" } else { "" });
         let args = [value, (index, position)].into_iter().chain(new);
         self.invoke(&name, args.collect(), position)

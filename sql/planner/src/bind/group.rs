@@ -279,7 +279,8 @@ pub(super) fn add_aggregation(
     let is_common = |(at, _): &(usize, &Expr)| sets.iter().all(|set| set.contains(at));
     let common: Vec<Expr> =
         keys.iter().enumerate().filter(is_common).map(|(_, key)| key.clone()).collect();
-    let (scope, reads) = (std::mem::take(&mut level.scope), std::mem::take(&mut level.reads));
+    let scope = std::mem::take(&mut level.scope);
+    let reads = std::mem::take(&mut level.reads);
     let reaches_in = level.reaches_in;
     // Direct arguments of ordered-set aggregates are only validated here.
     let mut direct = std::mem::take(&mut level.direct);

@@ -17,7 +17,8 @@ use super::udf::{Callee, user_functions};
 /// Returns the home of the member `name`, unless the search path has it.
 fn home_off_path(resolver: &Resolver<'_>, name: &str) -> Option<String> {
     let extension = always_installed::provider(resolver.functions, name)?;
-    let (catalog, path) = (resolver.catalog, resolver.catalog.configured_path());
+    let catalog = resolver.catalog;
+    let path = resolver.catalog.configured_path();
     // An implied home takes a search of all definitions, which ordinary sessions are spared.
     if path.iter().any(|schema| schema == PUBLIC) && catalog.home_record(extension).is_none() {
         return None;

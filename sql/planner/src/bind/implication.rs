@@ -216,7 +216,8 @@ impl Prover<'_> {
         };
         let is_integer =
             |expr: &Expr| matches!(expr.ty().form(), Form::Int2 | Form::Int4 | Form::Int8);
-        let (left, right) = (known.value, needed.value);
+        let left = known.value;
+        let right = needed.value;
         let is_alike = |value: &Expr| {
             value.ty().base() == known.subject.ty().base()
                 || is_integer(value) && is_integer(known.subject)

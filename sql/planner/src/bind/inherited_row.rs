@@ -18,7 +18,8 @@ impl Resolver<'_> {
     /// True if `from` is the row type of a descendant of the table whose row type is `to`.
     pub(super) fn inherits(&self, from: SqlType, to: SqlType) -> bool {
         let (Some(child), Some(ancestor)) = (table_of(from), table_of(to)) else { return false };
-        let (mut found, mut next) = (vec![child], 0);
+        let mut found = vec![child];
+        let mut next = 0;
         while let Some(id) = found.get(next) {
             let table = self.catalog.table_by_id(*id).ok().flatten();
             for parent in table.iter().flat_map(|table| &table.family.parents) {
@@ -42,7 +43,8 @@ impl Binder<'_> {
         // The plan must end when the table leaves its parent.
         refresh_row_type(&mut self.resolver, SqlType::Composite(child))?;
         let shared = SharedOperand::take(&mut row);
-        let (own, mut fields) = (child.get(), Vec::new());
+        let own = child.get();
+        let mut fields = Vec::new();
         for field in ancestor.get().fields.iter() {
             let Some(at) = own.fields.iter().position(|it| it.name == field.name) else {
                 let text = format!(

@@ -85,7 +85,8 @@ impl Binder<'_> {
             }
             None => None,
         };
-        let (table, input) = (target.into_table(), Box::new(input));
+        let table = target.into_table();
+        let input = Box::new(input);
         let insert = node::Insert { table, input, rules, leaves, on_conflict, returning };
         Ok((Node::Insert(insert), columns))
     }
@@ -199,7 +200,8 @@ impl Binder<'_> {
         full: &mut [Expr],
     ) -> SqlResult<()> {
         columns.check_count(row.len(), row)?;
-        let (targets, overriding) = (&columns.list, columns.overriding);
+        let targets = &columns.list;
+        let overriding = columns.overriding;
         for (at, (expr, target)) in row.iter().zip(targets).enumerate() {
             if is_default(expr) {
                 target.check_no_default()?;
@@ -232,7 +234,8 @@ impl Binder<'_> {
         inserted: &InsertColumns<'_>,
         query: &syntax::Query,
     ) -> SqlResult<Node> {
-        let (targets, overriding) = (&inserted.list, inserted.overriding);
+        let targets = &inserted.list;
+        let overriding = inserted.overriding;
         let wanted = |target: &InsertColumn<'_>| {
             Some(part_type(table.columns.get(target.column)?.ty, target.part))
         };

@@ -56,7 +56,8 @@ impl Binder<'_> {
         let merges = matches!(join.condition, JoinCondition::Using { .. } | JoinCondition::Natural);
         let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
         let (left_scope, right_scope) = sides.unwrap_or_default();
-        let (left_width, right_width) = (left.scope.width, right.scope.width);
+        let left_width = left.scope.width;
+        let right_width = right.scope.width;
         let mut scope = left.scope;
         let before = scope.items.len();
         scope.append(right.scope)?;
@@ -283,7 +284,8 @@ pub(crate) fn right_join(
     if let Some(condition) = &mut condition {
         condition.map_slots(&mut |slot, ty| Expr::Slot(exchanged(slot), ty));
     }
-    let (left_types, right_types) = (left.types(), right.types());
+    let left_types = left.types();
+    let right_types = right.types();
     let types = left_types.into_iter().chain(right_types);
     let exprs = types.enumerate().map(|(slot, ty)| Expr::Slot(exchanged(slot), ty)).collect();
     let node = pair(JoinKind::Left, right, left, false, condition);
@@ -298,7 +300,8 @@ pub(crate) fn pair(
     lateral: bool,
     condition: Option<Expr>,
 ) -> Node {
-    let (left, right) = (Box::new(left), Box::new(right));
+    let left = Box::new(left);
+    let right = Box::new(right);
     if lateral {
         return Node::Apply(node::Apply { kind, input: left, inner: right, condition });
     }

@@ -113,7 +113,8 @@ impl Binder<'_> {
             let text = format!("duplicate JSON_TABLE column or path name: {name}");
             return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, text).at_if(position));
         }
-        let (mut arguments, mut columns) = (Arguments::of(self, call, position)?, Vec::new());
+        let mut arguments = Arguments::of(self, call, position)?;
+        let mut columns = Vec::new();
         for rows in &call.paths {
             if !matches!(rows.path, syntax::Expr::Literal(it) if matches!(it.value, Value::String(_)))
             {
@@ -162,7 +163,8 @@ impl Binder<'_> {
         // An explicit cast would cut a string that is too long.
         let context = if ty.is_text() { CastContext::Assignment } else { CastContext::Explicit };
         self.try_coerce(value, ty, context, place)?.ok_or_else(|| {
-            let (from, to) = (from.name(), ty.name());
+            let from = from.name();
+            let to = ty.name();
             let text = format!("cannot cast behavior expression of type {from} to {to}");
             SqlError::new(SqlState::CANNOT_COERCE, text).at_if(place)
         })
@@ -244,7 +246,8 @@ impl Arguments {
             _ => binder.json_argument(written)?,
         };
         let document = binder.explicit_cast(document, SqlType::Jsonb, place, place)?;
-        let (mut list, mut is_stable) = (vec![document, integer(call.passed.len() as i32)], false);
+        let mut list = vec![document, integer(call.passed.len() as i32)];
+        let mut is_stable = false;
         for (name, value) in call.variables.iter().zip(&call.passed) {
             let value = binder.json_argument(value)?;
             is_stable |= !is_plain(value.ty());
@@ -315,7 +318,8 @@ impl Arguments {
             }
         };
         let fails = |behavior| matches!(behavior, Some(Behavior::Error));
-        let (fails_on_empty, fails_on_error) = (fails(output.on_empty), fails(output.on_error));
+        let fails_on_empty = fails(output.on_empty);
+        let fails_on_error = fails(output.on_error);
         let ty = subject.ty.underlying();
         if ty.holds_names() {
             binder.resolver.look_up(sql_catalog::CatalogPreload::Objects);

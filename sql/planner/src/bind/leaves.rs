@@ -22,7 +22,8 @@ impl Binder<'_> {
         moves: bool,
         writes: &WriteEvents,
     ) -> SqlResult<Leaves> {
-        let (stated, mut writes) = (&writes.events, writes.clone());
+        let stated = &writes.events;
+        let mut writes = writes.clone();
         if moves && writes.events.contains(&Event::Update) {
             // A row that moves is deleted in one table and inserted in another.
             let more = [Event::Insert, Event::Delete].into_iter();
@@ -34,7 +35,8 @@ impl Binder<'_> {
         let root = family.table();
         let arbiter = arbiter.and_then(|id| root.index(id)).map(|index| index.oid);
         let global_keys = self.bind_global_keys(root, stated)?;
-        let (mut all, mut known) = (Vec::with_capacity(tables.len()), BoundRules::default());
+        let mut all = Vec::with_capacity(tables.len());
+        let mut known = BoundRules::default();
         for table in tables {
             let places = root.columns.iter().map(|column| table.counterpart(column)).collect();
             let mut row = Vec::with_capacity(table.columns.len());

@@ -26,7 +26,8 @@ pub(crate) fn check_targets(count: usize) -> SqlResult<()> {
 impl Output {
     /// Returns the result column description.
     pub(crate) fn column(&self) -> OutputColumn {
-        let (name, fields) = (self.name.clone(), self.fields.clone());
+        let name = self.name.clone();
+        let fields = self.fields.clone();
         OutputColumn { name, ty: self.expr.ty(), source: self.source, fields }
     }
 }
@@ -128,7 +129,8 @@ impl Binder<'_> {
             let expr = field_at(&mut self.budget, &row, at, ty)?;
             self.origin.record_read_field(row.ty(), &name);
             let source = source_of(&self.levels, &expr);
-            let (fields, expr) = (record_fields(&self.levels, &expr), self.settle(expr, position)?);
+            let fields = record_fields(&self.levels, &expr);
+            let expr = self.settle(expr, position)?;
             outputs.push(Output { expr, name, source, position, fields });
         }
         Ok(outputs)

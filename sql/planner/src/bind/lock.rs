@@ -140,7 +140,9 @@ pub(super) fn subquery_name(alias: Option<&syntax::Alias>) -> String {
 pub(super) fn check_locks(locks: &[Lock], from: &[JoinTree], scope: &Scope) -> SqlResult<()> {
     for lock in locks {
         let Some(written) = &lock.of else { continue };
-        let (of, position, what) = (written.name.as_str(), written.position, lock.mode.keywords());
+        let of = written.name.as_str();
+        let position = written.position;
+        let what = lock.mode.keywords();
         match scope.items.iter().find(|item| item.name == of) {
             Some(item) if item.table.is_some() => {}
             _ if has_other_item(from, of, false) => {}

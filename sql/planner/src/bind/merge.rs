@@ -109,7 +109,8 @@ impl Binder<'_> {
             && !condition.has_subquery()
             && !condition.is_volatile();
         let retested = is_decisive.then(|| condition.clone());
-        let (mut both, on) = (level.scope, Some(condition));
+        let mut both = level.scope;
+        let on = Some(condition);
         let node = match (has(Case::NoSource), has(Case::NoTarget)) {
             (false, false) => pair(JoinKind::Inner, target.node, source.node, false, on),
             (false, true) => right_join(target.node, source.node, width, source_width, on),
@@ -151,7 +152,8 @@ impl Binder<'_> {
             Some(family) => Some(Arc::new(self.bind_leaves(family, None, true, &writes)?)),
             None => None,
         };
-        let (table, input) = (table.into_table(), Box::new(node));
+        let table = table.into_table();
+        let input = Box::new(node);
         let merge = node::Merge { table, input, on: retested, clauses, rules, leaves, returning };
         Ok((Node::Merge(merge), columns))
     }

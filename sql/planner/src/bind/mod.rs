@@ -492,22 +492,27 @@ impl<'a> Binder<'a> {
             ));
         }
         let mut plan = Plan::new(root, self.access.required_privileges);
-        (plan.columns, plan.parameters, plan.tables) =
-            (columns, self.parameters.types, self.resolver.tables);
-        let (mut expanded, mut filled) = (self.resolver.expanded, self.resolver.filled);
+        plan.columns = columns;
+        plan.parameters = self.parameters.types;
+        plan.tables = self.resolver.tables;
+        let mut expanded = self.resolver.expanded;
+        let mut filled = self.resolver.filled;
         expanded.sort_unstable();
         filled.retain(|id| expanded.binary_search(id).is_err());
         filled.sort_unstable();
         plan.only_filled = filled;
-        (plan.row_security, plan.ctes) = (self.access.policies.applied, self.subplans.ctes);
-        (plan.reads_ctid, plan.converts_xmin) = (self.hidden_columns.reads_ctid, converts_xmin);
+        plan.row_security = self.access.policies.applied;
+        plan.ctes = self.subplans.ctes;
+        plan.reads_ctid = self.hidden_columns.reads_ctid;
+        plan.converts_xmin = converts_xmin;
         // The result of a function's statement goes to a variable or to the function's caller.
         if self.parameters.arguments.is_some() {
             plan.check_keepable()?;
         }
         plan.refused_writes = self.access.refused_writes;
         plan.object_names = self.resolver.object_names;
-        (plan.writes, plan.looks_up) = (self.access.writes, self.resolver.looks_up);
+        plan.writes = self.access.writes;
+        plan.looks_up = self.resolver.looks_up;
         Ok(plan)
     }
 
@@ -628,7 +633,8 @@ impl<'a> Binder<'a> {
                 None => binder.assign(expr, "default", ty, None),
             }
         });
-        (self.origin.source_map, self.origin.default_type) = (source_map, outer);
+        self.origin.source_map = source_map;
+        self.origin.default_type = outer;
         let mut expr = result?.0;
         if let Some(table) = table {
             self.expand_stored(&mut expr, table, 0, false)?;

@@ -178,7 +178,8 @@ impl Binder<'_> {
         let sides = vec![(float(self, before)?, None), (float(self, all)?, None)];
         let share = self.operator("/", sides, position)?;
         let none = Expr::Const(Datum::Float8(0.0), SqlType::Float8);
-        let (branches, otherwise) = (vec![(is_empty, none)], Some(Box::new(share)));
+        let branches = vec![(is_empty, none)];
+        let otherwise = Some(Box::new(share));
         Ok(Expr::Case { branches, otherwise, ty: SqlType::Float8 })
     }
 

@@ -69,7 +69,8 @@ impl Binder<'_> {
 
     /// Returns whether a user's function comes before the syntax that a call could mean.
     pub(super) fn has_leading_rival(&self, callee: &Callee) -> bool {
-        let (catalog, schema) = (self.resolver.catalog, callee.schema.as_deref());
+        let catalog = self.resolver.catalog;
+        let schema = callee.schema.as_deref();
         !callee.is_built_in
             && !self.origin.is_in_bound_sql()
             && resolve::function_comes_first(catalog, schema, &callee.name)
@@ -101,7 +102,8 @@ impl Binder<'_> {
         let built_in = self.resolver.functions.functions(&callee.name);
         let fits =
             arranged.and_then(|types| best(&self.resolver, built_in, Signature::positional(types)));
-        let (catalog, schema) = (self.resolver.catalog, callee.schema.as_deref());
+        let catalog = self.resolver.catalog;
+        let schema = callee.schema.as_deref();
         let Some(fits) = fits.filter(|it| resolve::is_in_reach(catalog, it, schema)) else {
             return Ok(true);
         };
@@ -126,7 +128,8 @@ impl Binder<'_> {
         callee: &Callee,
         args: &[Argument],
     ) -> SqlResult<bool> {
-        let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
+        let schema = callee.schema.as_deref();
+        let name = callee.name.as_str();
         let built_in = self.resolver.functions.functions(name);
         if !built_in.is_empty() && !callee.is_elsewhere() {
             let is_plain = |arg: &Argument| {
@@ -186,7 +189,9 @@ fn competitors(
     call: Signature<'_>,
     is_bound: bool,
 ) -> SqlResult<Vec<FunctionRef>> {
-    let (catalog, schema, name) = (resolver.catalog, callee.schema.as_deref(), &callee.name);
+    let catalog = resolver.catalog;
+    let schema = callee.schema.as_deref();
+    let name = &callee.name;
     let mut provided = extension::provided_functions(resolver, callee, call.types)?;
     if callee.is_built_in || schema.and_then(Provider::parse).is_some() {
         return Ok(provided);
@@ -213,7 +218,8 @@ fn competitors(
     if is_decided || !catalog.has_routines(schema, name) {
         return Ok(provided);
     }
-    let (groups, own) = (catalog.routines(schema, name)?, user_functions(resolver, callee)?);
+    let groups = catalog.routines(schema, name)?;
+    let own = user_functions(resolver, callee)?;
     if best(resolver, &own, call).is_some() {
         provided.retain(|function| resolve::is_in_reach(catalog, function, schema));
     }

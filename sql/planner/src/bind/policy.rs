@@ -81,7 +81,8 @@ impl ProtectedTable {
         command: PolicyCommand,
         clause: PolicyClause,
     ) -> SqlResult<Vec<(Option<String>, Expr)>> {
-        let (mut permissive, mut all) = (Vec::new(), Vec::new());
+        let mut permissive = Vec::new();
+        let mut all = Vec::new();
         for policy in self.policies.covering(command) {
             let clause = policy.condition(clause).map_or(PolicyClause::Using, |_| clause);
             match self.bind_clause(binder, policy, clause)? {
@@ -96,7 +97,8 @@ impl ProtectedTable {
         };
         all.insert(0, (None, any));
         if let Some(earlier) = self.policies.earlier.as_ref().filter(|it| it.positions.is_some()) {
-            let (table, policies) = (self.table.clone(), (**earlier).clone());
+            let table = self.table.clone();
+            let policies = (**earlier).clone();
             let earlier = ProtectedTable { table, has_family: self.has_family, policies };
             all.extend(earlier.conditions(binder, command, clause)?);
         }
@@ -141,7 +143,8 @@ impl ProtectedTable {
         let query = sql_parse::parse_query(&definition.query)?;
         let (_, condition) = parts_of(&query)?;
         let own = definition.names.first().ok_or_else(malformed)?;
-        let (schema, name) = (own.schema.clone(), own.name.clone());
+        let schema = own.schema.clone();
+        let name = own.name.clone();
         let name = Name { database: None, schema, name, position: None };
 
         // No name of the statement is in scope, and the condition needs no privilege on its table.
@@ -151,8 +154,8 @@ impl ProtectedTable {
             take(&mut binder.subplans.withs),
             binder.parameters.arguments.take(),
         );
-        let (locking, required) =
-            (take(&mut binder.locking), take(&mut binder.access.required_privileges));
+        let locking = take(&mut binder.locking);
+        let required = take(&mut binder.access.required_privileges);
         let outer_view = binder.origin.view.replace(condition_as_view(definition, view));
         binder.access.policies.open.push((policy.oid, clause, view));
 
@@ -169,8 +172,9 @@ impl ProtectedTable {
         });
 
         binder.access.policies.open.pop();
-        (binder.origin.view, binder.locking, binder.origin.source_map) =
-            (outer_view, locking, source_map);
+        binder.origin.view = outer_view;
+        binder.locking = locking;
+        binder.origin.source_map = source_map;
         (binder.levels, binder.subplans.withs, binder.parameters.arguments) = names;
         let required = replace(&mut binder.access.required_privileges, required);
         merge_privileges(&mut binder.access.required_privileges, required);

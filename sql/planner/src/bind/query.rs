@@ -42,7 +42,8 @@ impl Binder<'_> {
         query: &syntax::Query,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let (order, ties) = (query.order.as_slice(), query.with_ties);
+        let order = query.order.as_slice();
+        let ties = query.with_ties;
         let limit = self.limit(query.limit.as_ref(), "LIMIT")?;
         let offset = self.limit(query.offset.as_ref(), "OFFSET")?;
         if ties && order.is_empty() {

@@ -186,7 +186,8 @@ impl Binder<'_> {
         };
         self.hidden_columns.reads_table = true;
         let names = called.field_names.clone().filter(|_| !self.hidden_columns.rows_have_aliases);
-        let (mut row, name) = (whole_row(scope, item, names), called.name.clone());
+        let mut row = whole_row(scope, item, names);
+        let name = called.name.clone();
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
         let has_names = own.clone().any(|entry| entry.expr.ty().is_named());
         let mut sources: Vec<_> = own.map(|entry| entry.source).collect();

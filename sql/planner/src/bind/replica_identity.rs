@@ -49,8 +49,11 @@ fn refusal(
     lineage: &[&TableDescriptor],
     action: Action,
 ) -> Option<SqlError> {
-    let (table, identity) = (lineage[0], lineage[0].identity());
-    let (mut is_published, mut filter_fits, mut columns_fit) = (false, true, true);
+    let table = lineage[0];
+    let identity = lineage[0].identity();
+    let mut is_published = false;
+    let mut filter_fits = true;
+    let mut columns_fit = true;
     for publication in publications.iter().filter(|it| it.actions.has(action)) {
         let Some(level) = publication.level_in(lineage) else { continue };
         is_published = true;

@@ -58,7 +58,8 @@ impl PolymorphicTypes {
     /// A mixture of a domain and its base type gives the base type.
     fn with_domains(mut self, params: &[ParamType], args: &[SqlType]) -> Self {
         use ParamType as P;
-        let (mut elements, mut compatible) = (Vec::new(), Vec::new());
+        let mut elements = Vec::new();
+        let mut compatible = Vec::new();
         for (param, arg) in params.iter().zip(args) {
             match param {
                 P::AnyCompatible | P::AnyCompatibleNonArray => compatible.push(Some(*arg)),
@@ -526,7 +527,8 @@ impl Resolver<'_> {
         params: &[ParamType],
         args: &[SqlType],
     ) -> Result<Option<SqlType>, ()> {
-        let (mut types, mut range) = (Vec::new(), None);
+        let mut types = Vec::new();
+        let mut range = None;
         for (param, arg) in params.iter().zip(args) {
             match param {
                 ParamType::AnyCompatible | ParamType::AnyCompatibleNonArray => {
@@ -827,7 +829,8 @@ pub(super) fn params_of(operator: &Operator) -> Vec<ParamType> {
 /// Ranks a candidate by how many typed arguments it takes as they are, and then by how many it takes
 /// so or as the preferred type of their category.
 fn score(params: &[ParamType], args: &[SqlType]) -> (usize, usize) {
-    let (mut exact, mut preferred) = (0, 0);
+    let mut exact = 0;
+    let mut preferred = 0;
     for (param, arg) in params.iter().zip(args.iter().map(|arg| arg.base())) {
         if let (ParamType::Exact(ty), false) = (*param, arg == SqlType::Unknown) {
             exact += usize::from(ty == arg);

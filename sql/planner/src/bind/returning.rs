@@ -208,7 +208,9 @@ fn row_version(target: &Target, name: &str) -> Scope {
     scope.width += 1;
     scope.star.clear();
     for item in &mut scope.items {
-        (item.real, item.nullable, item.witness) = (None, true, Some(exists));
+        item.real = None;
+        item.nullable = true;
+        item.witness = Some(exists);
     }
     for entry in &mut scope.entries {
         entry.qualified = true;
@@ -240,7 +242,8 @@ fn assigned_column(
     table: &Target,
     assigned: &AssignedColumn,
 ) -> SqlResult<(usize, ColumnDescriptor)> {
-    let (name, position) = (&assigned.column.name, assigned.column.position);
+    let name = &assigned.column.name;
+    let position = assigned.column.position;
     if assigned.last_of_dotted().is_some() && table.find(name).is_none() {
         let text = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
         return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, text)

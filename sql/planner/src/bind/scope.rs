@@ -150,7 +150,8 @@ impl Scope {
                 ));
             }
         }
-        let (tables, entries) = (self.items.len(), self.entries.len());
+        let tables = self.items.len();
+        let entries = self.entries.len();
         for item in &mut other.items {
             item.oid = item.oid.map(|slot| slot + self.width);
             item.witness = item.witness.map(|slot| slot + self.width);

@@ -166,7 +166,8 @@ fn finish_select(
 ) -> SqlResult<(Node, Vec<OutputColumn>)> {
     let columns: Vec<OutputColumn> = parts.outputs.iter().map(Output::column).collect();
     let width = columns.len();
-    let (extra, key) = (!parts.extras.is_empty(), parts.key);
+    let extra = !parts.extras.is_empty();
+    let key = parts.key;
     let mut exprs: Vec<Expr> = parts.outputs.into_iter().map(|o| o.expr).collect();
     exprs.extend(parts.extras);
     let types: Vec<SqlType> = exprs.iter().map(Expr::ty).collect();

@@ -101,7 +101,8 @@ pub(crate) fn expand(mut node: Node, level: &mut Level, wanted: &dyn Fn(usize) -
     loop {
         let places: Vec<Option<usize>> = level.sets.iter().map(|set| set.place).collect();
         let is_there = |slot: usize| set_of(slot).is_none_or(|set| places[set].is_some());
-        let (mut calls, mut types) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut types = Vec::new();
         for (set, needed) in level.sets.iter_mut().zip(&needed) {
             let ready = set.args.iter().flat_map(Expr::slots).all(is_there);
             if set.place.is_some() || !*needed || !ready {
@@ -129,8 +130,10 @@ pub(crate) fn expand(mut node: Node, level: &mut Level, wanted: &dyn Fn(usize) -
             return node;
         }
         let inner = Node::TableFunction(node::TableFunction { calls, types, ordinality: false });
-        let (input, inner) = (Box::new(node), Box::new(inner));
-        let (kind, condition) = (JoinKind::Inner, None);
+        let input = Box::new(node);
+        let inner = Box::new(inner);
+        let kind = JoinKind::Inner;
+        let condition = None;
         node = Node::Apply(node::Apply { kind, input, inner, condition });
     }
 }

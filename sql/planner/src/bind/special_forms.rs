@@ -59,7 +59,8 @@ impl Binder<'_> {
         let from = self.located(low)?;
         // The first comparison gives a parameter its type before the upper bound uses it.
         if matches!(from.0, Expr::Param(_, SqlType::Unknown)) {
-            let (value, from) = (self.budget.copy_located(&value)?, from.clone());
+            let value = self.budget.copy_located(&value)?;
+            let from = from.clone();
             self.compare_or_call(if negated { "<" } else { ">=" }, value, from, position)?;
         }
         let to = self.located(high)?;
@@ -67,7 +68,8 @@ impl Binder<'_> {
             return self.bind_between(value, from, to, negated, position);
         }
         let again = self.budget.copy_located(&value)?;
-        let (low, high) = (self.budget.copy_located(&from)?, self.budget.copy_located(&to)?);
+        let low = self.budget.copy_located(&from)?;
+        let high = self.budget.copy_located(&to)?;
         let one = self.bind_between(again, low, high, negated, position)?;
         let other = self.bind_between(value, to, from, negated, position)?;
         let both = vec![one, other];
@@ -107,13 +109,15 @@ impl Binder<'_> {
         right: &syntax::Expr,
         all: bool,
     ) -> SqlResult<Expr> {
-        let (name, position) = (catalog_operator(&operator.name), operator.position);
+        let name = catalog_operator(&operator.name);
+        let position = operator.position;
         let right = right.bare();
         let input = self.located(left)?;
         if let syntax::Expr::Subquery(query) = right {
             return self.quantified_subquery(name, input, query, all, position);
         }
-        let (array, wanted) = (self.located(right)?, input.0.ty().base().array());
+        let array = self.located(right)?;
+        let wanted = input.0.ty().base().array();
         let types = [input.0.ty(), array.0.ty().element().unwrap_or(SqlType::Unknown)];
         if self.find_user_operator(&operator.name, &types, None, position)?.is_some() {
             return Err(SqlError::unsupported("a user-defined operator with ANY or ALL")

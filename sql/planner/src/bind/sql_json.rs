@@ -169,7 +169,10 @@ impl Binder<'_> {
         let element = if element == SqlType::Unknown { SqlType::Text } else { element };
         let (function, args, ty) =
             self.function(name, vec![(Expr::Slot(0, element), None)], None)?;
-        let (distinct, filter, order, fold) = (false, None, Vec::new(), None);
+        let distinct = false;
+        let filter = None;
+        let order = Vec::new();
+        let fold = None;
         let aggregates = vec![AggregateCall { function, args, distinct, filter, order, ty, fold }];
         let rows = node::Aggregate { input, keys: Vec::new(), sets: Vec::new(), aggregates };
         Ok(Expr::Subquery { kind: SubqueryKind::Scalar, plan: Box::new(Node::Aggregate(rows)), ty })
@@ -255,7 +258,8 @@ impl Binder<'_> {
                 Some(JsonKind::Array) => NO_OBJECT | NO_SCALAR,
                 Some(JsonKind::Scalar) => NO_OBJECT | NO_ARRAY,
             };
-        let (function, args) = (function(&self.resolver, IS_JSON)?, vec![text, integer(flags)]);
+        let function = function(&self.resolver, IS_JSON)?;
+        let args = vec![text, integer(flags)];
         fold_constant(&self.resolver, Expr::Call { function, args, ty: SqlType::Bool }, place)
     }
 }

@@ -12,7 +12,8 @@ const SNAPSHOT: &str = "pg_current_snapshot";
 /// Fails if a query returns both `pg_current_snapshot()` and `pg_current_wal_lsn()`, or is
 /// `SELECT * FROM pg_current_snapshot()`.
 pub(super) fn check(root: &Node) -> SqlResult<()> {
-    let (mut has_snapshot, mut has_position) = (false, false);
+    let mut has_snapshot = false;
+    let mut has_position = false;
     root.exprs(&mut |expr| {
         if let Expr::Call { function, .. } = expr {
             has_snapshot |= function.name == SNAPSHOT;

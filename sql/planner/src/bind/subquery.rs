@@ -99,10 +99,8 @@ impl Binder<'_> {
         self.subplans.shared += 1;
         let mut fields = Vec::with_capacity(columns.len());
         for (at, column) in columns.iter().enumerate() {
-            let (kind, plan) = (
-                SubqueryKind::Shared(self.subplans.shared),
-                Box::new(self.budget.copy_plan(&plan)?),
-            );
+            let kind = SubqueryKind::Shared(self.subplans.shared);
+            let plan = Box::new(self.budget.copy_plan(&plan)?);
             let row = Expr::Subquery { kind, plan, ty: SqlType::Record };
             fields.push(Expr::Field(Box::new(row), at, column.ty));
         }

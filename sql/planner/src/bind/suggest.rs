@@ -36,7 +36,8 @@ fn distance(a: &str, b: &str, max: usize) -> Option<usize> {
 
 /// Returns a hint with the one or two closest column names.
 pub(super) fn similar_column(levels: &Levels, table: Option<&str>, name: &str) -> Option<String> {
-    let (mut best, mut found) = (MAX_DISTANCE, Vec::new());
+    let mut best = MAX_DISTANCE;
+    let mut found = Vec::new();
     let scopes = levels.iter().rev().map(|level| &level.scope);
     let columns = scopes.flat_map(|scope| {
         let named = |entry: &'_ super::scope::Entry| {

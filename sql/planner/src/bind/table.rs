@@ -26,7 +26,8 @@ pub(crate) fn columns(table: &TableDescriptor) -> Vec<Column> {
 impl Item {
     /// A table under its own name.
     pub(crate) fn of(table: &Arc<TableDescriptor>) -> Self {
-        let (schema, name) = (Some(table.schema.clone()), table.name.clone());
+        let schema = Some(table.schema.clone());
+        let name = table.name.clone();
         Item { schema, table: Some(table.clone()), ..Item::derived(name) }
     }
 

@@ -28,7 +28,8 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("meridian_table_ranges without a string literal"));
         };
         self.resolver.look_up(CatalogPreload::Objects);
-        let (functions, catalog) = (self.resolver.functions, self.resolver.catalog);
+        let functions = self.resolver.functions;
+        let catalog = self.resolver.catalog;
         let found = match fold::constant_cast(text.clone(), SqlType::RegClass, functions, catalog)?
         {
             Datum::Oid(oid) => catalog.table_by_id(TableId(oid))?,
@@ -40,7 +41,8 @@ impl Binder<'_> {
         };
         // Through a bare name, a cached plan notices another table of that name on the search path.
         let is_visible = catalog.table(None, &found.name)?.is_some_and(|it| it.id == found.id);
-        let (schema, name) = ((!is_visible).then(|| found.schema.clone()), found.name.clone());
+        let schema = (!is_visible).then(|| found.schema.clone());
+        let name = found.name.clone();
         let table = self.table(&Name { database: None, schema, name, position: None })?;
         self.require_on(&table, Privileges::SELECT);
         let family = self.expand_hierarchy(&table)?;

@@ -588,7 +588,9 @@ impl Binder<'_> {
         let seen = ViewMapping { view, columns, conditions, checks, defaults, inner_columns };
         let mut through = inner.through;
         through.push(named);
-        let (table, family, virtual_values) = (inner.table, inner.family, inner.virtual_values);
+        let table = inner.table;
+        let family = inner.family;
+        let virtual_values = inner.virtual_values;
         Ok(Ok(Target { table, view: Some(seen), family, virtual_values, of_view: None, through }))
     }
 }

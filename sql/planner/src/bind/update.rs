@@ -23,7 +23,8 @@ impl Binder<'_> {
     ) -> SqlResult<(Source, Target)> {
         let target = self.bind_target(written, write)?;
         let item = target.written_item(written);
-        let (node, scope) = (target.rows(Some(RowLock::UPDATE)), target.scope(item));
+        let node = target.rows(Some(RowLock::UPDATE));
+        let scope = target.scope(item);
         Ok((Source { node, scope, lateral: false }, target))
     }
 
@@ -71,7 +72,8 @@ impl Binder<'_> {
         if let Some(predicate) = filter {
             node = Node::Filter(node::Filter { input: Box::new(node), predicate });
         }
-        let (table, input) = (target.into_table(), Box::new(node));
+        let table = target.into_table();
+        let input = Box::new(node);
         let update = node::Update { table, input, assignments, rules, leaves, returning };
         Ok((Node::Update(update), columns))
     }

@@ -23,7 +23,8 @@ use super::{Binder, LocatedExpr, Resolver};
 
 /// Looks up the user-defined cast between the base types of two types.
 fn find(resolver: &Resolver<'_>, from: SqlType, to: SqlType) -> Option<Descriptor> {
-    let (from, to) = (from.base(), to.base());
+    let from = from.base();
+    let to = to.base();
     let is_anonymous = |ty: SqlType| matches!(ty, SqlType::Unknown | SqlType::Record);
     if from == to
         || is_anonymous(from)

@@ -207,7 +207,8 @@ pub(crate) fn described(plan: &Plan, seen: super::Names) -> SqlResult<QueryDescr
             let visible = table.columns.iter().filter(|column| !column.hidden);
             let columns = visible.map(|column| (column.id, column.name.clone())).collect();
             // Binding the definition fills in the dependencies.
-            let (used, needs_primary_key) = (Vec::new(), false);
+            let used = Vec::new();
+            let needs_primary_key = false;
             names.push(ViewName {
                 schema,
                 name,

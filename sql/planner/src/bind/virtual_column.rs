@@ -56,7 +56,8 @@ impl VirtualValues {
 
 impl VirtualValue {
     fn require(&mut self, condition: Expr) {
-        let (ty, branches) = (self.value.ty(), vec![(condition, self.value.clone())]);
+        let ty = self.value.ty();
+        let branches = vec![(condition, self.value.clone())];
         self.value = Expr::Case { branches, otherwise: None, ty };
     }
 }

@@ -27,7 +27,8 @@ impl Binder<'_> {
         definitions: &[(syntax::Ident, syntax::Window)],
     ) -> SqlResult<()> {
         for (ident, spec) in definitions {
-            let (name, position) = (ident.name.clone(), ident.position);
+            let name = ident.name.clone();
+            let position = ident.position;
             if named_window(&self.levels, &name).is_some() {
                 return Err(wrong(format!("window \"{name}\" is already defined"), position));
             }
@@ -94,7 +95,8 @@ impl Binder<'_> {
             Over::Named(ident) => self.known_window(ident)?.window,
             Over::Window(spec) => self.bind_window(spec)?.0,
         };
-        let (distinct, order) = (false, Vec::new());
+        let distinct = false;
+        let order = Vec::new();
         let call = (window, AggregateCall { function, args, distinct, filter, order, ty, fold });
         let Some(level) = self.levels.last_mut() else {
             return Err(SqlError::internal("an expression outside of a query"));
@@ -257,7 +259,8 @@ impl Binder<'_> {
             let text = "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column";
             return Err(wrong(text, None));
         };
-        let (ordered, given) = (key.expr.ty().base(), value.ty().base());
+        let ordered = key.expr.ty().base();
+        let given = value.ty().base();
         let preferred = if given == SqlType::Unknown { ordered } else { given };
         let functions = self.resolver.functions.functions("in_range").iter();
         let offsets = functions.filter_map(|function| match &*function.args {

@@ -144,7 +144,8 @@ impl Binder<'_> {
                 *scan = query;
                 continue;
             }
-            let (body, query) = (Box::new(node), Box::new(query));
+            let body = Box::new(node);
+            let query = Box::new(query);
             node = Node::ScopedWith(node::ScopedWith { body, query, number });
         }
         Ok((node, columns))

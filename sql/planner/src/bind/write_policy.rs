@@ -110,7 +110,8 @@ impl Binder<'_> {
 /// Finds the target table's rows below the joins and the conditions of views. Also returns whether
 /// a lateral item reads them.
 pub(super) fn table_rows(input: &mut Node) -> (&mut Node, bool) {
-    let (mut rows, mut is_lateral) = (input, false);
+    let mut rows = input;
+    let mut is_lateral = false;
     loop {
         is_lateral |= matches!(rows, Node::Apply(apply) if apply.inner.is_correlated());
         rows = match rows {

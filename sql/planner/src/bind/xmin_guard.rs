@@ -182,8 +182,10 @@ impl Guards {
             self.operands.pop();
             return mark;
         }
-        let (is_equality, converts) = (self.applies(expr, &["=", "<>"]), is_conversion(expr));
-        let (mut mark, mut is_lost) = (Mark::None, false);
+        let is_equality = self.applies(expr, &["=", "<>"]);
+        let converts = is_conversion(expr);
+        let mut mark = Mark::None;
+        let mut is_lost = false;
         for part in expr.parts_mut() {
             let own = grow_stack(|| self.expr(part, row, is_equality || is_equated && converts));
             (mark, is_lost) = (mark.max(own), is_lost || own.is_lost_in(part.ty()));
@@ -303,7 +305,8 @@ impl Guards {
             self.outer.truncate(depth);
             self.work_tables.extend(recursion.map(|number| (number, inputs[0].clone())));
         }
-        let (types, input) = (node.types(), inputs.concat());
+        let types = node.types();
+        let input = inputs.concat();
         let row: Row = match node {
             // Its expressions read a row of the table, and then that of `excluded`.
             Node::Insert(insert) => {

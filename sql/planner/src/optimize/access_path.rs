@@ -137,7 +137,8 @@ impl Path {
 
     /// True if it restricts the other's columns and more, and is ordered as well.
     fn is_narrower_than(&self, other: &Path, table: &TableDescriptor) -> bool {
-        let (own, others) = (self.columns(table), other.columns(table));
+        let own = self.columns(table);
+        let others = other.columns(table);
         (self.is_ordered || !other.is_ordered)
             && own.len() > others.len()
             && others.iter().all(|id| own.contains(id))
@@ -210,7 +211,8 @@ fn steer(paths: &mut Vec<Path>, scan: &node::Scan, demand: Demand<'_>, facts: &F
     {
         let found =
             SpanSet { spans: Vec::new(), enforced: vec![false; primary.found.enforced.len()] };
-        let (score, index) = (Score { primary: true, ..Score::default() }, primary.index);
+        let score = Score { primary: true, ..Score::default() };
+        let index = primary.index;
         paths.push(Path { score, index, found, is_ordered: demand.order.is_empty(), proof: None });
     }
     let penalty = |path: &Path| match is_useful(path) {
@@ -353,7 +355,8 @@ pub(super) fn choose_tentatively(node: Node, facts: &Facts<'_>) -> Node {
 /// Sets the index and spans but keeps the whole filter, so that the choice can be made again.
 fn tentative(mut scan: node::Scan, facts: &Facts<'_>) -> Node {
     if let Some(path) = best(&scan, &conditions(&scan), facts) {
-        (scan.index, scan.spans) = (path.index, path.found.spans);
+        scan.index = path.index;
+        scan.spans = path.found.spans;
         scan.implies_predicate = None;
     }
     Node::Scan(scan)
@@ -524,7 +527,8 @@ fn union(
             read_by(scan.clone(), parts, path)
         } else {
             let search = Some(search::matching(scan, &parts, None, facts)?);
-            let (index, filter) = (scan.table.primary_id(), conjunction(parts));
+            let index = scan.table.primary_id();
+            let filter = conjunction(parts);
             Node::Scan(node::Scan { index, spans: Vec::new(), search, filter, ..scan.clone() })
         });
         others.push(Expr::Not(Box::new(is_true(group))));

@@ -27,7 +27,9 @@ enum Incoming {
 
 /// Divides conditions into those that may pass a barrier over `input`, and those to test above it.
 pub(super) fn divide(parts: Vec<Expr>, input: &Node, facts: &Facts<'_>) -> (Vec<Expr>, Vec<Expr>) {
-    let (mut down, mut up, mut early) = (Vec::new(), Vec::new(), Vec::new());
+    let mut down = Vec::new();
+    let mut up = Vec::new();
+    let mut early = Vec::new();
     let is_late = !parts.is_empty() && hides_late(input);
     for part in parts {
         let tests = match !part.is_volatile() && hides_values(&part, facts) {
@@ -76,7 +78,8 @@ fn early_tests(condition: &Expr, facts: &Facts<'_>) -> Option<Vec<Expr>> {
         Expr::Quantified { function, all, .. } => function.strict && !all,
         _ => false,
     };
-    let (mut tests, mut is_safe) = (Vec::new(), !condition.slots().is_empty());
+    let mut tests = Vec::new();
+    let mut is_safe = !condition.slots().is_empty();
     condition.parts(&mut |operand| {
         if shows_evaluation(operand, facts) {
             is_safe = is_safe && is_strict && node::Filter::is_one_time(operand);

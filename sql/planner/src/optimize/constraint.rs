@@ -174,7 +174,8 @@ impl KeyColumn {
         if !matches!(args.as_slice(), [input] if self.is(input)) {
             return false;
         }
-        let (from, to) = (self.ty.base(), ty.base());
+        let from = self.ty.base();
+        let to = ty.base();
         let is_wider = match (from.form(), to.form()) {
             (Form::Int2, Form::Int4) | (Form::Int2 | Form::Int4, Form::Int8) => {
                 rank(value.base()).is_some()

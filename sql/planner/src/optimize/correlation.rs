@@ -80,7 +80,9 @@ fn of_combinations(
 ) -> Option<f64> {
     let shares = members.iter().flat_map(|(_, column)| &column.tests).map(|(_, share)| share);
     let independent: f64 = shares.product();
-    let (mut listed, mut matching, mut expected) = (0.0, 0.0, 0.0);
+    let mut listed = 0.0;
+    let mut matching = 0.0;
+    let mut expected = 0.0;
     for common in &group.common {
         let mut is_match = true;
         for (at, column) in members {
@@ -106,7 +108,8 @@ fn of_equalities<'a>(columns: impl Iterator<Item = &'a Column>) -> f64 {
     let mut factor = 1.0;
     for (table, mut shares) in by_table(restricted.filter(|(_, share)| *share > 0.0)) {
         // Take the strongest dependency, and set its dependent column aside, until none applies.
-        let (mut open, mut chosen) = (shares.clone(), Vec::new());
+        let mut open = shares.clone();
+        let mut chosen = Vec::new();
         loop {
             let groups = table.groups.iter().filter(|it| product(&open, &it.columns).is_some());
             let all = groups.flat_map(|group| {

@@ -64,7 +64,8 @@ pub(super) struct Cost {
 
 impl Cost {
     pub(super) fn new(rows: f64, startup: f64, run: f64) -> Cost {
-        let (startup, run) = (startup.min(MAX_ESTIMATE), run.min(MAX_ESTIMATE));
+        let startup = startup.min(MAX_ESTIMATE);
+        let run = run.min(MAX_ESTIMATE);
         Cost { rows: clamp_rows(rows), startup, run }
     }
 

@@ -73,7 +73,8 @@ fn joined(mut input: Node, exprs: Vec<&mut Expr>, rows: &Node, facts: &Facts<'_>
                 return None;
             }
             let left = Box::new(super::take(&mut input));
-            let (right, equal) = (Box::new(groups.node), groups.equal);
+            let right = Box::new(groups.node);
+            let equal = groups.equal;
             input = Node::Join(node::Join::new(JoinKind::Left, left, right, equal, None));
             Some(groups.value)
         });
@@ -173,7 +174,8 @@ impl Groups {
             }
             false
         });
-        let (sets, aggregates) = (Vec::new(), aggregates.clone());
+        let sets = Vec::new();
+        let aggregates = aggregates.clone();
         let input = Box::new(inner);
         let node = Node::Aggregate(node::Aggregate { input, keys, sets, aggregates });
         Some(Groups { node, equal, value })

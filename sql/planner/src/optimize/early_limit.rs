@@ -39,7 +39,8 @@ pub(super) fn lower(limit: &mut node::Limit, facts: &Facts<'_>) -> Option<Node> 
     if !keys.is_empty() {
         input = Box::new(node::Sort::of(*input, keys));
     }
-    let (rows, offset) = (limit.limit.take(), limit.offset.take());
+    let rows = limit.limit.take();
+    let offset = limit.offset.take();
     *place = Node::Limit(node::Limit { input, limit: rows, offset, ties: Vec::new() });
     Some(super::take(&mut limit.input))
 }

@@ -91,7 +91,8 @@ impl Estimator<'_> {
             let below = slots.below(node);
             let mut inputs = Vec::new();
             node.inputs(&mut |input, _| inputs.push(self.node(input, below[inputs.len().min(1)])));
-            let (mut once, mut per_row) = (0.0, 0.0);
+            let mut once = 0.0;
+            let mut per_row = 0.0;
             node.exprs(&mut |expr| {
                 if !matches!(expr, Expr::Slot(..) | Expr::Const(..) | Expr::Outer { .. }) {
                     per_row += OPERATION;
@@ -265,7 +266,8 @@ fn of_join(join: &node::Join, left: Profile, right: Profile, facts: &Facts<'_>) 
     };
     let keys: Vec<_> = join.equal.iter().map(pair).collect();
     let keys: Vec<_> = keys.iter().map(|(left, right)| (left, right)).collect();
-    let (width, mut columns) = (left.columns.len(), left.columns);
+    let width = left.columns.len();
+    let mut columns = left.columns;
     columns.extend(right.columns);
     let residual = join.condition.as_ref().map_or(1.0, |on| selectivity::of(on, &columns, facts));
     let matching = JoinSelectivity::new(&keys, residual);
@@ -280,7 +282,8 @@ fn of_join(join: &node::Join, left: Profile, right: Profile, facts: &Facts<'_>) 
 }
 
 fn of_apply(apply: &node::Apply, outer: Profile, inner: Profile, facts: &Facts<'_>) -> Profile {
-    let (width, mut columns) = (outer.columns.len(), outer.columns);
+    let width = outer.columns.len();
+    let mut columns = outer.columns;
     // Each execution may find other values.
     columns.extend(inner.columns.into_iter().map(|mut column| {
         if column.distinct <= 1.0 {

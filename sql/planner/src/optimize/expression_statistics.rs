@@ -16,7 +16,8 @@ pub(super) fn column_of<'c>(expr: &Expr, columns: &'c [Column]) -> Option<&'c Co
     // Most parts of a condition are ruled out here, without a copy.
     known.flatten().find(|(known, _)| known.ty() == expr.ty() && known.size() == expr.size())?;
     let known = columns.get(*expr.slots().first()?)?.expressions.as_ref()?;
-    let (mut by_id, mut is_one_table) = (expr.clone(), true);
+    let mut by_id = expr.clone();
+    let mut is_one_table = true;
     by_id.map_slots(&mut |slot, ty| {
         let own = |column: &&Column| {
             column.expressions.as_ref().is_some_and(|others| Arc::ptr_eq(others, known))

@@ -65,7 +65,8 @@ pub(super) fn nulls_apart(
     let keys = demand.rows.and(Some(demand.order))?;
     let first = keys.first().filter(|key| key.nulls_first != key.descending)?;
     let Expr::Slot(slot, _) = first.expr else { return None };
-    let (whole, is_null) = (Node::Scan(scan.clone()), Expr::IsNull(Box::new(first.expr.clone())));
+    let whole = Node::Scan(scan.clone());
+    let is_null = Expr::IsNull(Box::new(first.expr.clone()));
     let decides_nulls =
         |part: &Expr| *part == is_null || facts.rejects_nulls(part, &|at| at == slot);
     let applies = keys.iter().all(|key| matches!(key.expr, Expr::Slot(..)))

@@ -180,7 +180,8 @@ impl<'e> Membership<'e> {
     /// Builds the equivalent test on an uncorrelated plan.
     fn hashed(&self, facts: &Facts<'_>) -> Option<Expr> {
         let mut compared = self.compared.clone();
-        let (mut input, mut pairs) = (self.plan, Vec::new());
+        let mut input = self.plan;
+        let mut pairs = Vec::new();
         let input = if input.is_correlated() {
             while let Node::Sort(node::Sort { input: below, limit: None, .. }) = input {
                 input = below;

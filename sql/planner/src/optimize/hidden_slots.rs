@@ -78,7 +78,8 @@ fn through_append(append: &mut node::Append, above: Above, wanted: Wanted<'_>) -
         return Vec::new();
     };
     let mut added: Vec<SqlType> = Vec::new();
-    let (mut slots, mut places) = (Vec::new(), Vec::new());
+    let mut slots = Vec::new();
+    let mut places = Vec::new();
     for input in &mut append.inputs {
         let own = expose_below(input, Above { is_appended: true, ..above }, wanted);
         // The place in `added` of each new slot of this input.

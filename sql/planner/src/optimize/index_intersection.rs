@@ -46,7 +46,8 @@ pub(super) fn cheaper_than(
         return None;
     }
     let [left, right] = [large, small].map(|&(_, index, set)| {
-        let (spans, columns) = (set.spans.clone(), key.clone());
+        let spans = set.spans.clone();
+        let columns = key.clone();
         Box::new(Node::Scan(node::Scan { index, spans, columns, filter: None, ..scan.clone() }))
     });
     let slots = left.types().into_iter().enumerate();

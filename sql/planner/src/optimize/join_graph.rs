@@ -241,7 +241,8 @@ impl Graph {
                 self.room -= 1;
             } else if self.room == MAX_JOINS {
                 // Its condition must see exactly the pairs of its own inputs (JOIN-GRAPH-3).
-                (self.room, self.pinned) = (0, Set::MAX);
+                self.room = 0;
+                self.pinned = Set::MAX;
             } else {
                 expands = false;
             }
@@ -337,7 +338,8 @@ impl Graph {
                 && matches!(ty.form(), Form::Int2 | Form::Int4 | Form::Int8 | Form::Uuid)
                 && [a, b].iter().all(|slot| self.types[*slot] == ty)
             {
-                let (from, to) = (classes[a], classes[b]);
+                let from = classes[a];
+                let to = classes[b];
                 classes.iter_mut().filter(|class| **class == from).for_each(|class| *class = to);
                 written.push((at, a, function.clone()));
             }
@@ -364,7 +366,8 @@ impl Graph {
                 }
             }
             for predicate in &mut self.predicates[first..] {
-                (predicate.class, predicate.is_implied) = (Some(class), true);
+                predicate.class = Some(class);
+                predicate.is_implied = true;
             }
         }
     }
@@ -422,7 +425,8 @@ impl Graph {
 
     /// Returns the selectivities of an edge's join condition and of its filter.
     pub(super) fn selectivity(&self, edge: &Edge, left: Set, right: Set) -> (JoinSelectivity, f64) {
-        let (mut keys, mut residual) = (Vec::new(), 1.0);
+        let mut keys = Vec::new();
+        let mut residual = 1.0;
         for (count, at) in edge.on.iter().enumerate() {
             let predicate = &self.predicates[*at];
             match predicate.operands.as_ref().zip(predicate.left_operand(left, right)) {

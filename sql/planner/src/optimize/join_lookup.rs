@@ -104,7 +104,8 @@ fn is_decided(relation: &Relation, predicate: &Predicate, facts: &Facts<'_>) -> 
 /// With `may_wait`, a subquery or a user's function may compute the key from the outer row.
 fn may_use_index(relation: &Relation, predicate: &Predicate, may_wait: bool) -> bool {
     let is_own = |slot: &usize| relation.slots.contains(slot);
-    let (mut is_computed, mut waits_for_row) = (false, false);
+    let mut is_computed = false;
+    let mut waits_for_row = false;
     predicate.expr.parts(&mut |operand| {
         if operand.slots().iter().any(is_own) {
             is_computed |= !matches!(operand, Expr::Slot(..));

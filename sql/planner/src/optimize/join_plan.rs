@@ -171,7 +171,8 @@ fn build(graph: &mut Graph, candidate: &Candidate, facts: &Facts<'_>) -> Built {
         let slots = relation.slots.clone().collect();
         return Built { node: super::take(&mut relation.node), slots };
     };
-    let (left_set, right_set) = (left.set, right.set);
+    let left_set = left.set;
+    let right_set = right.set;
     let [left, right] = [left, right].map(|side| grow_stack(|| build(graph, side, facts)));
     let kind = graph.dependent(right_set).map_or(JoinKind::Inner, |at| graph.relations[at].kind);
     let edge = graph.edge(left_set, right_set);
@@ -256,7 +257,8 @@ pub(super) fn batched(mut apply: node::Apply, facts: &Facts<'_>) -> Node {
 
 /// Exchanges the inputs of an inner or full join, and restores the order of the slots.
 pub(super) fn commuted(mut join: node::Join) -> Node {
-    let (types, width) = (join.types(), join.left.types().len());
+    let types = join.types();
+    let width = join.left.types().len();
     let moved = |slot: usize, ty| Expr::Slot((slot + types.len() - width) % types.len(), ty);
     std::mem::swap(&mut join.left, &mut join.right);
     join.equal.iter_mut().for_each(|(left, right)| std::mem::swap(left, right));

@@ -274,7 +274,8 @@ impl Search<'_> {
         left: &Rc<Candidate>,
         right: &Rc<Candidate>,
     ) -> Option<Candidate> {
-        let (graph, facts) = (self.graph, self.facts);
+        let graph = self.graph;
+        let facts = self.facts;
         let [subquery, table] = [left, right].map(|it| &graph.relations[it.set.ilog2() as usize]);
         // Both runs of the subquery must yield the same rows.
         let may_differ = |node: &Node| match node {

@@ -147,7 +147,8 @@ fn lift_and_adjust(
 
 fn lift_to_merge(merge: &mut node::Merge, facts: &Facts<'_>) {
     let only_if = acts_on_target(&merge.clauses);
-    let (width, is_selective) = (merge.table.columns.len(), only_if.is_some());
+    let width = merge.table.columns.len();
+    let is_selective = only_if.is_some();
     let table = &merge.table;
     let key = table.primary().into_iter().flat_map(|index| &index.key);
     let key: Vec<usize> = key.filter_map(|(id, _)| table.position(*id)).collect();
@@ -164,9 +165,11 @@ fn lift_to_merge(merge: &mut node::Merge, facts: &Facts<'_>) {
     let is_key_fixed =
         (merge.leaves.is_none() || table.is_partitioned()) && key.iter().all(is_fixed);
     lift_and_adjust(&mut merge.input, Consumer::Merge { width, is_selective }, facts, &|lock| {
-        (lock.is_merge, lock.only_if) = (true, only_if.clone());
+        lock.is_merge = true;
+        lock.only_if = only_if.clone();
         if on.is_some() {
-            (lock.merge_on, lock.target_marker) = (on.clone(), marker.clone());
+            lock.merge_on = on.clone();
+            lock.target_marker = marker.clone();
             lock.is_key_fixed = is_key_fixed;
         }
     });
@@ -191,7 +194,9 @@ fn equates(condition: &Expr, slot: usize, width: usize, facts: &Facts<'_>) -> bo
 /// always does, or if the condition may not be evaluated twice.
 fn acts_on_target(clauses: &[MergeClause]) -> Option<Expr> {
     let boolean = |value: bool| Expr::Const(Datum::Bool(value), SqlType::Bool);
-    let (mut branches, mut otherwise, mut always_acts) = (Vec::new(), false, true);
+    let mut branches = Vec::new();
+    let mut otherwise = false;
+    let mut always_acts = true;
     for MergeClause { condition, action, .. } in clauses.iter().filter(|clause| clause.matched) {
         let acts = !matches!(action, MergeAction::Nothing);
         always_acts &= acts;
@@ -352,7 +357,8 @@ fn locked_scans_here(node: &mut Node, consumer: Consumer) -> Vec<LockedScan<'_>>
     match node {
         Node::Scan(scan) if scan.lock.is_some_and(|lock| consumer.takes(lock.policy)) => {
             let slots = (0..scan.columns.len()).map(Some).collect();
-            let (is_appended, is_filtered) = (false, false);
+            let is_appended = false;
+            let is_filtered = false;
             vec![LockedScan { scan, slots, oid_slot: None, is_appended, is_filtered, is_keyed }]
         }
         Node::Sort(node::Sort { input, limit: None, .. }) => locked_scans(input, consumer),

@@ -113,8 +113,10 @@ fn drop_padding(node: &mut Node, slot: usize) {
 /// Turns a full join into a right join, which is a left join with its inputs exchanged.
 fn keep_right_rows(join: node::Join) -> Node {
     let node::Join { left, right, equal, mut condition, .. } = join;
-    let (left_types, right_types) = (left.types(), right.types());
-    let (width, new_width) = (left_types.len(), right_types.len());
+    let left_types = left.types();
+    let right_types = right.types();
+    let width = left_types.len();
+    let new_width = right_types.len();
     let mut moved =
         |slot: usize, ty| Expr::Slot(slot.checked_sub(width).unwrap_or(slot + new_width), ty);
     if let Some(condition) = &mut condition {

@@ -34,7 +34,8 @@ pub(super) fn hoist(node: Node, facts: &Facts<'_>) -> Node {
     if !applies {
         return node;
     }
-    let (mut page, mut values) = (add_outer_level(grow_stack(|| node.clone())), Vec::new());
+    let mut page = add_outer_level(grow_stack(|| node.clone()));
+    let mut values = Vec::new();
     if let Some(node::Filter { input, predicate }) = filter_below(&mut page) {
         take_bounds(predicate, node.contains(&may_skip_input), input, &mut values, facts);
     }
@@ -67,7 +68,8 @@ fn unless_zero(value: Expr, limit: &Expr, facts: &Facts<'_>) -> Expr {
     if matches!(&value, Expr::Subquery { plan, .. } if never_fails(plan, facts)) {
         return value;
     }
-    let (ty, limit) = (value.ty(), Some(limit.clone()));
+    let ty = value.ty();
+    let limit = Some(limit.clone());
     let input = Box::new(row_of(vec![value]));
     let guarded = Node::Limit(node::Limit { input, limit, offset: None, ties: Vec::new() });
     Expr::Subquery { kind: SubqueryKind::Scalar, plan: add_outer_level(guarded).into(), ty }
@@ -125,7 +127,8 @@ fn take_bounds(
                         && !plan.is_correlated()
                         && (!is_optional || never_fails(plan, facts))
                     {
-                        let (ty, known) = (*ty, values.iter().position(|it| *it == *part));
+                        let ty = *ty;
+                        let known = values.iter().position(|it| *it == *part);
                         let slot = known.unwrap_or(values.len());
                         let subquery = std::mem::replace(part, Expr::Outer { level: 0, slot, ty });
                         values.extend(known.is_none().then_some(subquery));

@@ -22,7 +22,8 @@ pub(crate) fn note_partitions(plan: &mut Plan) {
     if plan.tables.len() < MANY_PARTITIONS {
         return;
     }
-    let (leaves, parents) = (RefCell::new(BTreeSet::new()), RefCell::new(Vec::new()));
+    let leaves = RefCell::new(BTreeSet::new());
+    let parents = RefCell::new(Vec::new());
     let is_unsupported = |node: &Node| {
         let mut found = leaves.borrow_mut();
         match node {
@@ -65,7 +66,8 @@ pub(super) fn choose(mut append: node::Append, parts: &[Expr], facts: &Facts<'_>
     };
     let family = &choice.table.family;
     let left = |at: &usize| asked.iter().any(|asked| family.may_have(*at, asked));
-    let (mut inputs, mut places) = (Vec::new(), Vec::new());
+    let mut inputs = Vec::new();
+    let mut places = Vec::new();
     for (input, at) in append.inputs.drain(..).zip(&choice.places) {
         if left(at) {
             inputs.push(input);

@@ -332,7 +332,8 @@ fn join(node: node::Join, wanted: &BTreeSet<usize>, meter: Meter<'_>) -> (Node, 
     }
     let moved = beside(&left_moved, left.types().len(), &right_moved);
     condition.iter_mut().for_each(|condition| renumber(condition, &moved));
-    let (left, right) = (Box::new(left), Box::new(right));
+    let left = Box::new(left);
+    let right = Box::new(right);
     let node = Node::Join(node::Join { kind, left, right, equal, condition, method });
     match kind {
         JoinKind::Semi | JoinKind::Anti => (node, left_moved),

@@ -94,7 +94,8 @@ fn constants(join: &mut node::Join) -> Option<Node> {
 
 fn lateral(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
     let (below, columns) = unprojected(&apply.inner)?;
-    let (kind, mut exprs) = (apply.kind, slots(&apply.input));
+    let kind = apply.kind;
+    let mut exprs = slots(&apply.input);
     let width = exprs.len();
     let is_unconditional =
         matches!(apply.condition, None | Some(Expr::Const(Datum::Bool(true), _)));
@@ -124,10 +125,12 @@ fn lateral(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
         (is_plain && is_reorderable(&apply.input, facts)).then(|| free(below))??;
     let mut parts: Vec<_> = outer.into_iter().map(|part| beside(part, width)).collect();
     parts.extend(apply.condition.take_if(|_| are_columns_safe).map(|it| substitute(it, &exprs)));
-    let (left, right) = (Box::new(take(&mut apply.input)), Box::new(right));
+    let left = Box::new(take(&mut apply.input));
+    let right = Box::new(right);
     let mut rows = Node::Join(node::Join::new(kind, left, right, Vec::new(), conjunction(parts)));
     // The other columns stay lateral, so that they are computed only for joined rows.
-    let (first, mut computed) = (rows.types().len(), Vec::<Expr>::new());
+    let first = rows.types().len();
+    let mut computed = Vec::<Expr>::new();
     for column in exprs.iter_mut().filter(|column| !is_safe(column)) {
         let slot = Expr::Slot(first + computed.len(), column.ty());
         column.lift(1);
@@ -212,7 +215,8 @@ fn is_safe_list(node: &Node, facts: &Facts<'_>) -> bool {
 /// Moves LATERAL VALUES below a join with a table that it does not read, which can then use its keys.
 fn below_join(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
     let applied = |input: &mut Node, inner: &mut Node| {
-        let (input, inner) = (Box::new(take(input)), Box::new(take(inner)));
+        let input = Box::new(take(input));
+        let inner = Box::new(take(inner));
         let mut apply = node::Apply { kind: JoinKind::Inner, input, inner, condition: None };
         grow_stack(|| below_join(&mut apply, facts)).unwrap_or(Node::Apply(apply))
     };
@@ -238,7 +242,9 @@ fn below_join(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
     else {
         return None;
     };
-    let (middle, added, mut read) = (left.types().len(), inner.types().len(), Vec::<usize>::new());
+    let middle = left.types().len();
+    let added = inner.types().len();
+    let mut read = Vec::<usize>::new();
     inner.change(1, &mut |expr, depth| {
         read.extend(own_slot(expr, depth).map(|(slot, _)| slot));
         true

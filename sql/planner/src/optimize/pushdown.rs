@@ -229,7 +229,9 @@ fn join(
     if kind == JoinKind::Inner {
         conditions.append(&mut parts);
     }
-    let (mut to_left, mut into_right, mut kept) = (Vec::new(), Vec::new(), Vec::new());
+    let mut to_left = Vec::new();
+    let mut into_right = Vec::new();
+    let mut kept = Vec::new();
     for part in conditions {
         let steady = !part.is_volatile();
         match side(&part, width) {
@@ -305,7 +307,8 @@ fn on_merged_key(
     let mut keys = [left.clone(), right.clone()];
     keys[1].shift(width);
     let over = |key: &Expr| {
-        let (mut part, mut reads_more) = (part.clone(), false);
+        let mut part = part.clone();
+        let mut reads_more = false;
         part.change(0, &mut |found, _| {
             reads_more |= matches!(found, Expr::Slot(..));
             let is_merged = matches!(&*found, Expr::Coalesce(sides, _) if sides.len() == 2 && keys.iter().all(|it| sides.contains(it)));
@@ -383,7 +386,8 @@ pub(super) fn equality(part: &Expr, width: usize, facts: &Facts<'_>) -> Option<(
 
 /// Returns the operands of an equality if they have one type, or are integers, which are widened.
 pub(super) fn of_one_type(left: Expr, right: Expr, facts: &Facts<'_>) -> Option<(Expr, Expr)> {
-    let (from, to) = (left.ty().base(), right.ty().base());
+    let from = left.ty().base();
+    let to = right.ty().base();
     if from == to {
         return Some((left, right));
     }

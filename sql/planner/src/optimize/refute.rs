@@ -38,7 +38,8 @@ pub(super) fn tests(
     is_appended: bool,
     facts: &Facts<'_>,
 ) -> Vec<Expr> {
-    let (mut tests, family) = (Vec::new(), &scan.table.family);
+    let mut tests = Vec::new();
+    let family = &scan.table.family;
     if (2..=MAX_PARTS).contains(&parts.len()) && !scan.is_locking() {
         tests = by_equalities(parts, facts);
     }
@@ -54,7 +55,8 @@ pub(super) fn tests(
 
 /// Given `column = value`, returns the column's other conditions as tests of the value.
 fn by_equalities(parts: &[Expr], facts: &Facts<'_>) -> Vec<Expr> {
-    let (mut tests, mut seen) = (Vec::new(), Vec::new());
+    let mut tests = Vec::new();
+    let mut seen = Vec::new();
     for part in parts {
         let Some((column, value)) = equated(part, facts).filter(|it| !seen.contains(&it.0)) else {
             continue;
@@ -82,7 +84,8 @@ fn by_equalities(parts: &[Expr], facts: &Facts<'_>) -> Vec<Expr> {
 fn equated<'e>(part: &'e Expr, facts: &Facts<'_>) -> Option<(&'e Expr, Expr)> {
     let Expr::Call { function, args, .. } = part else { return None };
     let [column, value @ (Expr::Const(..) | Expr::Param(..))] = &args[..] else { return None };
-    let (from, to) = (value.ty().base(), column.ty().base());
+    let from = value.ty().base();
+    let to = column.ty().base();
     let applies = facts.comparison(function) == Some(Comparison::Equal)
         && facts.plain_slot(column).is_some()
         && has_one_form(to)

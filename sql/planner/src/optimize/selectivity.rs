@@ -214,8 +214,10 @@ fn within(bounds: &[KeyBound], facts: &Facts<'_>) -> Option<Test> {
 pub(super) fn of_bounds(column: &mut Column, bounds: &[KeyBound], facts: &Facts<'_>) -> f64 {
     ask_about_bounds(column, bounds, facts);
     let present = 1.0 - column.null_fraction;
-    let (mut low, mut high) = (0.0, present);
-    let (mut sides, mut is_known) = ([false; 2], true);
+    let mut low = 0.0;
+    let mut high = present;
+    let mut sides = [false; 2];
+    let mut is_known = true;
     for bound in bounds {
         // A class of values is judged by one partition, and may cover any share of the others.
         let known = |value: &Expr| {

@@ -92,7 +92,8 @@ impl Builder<'_> {
         let mut enforced = vec![false; terms.len()];
         let mut lists = 0;
         for column in self.key {
-            let (mut values, mut bounds) = (Vec::new(), Vec::new());
+            let mut values = Vec::new();
+            let mut bounds = Vec::new();
             for (at, (_, term)) in terms.iter().enumerate() {
                 match column.constraint(term, self.facts) {
                     Some((ColumnConstraint::Values(found), fit)) => values.push((found, at, fit)),

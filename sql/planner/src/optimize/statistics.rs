@@ -215,7 +215,8 @@ impl Column {
             false => self.distinct.max(other.distinct),
         };
         self.source = self.source.map(|(id, own)| (id, own + rows));
-        (self.grouped, self.expressions) = (None, None);
+        self.grouped = None;
+        self.expressions = None;
         self.forget_frequencies();
     }
 
@@ -269,7 +270,8 @@ impl Column {
         let bound_share = self.uncommon(found) / found.histogram.len() as f64;
         let bounds = found.histogram.iter().map(|value| (value, bound_share));
         let common = found.common.iter().map(|(value, share)| (value, probability(*share)));
-        let (mut sample, mut covered) = (Vec::with_capacity(count), 0.0);
+        let mut sample = Vec::with_capacity(count);
+        let mut covered = 0.0;
         for (value, share) in common.chain(bounds) {
             covered += share;
             sample.resize((probability(covered) * count as f64).round() as usize, value);
@@ -369,6 +371,7 @@ pub(super) fn random(table: &TableDescriptor, seed: u64) -> Option<Arc<TableStat
             histogram: (0..count).map(|at| Datum::Int4(at * 10 + below(10))).collect(),
         }
     });
-    let (rows, columns) = (10f64.powi(digits - 1) - 1.0, columns.collect());
+    let rows = 10f64.powi(digits - 1) - 1.0;
+    let columns = columns.collect();
     (digits > 0).then(|| Arc::new(TableStatistics { rows, columns, ..Default::default() }))
 }

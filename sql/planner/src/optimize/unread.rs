@@ -70,7 +70,8 @@ fn shows_rows(table: &TableDescriptor, rules: &WriteRules) -> bool {
 
 /// Returns the columns that a write assigns, and whether it deletes rows.
 fn changes(write: &Node) -> (Slots, bool) {
-    let (mut assigned, mut removes) = (Slots::new(), false);
+    let mut assigned = Slots::new();
+    let mut removes = false;
     let mut add = |set: &[(usize, Expr)]| assigned.extend(set.iter().map(|(at, _)| *at));
     match write {
         Node::Update(update) => add(&update.assignments),

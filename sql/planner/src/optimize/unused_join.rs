@@ -85,8 +85,8 @@ fn reduce_here(node: &mut Node, read: SlotSet, facts: &Facts<'_>) -> Columns {
             Some(columns)
         }
         Node::Join(join) => {
-            let (left, right) =
-                (reduce(&mut join.left, first, facts), reduce(&mut join.right, others, facts));
+            let left = reduce(&mut join.left, first, facts);
+            let right = reduce(&mut join.right, others, facts);
             left.as_ref().or(right.as_ref())?;
             let left = left.unwrap_or_else(|| slots(&join.left));
             let mut right = right.unwrap_or_else(|| slots(&join.right));

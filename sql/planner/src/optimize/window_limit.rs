@@ -134,7 +134,8 @@ fn by_rank(node: &mut Node, condition: &Expr, facts: &Facts<'_>) -> Option<()> {
         _ if reach > Reach::Rows(0) => None,
         "rank" => keep_first(window, rows, Reach::Rows(0), facts),
         "dense_rank" if are_slots && !window.order.is_empty() => {
-            let (input, keys) = (Box::new(take(&mut window.input)), window.order.clone());
+            let input = Box::new(take(&mut window.input));
+            let keys = window.order.clone();
             *window.input = Node::Sort(node::Sort {
                 input,
                 keys,
@@ -182,7 +183,8 @@ fn keep_first(
     if reach != Reach::Nothing && ties.is_empty() || ties.iter().any(|key| key.expr.waits()) {
         return None;
     }
-    let (input, offset) = (Box::new(take(&mut window.input)), (more > 0).then(|| number(more)));
+    let input = Box::new(take(&mut window.input));
+    let offset = (more > 0).then(|| number(more));
     let limit = node::Limit { input, limit: Some(rows), offset, ties };
     *window.input = match total_expr(&limit, facts) {
         Some(rows) => Node::Limit(node::Limit { limit: Some(rows), offset: None, ..limit }),

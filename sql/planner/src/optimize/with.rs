@@ -38,7 +38,8 @@ pub(crate) fn inline(plan: &mut Plan) {
     if plan.ctes.is_empty() {
         return;
     }
-    let (copies, mut targets) = (choose(plan), Vec::new());
+    let copies = choose(plan);
+    let mut targets = Vec::new();
     for (query, copies) in std::mem::take(&mut plan.ctes).into_iter().zip(copies) {
         targets.push(match copies {
             Some(1) => Target::Moved(query),
@@ -60,7 +61,8 @@ fn choose(plan: &mut Plan) -> Vec<Option<usize>> {
     let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
     let mut all = vec![Uses::default(); plan.ctes.len()];
     count_uses(&mut plan.root, 1, false, &mut all);
-    let (mut copies, mut budget) = (vec![None; all.len()], MAX_COPIED);
+    let mut copies = vec![None; all.len()];
+    let mut budget = MAX_COPIED;
     for (index, query) in plan.ctes.iter_mut().enumerate().rev() {
         let uses = all[index];
         let is_inlined = match (uses.count, uses.materialized) {

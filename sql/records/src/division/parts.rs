@@ -36,7 +36,8 @@ pub(super) async fn by_range(
     (count, limit): (usize, usize),
 ) -> SqlResult<Cut> {
     // One part for each range, and the end of the last range.
-    let (mut ranges, mut range_end) = (Vec::<Part>::new(), Bytes::new());
+    let mut ranges = Vec::<Part>::new();
+    let mut range_end = Bytes::new();
     for span in spans {
         let mut start = span.start.clone();
         while start < span.end {

@@ -144,6 +144,7 @@ impl Totals {
         self.rows += other.rows;
         self.entries += other.entries;
         self.bytes += other.bytes;
-        (self.written, self.checksum) = (self.written.max(other.written), checksum.0);
+        self.written = self.written.max(other.written);
+        self.checksum = checksum.0;
     }
 }

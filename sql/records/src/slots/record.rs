@@ -69,7 +69,8 @@ impl Progress {
         self.confirmed_lsn = confirmed_lsn;
         self.start_lsn = start_lsn;
         self.start_tag = start_tag;
-        (self.start_after, self.oldest_read) = (start_after.raw(), oldest_read.raw());
+        self.start_after = start_after.raw();
+        self.oldest_read = oldest_read.raw();
     }
 
     /// Returns why the slot is lost at a read timestamp, if it is (SLOTS-3).

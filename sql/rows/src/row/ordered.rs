@@ -89,7 +89,8 @@ pub(super) fn take_integer(mut next: impl FnMut() -> SqlResult<u8>) -> SqlResult
 /// integer. The result is unspecified for other keys.
 pub fn steps(first: &[u8], last: &[u8]) -> Option<u64> {
     let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-    let (first, last) = (&first[common..], &last[common..]);
+    let first = &first[common..];
+    let last = &last[common..];
     if first.len() != last.len() || first.len() >= MAX_DIGITS {
         return None;
     }

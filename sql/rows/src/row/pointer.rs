@@ -48,7 +48,8 @@ impl<'t> PointerDecoder<'t> {
             self.append(key, value, &mut out)?;
             ends.push(out.len());
         }
-        let (all, mut start) = (Bytes::from(out), 0);
+        let all = Bytes::from(out);
+        let mut start = 0;
         Ok(ends.into_iter().map(|end| all.slice(std::mem::replace(&mut start, end)..end)).collect())
     }
 

@@ -135,7 +135,8 @@ pub fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<B
 /// bytes, and its `xmin` stays the same. It loses its stamp, which would make it look like a change.
 pub fn with_columns(row: &[u8], columns: &[ColumnId], values: &[Datum]) -> SqlResult<Bytes> {
     let xmin = decode_columns(row, &[XMIN])?.pop().flatten();
-    let (mut out, mut rest) = (BytesMut::with_capacity(row.len() + 32), &row[1..]);
+    let mut out = BytesMut::with_capacity(row.len() + 32);
+    let mut rest = &row[1..];
     out.put_u8(row[0]);
     while !rest.is_empty() {
         let start = rest;
@@ -261,7 +262,8 @@ pub fn decode_wanted(
         true => wanted.iter().map(|id| missing(table, *id)).collect(),
         false => vec![Datum::Null; wanted.len()],
     };
-    let (stored, is_widened) = (table.layout.all_stored(wanted), table.layout.is_widened);
+    let stored = table.layout.all_stored(wanted);
+    let is_widened = table.layout.is_widened;
     Projection::new(&stored).each(bytes, &mut |at, value| {
         row[at] = decoder::decoded(value, is_widened, || decoder::type_of(table, wanted[at]))?;
         Ok(())

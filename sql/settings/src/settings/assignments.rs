@@ -123,7 +123,8 @@ impl Assignments {
         let mut state = self.state();
         let state = state.get_or_insert_default();
         if !state.is_changed() {
-            (state.base, state.current) = (settings.clone(), None);
+            state.base = settings.clone();
+            state.current = None;
         }
         let current = Arc::make_mut(state.current()?);
         new.apply(current)?;
@@ -145,7 +146,8 @@ impl Assignments {
         }
         update(&mut state.base);
         state.count += 1;
-        (state.current, state.schema_change) = (None, Some(state.count));
+        state.current = None;
+        state.schema_change = Some(state.count);
     }
 
     /// Returns and clears whether a function has changed the schema.
@@ -263,9 +265,11 @@ impl Settings {
     /// Returns a copy in whose search path `$user` means `user`.
     pub fn with_path_of(&self, user: &str, has_schema: bool) -> Settings {
         let mut settings = self.clone();
-        (settings.present.role, settings.has_schema) = (Some(user.into()), Some(has_schema));
+        settings.present.role = Some(user.into());
+        settings.has_schema = Some(has_schema);
         settings.present.search_path = settings.search_path().into();
-        (settings.present.role, settings.has_schema) = (self.present.role.clone(), self.has_schema);
+        settings.present.role = self.present.role.clone();
+        settings.has_schema = self.has_schema;
         settings.has_foreign_path = true;
         settings
     }

@@ -29,7 +29,8 @@ impl FaultRates {
         if ["", OFF].contains(&value) {
             return Ok(None);
         }
-        let (mut rates, mut seen) = (FaultRates::default(), Vec::new());
+        let mut rates = FaultRates::default();
+        let mut seen = Vec::new();
         for item in value.split(',').map(str::trim) {
             let (key, number) = item
                 .split_once('=')

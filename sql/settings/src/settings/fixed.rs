@@ -46,7 +46,8 @@ struct Fixed {
 }
 
 static FIXED: LazyLock<BTreeMap<&'static str, Fixed>> = LazyLock::new(|| {
-    let (mut all, mut description) = (BTreeMap::new(), "");
+    let mut all = BTreeMap::new();
+    let mut description = "";
     for line in TABLE.lines() {
         if let Some(text) = line.strip_prefix("# ") {
             description = text;

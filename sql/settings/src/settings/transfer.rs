@@ -85,8 +85,11 @@ impl Settings {
     pub fn import(&mut self, exported: Vec<String>) -> SqlResult<()> {
         let unknown = || SqlError::internal("another node has sent an unknown kind of setting");
         let mut new = Settings { memory: self.memory.clone(), ..Settings::default() };
-        let (mut cluster, mut node, mut has_schema) = (BTreeMap::new(), BTreeMap::new(), None);
-        let (mut texts, mut last) = (exported.into_iter(), None::<Value>);
+        let mut cluster = BTreeMap::new();
+        let mut node = BTreeMap::new();
+        let mut has_schema = None;
+        let mut texts = exported.into_iter();
+        let mut last = None::<Value>;
         while let (Some(layer), Some(name), Some(text)) = (texts.next(), texts.next(), texts.next())
         {
             match (layer.as_str(), name.as_str()) {

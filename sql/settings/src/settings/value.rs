@@ -252,7 +252,8 @@ fn time_zone(text: &str) -> Option<String> {
 /// Normalizes DateStyle keywords, as in `ISO, MDY`, keeping unspecified parts. `Err` holds the
 /// error detail.
 fn date_style(lower: &str, present: &str) -> Result<String, String> {
-    let (mut style, mut order) = (None, None);
+    let mut style = None;
+    let mut order = None;
     let words = lower.split(',').map(str::trim).filter(|word| !word.is_empty());
     let mut is_german = false;
     let conflict = || "Conflicting \"datestyle\" specifications.".to_owned();

@@ -47,7 +47,8 @@ pub struct JobInfo {
 #[txn::boxed]
 pub async fn list_jobs(engine: &SqlEngine) -> SqlResult<Vec<JobInfo>> {
     let active = jobs::active(&engine.db).await?;
-    let (mut tallies, mut table_rows) = (Vec::new(), BTreeMap::new());
+    let mut tallies = Vec::new();
+    let mut table_rows = BTreeMap::new();
     if !active.is_empty() {
         tallies = engine.monitor.gather(Request { jobs: true, ..Request::default() }).await.tallies;
         let of_tables = Vec::from_iter(active.iter().filter(|job| job.table != 0));

@@ -87,7 +87,8 @@ pub struct ScheduleInfo {
 /// Returns the schedules of all databases.
 #[txn::boxed]
 pub async fn list_schedules(db: &Db) -> SqlResult<Vec<ScheduleInfo>> {
-    let (mut txn, mut all) = (db.begin(TxnOptions::default()), Vec::new());
+    let mut txn = db.begin(TxnOptions::default());
+    let mut all = Vec::new();
     for mut schedule in schedules::all(&mut txn).await?.into_iter().take(MAX_SCHEDULES) {
         if schedules::resolve(&mut txn, &mut schedule).await? {
             let last = schedules::last_run(&mut txn, &schedule).await?;
@@ -119,7 +120,8 @@ impl KeyNames {
     /// Reads the descriptors of all databases.
     #[txn::boxed]
     pub async fn load(db: &Db) -> SqlResult<KeyNames> {
-        let (mut txn, mut tables) = (db.begin(TxnOptions::default()), BTreeMap::new());
+        let mut txn = db.begin(TxnOptions::default());
+        let mut tables = BTreeMap::new();
         for database in databases::all(&mut txn).await? {
             let all = descriptors_of(&mut txn, database.id).await?;
             for table in all.into_iter().filter_map(Descriptor::into_relation) {

@@ -157,8 +157,9 @@ fn problem(
     goal: SurvivalGoal,
 ) -> Option<&'static str> {
     let places = |nodes: &[u64]| Vec::from_iter(nodes.iter().filter_map(|node| live.get(node)));
-    let (voters, all, terms) =
-        (places(&range.voters), places(&range.nodes), rules.of(&range.start));
+    let voters = places(&range.voters);
+    let all = places(&range.nodes);
+    let terms = rules.of(&range.start);
     let lacks = |places: &[&Locality], wanted: usize, demand: &ConstraintGroup| {
         places.iter().filter(|place| demand.is_met_by(place)).count() < wanted
     };

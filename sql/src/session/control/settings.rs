@@ -55,7 +55,8 @@ impl Run for Set {
 async fn search_configuration(session: &mut Session, name: String) -> SqlResult<String> {
     use sql_values::identifier::quoted_identifier;
     let find = |environment: &sql_planner::bind::Environment<'_>| {
-        let (catalog, ty) = (environment.catalog, sql_values::types::SqlType::RegConfig);
+        let catalog = environment.catalog;
+        let ty = sql_values::types::SqlType::RegConfig;
         let oid = sql_functions::resolve_search_object(catalog, ty, &name)?.as_i64().unwrap_or(0);
         let id = sql_catalog::descriptor::TableId(oid as u32);
         let is_built_in = id.0 < sql_catalog::descriptor::definition::FIRST_USER_OID;

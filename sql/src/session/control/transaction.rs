@@ -52,7 +52,8 @@ impl Run for SetSnapshot {
             session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
         }
         let cx = session.statement_context()?;
-        let (engine, open) = (cx.session.engine, cx.open);
+        let engine = cx.session.engine;
+        let open = cx.open;
         if open.statements > 0 || open.txn.reads().has_read || open.past().is_some() {
             let text = "SET TRANSACTION SNAPSHOT must be called before any query";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));

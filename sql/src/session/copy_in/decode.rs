@@ -222,7 +222,8 @@ impl CopyIn {
         if self.dialect.header != CopyHeader::Match {
             return Ok(());
         }
-        let (got, expected) = (fields.len(), self.names.len());
+        let got = fields.len();
+        let expected = self.names.len();
         if got != expected {
             let text = "wrong number of fields in header line";
             return wrong(format!("{text}: got {got}, expected {expected}"));
@@ -283,7 +284,8 @@ impl CopyIn {
                 row.push(Datum::Null);
                 continue;
             };
-            let (ty, name) = (self.types[column], &self.names[column]);
+            let ty = self.types[column];
+            let name = &self.names[column];
             self.memory.add_scratch(func::parsed_bytes(ty.base(), &text))?;
             if ty.holds_names() || ty.is_search_object() {
                 // The statement resolves object names against the catalog.

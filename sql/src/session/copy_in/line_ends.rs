@@ -39,7 +39,8 @@ impl LineEnds {
         dialect: &Dialect,
         is_last: bool,
     ) -> SqlResult<Option<LineEnd>> {
-        let (quote, escape) = (dialect.quote as u8, dialect.escape as u8);
+        let quote = dialect.quote as u8;
+        let escape = dialect.escape as u8;
         while let Some(rest) = data.get(self.scanned..) {
             let special = match (dialect.csv, self.in_quotes) {
                 (false, _) => memchr::memchr3(b'\n', b'\r', b'\\', rest),

@@ -26,13 +26,15 @@ pub(super) fn with_default_flags(
 ) -> SqlResult<(Plan, Vec<bool>)> {
     let (row, places) = inserted(plan, names)?;
     let (defaults, _) = inserted(defaults, names)?;
-    let (mut row, mut plan) = (row.to_vec(), plan.clone());
+    let mut row = row.to_vec();
+    let mut plan = plan.clone();
     let mut has_default = Vec::with_capacity(places.len());
     for at in places {
         has_default.push(!is_null(&defaults[at]));
         let flag = Expr::Param(plan.parameters.len(), SqlType::Bool);
         plan.parameters.push(SqlType::Bool);
-        let (branches, given) = (vec![(flag, defaults[at].clone())], row[at].clone());
+        let branches = vec![(flag, defaults[at].clone())];
+        let given = row[at].clone();
         row[at] = Expr::Case { branches, ty: given.ty(), otherwise: Some(Box::new(given)) };
     }
     if let Node::Insert(insert) = &mut plan.root

@@ -122,7 +122,8 @@ pub(crate) fn publish_cursors(session: &mut Session) -> SqlResult<()> {
         }
         let result = &cursor.result;
         let mut prepared = Prepared::new(None, Vec::new(), Some(result.columns.clone()));
-        (prepared.written, prepared.since) = (Some(result.text.clone()), session.running.started);
+        prepared.written = Some(result.text.clone());
+        prepared.since = session.running.started;
         let mut portal = Portal::new(Arc::new(prepared), Vec::new());
         portal.scroll = if result.scrolls { Scroll::Always } else { Scroll::Never };
         session.portals.insert(name.clone(), Box::new(portal));

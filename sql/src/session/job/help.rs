@@ -20,10 +20,12 @@ const MAX_ROUNDS: usize = 4;
 /// Makes the node accept invitations for the engine's lifetime.
 pub(super) fn register(engine: &Arc<SqlEngine>) {
     // One further reference for each round.
-    let (weak, helping) = (Arc::downgrade(engine), Arc::new(()));
+    let weak = Arc::downgrade(engine);
+    let helping = Arc::new(());
     engine.db.reports().register(INVITATION, move |invitation| {
         if let Some(engine) = weak.upgrade().filter(|_| Arc::strong_count(&helping) <= MAX_ROUNDS) {
-            let (tasks, counted) = (engine.env.tasks.clone(), helping.clone());
+            let tasks = engine.env.tasks.clone();
+            let counted = helping.clone();
             let task = async move {
                 if let Err(error) = help(&engine, &invitation).await {
                     // The message may quote table data.

@@ -248,7 +248,8 @@ async fn expire(engine: &Arc<SqlEngine>, mut job: Job, table: TableId) -> SqlRes
         session.fatal_error().map_or(Ok(()), Err)?;
         session.find_schema_of_user().await?;
         session.running.started = engine.now();
-        let (began, deleted) = (clock.monotonic(), job.progress.rows);
+        let began = clock.monotonic();
+        let deleted = job.progress.rows;
         let mut cx = session.statement_context()?;
         job.progress =
             sql_ddl::expire_batch(&mut cx.editor_with(), table, &job.progress, failures).await?;

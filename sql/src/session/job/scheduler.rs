@@ -39,10 +39,12 @@ enum Start {
 
 /// Runs the scheduler for the engine's lifetime.
 pub(super) fn spawn(engine: &Arc<SqlEngine>, slots: Slots) {
-    let (weak, env) = (Arc::downgrade(engine), engine.env.clone());
+    let weak = Arc::downgrade(engine);
+    let env = engine.env.clone();
     let task = async move {
         let mut deferred = Deferred::new();
-        let (mut wait, mut period) = (Duration::MAX, PATROL);
+        let mut wait = Duration::MAX;
+        let mut period = PATROL;
         loop {
             // A paced sleep shares the wakeup of other periodic work, but may be half as long again.
             let is_patrol = wait > period * 3 / 2;
@@ -78,7 +80,9 @@ async fn start_due(
         None => schedules::all(&mut engine.db.begin(TxnOptions::default())).await?,
     };
     all.sort_by_key(|schedule| schedule.next_run);
-    let (earlier, mut known_roles, mut wait) = (std::mem::take(deferred), None, Duration::MAX);
+    let earlier = std::mem::take(deferred);
+    let mut known_roles = None;
+    let mut wait = Duration::MAX;
     for schedule in all {
         let Some(due) = schedule.next_run else { continue };
         let now = engine.now();

@@ -25,12 +25,14 @@ const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Runs the migration in the background until the engine is dropped.
 pub(super) fn spawn(engine: &Arc<SqlEngine>) {
-    let (weak, env) = (Arc::downgrade(engine), engine.env.clone());
+    let weak = Arc::downgrade(engine);
+    let env = engine.env.clone();
     let requests = engine.leases.migration.clone();
     requests.set_binding(true);
     let task = async move {
         // The version at which all databases were last examined, and those that still have work.
-        let (mut examined, mut due) = (None, BTreeSet::new());
+        let mut examined = None;
+        let mut due = BTreeSet::new();
         let mut pause = FIRST_PAUSE;
         while let Some(engine) = weak.upgrade() {
             let version = Some(engine.db.version().active());
@@ -62,7 +64,9 @@ async fn migrate(
     }
     let mut all = databases::all(&mut engine.db.begin(TxnOptions::default())).await?;
     all.retain(|database| takes_all || due.contains(&database.id));
-    let (mut planned, mut unfinished, mut is_bound) = (Vec::new(), BTreeSet::new(), true);
+    let mut planned = Vec::new();
+    let mut unfinished = BTreeSet::new();
+    let mut is_bound = true;
     // Binding comes first in every database, because schema changes pay for it until it ends.
     for database in all {
         match Box::pin(prepare(engine, &database)).await {
@@ -96,7 +100,8 @@ async fn read(engine: &SqlEngine, database: &Database) -> SqlResult<Vec<Descript
 
 /// Binds a database's definitions and moves its comments. Returns whether further steps remain.
 async fn prepare(engine: &Arc<SqlEngine>, database: &Database) -> SqlResult<bool> {
-    let (mut all, built_ins) = (read(engine, database).await?, sql_functions::registry());
+    let mut all = read(engine, database).await?;
+    let built_ins = sql_functions::registry();
     let plans = migration::plan_binding(&all, built_ins);
     if !plans.is_empty() {
         Box::pin(carry_out(engine, database, &plans)).await?;

@@ -45,7 +45,8 @@ impl Session {
         let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
         // The portal stays broken if this future is dropped (SQL-SESSION-1).
         portal.broken = true;
-        let (prepared, params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
+        let prepared = portal.prepared.clone();
+        let params = std::mem::take(&mut portal.params);
         let count = self.run_with(name, &prepared, &params, sink).await;
         self.retry.portal_params = Some(params);
         count
@@ -72,7 +73,9 @@ impl Session {
         }
         if let Some(portal) = self.portals.get_mut(name) {
             portal.broken = false;
-            (portal.at, portal.end, portal.ran) = (1, Some(Ok(())), Some((plan, count)));
+            portal.at = 1;
+            portal.end = Some(Ok(()));
+            portal.ran = Some((plan, count));
         }
         Ok(count)
     }
@@ -104,7 +107,8 @@ impl Session {
         max: Option<u64>,
         mut sink: Option<&mut dyn ResultSink>,
     ) -> SqlResult<u64> {
-        let (display, mut given) = (RowDisplay::new(portal.prepared.shown()), 0);
+        let display = RowDisplay::new(portal.prepared.shown());
+        let mut given = 0;
         while max.is_none_or(|max| given < max) {
             let left = max.map_or(u64::MAX, |max| max - given);
             let batch_rows = usize::try_from(left).unwrap_or(BATCH_ROWS).min(BATCH_ROWS);

@@ -125,11 +125,13 @@ impl Session {
 
     async fn send_held_cursor(&mut self, name: &str) -> SqlResult<()> {
         self.portals.last_serial += 1;
-        let (serial, gateway) = (self.portals.last_serial, self.resources.gateway());
+        let serial = self.portals.last_serial;
+        let gateway = self.resources.gateway();
         let (Some(gateway), Some(portal)) = (gateway, self.portals.get_mut(name)) else {
             return Ok(());
         };
-        let (mut part, mut bytes) = (describe(name, portal, serial), 0);
+        let mut part = describe(name, portal, serial);
+        let mut bytes = 0;
         for row in portal.kept.shared().iter() {
             if bytes >= PART_BYTES {
                 let next = MovedCursor { serial, ..MovedCursor::default() };
@@ -158,21 +160,26 @@ impl Session {
         for Arrival { mut cursor, position, held } in
             std::mem::take(&mut self.portals.arrivals.0).into_values()
         {
-            let (block, payer) = (std::mem::take(&mut self.state), self.payer());
+            let block = std::mem::take(&mut self.state);
+            let payer = self.payer();
             let columns = payer.charge(std::pin::pin!(self.columns_of(&cursor))).await;
             self.state = block;
             let parsed = self.script(&cursor.text).ok().and_then(|mut it| it.next()?.ok());
             let shown = columns.clone().unwrap_or_default();
             let mut prepared = Prepared::new(parsed, Vec::new(), Some(shown));
-            (prepared.written, prepared.since) = (cursor.written.take(), cursor.since);
+            prepared.written = cursor.written.take();
+            prepared.since = cursor.since;
             let mut portal = Portal::new(Arc::new(prepared), Vec::new());
             portal.scroll = match cursor.scrolls {
                 Some(true) => Scroll::Always,
                 Some(false) => Scroll::Never,
                 None => Scroll::Limited,
             };
-            (portal.hold, portal.held, portal.is_binary) = (true, true, cursor.is_binary);
-            (portal.at, portal.kept) = (position.unwrap_or(0), RowBuffer::after(cursor.discarded));
+            portal.hold = true;
+            portal.held = true;
+            portal.is_binary = cursor.is_binary;
+            portal.at = position.unwrap_or(0);
+            portal.kept = RowBuffer::after(cursor.discarded);
             portal.converts_xmin = cursor.converts_xmin;
             let held = portal.rows_held.insert(held);
             let filled = columns.and_then(|columns| {

@@ -104,9 +104,13 @@ impl Portal {
     /// Returns the placeholder that replaces the portal during use and after a failure.
     fn placeholder(&self) -> Self {
         let mut portal = Portal::new(self.prepared.clone(), self.params.clone());
-        (portal.broken, portal.held, portal.depth) = (true, self.held, self.depth);
+        portal.broken = true;
+        portal.held = self.held;
+        portal.depth = self.depth;
         // `pg_cursors` still lists how the cursor was declared.
-        (portal.hold, portal.is_binary, portal.scroll) = (self.hold, self.is_binary, self.scroll);
+        portal.hold = self.hold;
+        portal.is_binary = self.is_binary;
+        portal.scroll = self.scroll;
         portal
     }
 
@@ -220,7 +224,8 @@ impl Portals {
     pub(in crate::session) fn end_transaction(&mut self, committed: bool) {
         for portal in self.values_mut() {
             if committed && portal.hold && !portal.is_broken() {
-                (portal.held, portal.depth) = (true, 0);
+                portal.held = true;
+                portal.depth = 0;
             }
         }
         for (_, closed) in self.by_name.extract_if(.., |_, portal| !portal.held) {

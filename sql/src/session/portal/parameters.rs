@@ -157,7 +157,8 @@ async fn versions(
     cx: &mut StatementContext<'_>,
     tables: &[(TableId, u64)],
 ) -> SqlResult<Vec<(TableId, u64)>> {
-    let (mut current, before) = (Vec::new(), cx.open.catalog.looked_up());
+    let mut current = Vec::new();
+    let before = cx.open.catalog.looked_up();
     for &(id, version) in tables {
         if id.0 < FIRST_USER_OID {
             current.push((id, version));

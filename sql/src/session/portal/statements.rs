@@ -58,8 +58,8 @@ impl DroppedTree {
         let mut parsed = first.ok_or_else(|| SqlError::internal("the text has no statement"))??;
         if let Statement::Query(query) = &mut parsed.statement {
             let map = Arc::make_mut(&mut query.source_map);
-            (map.literal_format, map.literal_time) =
-                (self.literal_format.clone(), self.literal_time);
+            map.literal_format = self.literal_format.clone();
+            map.literal_time = self.literal_time;
         }
         Ok(parsed)
     }
@@ -148,7 +148,8 @@ impl Statements {
             return Ok(kept);
         };
         let parsed = Some(dropped.parse(&node.statement(usize::MAX))?);
-        let (held, tree_held) = (kept.held.clone(), self.hold_tree(&dropped.text));
+        let held = kept.held.clone();
+        let tree_held = self.hold_tree(&dropped.text);
         let whole = Arc::new(Prepared { parsed, held, tree_held, ..kept.with_types(&[]) });
         if whole.tree_held.is_some()
             && let Some(entry) = self.lock().current.get_mut(name)
@@ -285,7 +286,8 @@ impl SessionStatements for Statements {
     ) -> BoxFuture<'f, SqlResult<()>> {
         Box::pin(async move {
             self.check_free(&prepare.name)?;
-            let (types, parsed) = (declared_types(cx, prepare).await?, &*prepare.statement);
+            let types = declared_types(cx, prepare).await?;
+            let parsed = &*prepare.statement;
             let Statement::Query(query) = &parsed.statement else {
                 return Err(SqlError::internal("PREPARE without a query"));
             };

@@ -67,7 +67,8 @@ impl Session {
             self.engine.env.clock.timeout(BRIEFLY, released).await;
         }
         let command = syntax::parse(text)?;
-        (self.running.started, self.query.is_block) = (self.engine.now(), false);
+        self.running.started = self.engine.now();
+        self.query.is_block = false;
         self.show_active(text, None);
         self.configure(sink);
         let step = match command {
@@ -127,7 +128,8 @@ impl Session {
 
     async fn identify_system(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         let engine = &self.engine;
-        let (reports, node) = (engine.db.reports(), engine.env.node_id);
+        let reports = engine.db.reports();
+        let node = engine.env.node_id;
         let report = reports.ask(node, SQL_ADDRESS_REPORT, Default::default(), BRIEFLY).await;
         // A node without a SQL listener, as in a simulation, has no such report.
         let cluster = report.ok().and_then(|report| {
@@ -186,7 +188,8 @@ impl Session {
         let mut identifier = Datum::Null;
         match action {
             SnapshotAction::Export => {
-                let (engine, pid) = (&self.engine, self.client.connection_id);
+                let engine = &self.engine;
+                let pid = self.client.connection_id;
                 let (locks, text) =
                     snapshot::export_at(&engine.db, engine.database, pid, start.snapshot()).await?;
                 identifier = Datum::text(text);
@@ -226,13 +229,15 @@ impl Session {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
         }
         let (held, slot) = self.slots.open(&session_context!(self), name).await?;
-        let (plugin, encoding) = (Plugin::named(&slot.plugin)?, self.encoding());
+        let plugin = Plugin::named(&slot.plugin)?;
+        let encoding = self.encoding();
         if plugin != Plugin::PgOutput && !encoding.is_native() {
             release(held).await?;
             let what = format!("{} with client_encoding {}", plugin.name(), encoding.name());
             return Err(SqlError::unsupported(what));
         }
-        let (position, present) = (position_of(&slot), self.settings.present());
+        let position = position_of(&slot);
+        let present = self.settings.present();
         let mut request = Request {
             options: Options::parse(plugin, options)?,
             position: Position { confirmed: position.confirmed.max(from), ..position },

@@ -196,7 +196,8 @@ async fn changes(
     slot: &Slot,
     wanted: Wanted,
 ) -> SqlResult<SetRows> {
-    let (cx, position) = (caller.session, position_of(slot));
+    let cx = caller.session;
+    let position = position_of(slot);
     let options = Options::parse(Plugin::named(&slot.plugin)?, &wanted.options)?;
     if options.is_binary() && !wanted.is_binary {
         let text = format!(
@@ -233,7 +234,8 @@ async fn read(
     wanted: &Wanted,
     memory: &mut Reservation,
 ) -> SqlResult<(Vec<Vec<Datum>>, Lsn)> {
-    let (mut decoder, mut rows) = (Decoder::open(cx.engine, request), Vec::new());
+    let mut decoder = Decoder::open(cx.engine, request);
+    let mut rows = Vec::new();
     loop {
         cx.interrupt.check()?;
         let messages = match decoder.next().await? {

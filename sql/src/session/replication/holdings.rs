@@ -108,8 +108,8 @@ async fn await_writers(cx: &SessionContext<'_>, tables: &[TableId]) -> SqlResult
 /// Makes all further writes to the database commit after `start`. A transaction that has begun
 /// earlier, or on a node with a slower clock, could otherwise commit before it and miss the stream.
 async fn exclude_earlier_commits(cx: &SessionContext<'_>, start: Lsn) -> SqlResult<()> {
-    let (data, until) =
-        (row::prefix_span(&row::database_prefix(cx.engine.database)), start.snapshot());
+    let data = row::prefix_span(&row::database_prefix(cx.engine.database));
+    let until = start.snapshot();
     let from = until.prev().unwrap_or_default();
     let mut feed = cx.engine.db.subscribe_spans(vec![data], from, FeedOptions::default());
     let read = std::pin::pin!(async {
@@ -151,7 +151,8 @@ pub(super) async fn adopt_publications(
     request: &mut Request,
 ) -> SqlResult<Position> {
     let mut owned = held.lock().await;
-    let (mut position, earlier) = (position_of(owned.slot()), owned.slot().publications.clone());
+    let mut position = position_of(owned.slot());
+    let earlier = owned.slot().publications.clone();
     if earlier == request.options.publications() {
         return Ok(position);
     }
@@ -193,7 +194,8 @@ impl SessionSlots {
 
     /// Starts the audit record of a use of the slot `name`.
     pub(super) fn audit(&self, cx: &SessionContext<'_>, name: &str, text: &str) -> SqlResult<Use> {
-        let (user, role) = (cx.identity.connected.name(), cx.identity.name(cx.settings.present()));
+        let user = cx.identity.connected.name();
+        let role = cx.identity.name(cx.settings.present());
         self.log.check_room(user)?;
         let event = self.log.event("replication", cx.connection_id, [user, role, cx.database]);
         let event = event.with("slot", &name[..name.floor_char_boundary(128)]);
@@ -252,7 +254,8 @@ impl SessionSlots {
             // A temporary slot ends with its claim.
             self.temporary().remove(name);
         }
-        let (engine, clock) = (cx.engine, &cx.engine.env.clock);
+        let engine = cx.engine;
+        let clock = &cx.engine.env.clock;
         let until = clock.monotonic() + PATIENCE;
         loop {
             let is_last = !waits && clock.monotonic() >= until;

@@ -120,7 +120,8 @@ impl Sender {
         timeout: Option<Duration>,
         encoding: Encoding,
     ) -> Sender {
-        let (now, sent) = (engine.env.clock.monotonic(), request.position.confirmed);
+        let now = engine.env.clock.monotonic();
+        let sent = request.position.confirmed;
         let mut sender = Sender {
             engine: engine.clone(),
             role,
@@ -166,7 +167,8 @@ impl Sender {
             if let Some(wants_reply) = self.keepalive.take_if(|_| has_room) {
                 self.spoke_at = now;
                 self.update_info();
-                let (lsn, time) = (self.sent.0, self.engine.now());
+                let lsn = self.sent.0;
+                let time = self.engine.now();
                 return Ok(vec![StreamMessage::Keepalive { lsn, time, wants_reply }]);
             }
             match self.wait(has_room, self.check_at.saturating_sub(now)).await {
@@ -207,7 +209,8 @@ impl Sender {
 
     async fn wait(&mut self, has_room: bool, longest: Duration) -> Woken {
         let mut timer = self.engine.env.clock.sleep(longest);
-        let (storing, decoder) = (&mut self.storing, self.decoder.as_mut().filter(|_| has_room));
+        let storing = &mut self.storing;
+        let decoder = self.decoder.as_mut().filter(|_| has_room);
         let authorizing = &mut self.authorizing;
         let mut decoded = pin!(async move {
             match decoder {
@@ -232,7 +235,8 @@ impl Sender {
     }
 
     fn send(&mut self, messages: Vec<sql_replication::Message>) -> Vec<StreamMessage> {
-        let (time, mut out) = (self.engine.now(), Vec::with_capacity(messages.len()));
+        let time = self.engine.now();
+        let mut out = Vec::with_capacity(messages.len());
         for message in messages {
             let lsn = message.wire_lsn().0;
             match convert(message.data, self.encoding) {
@@ -263,11 +267,13 @@ impl Sender {
             return Err(SqlError::new(SqlState::new("08006"), text));
         }
         if self.timeout.is_some_and(|timeout| silence >= timeout / 2) && !self.has_asked_for_reply {
-            (self.keepalive, self.has_asked_for_reply) = (Some(true), true);
+            self.keepalive = Some(true);
+            self.has_asked_for_reply = true;
         } else if now.saturating_sub(self.spoke_at) >= KEEPALIVE_INTERVAL {
             self.keepalive.get_or_insert(false);
         }
-        let (engine, role) = (self.engine.clone(), self.role);
+        let engine = self.engine.clone();
+        let role = self.role;
         let right = async move { check_right(&engine, role, "use replication slots").await };
         self.authorizing.get_or_insert_with(|| Box::pin(right));
         if self.storing.is_some() {
@@ -289,7 +295,8 @@ impl Sender {
     /// Takes a status update, or with `None` another sign of life.
     pub(super) fn hear(&mut self, status: Option<StandbyStatus>) {
         let clock = &self.engine.env.clock;
-        (self.heard_at, self.has_asked_for_reply) = (clock.monotonic(), false);
+        self.heard_at = clock.monotonic();
+        self.has_asked_for_reply = false;
         let Some(status) = status else { return };
         // Some consumers confirm one past a message. A position in the future would skip commits.
         let highest = Lsn(self.sent.max(self.last_data).0 + 1).max(Lsn::boundary_of(clock.now()));
@@ -297,13 +304,17 @@ impl Sender {
         if status.wants_reply {
             self.keepalive.get_or_insert(false);
         }
-        (self.info.write_lsn, self.info.flush_lsn) = (status.write_lsn, status.flush_lsn);
-        (self.info.replay_lsn, self.info.reply_time) = (status.replay_lsn, Some(self.engine.now()));
+        self.info.write_lsn = status.write_lsn;
+        self.info.flush_lsn = status.flush_lsn;
+        self.info.replay_lsn = status.replay_lsn;
+        self.info.reply_time = Some(self.engine.now());
         self.update_info();
     }
 
     fn update_info(&mut self) {
-        let (sent, last_data, info) = (self.sent, self.last_data, &mut self.info);
+        let sent = self.sent;
+        let last_data = self.last_data;
+        let info = &mut self.info;
         let state = if sent < self.began { "catchup" } else { "streaming" };
         state.clone_into(&mut info.state);
         info.sent_lsn = sent.max(last_data).0;

@@ -62,7 +62,8 @@ pub(super) fn parse(text: &str) -> Option<SqlResult<Command>> {
 }
 
 fn create_slot(input: &mut Input<'_>) -> SqlResult<Command> {
-    let (name, is_temporary) = (input.identifier()?, input.keyword("temporary"));
+    let name = input.identifier()?;
+    let is_temporary = input.keyword("temporary");
     if input.keyword("physical") {
         return Err(physical());
     }

@@ -334,7 +334,9 @@ impl SessionAdvisory {
     /// Releases all locks at session end.
     pub fn close(&self) {
         let mut state = self.state();
-        (state.cluster, state.held, state.undo) = (None, BTreeMap::new(), BTreeMap::new());
+        state.cluster = None;
+        state.held = BTreeMap::new();
+        state.undo = BTreeMap::new();
         state.notices.clear();
         state.notices.release_taken();
     }

@@ -299,7 +299,8 @@ impl StatementContext<'_> {
 
     /// Returns a table if the transaction or the node has a lease for it, so that nothing can wait.
     fn table_at_once(&mut self, id: TableId, level: Level) -> Option<Arc<TableDescriptor>> {
-        let (engine, open) = (self.session.engine, &mut *self.open);
+        let engine = self.session.engine;
+        let open = &mut *self.open;
         let version = match open.catalog.known_by_id(id) {
             Some(known) => known.version,
             None => engine.leases.peek(engine.database.place(id))?.version,
@@ -346,7 +347,8 @@ impl StatementContext<'_> {
             self.open.constraints.later.push(queued.clone());
             return Ok(());
         }
-        let (mut checked, mut block) = (CheckedKeys::default(), 0);
+        let mut checked = CheckedKeys::default();
+        let mut block = 0;
         while let Some(rows) = queued.earlier_keys(block)? {
             let keys: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
             self.require_referred(sides, &keys, &mut checked, true).await?;
@@ -379,7 +381,8 @@ impl StatementContext<'_> {
                 self.hold_deferred(&queued)?;
                 self.open.constraints.unconfirmed.push((table.clone(), queued.clone()));
             }
-            let (pool, interrupt) = (&self.memory(), self.session.interrupt);
+            let pool = &self.memory();
+            let interrupt = self.session.interrupt;
             let check = ExclusionCheck { table: &table, index, pool, interrupt };
             let found = Box::pin(check.written(&keys, commits_next, &mut self.open.txn)).await?;
             return found.map_or(Ok(()), |it| Err(check.violation(&it, false, &self.key_format())));
@@ -450,7 +453,8 @@ impl StatementContext<'_> {
         let restriction = match action {
             ReferentialAction::NoAction | ReferentialAction::Restrict => None,
             _ => {
-                let (referring, referred) = (&link.referring.table, &link.referred.table);
+                let referring = &link.referring.table;
+                let referred = &link.referred.table;
                 Box::pin(super::roles::restricted::for_action(self, referring, referred)).await?
             }
         };
@@ -578,7 +582,8 @@ impl StatementContext<'_> {
                     continue;
                 }
                 self.await_removal(&link.referring, &types, key, "limit 1 for key share").await?;
-                let (child, parent) = (&link.referring.table.name, &link.referred.table.name);
+                let child = &link.referring.table.name;
+                let parent = &link.referred.table.name;
                 let text = format!(
                     "update or delete on table \"{parent}\" violates foreign key constraint \"{}\" on table \"{child}\"",
                     link.key.name
@@ -676,7 +681,8 @@ impl StatementContext<'_> {
                     let tests = conditions(&link.referred, &keys);
                     let text =
                         format!("select 1 from {referred} where {}{lock}", tests.join(" or "));
-                    let (types, values) = (types.repeat(tests.len()), listed(&keys));
+                    let types = types.repeat(tests.len());
+                    let values = listed(&keys);
                     if self.count_referred(&text, &types, &values, validates).await? != keys.len() {
                         doubted.extend(&group[number * most..]);
                         break;
@@ -763,7 +769,8 @@ impl StatementContext<'_> {
         keys: &[&Key],
         is_new: bool,
     ) -> SqlResult<()> {
-        let (pool, interrupt) = (&self.memory(), self.session.interrupt);
+        let pool = &self.memory();
+        let interrupt = self.session.interrupt;
         let check = ExclusionCheck { table, index, pool, interrupt };
         let found = check.confirm(keys, &mut self.open.txn).await?;
         found.map_or(Ok(()), |found| Err(check.violation(&found, is_new, &self.key_format())))
@@ -808,7 +815,8 @@ impl StatementContext<'_> {
         if is_loading || !self.open.can_repeat_statement() {
             return Ok(());
         }
-        let (table, equal) = (own(&columns.table), columns.not_distinct(key));
+        let table = own(&columns.table);
+        let equal = columns.not_distinct(key);
         let text = format!("select 1 from {table} where {equal} {clauses}");
         Box::pin(self.look(&text, types, key)).await.map(drop)
     }
@@ -832,7 +840,8 @@ impl StatementContext<'_> {
             return Ok(!self.ask_with(&text, types, key, is_held).await?.is_empty());
         }
         let mut parts = Vec::new();
-        let (mut given, mut values) = (Vec::new(), Vec::new());
+        let mut given = Vec::new();
+        let mut values = Vec::new();
         for (((name, _), ty), value) in columns.all().zip(types).zip(key) {
             if value.is_null() {
                 parts.push(format!("{} is null", quote(name)));
@@ -931,7 +940,8 @@ impl StatementContext<'_> {
 }
 
 fn refused(link: &Link) -> String {
-    let (table, name) = (&link.referring.table.name, &link.key.name);
+    let table = &link.referring.table.name;
+    let name = &link.key.name;
     format!("insert or update on table \"{table}\" violates foreign key constraint \"{name}\"")
 }
 

@@ -271,7 +271,8 @@ impl<'a, Rights: ?Sized> Editor<'a, Rights> {
     }
 
     pub(crate) fn context(&mut self) -> StatementContext<'_> {
-        let (current_role, arguments) = (self.current_role.clone(), self.arguments.clone());
+        let current_role = self.current_role.clone();
+        let arguments = self.arguments.clone();
         let top = StatementContext::new(self.session.whole(), self.open, self.schema_locks);
         StatementContext { current_role, arguments, calls: self.calls, ..top }
     }

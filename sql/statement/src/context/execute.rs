@@ -76,7 +76,8 @@ impl StatementContext<'_> {
     /// Fails with 40001 if the schema leases cannot cover the read timestamp
     /// (SCHEMA-STORE-4).
     pub(super) async fn check_leases(&mut self) -> SqlResult<()> {
-        let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.reads().newest_ts);
+        let catalog = &mut self.open.catalog;
+        let read_ts = self.open.txn.reads().newest_ts;
         match catalog.covers(read_ts) {
             true => Ok(()),
             false => Box::pin(catalog.cover(read_ts)).await,
@@ -147,7 +148,8 @@ impl StatementContext<'_> {
 
     /// Fails with 53400 if the plan may add data above a `size_limit`.
     async fn check_size(&mut self, plan: &Plan) -> SqlResult<()> {
-        let (engine, owners) = (self.session.engine, reached::growing_owners(plan));
+        let engine = self.session.engine;
+        let owners = reached::growing_owners(plan);
         // A referential action may belong to a deletion, and a backfill has been checked as DDL.
         if owners.is_empty() || self.exemption == Exemption::NamedTables {
             return Ok(());
@@ -214,8 +216,10 @@ impl StatementContext<'_> {
         } && self.may_restart_client();
         let may_restart_caller =
             may_restart_client && self.calls.is_nested() && source != SnapshotSource::Omitted;
-        let (session, open) = (&self.session, &mut *self.open);
-        let (engine, pid) = (session.engine, session.connection_id);
+        let session = &self.session;
+        let open = &mut *self.open;
+        let engine = session.engine;
+        let pid = session.connection_id;
         let present = session.settings.present();
         let is_copy = matches!(mode, RunMode::Each(..));
         let is_repeated = matches!(mode, RunMode::Repeat(_));

@@ -90,7 +90,8 @@ async fn analyze(
     options: &ExplainOptions,
     profile: &mut Profile,
 ) -> SqlResult<Option<Serialization>> {
-    let (clock, present) = (&cx.session.engine.env.clock, cx.session.settings.present());
+    let clock = &cx.session.engine.env.clock;
+    let present = cx.session.settings.present();
     let text_format =
         TextFormat::new(&present.time_zone, cx.open.started).with_style(present.style);
     let mut measured =
@@ -155,7 +156,8 @@ fn planner_settings(settings: &Settings) -> SqlResult<Vec<(String, String)>> {
         "seq_page_cost",
         "work_mem",
     ];
-    let (defaults, mut all) = (Settings::new(settings.user(), &[])?, settings.all());
+    let defaults = Settings::new(settings.user(), &[])?;
+    let mut all = settings.all();
     all.retain(|(name, value)| {
         (NAMES.contains(&name.as_str()) || PREFIXES.iter().any(|it| name.starts_with(it)))
             && defaults.get(name).as_ref() != Some(value)

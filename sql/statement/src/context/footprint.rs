@@ -35,7 +35,8 @@ impl Footprint {
     }
 
     fn new(plan: &Plan) -> Footprint {
-        let (written, locked) = (Reached::by(plan, &[]), Locked::by(plan));
+        let written = Reached::by(plan, &[]);
+        let locked = Locked::by(plan);
         let tables = plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID);
         let tables = tables.map(|&(id, version)| {
             let level = match (written.tables.contains(&id), locked.tables.contains(&id)) {

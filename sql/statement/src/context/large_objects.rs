@@ -82,15 +82,16 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
             Datum::Bytea(data)
         }
         Request::Write(number, data) => {
-            let (to, data) = (writable(cx, number, "lowrite()")?, bytes_of(&data)?);
+            let to = writable(cx, number, "lowrite()")?;
+            let data = bytes_of(&data)?;
             let object = lock_large_object(cx, to.oid).await?;
             write(cx, object, to.position, data).await?;
             move_to(cx, number, to.position + data.len() as u64)?;
             Datum::Int4(data.len() as i32)
         }
         Request::Truncate(number, size) => {
-            let (oid, size) =
-                (writable(cx, number, "lo_truncate()")?.oid, checked(size, "truncation")?);
+            let oid = writable(cx, number, "lo_truncate()")?.oid;
+            let size = checked(size, "truncation")?;
             let mut object = lock_large_object(cx, oid).await?;
             preserve(cx, &object, size..MAX_BYTES).await?;
             object.resize(&mut cx.open.txn, size, cx.session.interrupt).await?;
@@ -169,7 +170,8 @@ pub async fn unlink_large_object(
 
 async fn create(cx: &mut StatementContext<'_>, wanted: u32, data: &[u8]) -> SqlResult<u32> {
     cx.check_not_read_only("lo_create()")?;
-    let (env, database) = (&cx.session.engine.env, cx.session.engine.database);
+    let env = &cx.session.engine.env;
+    let database = cx.session.engine.database;
     let oid = loop {
         let Range { start, end } = GENERATED_OIDS;
         let oid = if wanted == 0 { (start + env.rng.below(end - start)) as u32 } else { wanted };
@@ -261,8 +263,11 @@ async fn preserve(
     object: &LargeObject,
     written: Range<u64>,
 ) -> SqlResult<()> {
-    let (oid, size, own) = (object.oid, object.header.size, cx.open.txn.meta().began().raw());
-    let (offset, end) = (written.start.min(size), written.end.min(size));
+    let oid = object.oid;
+    let size = object.header.size;
+    let own = cx.open.txn.meta().began().raw();
+    let offset = written.start.min(size);
+    let end = written.end.min(size);
     {
         let objects = &mut cx.open.call_state.lock().large_objects;
         if !objects.is_reading(oid, own) {
@@ -297,8 +302,8 @@ async fn read(cx: &mut StatementContext<'_>, from: Descriptor, length: u64) -> S
     // The oldest part is applied last, so that it prevails.
     for part in state.large_objects.replaced_since(from).rev() {
         cx.session.interrupt.spend(1)?;
-        let (first, last) =
-            (part.offset.max(start), end.min(part.offset + part.bytes.len() as u64));
+        let first = part.offset.max(start);
+        let last = end.min(part.offset + part.bytes.len() as u64);
         if first < last {
             let within = |origin: u64| (first - origin) as usize..(last - origin) as usize;
             data[within(start)].copy_from_slice(&part.bytes[within(part.offset)]);

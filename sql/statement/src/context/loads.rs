@@ -206,7 +206,8 @@ impl Loader {
     ) -> LoadError {
         cx.open.constraints.loading = None;
         let is_of_row = matches!(error.state.as_str().get(..2), Some("22" | "23"));
-        let (txn, interrupt) = (&mut cx.open.txn, cx.session.interrupt);
+        let txn = &mut cx.open.txn;
+        let interrupt = cx.session.interrupt;
         let first = match self.phase().filter(|_| is_of_row) {
             Some(Phase::Ingesting(writer)) if writer.may_have_duplicate() => {
                 writer.finish(txn, interrupt).await.ok().and_then(Result::err).map(|first| *first)
@@ -344,7 +345,8 @@ async fn copy_entries(
     staging: &Staging,
     ts: Timestamp,
 ) -> SqlResult<()> {
-    let (table, mut source) = (&*staging.table, snapshot(&cx.session.engine.db, ts));
+    let table = &*staging.table;
+    let mut source = snapshot(&cx.session.engine.db, ts);
     staging.check_claimed(&mut source).await?;
     let mut spans = Vec::new();
     for (index, target) in table.indexes.iter().zip(&staging.replaced) {
@@ -352,7 +354,8 @@ async fn copy_entries(
             .extend(table.span_ids(index.id).zip([*target, target.side()]).map(|ids| (index, ids)));
     }
     for (index, ids) in spans {
-        let (txn, interrupt) = (&mut cx.open.txn, cx.session.interrupt);
+        let txn = &mut cx.open.txn;
+        let interrupt = cx.session.interrupt;
         if let Some(row) =
             bulk::copy_staged((table, index), ids, &mut source, txn, interrupt).await?
         {

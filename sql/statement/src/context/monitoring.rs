@@ -124,7 +124,8 @@ pub fn check_may_signal(
 #[txn::boxed]
 pub async fn prepare_eviction(cx: &mut StatementContext<'_>, id: DatabaseId) -> SqlResult<bool> {
     let Some(own) = cx.current_role.bound.clone() else { return Ok(true) };
-    let (table, monitor) = (cx.roles().await?, &cx.session.engine.monitor);
+    let table = cx.roles().await?;
+    let monitor = &cx.session.engine.monitor;
     let found = monitor.gather(Request { sessions: true, ..Request::default() }).await;
     let targets = || found.sessions.iter().filter(|target| target.database_id == id.0);
     for target in targets() {

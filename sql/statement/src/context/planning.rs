@@ -237,7 +237,8 @@ impl StatementContext<'_> {
             plan.statistics = environment.catalog.statistics_used();
             Ok(plan)
         };
-        let (mut attempts, needed) = (0, self.open.catalog.looked_up());
+        let mut attempts = 0;
+        let needed = self.open.catalog.looked_up();
         loop {
             // The binder may have seen descriptors that were only browsed. Each attempt acquires one.
             let (mut bound, absent) = descriptors::bind_plan(self, parameters, &plan).await?;

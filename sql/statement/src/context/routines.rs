@@ -259,7 +259,8 @@ impl StatementRoutines<'_> {
         let latest_setting = self.outer.assignments.latest();
         let values = {
             let lent = BorrowedTxn::new(txn, &mut inner);
-            (calls.pin, calls.snapshot) = (Some(lent.pin), SnapshotSource::Caller);
+            calls.pin = Some(lent.pin);
+            calls.snapshot = SnapshotSource::Caller;
             let mut cx = StatementContext {
                 calls,
                 ..StatementContext::new(*self.session, lent.open, &mut schema_locks)
@@ -352,7 +353,8 @@ impl Routines for StatementRoutines<'_> {
     }
 
     fn transaction_id(&self, began: txn::Timestamp) -> BoxFuture<'_, SqlResult<u64>> {
-        let (session, is_read_only) = (self.session, self.outer.modes.read_only);
+        let session = self.session;
+        let is_read_only = self.outer.modes.read_only;
         let assigned = session.resources.transaction_id.assign(session.engine, began, is_read_only);
         Box::pin(async { Ok(assigned.await) })
     }
@@ -469,13 +471,15 @@ impl StatementContext<'_> {
             let text = format!("function {} does not exist any more", call.function.name);
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
         })?;
-        let (pin, snapshot) = (self.calls.pin, self.calls.snapshot);
+        let pin = self.calls.pin;
+        let snapshot = self.calls.snapshot;
         // The caller's privilege may have been checked before the function became SECURITY DEFINER.
         let definer = self.enter_routine(group, routine).await?.filter(|_| written.is_definer);
         // The function may have become VOLATILE since this statement or cursor was planned.
         if call.function.volatility != Volatility::Volatile || routine.writes && !written.writes {
             self.calls.is_read_only = true;
-            (self.calls.pin, self.calls.snapshot) = (pin, snapshot);
+            self.calls.pin = pin;
+            self.calls.snapshot = snapshot;
         }
         let mut cx = self.as_role(definer.as_ref());
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
@@ -540,7 +544,8 @@ impl StatementContext<'_> {
         }
         self.calls.is_read_only = routine.volatility != Volatility::Volatile;
         if !self.calls.is_read_only {
-            (self.calls.pin, self.calls.snapshot) = (None, SnapshotSource::Transaction);
+            self.calls.pin = None;
+            self.calls.snapshot = SnapshotSource::Transaction;
         }
         match routine.is_definer() {
             true => self.definer(group.rights.of_routine(routine.oid).owner).await.map(Some),
@@ -645,7 +650,8 @@ impl StatementContext<'_> {
     ) -> SqlResult<(Arc<Plan>, Option<Names>)> {
         let query = query_of(statement)?;
         let function = &call.function;
-        let (source, args) = ((query, statement.text.as_str()), (&call.types[..], &call.args[..]));
+        let source = (query, statement.text.as_str());
+        let args = (&call.types[..], &call.args[..]);
         let result = self.result_type(call).await?;
         if !is_row(result) {
             let shape = Shape::As(vec![result.uncollated()]);
@@ -693,7 +699,8 @@ impl StatementContext<'_> {
             (&value, from, to.underlying())
             && values.len() == row.get().fields.len()
         {
-            let (mut fields, row) = (values.to_vec(), row.get());
+            let mut fields = values.to_vec();
+            let row = row.get();
             for (value, field) in fields.iter_mut().zip(row.fields.iter()) {
                 *value = Box::pin(self.cast(value.clone(), value.natural_type(), field.ty)).await?;
             }

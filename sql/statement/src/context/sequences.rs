@@ -545,7 +545,9 @@ impl<'a> StatementSequences<'a> {
         request: Request,
         known: Known,
     ) -> SqlResult<i64> {
-        let (blocks, env, id) = (&self.engine.node_blocks, &self.engine.env, request.sequence());
+        let blocks = &self.engine.node_blocks;
+        let env = &self.engine.env;
+        let id = request.sequence();
         // One call renews the block for all that wait, unless a lock timeout forbids waiting.
         let mut head = match self.lock_timeout {
             None => Some(self.engine.sequence_queues.wait(id.database, id.id).await),

@@ -103,7 +103,8 @@ impl SessionState for SessionView<'_> {
     }
 
     fn monitor(&self, request: MonitorRequest) -> PendingValue<'_> {
-        let (session, bound) = (self.session, self.bound);
+        let session = self.session;
+        let bound = self.bound;
         let catalog = self.outer.past.is_none().then_some(self.outer.catalog);
         Box::pin(MonitorCall { session, catalog, bound, locks: &self.locks }.run(request))
     }
@@ -114,7 +115,8 @@ impl SessionState for SessionView<'_> {
         writes_since: Option<u64>,
         memory: &'a Pool,
     ) -> PendingRows<'a> {
-        let (session, role) = (self.session, self.bound.map(|bound| bound.role));
+        let session = self.session;
+        let role = self.bound.map(|bound| bound.role);
         let writes_since = writes_since.map(Timestamp::from_raw);
         session.slots.call(SlotCaller { session, role, writes_since, memory }, call)
     }

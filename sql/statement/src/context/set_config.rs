@@ -26,7 +26,8 @@ pub(crate) fn using<'w>(
     cx: &'w mut StatementContext<'_>,
     settings: Option<&'w Settings>,
 ) -> StatementContext<'w> {
-    let (settings, arguments) = (settings.unwrap_or(cx.session.settings), cx.arguments.clone());
+    let settings = settings.unwrap_or(cx.session.settings);
+    let arguments = cx.arguments.clone();
     StatementContext { arguments, ..cx.with_settings(settings) }
 }
 

@@ -123,7 +123,8 @@ impl PlanReads for BoundPlan<'_> {
         let own = self.engine.env.regions.own();
         let scanned = scanned_by(self.plan, Selection::By(self.params)).into_iter();
         let tables = scanned.filter_map(|id| self.catalog.known_by_id(id)?.relation());
-        let (mut has_local, mut has_remote) = (false, false);
+        let mut has_local = false;
+        let mut has_remote = false;
         for table in tables.filter(|table| !is_quiet(table)) {
             let is_local = own.as_deref() == Some(regions.home(table.locality().region()));
             has_local |= is_local;
@@ -167,7 +168,8 @@ impl OpenTxn {
     /// nodes it polls before it sends rows (CERTAINTY-3).
     pub(super) fn note_locality(&mut self, engine: &SqlEngine, tables: &[(TableId, u64)]) {
         let Some(regions) = engine.regions() else { return };
-        let (own, catalog) = (engine.env.regions.own(), &self.catalog);
+        let own = engine.env.regions.own();
+        let catalog = &self.catalog;
         let accessed = tables.iter().filter(|(id, _)| !catalog.is_glanced(*id));
         let mut objects = accessed.filter_map(|(id, _)| catalog.known_by_id(*id));
         let are_local = objects.all(|object| match object.relation() {

@@ -42,7 +42,8 @@ pub async fn analyze(
     let target = cx.session.settings.get("default_statistics_target");
     let target = target.and_then(|target| target.parse().ok()).unwrap_or(DEFAULT_TARGET);
     let engine = cx.session.engine;
-    let (memory, interrupt) = (&engine.memory, cx.session.interrupt);
+    let memory = &engine.memory;
+    let interrupt = cx.session.interrupt;
     for (table, columns) in tables_to_analyze(cx, names, &mut warnings).await? {
         let sampler = Sampler { target, columns: &columns, memory, interrupt, compiler: compile };
         let OpenTxn { txn, catalog, .. } = &mut *cx.open;
@@ -70,7 +71,8 @@ pub async fn tables_to_vacuum(
     let role = cx.current_role().await?.bound;
     let roles = if role.is_some() { cx.roles().await? } else { None };
     let database = roles.as_ref().and_then(|roles| roles.roles()).map(|roles| &roles.database);
-    let (mut allowed, mut warnings) = (Vec::new(), Vec::new());
+    let mut allowed = Vec::new();
+    let mut warnings = Vec::new();
     for named in names {
         let mark = cx.open.catalog.mark_locks();
         let table = cx.find_table(&named.name).await?.ok_or_else(|| undefined(&named.name))?;
@@ -109,7 +111,8 @@ async fn tables_to_analyze(
         });
         return Ok(tables.map(|table| (table.clone(), Vec::new())).collect());
     }
-    let (mut unvisited, mut alone) = (Vec::new(), Vec::new());
+    let mut unvisited = Vec::new();
+    let mut alone = Vec::new();
     for Maintained { name, only, columns } in names {
         let mark = cx.open.catalog.mark_locks();
         let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
@@ -256,7 +259,8 @@ pub(super) async fn load(
     if !shown.summaries && shown.summarized.is_empty() && shown.distributions.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let (mut tables, mut with_columns) = (Vec::new(), BTreeSet::new());
+    let mut tables = Vec::new();
+    let mut with_columns = BTreeSet::new();
     for table in
         open.catalog.known().filter_map(Descriptor::relation).filter(|table| has_rows(table))
     {

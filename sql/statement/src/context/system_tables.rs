@@ -78,7 +78,8 @@ pub(super) async fn load<'a>(
     params: &[Datum],
     bound: Option<Arc<Authority>>,
 ) -> SqlResult<(SystemData<'a>, OnceLock<Arc<Snapshot>>)> {
-    let (engine, settings) = (session.engine, session.settings);
+    let engine = session.engine;
+    let settings = session.settings;
     let states = match plan.tables.iter().any(|(id, _)| *id == system::SEQUENCES) {
         true => Box::pin(readable_states(engine, open, bound.as_deref())).await?,
         false => BTreeMap::new(),
@@ -102,8 +103,10 @@ pub(super) async fn load<'a>(
         true => slots::list(&engine.db).await?,
         false => Vec::new(),
     };
-    let (rows, session) = (session.system_rows, open.shown.clone());
-    let (schemas, authority) = (OnceLock::new(), OnceLock::new());
+    let rows = session.system_rows;
+    let session = open.shown.clone();
+    let schemas = OnceLock::new();
+    let authority = OnceLock::new();
     let tables = SystemData {
         settings,
         states,

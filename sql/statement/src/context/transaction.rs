@@ -316,7 +316,8 @@ impl OpenTxn {
 
     /// Restarts the transaction with a higher priority (TRANSACTION-3).
     pub fn restarted(&self, engine: &Arc<SqlEngine>, attempt: u32) -> Box<OpenTxn> {
-        let (modes, time) = (self.modes(), self.started);
+        let modes = self.modes();
+        let time = self.started;
         let mut open = Self::begin_again(engine, self.explicit, modes, time, attempt);
         if self.txn.writes().has_only_read {
             open.txn.set_snapshot(SnapshotRule::Stable);
@@ -348,7 +349,8 @@ impl OpenTxn {
 
     /// Creates the state for nested statements, which borrow the caller's transaction.
     pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
-        let (txn, catalog) = (engine.db.placeholder(), outer.catalog.fork());
+        let txn = engine.db.placeholder();
+        let catalog = outer.catalog.fork();
         let parts = &mut Parts {
             assignments: Some(outer.assignments.clone()),
             call_state: Some(outer.call_state.clone()),
@@ -359,7 +361,8 @@ impl OpenTxn {
         open.active_tables = outer.active_tables.to_vec();
         open.has_locked_table = outer.has_locked_table;
         open.past = outer.past.cloned();
-        (open.below, open.statements) = (outer.depth, 1);
+        open.below = outer.depth;
+        open.statements = 1;
         open.shown = outer.shown.cloned();
         open
     }
@@ -430,7 +433,8 @@ impl OpenTxn {
     pub fn look_back(&mut self, past: HistoricalRead) -> SqlResult<()> {
         self.txn.look_back(past.ts).or_sql()?;
         self.catalog.set_historical();
-        (self.read_only, self.past) = (true, Some(past));
+        self.read_only = true;
+        self.past = Some(past);
         Ok(())
     }
 
@@ -490,7 +494,8 @@ impl OpenTxn {
 
     /// Sets the point from which a READ COMMITTED statement can run again.
     pub(super) fn mark_statement(&mut self) -> SqlResult<()> {
-        let (savepoint, roles) = (self.txn.savepoint().or_sql()?, self.catalog.role_changes());
+        let savepoint = self.txn.savepoint().or_sql()?;
+        let roles = self.catalog.role_changes();
         self.mark = Some((savepoint, self.notes.len(), roles, self.constraints.mark()));
         Ok(())
     }

@@ -84,7 +84,8 @@ impl SessionTransactionId {
             }
         };
         // As in PostgreSQL, the transaction's own ID holds back `xmin` without being listed.
-        let (xmin, own) = (open.first().copied().unwrap_or(xmax), self.get().map(|it| it.get()));
+        let xmin = open.first().copied().unwrap_or(xmax);
+        let own = self.get().map(|it| it.get());
         Ok([xmin, xmax].into_iter().chain(open.into_iter().filter(|id| Some(*id) != own)).collect())
     }
 }

@@ -86,7 +86,8 @@ impl PendingTriggers {
                 };
                 self.now.retain(|known| !is_same(&known.fired));
             }
-            let (fired, number) = (Arc::new(fired), self.queued);
+            let fired = Arc::new(fired);
+            let number = self.queued;
             self.now.push_back(Pending { fired, number, role: self.queue_as });
             self.queued += 1;
         }
@@ -278,7 +279,8 @@ impl StatementContext<'_> {
     /// Calls a trigger's function between statements. With `takes_more`, the call may go on to the
     /// rows that follow in the queue.
     async fn call_trigger(&mut self, firing: &TriggerCall<'_>, takes_more: bool) -> SqlResult<()> {
-        let (around, within) = (self.calls, self.calls.deeper(true)?);
+        let around = self.calls;
+        let within = self.calls.deeper(true)?;
         let _stack = within.reserve(&self.session)?;
         // The function's statements get their own queue (TRIGGERS-1).
         let own = self.open.constraints.fork();
@@ -316,7 +318,8 @@ impl StatementContext<'_> {
         &mut self,
         firing: &TriggerCall<'_>,
     ) -> SqlResult<Option<Descriptor>> {
-        let (catalog, txn) = (&mut self.open.catalog, &mut self.open.txn);
+        let catalog = &mut self.open.catalog;
+        let txn = &mut self.open.txn;
         if catalog.is_changed(firing.table.id) {
             return Ok(None);
         }
@@ -368,8 +371,8 @@ impl StatementContext<'_> {
         let definer = self.enter_routine(group, routine).await?;
         let mut restriction = None;
         if self.session.identity.connected.is_unattended {
-            let (of, owner) =
-                ((firing.table, firing.trigger), group.rights.of_routine(routine.oid).owner);
+            let of = (firing.table, firing.trigger);
+            let owner = group.rights.of_routine(routine.oid).owner;
             restriction =
                 Box::pin(unattended::for_trigger(self, of, owner, definer.is_some())).await?;
         }
@@ -412,7 +415,8 @@ fn stamp(firing: &TriggerCall<'_>, now: i64, zone: Zone) -> SqlResult<Datum> {
         let text = "moddatetime: must be fired before UPDATE, for each row, with one column name";
         return Err(SqlError::new(SqlState::new("39P01"), text));
     };
-    let (table, mut row) = (&firing.table.name, Vec::new());
+    let table = &firing.table.name;
+    let mut row = Vec::new();
     let visible = firing.table.columns.iter().zip(new).filter(|(column, _)| !column.hidden);
     if visible.clone().all(|(column, _)| column.name != *name) {
         let text = format!("\"{table}\" has no attribute \"{name}\"");

@@ -101,7 +101,8 @@ impl<'p> Describer<'p> {
     }
 
     fn inputs(&mut self, node: &'p Node) -> (Vec<Step>, Vec<Names>) {
-        let (mut steps, mut rows) = (Vec::new(), Vec::<Names>::new());
+        let mut steps = Vec::new();
+        let mut rows = Vec::<Names>::new();
         node.inputs(&mut |input, further| {
             let depth = self.exprs.outer.len();
             self.exprs.outer.extend(rows.first().filter(|_| further > 0).cloned());
@@ -146,7 +147,8 @@ impl<'p> Describer<'p> {
                 return self.filtered(step, (&scan.table, &alias), &scan.columns, &scan.filter);
             }
             Node::LockRows(lock) => {
-                let (step, alias) = (Step::new("LockRows"), lock.table.name.as_str());
+                let step = Step::new("LockRows");
+                let alias = lock.table.name.as_str();
                 return self.filtered(step, (&lock.table, alias), &lock.columns, &lock.filter);
             }
             Node::Values(values) => return self.values(values),

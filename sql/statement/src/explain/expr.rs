@@ -117,7 +117,8 @@ impl<'p> ExprPrinter<'p> {
     }
 
     fn span(&mut self, span: &'p IndexSpan, key: &Names) -> Option<String> {
-        let (mut parts, row) = (Vec::new(), &Names::default());
+        let mut parts = Vec::new();
+        let row = &Names::default();
         for (at, values) in span.prefix.iter().enumerate() {
             let test = match values {
                 KeyValues::One(value) => format!("= {}", self.expr(value, row)),
@@ -176,7 +177,8 @@ impl<'p> ExprPrinter<'p> {
             },
             Expr::IsNull(value) => format!("({} IS NULL)", self.expr(value, row)),
             Expr::IsDistinct { sides, .. } => {
-                let (left, right) = (self.expr(&sides.0, row), self.expr(&sides.1, row));
+                let left = self.expr(&sides.0, row);
+                let right = self.expr(&sides.1, row);
                 format!("({left} IS DISTINCT FROM {right})")
             }
             Expr::Case { branches, otherwise, .. } => {
@@ -191,7 +193,8 @@ impl<'p> ExprPrinter<'p> {
                 text + " END"
             }
             Expr::WithOperand(parts) => {
-                let (operand, body) = (self.expr(&parts.0, row), self.expr(&parts.1, row));
+                let operand = self.expr(&parts.0, row);
+                let body = self.expr(&parts.1, row);
                 format!("({body} WHERE OPERAND = {operand})")
             }
             Expr::Operand(_) => "OPERAND".to_owned(),

@@ -20,7 +20,8 @@ pub(super) fn condition<'p>(
             return Some(("Index Cond", combine(parts.map(|(_, text)| text).collect(), word)?));
         }
     };
-    let (key, row) = (names(index.key.get(at)?.0), &Names::default());
+    let key = names(index.key.get(at)?.0);
+    let row = &Names::default();
     let column = key.first()?;
     let text = match test {
         SearchTest::Match(operator, value) => {

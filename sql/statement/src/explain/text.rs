@@ -27,7 +27,8 @@ pub(super) fn lines(root: &Step, summary: &Summary, options: &ExplainOptions) ->
     );
     if let Some(measured) = &summary.serialization {
         let time = options.timing.then(|| format!("time={:.3} ms  ", milliseconds(measured.time)));
-        let (time, size) = (time.unwrap_or_default(), measured.bytes.div_ceil(1_024));
+        let time = time.unwrap_or_default();
+        let size = measured.bytes.div_ceil(1_024);
         lines.push(format!(
             "Serialization: {time}output={size}kB  format={}",
             measured.format_name()
@@ -66,7 +67,8 @@ fn print(step: &Step, mut indent: usize, options: &ExplainOptions, lines: &mut V
             &format!("Reads: ranges={ranges} requests={requests} keys={keys} bytes={bytes}"),
         );
     }
-    let (rows, cached) = (step.actual.reads.processed_rows, step.actual.reads.cached_rows);
+    let rows = step.actual.reads.processed_rows;
+    let cached = step.actual.reads.cached_rows;
     if rows > 0 && options.buffers {
         line(indent, &format!("Pushdown: rows={rows} cached={cached}"));
     }

@@ -140,7 +140,9 @@ impl Hub {
         let now = self.env.clock.now();
         let id = [self.env.rng.next_u64(), self.env.rng.next_u64()];
         let bucket = (id[0] % u64::from(keys::NOTE_BUCKETS)) as u8;
-        let (mut row, mut bytes, mut part) = (Row { pid, messages: Vec::new() }, 0, 0);
+        let mut row = Row { pid, messages: Vec::new() };
+        let mut bytes = 0;
+        let mut part = 0;
         let mut queued = notes.notifications().peekable();
         while let Some((channel, payload)) = queued.next().map(|message| &**message) {
             bytes += channel.len() + payload.len();

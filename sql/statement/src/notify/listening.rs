@@ -58,7 +58,8 @@ fn in_cluster(database: DatabaseId, channel: &str) -> String {
 impl Listening {
     /// Creates an empty subscription set. Channels are per database.
     pub fn new(database: DatabaseId, memory: &Pool) -> Self {
-        let (channels, held) = (BTreeSet::new(), memory.reserve());
+        let channels = BTreeSet::new();
+        let held = memory.reserve();
         Listening { database, subscription: None, channels, planned: None, last_own: None, held }
     }
 
@@ -128,7 +129,8 @@ impl Listening {
     pub fn import(&mut self, channels: Vec<String>, last_own: Option<u64>) {
         let channels = BTreeSet::from_iter(channels);
         self.end(self.planned.as_ref() == Some(&channels));
-        (self.channels, self.last_own) = (channels, last_own.map(Timestamp::from_raw));
+        self.channels = channels;
+        self.last_own = last_own.map(Timestamp::from_raw);
     }
 
     /// Records a commit whose notifications the session itself must await.

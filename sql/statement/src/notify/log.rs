@@ -220,7 +220,8 @@ impl Log {
     pub fn next(&mut self, id: u64) -> Option<Notification> {
         let Listener { role, mut next, .. } = *self.listeners.get(&id)?;
         let queue = self.queues.get(&role)?;
-        let (first, mut found) = (queue.first, None);
+        let first = queue.first;
+        let mut found = None;
         while found.is_none()
             && let Some(entry) = queue.entries.get((next - first) as usize)
         {

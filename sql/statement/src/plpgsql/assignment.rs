@@ -23,7 +23,8 @@ pub(super) fn store_part<'f>(
     value: Datum,
 ) -> BoxFuture<'f, SqlResult<()>> {
     Box::pin(async move {
-        let (variable, interrupt) = (&target.variable, call.cx.session.interrupt);
+        let variable = &target.variable;
+        let interrupt = call.cx.session.interrupt;
         let ty = call.state.variables.types()[variable.slot];
         // An array changes in place, unless a domain must first accept the result.
         if let ([Part::Subscripts(sources), rest @ ..], SqlType::Array(_), Some(element)) =
@@ -158,7 +159,8 @@ async fn with_jsonb_part(
     sources: &[Source],
     value: Datum,
 ) -> SqlResult<Datum> {
-    let (mut path, mut begins_with_index) = (Vec::new(), false);
+    let mut path = Vec::new();
+    let mut begins_with_index = false;
     for source in sources {
         let (key, ty) = call.value(source, None).await?;
         begins_with_index |= path.is_empty() && matches!(ty, SqlType::Int2 | SqlType::Int4);

@@ -28,7 +28,8 @@ impl Interpreter<'_, '_> {
         let Some(volatility) = self.bound(source).and_then(|bound| bound.calls) else {
             return false;
         };
-        let (open, is_read_only) = (&*self.cx.open, self.cx.calls.is_read_only);
+        let open = &*self.cx.open;
+        let is_read_only = self.cx.calls.is_read_only;
         let has_own_rules = self.cx.session.identity.connected.is_unattended()
             || !open.catalog.staged.loads.is_empty()
             || self.cx.calls.pin.is_some() && !is_read_only;
@@ -63,10 +64,12 @@ impl Interpreter<'_, '_> {
         let mut evaluation = Evaluation::default();
         let bound = self.instance.bindings.sites[source.site].bound.as_deref();
         let inputs = &bound.ok_or_else(|| SqlError::internal("a plan without inputs"))?.inputs;
-        let (variables, memory) = (&mut self.state.variables, self.state.held.pool());
+        let variables = &mut self.state.variables;
+        let memory = self.state.held.pool();
         variables.show(inputs);
         let value = async {
-            let (mut settings, mut latest) = (self.settings.clone(), self.latest_change);
+            let mut settings = self.settings.clone();
+            let mut latest = self.latest_change;
             loop {
                 let attempt = with_scalars(
                     self.cx,

@@ -161,7 +161,8 @@ impl Interpreter<'_, '_> {
         rows: &Rows,
         declares: bool,
     ) -> SqlResult<()> {
-        let (slot, variable) = (cursor.variable.slot, cursor.variable.name.clone());
+        let slot = cursor.variable.slot;
+        let variable = cursor.variable.name.clone();
         let value = self.state.variables.get(slot).clone();
         // A recursive call finds the cursor's name in use by its caller's loop.
         let name = self.cursor_name(slot, &variable)?;
@@ -182,7 +183,8 @@ impl Interpreter<'_, '_> {
         let Some(Control::Loop(Items::Cursor(own), _)) = self.state.controls.last() else {
             return Err(SqlError::internal("expected a loop over a cursor"));
         };
-        let (slot, variable) = (own.slot, own.variable.clone());
+        let slot = own.slot;
+        let variable = own.variable.clone();
         let name = self.open_cursor_name(slot, &variable)?;
         let has_row = self.advance(&name, FetchDirection::Relative(1), targets).await? > 0;
         if let Some(Control::Loop(_, was_run)) = self.state.controls.last_mut() {

@@ -75,12 +75,14 @@ impl Interpreter<'_, '_> {
         {
             return false;
         }
-        let (source, variables) = (&sql.source, &mut state.variables);
+        let source = &sql.source;
+        let variables = &mut state.variables;
         let width = self.instance.program.width(source.scope).max(1);
         let bound = self.instance.bindings.candidate(source.site, None, variables.types());
         let Some(bound) = bound.filter(|it| it.is_independent_insert) else { return false };
         let Some(plan) = &bound.plan else { return false };
-        let (at, text) = (state.at, &source.text);
+        let at = state.at;
+        let text = &source.text;
         let queue = self.inserts.get_or_insert_with(|| Inserts {
             at,
             text: text.clone(),
@@ -110,7 +112,9 @@ impl Interpreter<'_, '_> {
         self.mark();
         self.state.at = current;
         let frame = self.cx.open.call_state.push(Location::Statement(text));
-        let (cx, settings, params) = (&mut *self.cx, self.settings.as_deref(), &params[..]);
+        let cx = &mut *self.cx;
+        let settings = self.settings.as_deref();
+        let params = &params[..];
         let run =
             pin_in_place(|| nested::run_allowed(cx, settings, plan, params, Wanted::Each(width)));
         run.await.map(drop).map_err(|error| frame.locate(error))

@@ -47,7 +47,8 @@ impl Interpreter<'_, '_> {
         else {
             return Err(SqlError::internal("expected a loop over rows"));
         };
-        let (outcome, index) = (outcome.clone(), *next);
+        let outcome = outcome.clone();
+        let index = *next;
         let row = match &outcome.rest {
             None => outcome.rows.get(index).cloned(),
             Some(rest) => {

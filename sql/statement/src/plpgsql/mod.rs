@@ -233,7 +233,8 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         let mut trees = cx.memory().reserve();
         trees.grow(body_bytes(text))?;
         check_quotes(cx, text)?;
-        let (variables, returns_nothing) = (vec![(FOUND, false)], Some("returning void"));
+        let variables = vec![(FOUND, false)];
+        let returns_nothing = Some("returning void");
         let interface = Interface { name: NAME, variables, records: Vec::new(), returns_nothing };
         let program = Arc::new(compile(&validate(text, None)?, text, &interface));
         let instance = Instance::new(program, NAME.into(), None);

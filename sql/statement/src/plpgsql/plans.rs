@@ -180,7 +180,8 @@ impl Interpreter<'_, '_> {
             Fragment::Source(source) => (source.site, self.state.variables.types()),
             Fragment::Helper(site, _, types) => (site, types),
         };
-        let (cast, epoch) = (shape.results().first().copied(), self.instance.bindings.epoch);
+        let cast = shape.results().first().copied();
+        let epoch = self.instance.bindings.epoch;
         if let Some(bound) = self.instance.bindings.candidate(site, cast, types)
             && let Some(plan) = bound.plan.clone()
         {
@@ -211,8 +212,8 @@ impl Interpreter<'_, '_> {
         let program = &self.instance.program;
         let (inputs, types, names, is_type) = match fragment {
             Fragment::Source(source) => {
-                let (inputs, names) =
-                    (program.inputs(source), program.names(source.scope, self.conflict));
+                let inputs = program.inputs(source);
+                let names = program.names(source.scope, self.conflict);
                 let types = self.parameter_types(source, &inputs);
                 (inputs, types, Some(names), source.purpose == Purpose::Type)
             }
@@ -280,7 +281,8 @@ impl Interpreter<'_, '_> {
         else {
             return Ok(None);
         };
-        let (settings, memory) = (self.settings.as_deref(), self.state.held.pool());
+        let settings = self.settings.as_deref();
+        let memory = self.state.held.pool();
         let value = with_scalars(self.cx, settings, memory, &self.last_time, |scalars| {
             variables.evaluate((&bound.inputs, plan), scalars)
         })?;
@@ -365,7 +367,8 @@ impl Interpreter<'_, '_> {
         self.state.variables.show(&bound.inputs);
         let params =
             &self.state.variables.parameters()[..self.instance.program.width(source.scope)];
-        let (cx, settings) = (&mut *self.cx, self.settings.as_deref());
+        let cx = &mut *self.cx;
+        let settings = self.settings.as_deref();
         let chosen = match plan.variants.common_tables.is_some() {
             true => set_config::using(cx, settings).plan_for_values(plan, params).await.transpose(),
             false => Some(Ok(plan)),
@@ -423,7 +426,8 @@ impl Interpreter<'_, '_> {
             let shape = cast.map_or(Shape::Plain, Shape::Value);
             Box::pin(self.plan(Fragment::Helper(site, text, types), &shape)).await?;
         }
-        let (settings, memory) = (self.settings.as_deref(), self.state.held.pool());
+        let settings = self.settings.as_deref();
+        let memory = self.state.held.pool();
         if let Some((_, plan)) = self.instance.bindings.ready(site, cast, types) {
             return with_scalars(self.cx, settings, memory, &self.last_time, |scalars| {
                 scalars.value(plan, values)

@@ -129,7 +129,8 @@ pub async fn start_call(
         arguments.ctes.pop();
     }
     arguments.root = one_row(call.args.clone());
-    let (settings, mut rows) = (set_config::current(cx).await?, Collected::default());
+    let settings = set_config::current(cx).await?;
+    let mut rows = Collected::default();
     Box::pin(set_config::using(cx, settings.as_deref()).run(&arguments, params, &mut rows)).await?;
     let call = UserFunctionCall {
         function: call.function.clone(),
@@ -157,10 +158,15 @@ pub async fn resume(cx: &mut StatementContext<'_>, from: &Checkpoint) -> SqlResu
     let held = cx.memory().reserve();
     let mut call = Interpreter::new(cx, instance, held, None, SqlType::Void);
     call.state.variables.restore(from.variables.clone())?;
-    (call.state.variables.collation, call.epochs) = (from.collation, 1);
-    (call.state.at, call.state.controls) = (from.at, from.controls.clone());
-    (call.state.caught, call.resuming) = (from.caught.clone(), from.inner.clone());
-    (call.outputs, call.count, call.function) = (from.outputs.clone(), from.count, from.function);
+    call.state.variables.collation = from.collation;
+    call.epochs = 1;
+    call.state.at = from.at;
+    call.state.controls = from.controls.clone();
+    call.state.caught = from.caught.clone();
+    call.resuming = from.inner.clone();
+    call.outputs = from.outputs.clone();
+    call.count = from.count;
+    call.function = from.function;
     for control in &mut call.state.controls {
         if let state::Control::Loop(Items::Cursor(own), _) = control
             && let Some((name, cursor)) = own.saved.take()
@@ -214,7 +220,8 @@ impl Outputs {
         let mut plan = Plan::of(one_row(
             values.map(|(value, column)| Expr::Const(value, column.ty)).collect(),
         ));
-        (plan.columns, plan.looks_up) = (call.columns.clone(), call.looks_up);
+        plan.columns = call.columns.clone();
+        plan.looks_up = call.looks_up;
         sink.columns(&plan.columns)?;
         Box::pin(cx.run(&plan, &[], sink)).await.map(drop)
     }
@@ -274,7 +281,8 @@ pub(super) async fn step(
     match progress {
         None => call.sql(sql).await?,
         Some(Progress::Suspended(inner)) => {
-            let (commits, chains) = (inner.commits, inner.chains);
+            let commits = inner.commits;
+            let chains = inner.chains;
             return suspend(call, Suspension { commits, chains, inner: Some(inner.into()) }).await;
         }
         Some(Progress::Done(Outputs { called, row })) => {
@@ -292,7 +300,8 @@ async fn enter(
     statement: &Statement,
     sql: &Sql,
 ) -> SqlResult<Option<Progress>> {
-    let (resumed, mut plan) = (call.resuming.take(), None);
+    let resumed = call.resuming.take();
+    let mut plan = None;
     if let (None, Statement::Query(_)) = (&resumed, statement) {
         plan = call.plan(Fragment::Source(&sql.source), &Shape::Plain).await?;
         if plan.as_ref().is_some_and(|plan| plan.variants.common_tables.is_some()) {

@@ -131,8 +131,9 @@ impl Interpreter<'_, '_> {
 
     /// Substitutes arguments for `%` in a message.
     async fn formatted(&mut self, format: &str, args: &[Source]) -> SqlResult<String> {
-        let (mut message, mut args, mut chars) =
-            (String::new(), args.iter(), format.chars().peekable());
+        let mut message = String::new();
+        let mut args = args.iter();
+        let mut chars = format.chars().peekable();
         while let Some(c) = chars.next() {
             if c != '%' {
                 message.push(c);

@@ -58,7 +58,8 @@ impl Interpreter<'_, '_> {
 
     /// Converts a row to the function's result columns.
     async fn returned_row(&mut self, value: Datum, ty: SqlType) -> SqlResult<Datum> {
-        let (is_trigger, columns) = (self.result == SqlType::Trigger, self.columns.clone());
+        let is_trigger = self.result == SqlType::Trigger;
+        let columns = self.columns.clone();
         let columns = columns.unwrap_or_default();
         let Datum::Record(row) = &value else {
             if value.is_null() {

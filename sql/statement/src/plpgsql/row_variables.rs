@@ -67,7 +67,8 @@ impl Versioned {
             return other.iter().map(|id| own.iter().position(|it| it == id)).collect();
         }
         // Attributes have no IDs. Unless one has moved, a new name is that of a renamed one.
-        let (own, fields) = (self.ty.get(), other.ty.get());
+        let own = self.ty.get();
+        let fields = other.ty.get();
         let moves = SqlType::Composite(self.ty).moved_field(SqlType::Composite(other.ty)).is_some();
         let place = |(at, name): (usize, &str)| match moves {
             true => own.fields.iter().position(|field| field.name == name),
@@ -78,7 +79,9 @@ impl Versioned {
 
     /// Returns the row with the fields of another version. Those that it has keep their types.
     fn with_fields_of(&self, other: &Versioned) -> SqlResult<(SqlType, Datum)> {
-        let (places, own, mut new) = (self.places(other), self.ty.get(), other.ty.cloned());
+        let places = self.places(other);
+        let own = self.ty.get();
+        let mut new = other.ty.cloned();
         for (field, place) in new.fields.to_mut().iter_mut().zip(&places) {
             field.ty = place.map_or(field.ty, |at| own.fields[at].ty);
         }

@@ -63,8 +63,10 @@ impl Interpreter<'_, '_> {
             pace(interrupt).await?;
             if direct::may_run(op) {
                 self.follow_changes().await?;
-                let (state, bindings) = (&mut self.state, &mut self.instance.bindings);
-                let (settings, memory) = (self.settings.as_deref(), state.held.pool().clone());
+                let state = &mut self.state;
+                let bindings = &mut self.instance.bindings;
+                let settings = self.settings.as_deref();
+                let memory = state.held.pool().clone();
                 let waits = with_scalars(self.cx, settings, &memory, &self.last_time, |scalars| {
                     Direct { state, bindings, scalars, interrupt }.run(program)
                 })?;
@@ -236,7 +238,8 @@ impl Interpreter<'_, '_> {
         state.variables.push(ty, Datum::text(error.state.as_str()));
         state.variables.push(ty, Datum::text(error.message.as_str()));
         state.controls.push(Control::Handler(state.caught.replace(Box::new(error))));
-        (state.at, state.returned) = (program.labels[start.0], None);
+        state.at = program.labels[start.0];
+        state.returned = None;
         Ok(())
     }
 }

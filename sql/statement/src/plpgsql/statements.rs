@@ -39,7 +39,8 @@ impl Interpreter<'_, '_> {
 
     /// Runs a static statement, with or without INTO.
     pub(super) async fn sql(&mut self, sql: &Sql) -> SqlResult<()> {
-        let (source, into) = (&sql.source, sql.into.as_ref());
+        let source = &sql.source;
+        let into = sql.into.as_ref();
         let kind = match self.instance.bindings.sites[source.site].kind {
             Some(kind) => Some(kind),
             None => match &self.parsed(&source.text)?.statement {
@@ -167,7 +168,9 @@ impl Interpreter<'_, '_> {
             let text = "query string argument of EXECUTE is null";
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
         };
-        let (mut types, mut params, mut tables) = (Vec::new(), Vec::new(), Vec::new());
+        let mut types = Vec::new();
+        let mut params = Vec::new();
+        let mut tables = Vec::new();
         for value in using {
             let (value, ty) = self.value(value, None).await?;
             types.push(ty);

@@ -187,7 +187,8 @@ impl Interpreter<'_, '_> {
             });
             let next = if may_continue && !is_deferred { following() } else { None };
             let Some(next) = next else { break };
-            let (old, new) = (next.old.as_deref(), next.new.as_deref());
+            let old = next.old.as_deref();
+            let new = next.new.as_deref();
             self.begin_trigger(&TriggerCall { old, new, ..*first }, row)?;
         }
         self.flush_inserts().await?;
@@ -202,7 +203,9 @@ impl Interpreter<'_, '_> {
         firing: &TriggerCall<'_>,
         row: Handle<CompositeType>,
     ) -> SqlResult<()> {
-        (self.state.at, self.state.returned, self.count) = (0, None, 0);
+        self.state.at = 0;
+        self.state.returned = None;
+        self.count = 0;
         self.state.variables.truncate(0);
         let program = &self.instance.program;
         for implicit in program.variables[..program.provided].iter().filter(|it| !it.is_table) {

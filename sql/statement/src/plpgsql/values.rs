@@ -73,7 +73,8 @@ pub(super) fn type_as_row(value: &Datum, ty: SqlType) -> SqlResult<SqlType> {
 
 impl Interpreter<'_, '_> {
     pub(super) async fn declare(&mut self, declaration: &Declaration) -> SqlResult<()> {
-        let (variable, mut value) = (&declaration.variable, Datum::Null);
+        let variable = &declaration.variable;
+        let mut value = Datum::Null;
         let mut ty = match &declaration.ty {
             DeclaredType::Named(source) => self.type_of(source).await?,
             DeclaredType::None => SqlType::Text,
@@ -163,7 +164,8 @@ impl Interpreter<'_, '_> {
     /// Returns a source's conversion if it only adds to the target, as its last plan showed.
     fn append_of(&self, target: &Target, source: &Source) -> Option<Option<SqlType>> {
         let bound = self.instance.bindings.sites[source.site].bound.as_deref()?;
-        let (slot, types) = (target.variable.slot, self.state.variables.types());
+        let slot = target.variable.slot;
+        let types = self.state.variables.types();
         let is_own = bound.append.is_some_and(|append| append.slot == slot && append.is_only_use)
             && bound.result.is_some_and(|ty| is_same(ty, types[slot]));
         (is_own && target.path.is_empty() && !target.variable.is_record).then_some(bound.cast)
@@ -172,7 +174,8 @@ impl Interpreter<'_, '_> {
     /// Runs `variable := variable || …` without copying the variable. Returns false, without having
     /// evaluated anything, if that is not possible.
     async fn append(&mut self, target: &Target, source: &Source) -> SqlResult<bool> {
-        let (variable, slot) = (&target.variable, target.variable.slot);
+        let variable = &target.variable;
+        let slot = target.variable.slot;
         let shape = self.append_of(target, source).flatten().map_or(Shape::Plain, Shape::Value);
         let plan = match self.plan(Fragment::Source(source), &shape).await {
             Err(error) if self.may_name_dropped(&error) => None,
@@ -227,7 +230,8 @@ impl Interpreter<'_, '_> {
         }
         let value = match &value {
             Datum::Record(values) if targets.len() > 1 => {
-                let (columns, row) = (fields_of(values, ty), Some(values.to_vec()));
+                let columns = fields_of(values, ty);
+                let row = Some(values.to_vec());
                 return Box::pin(self.put(targets, &columns, row)).await;
             }
             Datum::Null if targets.len() > 1 => {
@@ -360,7 +364,8 @@ impl Interpreter<'_, '_> {
         let shape = ty.map_or(Shape::Plain, Shape::Value);
         let mut outcome = self.run_source(source, shape, Wanted::First(2)).await?;
         let [OutputColumn { ty: found, .. }] = *outcome.columns() else {
-            let (text, count) = (&source.text, outcome.columns().len());
+            let text = &source.text;
+            let count = outcome.columns().len();
             let text = format!("query \"{text}\" returned {count} columns");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         };

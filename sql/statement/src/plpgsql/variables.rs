@@ -294,7 +294,8 @@ impl Variables {
     pub(super) fn append_text(&mut self, variable: &Variable, added: Datum) -> SqlResult<()> {
         check_writable(variable)?;
         let Datum::Text(added) = added else { return self.set(variable, Datum::Null) };
-        let (slot, head_bytes) = (variable.slot, heap_bytes(&self.stack.values[variable.slot]));
+        let slot = variable.slot;
+        let head_bytes = heap_bytes(&self.stack.values[variable.slot]);
         let at = self.stack.tails.iter().position(|(own, _)| *own == slot);
         let bytes = head_bytes + at.map_or(0, |at| self.stack.tails[at].1.len()) + added.len();
         if bytes > MAX_VALUE_LEN {

@@ -120,7 +120,8 @@ impl Functions {
         /// The map's entry for a key, which stays after its instances are gone.
         const KEY_BYTES: usize = 256;
         let Some(key) = instance.definition.as_ref().map(|own| own.key) else { return };
-        let (mut idle, bytes) = (self.idle(), instance.bytes());
+        let mut idle = self.idle();
+        let bytes = instance.bytes();
         if idle.bytes + idle.instances.len() * KEY_BYTES + bytes > MAX_BYTES {
             *idle = Idle::default();
         }

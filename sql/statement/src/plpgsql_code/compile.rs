@@ -37,7 +37,8 @@ pub(crate) struct Interface<'a> {
 
 /// Compiles `block`, which was parsed from `text`.
 pub(crate) fn compile(block: &Block, text: &str, interface: &Interface<'_>) -> Program {
-    let (name, provided) = (interface.name.to_owned(), interface.variables.len());
+    let name = interface.name.to_owned();
+    let provided = interface.variables.len();
     let mut compiler = Compiler {
         program: Program { name, provided, conflict: block.conflict, ..Program::default() },
         scope: None,
@@ -152,7 +153,8 @@ fn joined(parts: &[String]) -> String {
 }
 
 fn named(name: &str, label: Option<&str>) -> Variable {
-    let (name, label) = (name.to_owned(), label.unwrap_or_default().to_owned());
+    let name = name.to_owned();
+    let label = label.unwrap_or_default().to_owned();
     Variable { name, label, ..Variable::default() }
 }
 
@@ -314,7 +316,8 @@ impl Compiler<'_> {
 
     fn declaration(&mut self, declared: &Declared, label: Option<&str>) -> SqlResult<()> {
         let mut variable = named(&declared.name, label);
-        (variable.is_constant, variable.not_null) = (declared.is_constant, declared.not_null);
+        variable.is_constant = declared.is_constant;
+        variable.not_null = declared.not_null;
         let ty = match &declared.kind {
             DeclaredKind::Of(text) => DeclaredType::Named(self.type_named(text)),
             DeclaredKind::RowOf(parts) => DeclaredType::Named(self.row_type(parts)),
@@ -346,7 +349,8 @@ impl Compiler<'_> {
         for _ in variable.cursor.iter().flat_map(|cursor| &cursor.types) {
             self.declare(Variable::default());
         }
-        let (is_array, collation) = (declared.is_array, declared.collation.clone());
+        let is_array = declared.is_array;
+        let collation = declared.collation.clone();
         self.emit(Op::Declare(Box::new(Declaration {
             variable,
             ty,
@@ -399,7 +403,9 @@ impl<'b> Compiler<'b> {
     }
 
     fn block(&mut self, block: &'b Block) {
-        let (outer, place, exit) = (self.scope, self.place, self.exit());
+        let outer = self.scope;
+        let place = self.place;
+        let exit = self.exit();
         let label = block.label.as_deref();
         for declared in &block.declared {
             self.place = (declared.line, "during statement block local variable initialization");
@@ -425,7 +431,8 @@ impl<'b> Compiler<'b> {
             self.scope = own;
         }
         self.enclosing.pop();
-        (self.scope, self.controls) = (outer, exit.controls);
+        self.scope = outer;
+        self.controls = exit.controls;
         self.set(exit.to);
     }
 
@@ -473,12 +480,14 @@ impl<'b> Compiler<'b> {
                 self.each_of_cursor(label.as_deref(), targets, name, rows, steps)?;
             }
             Action::Each(label, targets, rows, steps) => {
-                let (targets, rows) = (self.targets(targets)?, Box::new(self.rows(rows)?));
+                let targets = self.targets(targets)?;
+                let rows = Box::new(self.rows(rows)?);
                 let start = |next| Op::Query(rows, next);
                 self.each(label.as_deref(), start, None, steps, |_, to| Op::NextRow(targets, to));
             }
             Action::Elements(label, targets, (array, slice), steps) => {
-                let (targets, array) = (self.targets(targets)?, self.expression(array));
+                let targets = self.targets(targets)?;
+                let array = self.expression(array);
                 let start = |next| Op::Elements(array, *slice, next);
                 let label = label.as_deref();
                 self.each(label, start, None, steps, |_, to| Op::NextElement(targets, to));
@@ -530,7 +539,8 @@ impl<'b> Compiler<'b> {
                 Op::Perform(self.source(&format!("SELECT {query}"), Purpose::Statement))
             }
             Action::Sql(text, into) => {
-                let (source, keyword) = (self.source(text, Purpose::Statement), keyword_of(text));
+                let source = self.source(text, Purpose::Statement);
+                let keyword = keyword_of(text);
                 let into = self.destination(into.as_ref())?;
                 let mut sql = Box::new(Sql { source, into, arguments: Vec::new() });
                 if keyword == Some("CALL") {
@@ -586,7 +596,8 @@ impl<'b> Compiler<'b> {
         branches: &'b [(Vec<String>, Vec<Step>)],
         otherwise: Option<&'b [Step]>,
     ) {
-        let (outer, end) = (self.scope, self.exit());
+        let outer = self.scope;
+        let end = self.exit();
         if let Some(value) = value {
             let value = self.expression(value);
             self.declare(named(OPERAND, None));
@@ -625,7 +636,8 @@ impl<'b> Compiler<'b> {
 
     /// LOOP, and WHILE.
     fn repeat(&mut self, label: Option<&'b str>, condition: Option<&str>, steps: &'b [Step]) {
-        let (exit, next) = (self.exit(), self.exit());
+        let exit = self.exit();
+        let next = self.exit();
         self.set(next.to);
         if let Some(condition) = condition {
             self.branch(condition, false, exit.to);
@@ -646,7 +658,9 @@ impl<'b> Compiler<'b> {
         steps: &'b [Step],
         advance: impl FnOnce(Option<Variable>, Label) -> Op,
     ) {
-        let (outer, exit, body) = (self.scope, self.exit(), self.label());
+        let outer = self.scope;
+        let exit = self.exit();
+        let body = self.label();
         let variable = variable.map(|variable| self.declare(variable));
         self.controls += 1;
         let next = self.exit();
@@ -658,7 +672,8 @@ impl<'b> Compiler<'b> {
         self.set(next.to);
         self.emit(advance(variable, body));
         self.emit(Op::Leave(exit));
-        (self.scope, self.controls) = (outer, exit.controls);
+        self.scope = outer;
+        self.controls = exit.controls;
         self.set(exit.to);
     }
 
@@ -681,7 +696,8 @@ impl<'b> Compiler<'b> {
             }
             _ => (None, self.targets(targets)?),
         };
-        let (declares, site) = (record.is_some(), self.site());
+        let declares = record.is_some();
+        let site = self.site();
         let start = |next| Op::Cursor(opened, declares, next);
         self.each(label, start, record, steps, |record, body| {
             targets.extend(record.map(|variable| Target { site, variable, path: Vec::new() }));

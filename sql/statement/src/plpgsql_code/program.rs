@@ -229,7 +229,8 @@ pub(crate) fn mentions(text: &str, name: &str) -> bool {
     if !name.bytes().all(is_word) || name.len() >= LONG || text.contains("u&") {
         return true;
     }
-    let (bytes, name) = (text.as_bytes(), name.to_ascii_lowercase());
+    let bytes = text.as_bytes();
+    let name = name.to_ascii_lowercase();
     let is_whole = |(at, _): (usize, &str)| {
         // A digit may end a number before the name.
         let before = bytes[..at].last().is_some_and(|it| is_word(*it) && !it.is_ascii_digit());

@@ -280,7 +280,8 @@ impl Bits {
     }
 
     fn unpack(packed: &[u8]) -> Bits {
-        let (mut bytes, mut len) = (Vec::with_capacity(packed.len()), 0);
+        let mut bytes = Vec::with_capacity(packed.len());
+        let mut len = 0;
         for group in packed.chunks(GROUP + 1) {
             let Some((count, group)) = group.split_last() else { break };
             bytes.extend_from_slice(group);

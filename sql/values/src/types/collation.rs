@@ -150,7 +150,8 @@ impl CollationDef {
                 string_bytes(&self.schema) + string_bytes(&self.name) + 4 * self.locale.len();
             // The folded order contains a second collator.
             let bytes = texts + if self.is_icu { 3 * size_of::<IcuOrder>() } else { 0 };
-            let (order, folded) = (order.map(TextOrder::of), folded.map(TextOrder::of));
+            let order = order.map(TextOrder::of);
+            let folded = folded.map(TextOrder::of);
             Ok((NamedCollation { def: self.clone(), order, folded }, bytes))
         })
     }
@@ -427,7 +428,8 @@ impl SqlType {
 
     /// True if both types sort strings the same way.
     pub fn orders_like(self, other: SqlType) -> bool {
-        let (own, other) = (self.text_order(), other.text_order());
+        let own = self.text_order();
+        let other = other.text_order();
         own.as_deref().map(IcuOrder::text) == other.as_deref().map(IcuOrder::text)
     }
 }

@@ -60,7 +60,8 @@ impl SqlType {
         if !SqlType::Composite(one).is_other_version_of(SqlType::Composite(other)) {
             return None;
         }
-        let (one, other) = (one.get(), other.get());
+        let one = one.get();
+        let other = other.get();
         let place = |name: &str| other.fields.iter().position(|field| field.name == name);
         let mut fields = one.fields.iter().enumerate();
         let moved = fields.find(|(at, field)| place(&field.name).is_some_and(|it| it != *at));
@@ -169,7 +170,8 @@ fn load_fields(
             let text = format!("a row type may have at most {MAX_PARTS} nested fields and labels");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        let (mut list, mut bytes) = (Vec::with_capacity(fields.len()), identity.heap_bytes());
+        let mut list = Vec::with_capacity(fields.len());
+        let mut bytes = identity.heap_bytes();
         for &(name, ty) in fields {
             ty.hold();
             list.push(Field { name: Cow::Owned(name.to_owned()), ty });
@@ -214,7 +216,8 @@ impl CompositeType {
         let mut hasher = DefaultHasher::new();
         fields.hash(&mut hasher);
         let oid = FIRST_ANONYMOUS_OID | hasher.finish() as u32;
-        let (schema, name) = (Cow::Borrowed("pg_catalog"), Cow::Borrowed("record"));
+        let schema = Cow::Borrowed("pg_catalog");
+        let name = Cow::Borrowed("record");
         load_fields(&Identity { oid, array_oid: 0, schema, name }, &fields)
     }
 
@@ -282,7 +285,8 @@ fn parse(ty: &CompositeType, text: &str, input: FieldInput<'_>) -> SqlResult<Dat
             values.push(Datum::Null);
             continue;
         }
-        let (mut word, mut in_quotes) = (String::new(), false);
+        let mut word = String::new();
+        let mut in_quotes = false;
         let end = || malformed(text, "Unexpected end of input.");
         while in_quotes || !matches!(chars.peek(), Some(',' | ')')) {
             match chars.next().ok_or_else(end)? {

@@ -291,7 +291,8 @@ impl SqlType {
 
     /// Returns the user-defined types that this type is or contains, outermost first.
     pub fn user_types(self) -> Vec<UserType> {
-        let (mut found, mut pending) = (Vec::new(), vec![self]);
+        let mut found = Vec::new();
+        let mut pending = vec![self];
         while let Some(ty) = pending.pop() {
             if let SqlType::Array(element) = ty {
                 pending.push(element.scalar());

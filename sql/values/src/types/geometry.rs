@@ -209,8 +209,8 @@ fn id_of(ty: SqlType) -> TypeId {
 }
 
 fn parse(ty: SqlType, text: &str, _: &TextFormat) -> SqlResult<Datum> {
-    let (id, mut reader) =
-        (id_of(ty), Reader { rest: text, numbers: Vec::new(), out_of_range: None });
+    let id = id_of(ty);
+    let mut reader = Reader { rest: text, numbers: Vec::new(), out_of_range: None };
     let is_valid = match id {
         TypeId::Point => reader.point().is_some(),
         TypeId::Box => reader.points().is_some() && reader.numbers.len() == 4,
@@ -238,7 +238,8 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     };
     out.push_str(open);
     for (at, number) in numbers(bytes).enumerate() {
-        let (is_x, is_radius) = (at % 2 == 0, *id == TypeId::Circle && at == 2);
+        let is_x = at % 2 == 0;
+        let is_radius = *id == TypeId::Circle && at == 2;
         out.push_str(if at > 0 { "," } else { "" });
         out.push_str(if is_x && !is_radius { "(" } else { "" });
         Datum::Float8(number).write_text(SqlType::Float8, format, out);

@@ -84,7 +84,8 @@ pub fn null_key() -> SqlError {
 /// after it.
 fn read_string(rest: &mut &str, delimiter: char) -> Option<String> {
     let is_quoted = rest.starts_with('"');
-    let (mut chars, mut string) = (rest[usize::from(is_quoted)..].chars(), String::new());
+    let mut chars = rest[usize::from(is_quoted)..].chars();
+    let mut string = String::new();
     loop {
         *rest = chars.as_str();
         match chars.next() {
@@ -117,7 +118,8 @@ fn read_pair(rest: &mut &str) -> Option<(String, Option<String>)> {
 }
 
 fn parse(text: &str) -> SqlResult<Datum> {
-    let (mut rest, mut pairs) = (text.trim_ascii_start(), Vec::new());
+    let mut rest = text.trim_ascii_start();
+    let mut pairs = Vec::new();
     while !rest.is_empty() {
         pairs.push(read_pair(&mut rest).ok_or_else(|| {
             let message = match (trim(rest).chars().next(), text.len() - rest.len()) {

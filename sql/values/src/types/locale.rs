@@ -97,8 +97,11 @@ impl Definition {
 
 impl Order {
     fn new(locale: String) -> SqlResult<Order> {
-        let (schema, name) = ("pg_catalog".to_owned(), "default".to_owned());
-        let (oid, is_icu, is_deterministic) = (DEFAULT_COLLATION, true, true);
+        let schema = "pg_catalog".to_owned();
+        let name = "default".to_owned();
+        let oid = DEFAULT_COLLATION;
+        let is_icu = true;
+        let is_deterministic = true;
         let collation =
             CollationDef { oid, schema, name, locale, is_icu, is_deterministic }.kept()?;
         let derivation = Some(Derivation::Implicit(collation.handle()));
@@ -165,7 +168,8 @@ impl DatabaseLocale {
     /// lacks any modifier or domain. Returns `None` if the locale does not affect such a type.
     #[inline]
     pub fn reordered(&self, ty: SqlType) -> Option<SqlType> {
-        let (order, element) = (self.0.as_ref()?.order.as_ref()?, ty.element());
+        let order = self.0.as_ref()?.order.as_ref()?;
+        let element = ty.element();
         let at = match element.unwrap_or(ty).form() {
             Form::Text if ty.ignores_case() => 2,
             Form::Text => 0,

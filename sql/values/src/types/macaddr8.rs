@@ -66,7 +66,9 @@ fn widened(bytes: &[u8]) -> Option<[u8; 8]> {
 /// Parses hex digit pairs. Separators are optional but must all be the same.
 fn parse(text: &str) -> SqlResult<[u8; 8]> {
     let invalid = || invalid_syntax("macaddr8", text);
-    let (mut rest, mut bytes, mut between) = (trim(text), Vec::with_capacity(8), None);
+    let mut rest = trim(text);
+    let mut bytes = Vec::with_capacity(8);
+    let mut between = None;
     while !rest.is_empty() {
         let pair = rest.get(..2).filter(|pair| pair.bytes().all(|b| b.is_ascii_hexdigit()));
         let byte = pair.and_then(|pair| u8::from_str_radix(pair, 16).ok()).ok_or_else(invalid)?;

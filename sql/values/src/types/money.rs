@@ -75,7 +75,9 @@ fn parse(text: &str) -> SqlResult<i64> {
     rest = rest.strip_prefix(['-', '(', '+']).unwrap_or(rest);
     rest = &rest[symbol(rest)..];
     // Accumulate as a negative number, so that `i64::MIN` fits.
-    let (mut amount, mut digits, mut is_fraction) = (0i64, 0, false);
+    let mut amount = 0i64;
+    let mut digits = 0;
+    let mut is_fraction = false;
     let more = |amount: i64, digit: u8| {
         amount.checked_mul(10).and_then(|a| a.checked_sub(digit.into())).ok_or_else(out_of_range)
     };

@@ -150,8 +150,8 @@ pub(super) const RANGE_CODEC: Codec = Codec {
             };
             Ok(Bound { value, inclusive: flags & inclusive != 0 })
         };
-        let (lower, upper) =
-            (bound(LOWER_INFINITE, LOWER_INCLUSIVE)?, bound(UPPER_INFINITE, UPPER_INCLUSIVE)?);
+        let lower = bound(LOWER_INFINITE, LOWER_INCLUSIVE)?;
+        let upper = bound(UPPER_INFINITE, UPPER_INCLUSIVE)?;
         if !bytes.is_empty() {
             return Err(invalid("incorrect binary data format"));
         }
@@ -229,7 +229,9 @@ fn parse<'t>(
         if rest.starts_with([',', ')', ']']) {
             return Ok(None);
         }
-        let (mut word, mut in_quotes, mut chars) = (String::new(), false, rest.chars().peekable());
+        let mut word = String::new();
+        let mut in_quotes = false;
+        let mut chars = rest.chars().peekable();
         let mut taken = 0;
         while in_quotes || !matches!(chars.peek(), Some(',' | ')' | ']')) {
             let end = || malformed(whole, "Unexpected end of input.");
@@ -266,7 +268,8 @@ fn parse<'t>(
     let value = |word: Option<String>| {
         word.map(|word| Datum::parse_text(subtype, &word, format)).transpose()
     };
-    let (lower, upper) = (value(lower)?, value(upper)?);
+    let lower = value(lower)?;
+    let upper = value(upper)?;
     let lower = Bound { value: lower, inclusive: lower_inclusive };
     let upper = Bound { value: upper, inclusive: upper_inclusive };
     Ok((Range::new(ty, lower, upper)?, rest))
@@ -373,7 +376,8 @@ impl Range {
             bound.inclusive &= bound.value.is_some();
             bound
         };
-        let (mut lower, mut upper) = (closed(lower), closed(upper));
+        let mut lower = closed(lower);
+        let mut upper = closed(upper);
         if let (Some(a), Some(b)) = (&lower.value, &upper.value) {
             match a.compare(b) {
                 Ordering::Greater => {

@@ -40,7 +40,8 @@ impl Record {
     pub fn named(values: Vec<Datum>, names: Option<Names>) -> Record {
         let bytes = values.iter().fold(0, |sum, value| BYTES_CAP.min(sum + datum_bytes(value)));
         let depth = 1 + values.iter().map(Datum::record_depth).max().unwrap_or(0);
-        let (values, declared) = (values.into(), Box::default());
+        let values = values.into();
+        let declared = Box::default();
         Record { values, names, declared, pattern: None, bytes, depth }
     }
 

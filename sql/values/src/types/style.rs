@@ -71,7 +71,8 @@ impl TextStyle {
     /// Returns a number from which [`TextStyle::of_code`] restores the style on another node.
     pub fn code(self) -> u64 {
         let TextStyle { dates, order, intervals, escape_bytea, float_digits, xml_documents } = self;
-        let (escapes, is_document) = (escape_bytea.into(), xml_documents.into());
+        let escapes = escape_bytea.into();
+        let is_document = xml_documents.into();
         let digits = float_digits.cast_unsigned();
         u64::from_le_bytes([
             dates as u8,

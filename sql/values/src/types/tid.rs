@@ -98,7 +98,8 @@ const CODEC: Codec = Codec {
     parse: |_, text, _| parse(text).ok_or_else(|| invalid_syntax("tid", text)),
     write: |value, ty, format, out| match value {
         Datum::Packed(TypeId::Tid, bytes) if let [a, b, c, d, e, f] = **bytes => {
-            let (block, offset) = (u32::from_be_bytes([a, b, c, d]), u16::from_be_bytes([e, f]));
+            let block = u32::from_be_bytes([a, b, c, d]);
+            let offset = u16::from_be_bytes([e, f]);
             out.push_str(&format!("({block},{offset})"));
         }
         Datum::Packed(TypeId::Tid, bytes) => {
@@ -173,12 +174,14 @@ pub fn of_row(key: &[Datum], version: u32) -> Datum {
     if let [only] = key
         && let Some(number) = integer(only).filter(|number| SHORT_KEYS.contains(number))
     {
-        let (version, offsets) = (u64::from(version), OFFSETS.end - OFFSETS.start);
+        let version = u64::from(version);
+        let offsets = OFFSETS.end - OFFSETS.start;
         let block =
             BLOCKS.start + number.cast_unsigned() * KEY_BLOCKS + version / offsets % KEY_BLOCKS;
         return short(block << 16 | (OFFSETS.start + version % offsets));
     }
-    let (mut bytes, mut part) = (LONG.to_vec(), BytesMut::new());
+    let mut bytes = LONG.to_vec();
+    let mut part = BytesMut::new();
     for value in key {
         part.clear();
         match integer(value) {
@@ -208,7 +211,8 @@ pub fn key_of(tid: &Datum, types: &[SqlType]) -> Option<Vec<Datum>> {
         let key = (number >> 16).checked_sub(BLOCKS.start)? / KEY_BLOCKS;
         return Some(vec![of_integer(*ty, key.cast_signed())?]);
     }
-    let (mut rest, mut key) = (bytes.strip_prefix(&LONG)?, Vec::new());
+    let mut rest = bytes.strip_prefix(&LONG)?;
+    let mut key = Vec::new();
     for ty in types {
         let length = match rest.try_get_u8().ok()? {
             u8::MAX => rest.try_get_u32().ok()? as usize,

@@ -151,7 +151,8 @@ pub struct TsVectorBuilder {
 impl TsVectorBuilder {
     /// Adds a lexeme with any number of positions.
     pub fn add(&mut self, word: &[u8], positions: impl IntoIterator<Item = Position>) {
-        let (start, before) = (self.words.len() as u32, self.occurrences.len());
+        let start = self.words.len() as u32;
+        let before = self.occurrences.len();
         self.words.extend_from_slice(word);
         let end = self.words.len() as u32;
         self.occurrences.extend(positions.into_iter().map(|position| (start, end, position)));
@@ -167,7 +168,8 @@ impl TsVectorBuilder {
         let word = |(start, end, _): &(u32, u32, Position)| &words[*start as usize..*end as usize];
         self.occurrences.sort_unstable_by_key(|one| (word(one), one.2.number(), !one.2.weight()));
         self.occurrences.dedup_by_key(|one| (one.2.number(), word(one)));
-        let (mut bytes, mut entries) = (vec![0u8; 4], Vec::<u8>::with_capacity(2 * words.len()));
+        let mut bytes = vec![0u8; 4];
+        let mut entries = Vec::<u8>::with_capacity(2 * words.len());
         for group in self.occurrences.chunk_by(|a, b| word(a) == word(b)) {
             let word = word(&group[0]);
             check_word(word)?;
@@ -177,7 +179,8 @@ impl TsVectorBuilder {
             let positions = group.iter().map(|one| one.2).filter(|one| one.number() > 0);
             positions.take(positions_max).for_each(|position| entries.put_u16(position.0));
         }
-        let (count, size) = (bytes.len() / 4 - 1, entries.len());
+        let count = bytes.len() / 4 - 1;
+        let size = entries.len();
         if size - 2 * count > MAX_CONTENT {
             let text =
                 format!("string is too long for tsvector ({size} bytes, max {MAX_CONTENT} bytes)");
@@ -206,7 +209,8 @@ pub fn is_space(c: char) -> bool {
 /// Returns `None` for an empty or incomplete word.
 pub(super) fn read_word(rest: &mut &str, delimiters: &str) -> Option<String> {
     let is_quoted = rest.starts_with('\'');
-    let (mut chars, mut word) = (rest[usize::from(is_quoted)..].chars(), String::new());
+    let mut chars = rest[usize::from(is_quoted)..].chars();
+    let mut word = String::new();
     loop {
         *rest = chars.as_str();
         match chars.next() {
@@ -260,7 +264,8 @@ fn parse_position(text: &str) -> Option<Position> {
 fn parse(text: &str) -> SqlResult<Datum> {
     let error =
         |what| SqlError::new(SqlState::SYNTAX_ERROR, format!("{what} in tsvector: \"{text}\""));
-    let (mut rest, mut builder) = (text.trim_start_matches(is_space), TsVectorBuilder::default());
+    let mut rest = text.trim_start_matches(is_space);
+    let mut builder = TsVectorBuilder::default();
     while !rest.is_empty() {
         let word = read_word(&mut rest, "").ok_or_else(|| error("syntax error"))?;
         let mut positions = Vec::new();

@@ -73,7 +73,8 @@ impl UserType {
         match self {
             UserType::Enum(ty) => {
                 let ty = ty.get();
-                let (schema, name) = (ty.schema.clone(), ty.name.clone());
+                let schema = ty.schema.clone();
+                let name = ty.name.clone();
                 Identity { oid: ty.oid, array_oid: ty.array_oid, schema, name }
             }
             UserType::Composite(ty) => ty.get().identity.clone(),
@@ -117,7 +118,8 @@ impl UserType {
 
     /// Returns the type with a new schema and name.
     pub fn renamed(self, schema: &str, name: &str) -> SqlResult<UserType> {
-        let (schema, name) = (schema.to_owned().into(), name.to_owned().into());
+        let schema = schema.to_owned().into();
+        let name = name.to_owned().into();
         Ok(match self {
             UserType::Enum(ty) => UserType::Enum(EnumType { schema, name, ..ty.cloned() }.kept()?),
             UserType::Composite(ty) => {

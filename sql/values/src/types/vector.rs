@@ -112,7 +112,8 @@ pub fn dimensions(value: &Datum) -> usize {
 
 /// Fails unless a vector type allows this number of dimensions.
 pub fn check_dimensions(id: TypeId, count: usize) -> SqlResult<()> {
-    let (name, max) = (id.def().name, dimensions_max(id));
+    let name = id.def().name;
+    let max = dimensions_max(id);
     if count == 0 {
         return Err(invalid(format!("{name} must have at least 1 dimension")));
     }
@@ -125,7 +126,8 @@ pub fn check_dimensions(id: TypeId, count: usize) -> SqlResult<()> {
 
 /// Fails with 22000 if two vectors have different dimensions.
 pub fn check_same_dimensions(a: &Datum, b: &Datum) -> SqlResult<()> {
-    let (left, right) = (dimensions(a), dimensions(b));
+    let left = dimensions(a);
+    let right = dimensions(b);
     if left == right {
         return Ok(());
     }
@@ -221,7 +223,8 @@ pub fn from_entries(dimensions: usize, mut entries: Vec<(u32, f32)>) -> SqlResul
     check_dimensions(TypeId::SparseVec, dimensions)?;
     entries.retain(|(_, element)| *element != 0.0);
     entries.sort_unstable_by_key(|(index, _)| *index);
-    let (mut bytes, mut previous) = (Vec::with_capacity(9 * entries.len() + 5), None);
+    let mut bytes = Vec::with_capacity(9 * entries.len() + 5);
+    let mut previous = None;
     for (index, element) in entries {
         check_finite(TypeId::SparseVec, element)?;
         if index as usize >= dimensions {

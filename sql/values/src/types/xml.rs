@@ -267,7 +267,9 @@ fn check(text: &str, mut is_document: bool) -> Result<(), String> {
     let mut reader = Reader::from_str(body);
     reader.config_mut().check_comments = true;
     let mut entities: Option<Entities> = None;
-    let (mut depth, mut roots, mut has_outer_text) = (0usize, 0usize, false);
+    let mut depth = 0usize;
+    let mut roots = 0usize;
+    let mut has_outer_text = false;
     loop {
         let event = reader.read_event().map_err(|error| format!("{error}."))?;
         let none = Entities::default();
@@ -298,7 +300,8 @@ fn check(text: &str, mut is_document: bool) -> Result<(), String> {
             Event::DocType(doctype) => {
                 let is_first = entities.is_none() && roots == 0;
                 require(is_first, "The document type must precede all elements.")?;
-                (entities, is_document) = (Some(Entities::of(doctype)), true);
+                entities = Some(Entities::of(doctype));
+                is_document = true;
             }
             Event::Eof => break,
         }

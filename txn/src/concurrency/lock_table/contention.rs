@@ -114,7 +114,9 @@ fn entry(
     connection: i32,
     blockers: Vec<i32>,
 ) -> ContendedLock {
-    let (key, strength, granted) = (key.clone(), strength as i32, blockers.is_empty());
+    let key = key.clone();
+    let strength = strength as i32;
+    let granted = blockers.is_empty();
     let lock = LockInfo { key, strength, granted, connection };
     ContendedLock { lock, blockers, paused_for: None }
 }

@@ -80,7 +80,8 @@ pub struct GrantHistory {
 impl GrantHistory {
     /// The history after the loss of a lease that made all grants of a period.
     pub fn after_failover(holder: u64, period: Range<Timestamp>) -> Self {
-        let (start, end) = (period.start.raw(), period.end.raw());
+        let start = period.start.raw();
+        let end = period.end.raw();
         let failed_lease = Some(FailedLease { holder, start, end });
         GrantHistory {
             grants: Vec::new(),
@@ -189,7 +190,8 @@ impl LockTable {
         strength: LockStrength,
         since: Timestamp,
     ) -> bool {
-        let (key_hash, own) = (xxh3_64(key), owner(txn));
+        let key_hash = xxh3_64(key);
+        let own = owner(txn);
         let verdict = |grant: &Grant| match grant.owner == own {
             _ if grant.key_hash != key_hash || grant.is_note => None,
             // A later grant to the same transaction says nothing about the time before it.
@@ -241,7 +243,8 @@ impl LockTable {
     pub fn history(&self, start: &Bytes, end: &Bytes) -> GrantHistory {
         let (tenure, inherited) = self.0.tenures.of(start, end);
         let prefixes = prefix(start)..=prefix(end);
-        let (mut grants, mut is_complete) = (Vec::new(), true);
+        let mut grants = Vec::new();
+        let mut is_complete = true;
         for state in self.shards(start, end) {
             let (all, has_all) = state.grants.during(tenure);
             let mut inside = all.filter(|(prefix, _)| prefixes.contains(*prefix));
@@ -254,7 +257,8 @@ impl LockTable {
             grants.extend(&inherited.grants);
         }
         let complete_from = inherited.complete_from.filter(|_| is_complete);
-        let (failed_lease, lost_until) = (inherited.failed_lease, inherited.lost_until);
+        let failed_lease = inherited.failed_lease;
+        let lost_until = inherited.lost_until;
         GrantHistory { grants, complete_from, failed_lease, lost_until }
     }
 }

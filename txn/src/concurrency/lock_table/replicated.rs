@@ -160,7 +160,8 @@ impl LockTable {
             let before = shown.len();
             for (key, of_key) in state.keys.range(start, end) {
                 let mut push = |strength: LockStrength, granted, connection| {
-                    let (key, strength) = (Bytes::copy_from_slice(key), strength as i32);
+                    let key = Bytes::copy_from_slice(key);
+                    let strength = strength as i32;
                     shown.push(LockInfo { key, strength, granted, connection });
                 };
                 for holder in &of_key.holders {

@@ -118,7 +118,8 @@ impl LockTable {
     /// Adds the locks received with a lease. Replicated locks are loaded and merged later.
     pub fn take_over(&self, locks: &[TxnLocks]) {
         for TxnLocks { txn, last_active, keys } in locks {
-            let (txn, last_active) = (owned(txn), Timestamp::from_raw(*last_active));
+            let txn = owned(txn);
+            let last_active = Timestamp::from_raw(*last_active);
             for LockedKey { key, locks, held_since, .. } in keys {
                 let mut holder = Holder {
                     held_since: held_since.map(Timestamp::from_raw),

@@ -34,10 +34,12 @@ impl TxnHandle {
         if self.deadline.is_some() {
             return Err(TxnError::Ambiguous);
         }
-        let (clock, meta) = (&self.sender.env.clock, &self.state.meta);
+        let clock = &self.sender.env.clock;
+        let meta = &self.state.meta;
         // An imported snapshot precedes the start.
         let start = Timestamp::from_raw(meta.began.min(meta.min_ts).min(meta.read_ts));
-        let (from, to) = (start.prev().unwrap_or_default(), clock.uncertainty_limit(clock.now()));
+        let from = start.prev().unwrap_or_default();
+        let to = clock.uncertainty_limit(clock.now());
         let writes = || self.buffer.iter().map(|(key, _, value)| (key, value));
         let is_witness = |key: &Bytes| self.commit.witness.as_ref() == Some(key);
         let witness = writes().filter(|(key, _)| is_witness(key));
@@ -96,7 +98,8 @@ impl TxnHandle {
         ts: Timestamp,
         deadline: Duration,
     ) -> Result<Response, TxnError> {
-        let (sender, ts) = (&self.sender, ts.raw());
+        let sender = &self.sender;
+        let ts = ts.raw();
         let id = new_id(&sender.env);
         let txn = TxnMeta {
             id,

@@ -146,7 +146,9 @@ impl TxnHandle {
         }
         let unread = (0..reads.len()).filter(|at| pages[*at].is_none());
         let unread: Vec<usize> = unread.take(MAX_ORDINARY_READS).collect();
-        let (mut keys, mut spans, mut most) = (Vec::new(), Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut spans = Vec::new();
+        let mut most = 0;
         for at in unread {
             match reads[at].clone() {
                 PageRead::Key(key) => keys.push((at, key)),
@@ -155,7 +157,8 @@ impl TxnHandle {
                     most = most.max(limit as usize);
                 }
                 PageRead::Span { start, end, reverse: true, limit } => {
-                    let (span, limit) = ((start.clone(), end), limit as usize);
+                    let span = (start.clone(), end);
+                    let limit = limit as usize;
                     let rows =
                         self.read_span(span, Order::Descending, limit, Access::Plain).await?;
                     let last = rows.last_key().filter(|_| rows.len() == limit);
@@ -224,8 +227,11 @@ impl TxnHandle {
         order.sort_by_key(|at| &spans[*at].start);
         let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
         let deadline = self.op_deadline().min(self.sender.deadline_in(TIMEOUT));
-        let (mut sends, mut done, wait) = (Vec::new(), 0, LockWait::default());
-        let (mut found, mut bytes) = (vec![None; spans.len()], 0);
+        let mut sends = Vec::new();
+        let mut done = 0;
+        let wait = LockWait::default();
+        let mut found = vec![None; spans.len()];
+        let mut bytes = 0;
         while done < order.len() && sends.len() < MAX_BATCHES {
             let Ok(range) = self.sender.lookup(&starts[done], deadline).await else { break };
             let count = self.chunk(&starts[done..]).partition_point(|key| range.contains_key(key));
@@ -255,12 +261,15 @@ impl TxnHandle {
                 (kind, _) => request(kind),
             };
             let scans = places.iter().map(scan).collect();
-            let (may_pass, yields) = (self.may_pass(), self.policy.yields());
+            let may_pass = self.may_pass();
+            let yields = self.policy.yields();
             let awaits_until = self.policy.awaits_until.0.raw();
             let batch =
                 BatchRequest { may_pass, awaits_until, yields, ..self.state.fixed_batch(scans) };
             let batch = Arc::new(wait.complete(batch, self.wait_budget(&wait)?));
-            let (sender, range_id, end) = (self.sender.clone(), range.range_id, range.end.clone());
+            let sender = self.sender.clone();
+            let range_id = range.range_id;
+            let end = range.end.clone();
             sends.push(Box::pin(async move {
                 (places, range_id, end, sender.send(range, batch, true, deadline).await)
             }));

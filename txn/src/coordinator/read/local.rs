@@ -193,7 +193,8 @@ impl TxnHandle {
         let replication = self.lock_replication();
         let mut goes_on = replication != Replication::Sync && self.has_its_intents();
         while goes_on && let Some((first, later)) = keys.split_first() {
-            let (number, before) = (self.locks.number(first, lock.strength), found.len());
+            let number = self.locks.number(first, lock.strength);
+            let before = found.len();
             let mode = lock.mode(number, replication);
             // An early response may predate a write of its key, which only the buffer would hide.
             if !self.flushed

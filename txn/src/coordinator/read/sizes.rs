@@ -40,7 +40,8 @@ impl TxnHandle {
             Part(Span { start: span.start.clone(), end: span.end.clone() }, at)
         };
         let wanted = spans.iter().zip(0..).filter(|(span, _)| span.start < span.end);
-        let (mut unseen, mut rest) = (Vec::from_iter(wanted.map(part)), Vec::new());
+        let mut unseen = Vec::from_iter(wanted.map(part));
+        let mut rest = Vec::new();
         while let Some(first) = unseen.iter().map(Part::start).min().cloned() {
             let status = self.sender.routing().status(first).await.map_err(TxnError::from_send)?;
             for (segment, bytes) in status.segments.within(&status.descriptor, status.bytes) {
@@ -64,7 +65,8 @@ impl TxnHandle {
         let mut present = (self.scope.is_some_and(|scope| !scope.includes(&span)))
             .then(|| Box::new(TxnHandle::begin(self.sender.clone(), Default::default())));
         let txn = present.as_deref_mut().unwrap_or(self);
-        let (mut bytes, mut next) = (0, span.start);
+        let mut bytes = 0;
+        let mut next = span.start;
         loop {
             let rows = txn.scan(next, span.end.clone(), BATCH_SIZE).await?;
             bytes += rows.iter().map(|row| (row.key.len() + row.value.len()) as u64).sum::<u64>();

@@ -149,7 +149,8 @@ impl Assembler<'_> {
             self.cache.retire(*id);
             return None;
         }
-        let (old, rows) = (self.cache.columns_of(*id)?, merge.patch_rows());
+        let old = self.cache.columns_of(*id)?;
+        let rows = merge.patch_rows();
         // A base without rows has no columns, and serves every program.
         let keys = match base.keys.len() {
             _ if merge.len == 0 => Vec::new(),

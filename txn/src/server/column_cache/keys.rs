@@ -22,7 +22,8 @@ impl Keys {
     pub(super) fn new<'k>(keys: impl Iterator<Item = &'k [u8]> + Clone) -> Keys {
         let mut template = keys.clone().next().unwrap_or_default();
         let mut differences = vec![0; template.len()];
-        let (mut len, mut longest) = (0, 0);
+        let mut len = 0;
+        let mut longest = 0;
         for key in keys.clone() {
             template = &template[..template.len().min(key.len())];
             for ((difference, first), byte) in differences.iter_mut().zip(template).zip(key) {
@@ -32,7 +33,8 @@ impl Keys {
         }
         let varying: Box<[usize]> =
             (0..template.len()).filter(|at| differences[*at] != 0).collect();
-        let (mut packed, mut ends) = (Vec::with_capacity(len * varying.len()), Vec::new());
+        let mut packed = Vec::with_capacity(len * varying.len());
+        let mut ends = Vec::new();
         for key in keys {
             packed.extend(varying.iter().map(|at| key[*at]));
             if longest > template.len() {
@@ -71,7 +73,9 @@ impl Keys {
 
     /// Returns the row that has a key, or else the row before which the key belongs.
     pub(super) fn search(&self, wanted: &[u8]) -> Result<usize, usize> {
-        let (mut low, mut high, mut key) = (0, self.len, Vec::with_capacity(wanted.len()));
+        let mut low = 0;
+        let mut high = self.len;
+        let mut key = Vec::with_capacity(wanted.len());
         while low < high {
             let middle = low.midpoint(high);
             self.read(middle, &mut key);

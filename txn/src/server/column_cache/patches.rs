@@ -55,7 +55,8 @@ impl Patch {
     /// Copies the key and the value, which may share large buffers.
     pub(in crate::server) fn of_version(key: &[u8], version: &Version) -> Patch {
         let value = version.value.as_deref().map(Bytes::copy_from_slice);
-        let (key, version) = (Bytes::copy_from_slice(key), Version { value, ..*version });
+        let key = Bytes::copy_from_slice(key);
+        let version = Version { value, ..*version };
         Patch { key, version, kind: Kind::Stored, place: Err(0), serial: 0 }
     }
 
@@ -124,7 +125,8 @@ impl Patches {
             return false;
         };
         self.last_serial += 1;
-        (patch.place, patch.serial) = (keys.search(&patch.key), self.last_serial);
+        patch.place = keys.search(&patch.key);
+        patch.serial = self.last_serial;
         self.bytes += patch.bytes();
         Arc::make_mut(&mut self.list).insert(at, patch);
         true
@@ -144,7 +146,8 @@ impl Patches {
     /// Keeps only the newest version and the intent of each key. Returns the timestamp from which
     /// readers see the same rows as before.
     pub(super) fn drop_superseded(&mut self) -> Timestamp {
-        let (mut kept, mut valid_from) = (Vec::<Patch>::new(), Timestamp::ZERO);
+        let mut kept = Vec::<Patch>::new();
+        let mut valid_from = Timestamp::ZERO;
         for patch in self.list.iter() {
             if !patch.is_open() && kept.pop_if(|older| older.has_key_of(patch)).is_some() {
                 valid_from = valid_from.max(patch.version.ts);
@@ -296,7 +299,8 @@ impl Merge<'_> {
 
     /// Returns the keys of the merged rows.
     pub(super) fn keys(&self, base: &Keys) -> Keys {
-        let (mut merged, mut key) = (RowsBuilder::default(), Vec::new());
+        let mut merged = RowsBuilder::default();
+        let mut key = Vec::new();
         for Run { is_patch, rows } in &self.runs {
             for row in rows.clone() {
                 if *is_patch {

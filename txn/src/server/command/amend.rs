@@ -32,7 +32,9 @@ impl Command for Amend {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         admit(evaluation)?;
-        let (txn, eval, key) = (evaluation.txn()?, evaluation.eval, &self.key);
+        let txn = evaluation.txn()?;
+        let eval = evaluation.eval;
+        let key = &self.key;
         let skipped = Response { skipped: true, ..Response::default() };
         let (found, newest) = match evaluation.ahead.find(key) {
             Some(found) => found,
@@ -66,7 +68,8 @@ impl Command for Amend {
         let read =
             evaluation.server.reads.max_since(key, evaluation.read_ts).0.max(evaluation.read_ts);
         let ts = evaluation.write_ts.max(read.next()).max(evaluation.above_closed());
-        (evaluation.write_ts, evaluation.batch_ts) = (ts, ts);
+        evaluation.write_ts = ts;
+        evaluation.batch_ts = ts;
         let version = Version::new(ts, evaluation.written_by(), Some(self.value.clone()));
         let version = Version { changed: newest.changed, ..version };
         mvcc::put_version_over(&mut evaluation.batch, key.clone(), &version, Some(&newest));

@@ -31,18 +31,21 @@ impl Command for Changes {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (start, end) = (&self.span.start, &self.span.end);
+        let start = &self.span.start;
+        let end = &self.span.end;
         if evaluation.answer_bytes >= MAX_ANSWER_BYTES {
             // The batch's earlier spans have filled the response.
             return Ok(Response { resume: start.clone(), ..Response::default() });
         }
         let times = (Timestamp::from_raw(self.from_ts), evaluation.read_ts);
-        let (server, eval) = (evaluation.server, evaluation.eval);
+        let server = evaluation.server;
+        let eval = evaluation.eval;
         let bound = server.newest.bound(eval);
         let candidates = server.recent.candidates(eval, (start, end), times.0);
         let candidates =
             candidates.or_else(|| (bound <= times.0).then(|| Candidates::nothing(end)));
-        let (owners, with_old_values) = (evaluation.owners, self.with_old_values);
+        let owners = evaluation.owners;
+        let with_old_values = self.with_old_values;
         let query = ChangeQuery { snapshot: &eval.snapshot, owners, times, with_old_values };
         let found = find(&server.env, query, (start, end), candidates)?;
         if !found.conflicts.is_empty() {
@@ -90,8 +93,8 @@ pub(in crate::server) fn find(
         && found.is_whole()
         && let Ok(scanned) = query.scan_all((start, reach))
     {
-        let (span, listed) =
-            (Span { start: start.clone(), end: reach.clone() }, found.changes.clone());
+        let span = Span { start: start.clone(), end: reach.clone() };
+        let listed = found.changes.clone();
         observer::report(env, || TxnEvent::ChangesListed { span, listed, scanned });
     }
     Ok(found)

@@ -33,7 +33,8 @@ impl Evaluation<'_> {
         CheckVersion { key, ts }: &CheckVersion,
         written: Option<&Option<Version>>,
     ) -> Result<(), Stop> {
-        let (snapshot, ts) = (&self.eval.snapshot, Timestamp::from_raw(*ts));
+        let snapshot = &self.eval.snapshot;
+        let ts = Timestamp::from_raw(*ts);
         let newest = match written {
             Some(replaced) => replaced.as_ref().map(|version| version.ts),
             // Without a write of the key, the commit could succeed although the version is lost

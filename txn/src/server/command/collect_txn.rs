@@ -15,7 +15,8 @@ impl Command for CollectTxn {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (anchor, id) = (&self.anchor, &self.txn_id);
+        let anchor = &self.anchor;
+        let id = &self.txn_id;
         let Some(found) = record::get(&evaluation.eval.snapshot, anchor, id)? else {
             return Ok(Response::default());
         };

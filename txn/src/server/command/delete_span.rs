@@ -47,7 +47,8 @@ impl Command for DeleteSpan {
 /// Implements [`Evaluation::admit_deletion`].
 async fn admit(span: &Span, evaluation: &mut Evaluation<'_>) -> Result<(), Stop> {
     let txn = evaluation.txn()?;
-    let (start, end) = (&span.start, &span.end);
+    let start = &span.start;
+    let end = &span.end;
     let snapshot = &evaluation.eval.snapshot;
     if start.len().max(end.len()) > MAX_BOUND_BYTES
         || is_full(evaluation)
@@ -101,7 +102,8 @@ impl Evaluation<'_> {
 
     /// Writes a range tombstone at the commit timestamp.
     pub(in crate::server) fn delete_span(&mut self, span: &Span) {
-        let (start, end) = (span.start.clone(), span.end.clone());
+        let start = span.start.clone();
+        let end = span.end.clone();
         let at = Times::new(self.write_ts, self.written_by());
         self.batch.put_span(&RangeTombstone { start, end, at }.entry());
         self.batch_ts = self.batch_ts.max(self.write_ts);

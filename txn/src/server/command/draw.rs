@@ -14,7 +14,8 @@ impl Command for Draw {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (server, eval) = (evaluation.server, evaluation.eval);
+        let server = evaluation.server;
+        let eval = evaluation.eval;
         let drawn = server.serve_draw(self, eval, &[])?.map(Box::new);
         Ok(Response { drawn, ..Response::default() })
     }

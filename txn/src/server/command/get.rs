@@ -70,7 +70,8 @@ impl Command for Get {
             Some((intent, newest)) => reader.get_prefetched(&self.key, intent, newest)?,
             // The write that follows a lock finds this version in the key's record.
             None if mode.is_some() => {
-                let (server, passed) = (evaluation.server, evaluation.predecessors);
+                let server = evaluation.server;
+                let passed = evaluation.predecessors;
                 let newest = server.latched_version(evaluation.eval, &self.key, passed)?;
                 reader.get_over(&self.key, newest)?
             }

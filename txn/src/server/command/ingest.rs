@@ -57,7 +57,8 @@ impl Command for Ingest {
                     false => server.reads.max_of_span(&run.start, &run.end, evaluation.write_ts).0,
                 };
                 let ts = evaluation.write_ts.max(read.next()).max(evaluation.above_closed());
-                (evaluation.write_ts, evaluation.batch_ts) = (ts, ts);
+                evaluation.write_ts = ts;
+                evaluation.batch_ts = ts;
                 put_run(&mut evaluation.batch, run, Times::new(ts, stamp));
             }
             // Every pair is already there (COMMAND-INGEST-3).
@@ -100,7 +101,8 @@ fn admit(stamp: Timestamp, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
 }
 
 fn check_unlocked(run: &Run, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
-    let (span, mode) = ((&run.start, &run.end), Mode::WRITE);
+    let span = (&run.start, &run.end);
+    let mode = Mode::WRITE;
     if let Some(key) = evaluation.refused_in(span, &evaluation.txn()?.id, mode.strength)? {
         return Err(Stop::Conflict(Conflict::Locked(key, mode)));
     }
@@ -127,7 +129,9 @@ impl From<EngineError> for Refusal {
 /// Returns the pairs that remain to be written, and moves the versions that they replace to the
 /// history. Raises the write timestamp to cover the pairs that are already there.
 fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Run>, Refusal> {
-    let (eval, server, source_ts) = (evaluation.eval, evaluation.server, evaluation.read_ts);
+    let eval = evaluation.eval;
+    let server = evaluation.server;
+    let source_ts = evaluation.read_ts;
     let is_new = match server.receipts.enter(eval, ingest)? {
         Novelty::New => true,
         Novelty::Repeated => server.env.mutation(Mutant::RunRepeatOverlooked),

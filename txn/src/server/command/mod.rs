@@ -112,7 +112,8 @@ pub(super) fn plan_commit(commit: &Commit) -> Result<Plan, String> {
     }
     debug_assert!(writes.is_sorted_by(|a, b| a.key < b.key), "a key has one write");
     check_txn(txn)?;
-    let (mut plan, batch) = (Plan::default(), BatchContext { txn: Some(txn), is_last: false });
+    let mut plan = Plan::default();
+    let batch = BatchContext { txn: Some(txn), is_last: false };
     plan.spans.reserve(others);
     deletions.iter().try_for_each(|it| plan.put(&it.span.start, &it.span.end))?;
     writes.iter().try_for_each(|put| put.declare(&mut plan, batch))?;

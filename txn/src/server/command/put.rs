@@ -112,12 +112,16 @@ impl Command for Put {
 impl Evaluation<'_> {
     /// Checks that a key may be written, and raises the write timestamp as far as it must (PUT-1).
     pub(in crate::server) fn admit_write(&mut self, put: &Put) -> Result<Found, Stop> {
-        let (server, eval, txn, key) = (self.server, self.eval, self.txn()?, &put.key);
+        let server = self.server;
+        let eval = self.eval;
+        let txn = self.txn()?;
+        let key = &put.key;
         put.fits_disk(self.shortage)?;
         let strength = write_strength(put.value.is_none(), put.lock);
         let mode = Mode { strength, ..Mode::WRITE };
         // The window of a bulk write may have all that the key's record could tell.
-        let (is_free, is_unread) = (self.ahead.is_free(key), self.ahead.is_unread(key));
+        let is_free = self.ahead.is_free(key);
+        let is_unread = self.ahead.is_unread(key);
         let view = (!is_free || !is_unread)
             .then(|| server.locks.view(key, LeaseEpoch::of(eval), &txn.id, strength, self.place));
         let is_admitted = is_free || view.as_ref().is_some_and(|it| it.admits) && !self.has_spilled;

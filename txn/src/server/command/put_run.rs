@@ -64,7 +64,8 @@ impl Command for PutRun {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (server, txn) = (evaluation.server, evaluation.txn()?);
+        let server = evaluation.server;
+        let txn = evaluation.txn()?;
         evaluation.not_ended(txn)?;
         if evaluation.shortage.is_some() {
             // The individual writes decide which of them fit.
@@ -72,7 +73,8 @@ impl Command for PutRun {
         }
         // The pass cannot yield.
         server.env.tasks.hand_over();
-        let (mut keys, mut locked_since) = (Vec::with_capacity(self.run.count as usize), u64::MAX);
+        let mut keys = Vec::with_capacity(self.run.count as usize);
+        let mut locked_since = u64::MAX;
         self.run.try_for_each(|key, write| {
             let write = RunWrite::decode(write).ok_or_else(malformed)?;
             if write.value.is_some_and(|value| value.len() > MAX_VALUE_BYTES) {
@@ -101,7 +103,8 @@ impl PutRun {
         keys: &[Bytes],
         locked_since: u64,
     ) -> Result<Vec<Stored>, EngineError> {
-        let (server, eval) = (evaluation.server, evaluation.eval);
+        let server = evaluation.server;
+        let eval = evaluation.eval;
         // Garbage collection may have removed a deletion up to its threshold.
         let bound = server.newest.bound(eval).max(eval.gc_threshold);
         // The versions matter only if one could push a write, fail its lock or be a duplicate.
@@ -140,8 +143,10 @@ impl PutRun {
         txn: &TxnMeta,
         mut keys: impl Iterator<Item = (Bytes, Stored)>,
     ) -> Result<RowsBuilder, Stop> {
-        let (server, eval) = (evaluation.server, evaluation.eval);
-        let (start, end) = (&self.run.start, &self.run.end);
+        let server = evaluation.server;
+        let eval = evaluation.eval;
+        let start = &self.run.start;
+        let end = &self.run.end;
         let is_free = server.locks.has_nothing(start, end);
         let tombstones = RangeTombstones::over(&eval.snapshot, start, end)?;
         evaluation.write_ts = evaluation.write_ts.max(evaluation.above_closed());
@@ -198,7 +203,8 @@ impl PutRun {
                 let intent = fresh.encode(write.sequence, write.value);
                 evaluation.batch.put(Space::Lock, key, Bytes::new(), intent);
             }
-            (evaluation.write_ts, evaluation.batch_ts) = (ts, evaluation.batch_ts.max(ts));
+            evaluation.write_ts = ts;
+            evaluation.batch_ts = evaluation.batch_ts.max(ts);
             evaluation.fits()
         })?;
         evaluation.replace_locks(replaced, &txn.id)?;

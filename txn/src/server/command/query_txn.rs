@@ -20,7 +20,8 @@ impl Command for QueryTxn {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (anchor, id) = (&self.anchor, &self.txn_id);
+        let anchor = &self.anchor;
+        let id = &self.txn_id;
         let remnants = &evaluation.server.remnants;
         let is_open = remnants.creation(anchor, id, self.min_ts) == Creation::Allowed;
         let can_settle = match record::get(&evaluation.eval.snapshot, anchor, id)? {

@@ -17,7 +17,8 @@ impl Command for Recover {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (anchor, id) = (&self.anchor, &self.txn_id);
+        let anchor = &self.anchor;
+        let id = &self.txn_id;
         let Some(found) = record::get(&evaluation.eval.snapshot, anchor, id)? else {
             // Finished, and collected.
             return Ok(answer(TxnRecord::default()));

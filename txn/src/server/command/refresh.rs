@@ -65,12 +65,14 @@ impl Command for Refresh {
 impl Refresh {
     /// Returns how the key has changed since `from_ts`.
     fn report(&self, evaluation: &mut Evaluation<'_>) -> Result<KeyChange, Stop> {
-        let (from, until) = (Timestamp::from_raw(self.from_ts), evaluation.read_ts);
+        let from = Timestamp::from_raw(self.from_ts);
+        let until = evaluation.read_ts;
         if self.reports_change {
             let changed = self.find_change(evaluation, from, until)?;
             return Ok(changed.map_or(KeyChange::Unchanged, |_| KeyChange::Written));
         }
-        let (key, snapshot) = (&self.span.start, &evaluation.eval.snapshot);
+        let key = &self.span.start;
+        let snapshot = &evaluation.eval.snapshot;
         // The key has a value, so an intent is no deletion, and the versions below it are complete
         // (MVCC-1). The locking read is already in the timestamp cache.
         let has_intent = evaluation.eval.has_intents && intent::get(snapshot, key)?.is_some();
@@ -83,7 +85,9 @@ impl Refresh {
 
     /// Enforces FENCE-2. A stored lock does not show whether it is a fence.
     fn keep_without_lock(&self, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
-        let (txn, key, locks) = (evaluation.txn()?, &self.span.start, &evaluation.server.locks);
+        let txn = evaluation.txn()?;
+        let key = &self.span.start;
+        let locks = &evaluation.server.locks;
         let rivals = locks.conflicting_holders(key, &txn.id, LockStrength::KeyShare);
         if rivals.iter().any(|rival| !evaluation.owners.finished.contains_key(&rival.txn.id))
             || !evaluation.spilled_conflicts(key, &txn.id, LockStrength::KeyShare)?.is_empty()
@@ -97,7 +101,8 @@ impl Refresh {
 
     /// Takes the lock again, and makes it a fence (FENCE-1).
     fn set_fence(&self, evaluation: &mut Evaluation<'_>, mode: Mode) -> Result<Response, Stop> {
-        let (txn, key) = (evaluation.txn()?, &self.span.start);
+        let txn = evaluation.txn()?;
+        let key = &self.span.start;
         // The lock of an insertion is weaker, and must not begin to block foreign key checks.
         if !evaluation.is_held_since(key, &txn.id, mode.strength, evaluation.read_ts)?
             && mvcc::newest(&evaluation.eval.snapshot, key)?.is_none_or(|it| it.value.is_none())
@@ -117,7 +122,8 @@ impl Refresh {
     /// Takes the lock again (REFRESH-1). The response is `skipped` if the transaction's intent
     /// replaces it.
     fn lock_again(&self, evaluation: &mut Evaluation<'_>, mode: Mode) -> Result<Response, Stop> {
-        let (txn, key) = (evaluation.txn()?, &self.span.start);
+        let txn = evaluation.txn()?;
+        let key = &self.span.start;
         let since = Timestamp::from_raw(self.from_ts);
         evaluation.not_released(txn, mode)?;
         let found = match evaluation.eval.has_intents {
@@ -195,7 +201,8 @@ impl Refresh {
 
     /// Returns true if the range's bound or the key's record shows no version above `from`.
     fn is_unwritten(&self, evaluation: &Evaluation<'_>, from: Timestamp) -> bool {
-        let (server, key) = (evaluation.server, &self.span.start);
+        let server = evaluation.server;
+        let key = &self.span.start;
         let is_older = |stored: Option<Bytes>| stored.is_none_or(|stored| ts_of(&stored) <= from);
         server.newest.bound(evaluation.eval) <= from
             || self.span.end == after(key)[..]
@@ -213,7 +220,8 @@ impl Refresh {
         until: Timestamp,
     ) -> Result<Option<Bytes>, Stop> {
         let txn = evaluation.txn()?;
-        let (start, end) = (&self.span.start, &self.span.end);
+        let start = &self.span.start;
+        let end = &self.span.end;
         let snapshot = &evaluation.eval.snapshot;
         let whose = (&txn.id[..], evaluation.owners);
         let span = (&start[..], &end[..]);

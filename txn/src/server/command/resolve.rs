@@ -46,7 +46,8 @@ impl Command for Resolve {
         }
         // One latch for many keys. It also covers the keys between them, until the run is applied.
         self.keys.chunks(WINDOW_KEYS).try_for_each(|keys| {
-            let (start, end) = (keys[0].clone(), successor(&keys[keys.len() - 1]));
+            let start = keys[0].clone();
+            let end = successor(&keys[keys.len() - 1]);
             plan.span(&Span { start, end }, true)
         })
     }
@@ -93,7 +94,8 @@ impl Evaluation<'_> {
             finished.ignored.clear();
         }
         let mut resolved = keys.len();
-        let (mut ahead, mut changes) = (Window::default(), WriteBatch::default());
+        let mut ahead = Window::default();
+        let mut changes = WriteBatch::default();
         for (at, key) in keys.iter().enumerate() {
             if at % WINDOW_KEYS == 0 {
                 ahead = Window::over(&self.eval.snapshot, keys[at..].iter().take(WINDOW_KEYS))?;

@@ -66,7 +66,8 @@ impl Scan {
         txn: &TxnMeta,
         span: (&Bytes, &Bytes),
     ) -> Result<Outcome, Stop> {
-        let (limit, passed) = (rows_limit(self), evaluation.predecessors);
+        let limit = rows_limit(self);
+        let passed = evaluation.predecessors;
         let mode = Mode::of_read(self.lock, self.mode);
         let look = Mode::of_look(self.lock, self.mode);
         evaluation.may_have_record(txn, mode)?;

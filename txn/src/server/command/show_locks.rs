@@ -15,7 +15,8 @@ impl Command for ShowLocks {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (start, end) = (&self.span.start, &self.span.end);
+        let start = &self.span.start;
+        let end = &self.span.end;
         let table = &evaluation.server.locks;
         let mut locks = table.show(start, end, SHOWN_LOCKS);
         if evaluation.has_spilled {

@@ -78,7 +78,8 @@ impl Grants {
 
     /// Locks the table, and now and then moves expired grants to the timestamp cache.
     fn swept(&self, (clock, reads): (&Clock, &TimestampCache)) -> MutexGuard<'_, Table> {
-        let (mut table, at) = (self.table(), clock.monotonic());
+        let mut table = self.table();
+        let at = clock.monotonic();
         if at < table.next_sweep {
             return table;
         }
@@ -143,7 +144,8 @@ impl Grants {
         if !self.has_spans.load(Ordering::SeqCst) {
             return None;
         }
-        let (mut table, mut found) = (self.swept((clock, reads)), Revocations::new());
+        let mut table = self.swept((clock, reads));
+        let mut found = Revocations::new();
         for (span, grants) in table.spans.iter_mut().take_while(|(span, _)| span.start < *end) {
             let writes =
                 |it: &LatchSpan| it.write && it.start < span.end && !it.is_before(&span.start);

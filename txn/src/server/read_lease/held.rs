@@ -64,7 +64,8 @@ impl HeldLeases {
         spans: impl Iterator<Item = Span>,
         (read_ts, limit): (Timestamp, Timestamp),
     ) -> Option<u64> {
-        let (mut table, mut required) = (self.table(), Some(0));
+        let mut table = self.table();
+        let mut required = Some(0);
         let Table { leases, round, has_new, .. } = &mut *table;
         for span in spans {
             let key = (range, span);
@@ -106,7 +107,8 @@ impl HeldLeases {
         env: &Env,
         mut request: impl FnMut(RangeId, &Span) -> bool,
     ) -> Option<u64> {
-        let (mut table, now) = (self.table(), env.clock.monotonic());
+        let mut table = self.table();
+        let now = env.clock.monotonic();
         let Table { leases, round, highest_dropped, is_renewing, has_new } = &mut *table;
         *has_new = false;
         leases.retain(|(range, span), held| {
@@ -136,7 +138,8 @@ impl HeldLeases {
     /// Stops serving a span, and returns the highest timestamp at which it was read here.
     pub(super) fn revoke(&self, env: &Env, span: &Span) -> Timestamp {
         let mut table = self.table();
-        let (round, mut highest) = (table.round, table.highest_dropped);
+        let round = table.round;
+        let mut highest = table.highest_dropped;
         for (_, held) in table.leases.iter_mut().filter(|((_, leased), _)| leased == span) {
             held.granted = None;
             if !env.mutation(Mutant::LateGrantAccepted) {

@@ -121,7 +121,8 @@ pub(super) async fn check_roots(
         let entry = table.entry_for(publication).filter(|it| it.is_restricted());
         let Some(entry) = entry.filter(|_| table.is_partitioned()) else { continue };
         let what = if entry.filter.is_some() { "a WHERE clause" } else { "a column list" };
-        let (name, table) = (&publication.name, &table.name);
+        let name = &publication.name;
+        let table = &table.name;
         let text =
             format!("cannot set parameter \"{VIA_ROOT}\" to false for publication \"{name}\"");
         return Err(invalid_value(text).detail(format!(

@@ -119,7 +119,8 @@ impl VectorKernel {
         if args.iter().any(|arg| arg.len() == 1 && arg.is_null(0)) {
             return Some(column::nulls(ty, 1));
         }
-        let (a, b) = (args.first()?, args.last()?);
+        let a = args.first()?;
+        let b = args.last()?;
         let rows = &Operands::new(args, mask)?;
         match self {
             VectorKernel::Compare(family, kernel) => compare(family, kernel, a, b, rows),
@@ -194,18 +195,20 @@ fn compare(
         }
         Family::Integer | Family::Local => {
             let read = if family == Family::Local { local_micros } else { column::integers };
-            let (a, b) = (read(a)?, read(b)?);
+            let a = read(a)?;
+            let b = read(b)?;
             rows.test(|i, j| holds(a[i].cmp(&b[j])))
         }
         Family::Float => {
-            let (a, b) = (column::floats(a)?, column::floats(b)?);
+            let a = column::floats(a)?;
+            let b = column::floats(b)?;
             let nan_last = |i: usize, j: usize| a[i].is_nan().cmp(&b[j].is_nan());
             rows.test(|i, j| holds(a[i].partial_cmp(&b[j]).unwrap_or_else(|| nan_last(i, j))))
         }
         Family::Numeric => match (Decimals::of(a)?, Decimals::of(b)?) {
             (Decimals::Scaled(a, scale), Decimals::Scaled(b, other)) => rows.test(|i, j| {
-                let (a, b) =
-                    (Decimal { value: a[i], scale }, Decimal { value: b[j], scale: other });
+                let a = Decimal { value: a[i], scale };
+                let b = Decimal { value: b[j], scale: other };
                 holds(a.compare(b))
             }),
             (a, b) => rows.test(|i, j| holds(a.get(i)?.compare(b.get(j)?))),
@@ -214,11 +217,13 @@ fn compare(
             if accepts[0] == accepts[2]
                 && let Some(wanted) = text::single(b) =>
         {
-            let (a, wanted) = (a.as_string_opt::<i32>()?, text::unpadded(wanted));
+            let a = a.as_string_opt::<i32>()?;
+            let wanted = text::unpadded(wanted);
             rows.test(|i, _| Some(text::is_padded(a.value(i), wanted) == accepts[1]))
         }
         Family::Padded => {
-            let (a, b) = (a.as_string_opt::<i32>()?, b.as_string_opt::<i32>()?);
+            let a = a.as_string_opt::<i32>()?;
+            let b = b.as_string_opt::<i32>()?;
             rows.test(|i, j| holds(text::unpadded(a.value(i)).cmp(text::unpadded(b.value(j)))))
         }
     }
@@ -257,16 +262,19 @@ fn integers(
         Form::Int8 => i64::MIN..=i64::MAX,
         _ => return None,
     };
-    let (a, b) = (column::integers(a)?, column::integers(b)?);
+    let a = column::integers(a)?;
+    let b = column::integers(b)?;
     let values = rows.map::<Int64Type>(|i, j| compute(a[i], b[j]).filter(|v| range.contains(v)))?;
     Some(column::from_integers(ty, values))
 }
 
 /// Declines infinities, NaN and underflow.
 fn floats(kernel: Kernel, a: &ArrayRef, b: &ArrayRef, rows: &Operands) -> Option<ArrayRef> {
-    let (a, b) = (column::floats(a)?, column::floats(b)?);
+    let a = column::floats(a)?;
+    let b = column::floats(b)?;
     let values = rows.map::<Float64Type>(|i, j| {
-        let (a, b) = (a[i], b[j]);
+        let a = a[i];
+        let b = b[j];
         let (value, may_be_zero) = match kernel {
             Kernel::Add => (a + b, true),
             Kernel::Subtract => (a - b, true),
@@ -315,7 +323,8 @@ fn decimals(
     rows: &Operands,
     compute: impl Fn(Decimal, Decimal) -> Option<Decimal>,
 ) -> Option<ArrayRef> {
-    let (a, b) = (Decimals::of(a)?, Decimals::of(b)?);
+    let a = Decimals::of(a)?;
+    let b = Decimals::of(b)?;
     if let (Decimals::Scaled(a, a_scale), Decimals::Scaled(b, b_scale)) = (a, b) {
         let compute = |a: i128, b: i128| {
             compute(Decimal { value: a, scale: a_scale }, Decimal { value: b, scale: b_scale })

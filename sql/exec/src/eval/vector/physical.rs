@@ -51,7 +51,8 @@ fn integers<T>(test: Test, a: &ArrayRef, b: &ArrayRef, len: usize) -> Option<Boo
 where
     T: ArrowPrimitiveType<Native: Ord>,
 {
-    let (a, b) = (a.as_primitive_opt::<T>()?.values(), b.as_primitive_opt::<T>()?.values());
+    let a = a.as_primitive_opt::<T>()?.values();
+    let b = b.as_primitive_opt::<T>()?.values();
     let words = match test {
         Test::Equal => pack(a, b, |a, b| a == b),
         Test::Less => pack(a, b, |a, b| a < b),
@@ -92,14 +93,16 @@ fn bytes<T: ByteArrayType<Offset = i32>>(
     len: usize,
 ) -> BooleanBuffer {
     let [a, b] = [a, b].map(|values| {
-        let (offsets, data) = (values.value_offsets(), values.value_data());
+        let offsets = values.value_offsets();
+        let data = values.value_data();
         let step = usize::from(values.len() != 1);
         move |row: usize| &data[offsets[row * step] as usize..offsets[row * step + 1] as usize]
     });
     match test {
         // Most values differ at one end, which saves the call of `memcmp`.
         Test::Equal => BooleanBuffer::collect_bool(len, |row| {
-            let (a, b) = (a(row), b(row));
+            let a = a(row);
+            let b = b(row);
             (a.first() == b.first()) & (a.last() == b.last()) && a == b
         }),
         Test::Less => BooleanBuffer::collect_bool(len, |row| a(row) < b(row)),

@@ -40,7 +40,8 @@ pub(super) fn like(
     ignores_case: bool,
     rows: &Operands,
 ) -> Option<ArrayRef> {
-    let (texts, pattern) = (args[0].as_string_opt::<i32>()?, single(&args[1])?);
+    let texts = args[0].as_string_opt::<i32>()?;
+    let pattern = single(&args[1])?;
     if pattern.len() > MAX_PATTERN
         || pattern.contains(['_', '\\'])
         || (ignores_case && !pattern.is_ascii())
@@ -49,7 +50,8 @@ pub(super) fn like(
     }
     let pattern = if ignores_case { pattern.to_ascii_lowercase() } else { pattern.to_owned() };
     let mut pieces = pattern.split('%').map(str::as_bytes);
-    let (prefix, suffix) = (pieces.next()?, pieces.next_back());
+    let prefix = pieces.next()?;
+    let suffix = pieces.next_back();
     let middle: Vec<Finder<'_>> = pieces.map(Finder::new).collect();
     let matches = |text: &[u8]| {
         let Some(suffix) = suffix else { return (text == prefix).then_some(()) };
@@ -77,7 +79,8 @@ pub(super) fn substring(args: &[ArrayRef]) -> Option<ArrayRef> {
         [only] => usize::try_from(only).ok(),
         _ => None,
     };
-    let (skipped, count) = (number(&args[1])?.checked_sub(1)?, number(&args[2])?);
+    let skipped = number(&args[1])?.checked_sub(1)?;
+    let count = number(&args[2])?;
     let offset = |text: &str, chars| text.char_indices().nth(chars).map_or(text.len(), |at| at.0);
     map(&args[0], |text| {
         let rest = &text[offset(text, skipped)..];

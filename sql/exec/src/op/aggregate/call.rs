@@ -58,7 +58,8 @@ impl CallState {
             let mut by = vec![(0, SortOptions::default())];
             by.extend((args_end..).zip(call.order.iter().map(options)));
             let sorter = Sorter::new(&types, &by, usize::MAX, pool)?;
-            let (last_arg, counts) = (call.args.len(), Vec::new());
+            let last_arg = call.args.len();
+            let counts = Vec::new();
             Method::Sorted(Box::new(SortedInput { sorter, rest: None, last_arg, counts }))
         } else {
             Method::Hashed(group_states(&call.function, types.get(1).copied())?)
@@ -175,7 +176,8 @@ impl SortedInput {
         group: usize,
         run: &mut Run<'_>,
     ) -> SqlResult<Datum> {
-        let (ctx, mut args) = (&run.ctx.eval, Vec::new());
+        let ctx = &run.ctx.eval;
+        let mut args = Vec::new();
         let scratch = ctx.memory.scratch();
         if let Some(fold) = &call.fold {
             let mut state = State::start(fold, run).await?;
@@ -185,7 +187,8 @@ impl SortedInput {
             }
             return state.value(fold, run).await;
         }
-        let (mut state, mut held) = (constructor(&call.function)?(), ctx.memory.reserve());
+        let mut state = constructor(&call.function)?();
+        let mut held = ctx.memory.reserve();
         state.expect_values(self.counts.get(group).copied().unwrap_or(0));
         while self.read(call, group, &mut args, ctx).await? {
             state.add(ctx, &args)?;

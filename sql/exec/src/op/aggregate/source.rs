@@ -42,7 +42,8 @@ impl<'n> Source<'n> {
         {
             scan.is_unordered = true;
         }
-        let (rows, partials) = (Vec::new(), VecDeque::new());
+        let rows = Vec::new();
+        let partials = VecDeque::new();
         let mut source =
             Source { node: &node.input, input: Some(input), split: None, rows, partials };
         if let Some(scan) = probed_scan(source.node) {

@@ -42,7 +42,8 @@ impl GroupTable {
         pool: &Pool,
     ) -> SqlResult<GroupTable> {
         let mut types = key_types(node);
-        let (index, key_width) = (KeyIndex::new(&types, pool)?, types.len());
+        let index = KeyIndex::new(&types, pool)?;
+        let key_width = types.len();
         types.extend((depth > 0).then_some(SqlType::Int8));
         let calls = node.aggregates.iter().map(|call| CallState::new(call, key_width > 0, pool));
         Ok(GroupTable {
@@ -174,15 +175,17 @@ impl Groups {
         let rest = self.done as u32..self.keys.len() as u32;
         let Some(keys) = self.keys.take_within(rest, FULL_BYTES, pool)? else { return Ok(None) };
         let types: Vec<SqlType> = node.aggregates.iter().map(|call| call.ty).collect();
-        let (start, end) = (self.done, self.done + keys.len());
+        let start = self.done;
+        let end = self.done + keys.len();
         let calls = self.calls.iter().map(CallState::states).zip(types.iter().copied());
         let mut results = results_of(calls, start..end);
         if results.is_some() {
             run.ctx.eval.interrupt.spend(keys.len() as u32)?;
             self.done = end;
         } else {
-            let (mut rows, scratch, mut row) =
-                (BatchBuilder::new(&types, pool), pool.scratch(), Vec::new());
+            let mut rows = BatchBuilder::new(&types, pool);
+            let scratch = pool.scratch();
+            let mut row = Vec::new();
             while self.done < end && !rows.is_full() {
                 run.ctx.eval.interrupt.spend(1)?;
                 row.clear();

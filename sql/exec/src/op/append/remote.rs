@@ -82,7 +82,9 @@ impl Remote {
         if !run.shared.replaced.is_empty() {
             return Ok(());
         }
-        let (mut inputs, mut spans, mut locks) = (Vec::new(), Vec::new(), false);
+        let mut inputs = Vec::new();
+        let mut spans = Vec::new();
+        let mut locks = false;
         for &at in &*left {
             let Some(scan) = node.scan(at).filter(|scan| is_lookup(scan)) else { continue };
             // A condition above the scan may keep it from running, so it reports its own errors.

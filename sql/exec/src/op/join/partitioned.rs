@@ -46,13 +46,15 @@ pub(super) async fn join(
     let mut join = PartitionedJoin { sides, encoder, waiting: Vec::new(), output };
     let new =
         |input: &Node| Partitions::new(&[input.types(), vec![SqlType::Int8]].concat(), 0, pool);
-    let (mut parts, mut numbers) = (new(sides.build), RowNumbers(FIRST_BUILD_ROW));
+    let mut parts = new(sides.build);
+    let mut numbers = RowNumbers(FIRST_BUILD_ROW);
     while let Some(batch) = build.next(sides, run).await? {
         join.distribute(Side::Build, numbers.append_to(batch), &mut parts, run).await?;
     }
     drop(build);
     let built = parts.finish()?;
-    let (mut parts, mut numbers) = (new(sides.probe), RowNumbers::default());
+    let mut parts = new(sides.probe);
+    let mut numbers = RowNumbers::default();
     while let Some(batch) = probe.next_batch(sides.probe, false, run).await? {
         join.distribute(Side::Probe, numbers.append_to(batch), &mut parts, run).await?;
     }
@@ -90,7 +92,8 @@ impl PartitionedJoin<'_> {
         Partition { rows, depth }: Partition,
         run: &mut Run<'_>,
     ) -> SqlResult<Vec<Partition>> {
-        let (mut parts, mut cursor) = (Partitions::new(rows.types(), depth, &run.shared.pool), 0);
+        let mut parts = Partitions::new(rows.types(), depth, &run.shared.pool);
+        let mut cursor = 0;
         while let Some(batch) = rows.next(&mut cursor)? {
             self.distribute(side, batch, &mut parts, run).await?;
         }
@@ -120,13 +123,15 @@ impl PartitionedJoin<'_> {
         may_split: bool,
         run: &mut Run<'_>,
     ) -> SqlResult<bool> {
-        let (sides, ctx) = (self.sides, &run.ctx.eval);
+        let sides = self.sides;
+        let ctx = &run.ctx.eval;
         let mut held = ctx.memory.reserve();
         held.grow(probe.rows.len() / 8)?;
         // Which probe rows have found a match in an earlier chunk.
         let mut found = BooleanBufferBuilder::new(probe.rows.len());
         found.append_n(probe.rows.len(), false);
-        let (mut loaded, mut is_last) = (0, false);
+        let mut loaded = 0;
+        let mut is_last = false;
         while !is_last {
             let mut builder = TableBuilder::new(build.rows.types(), sides, ctx.memory)?;
             while !ctx.memory.should_spill(builder.bytes())
@@ -139,13 +144,15 @@ impl PartitionedJoin<'_> {
                 return Ok(false);
             }
             let mut table = builder.finish(true)?;
-            let (mut cursor, mut start) = (0, 0);
+            let mut cursor = 0;
+            let mut start = 0;
             while let Some(batch) = probe.rows.next(&mut cursor)? {
                 let rows = start..start + batch.len();
                 start = rows.end;
                 let (batch, numbers) = batch.split_last();
                 let mut probe = Probe::new(batch, &mut table, sides, run).await?;
-                (probe.numbers, probe.is_last) = (Some(numbers), is_last);
+                probe.numbers = Some(numbers);
+                probe.is_last = is_last;
                 probe.found = rows.clone().map(|row| found.get_bit(row)).collect();
                 while let Some(batch) = probe.next(&mut table, sides, run).await? {
                     self.output.push(batch, ctx).await?;

@@ -56,7 +56,8 @@ impl Probe {
         run: &mut Run<'_>,
     ) -> SqlResult<Probe> {
         let candidates = table.candidates(&batch, sides, run).await?;
-        let (found, widths) = (vec![false; batch.len()], batch.widths());
+        let found = vec![false; batch.len()];
+        let widths = batch.widths();
         Ok(Probe {
             batch,
             numbers: None,
@@ -146,7 +147,8 @@ impl Probe {
         let Some(mut batch) = self.gather(&pairs, table, sides, run).await? else {
             return Ok(None);
         };
-        let (mut results, mut end) = (Vec::new().into_iter(), pairs.len());
+        let mut results = Vec::new().into_iter();
+        let mut end = pairs.len();
         if let Some(condition) = sides.condition
             && let Some(real) = batch.clone().retain(|at| pairs.build[at] != NONE)?
         {
@@ -215,7 +217,8 @@ impl Probe {
         };
         let mut quota = 1;
         while !waiting.is_empty() {
-            let (mut pairs, mut tried) = (Pairs::default(), Vec::new());
+            let mut pairs = Pairs::default();
+            let mut tried = Vec::new();
             while !pairs.is_full()
                 && let Some(row) = waiting.pop_front()
             {

@@ -52,7 +52,8 @@ impl<'n> Sides<'n> {
             JoinKind::Semi => (false, Alone::Matched, Alone::Never),
             JoinKind::Anti => (false, Alone::Unmatched, Alone::Never),
         };
-        let (left, right) = ((&*node.left, left), (&*node.right, right));
+        let left = (&*node.left, left);
+        let right = (&*node.right, right);
         let ((build, build_alone), (probe, probe_alone), left) = match node.method {
             JoinMethod::BuildLeft => (left, right, Side::Build),
             _ => (right, left, Side::Probe),
@@ -75,7 +76,8 @@ impl<'n> Sides<'n> {
 
     /// Returns the slots of one input that the join needs, if its consumer reads those of `read`.
     pub(super) fn input_slots(&self, side: Side, read: &[usize]) -> Vec<usize> {
-        let (width, is_left) = (self.node.left.types().len(), side == self.left);
+        let width = self.node.left.types().len();
+        let is_left = side == self.left;
         let joined = read.iter().copied().chain(self.condition.into_iter().flat_map(Expr::slots));
         let own = joined.filter_map(|at| match is_left {
             true => (at < width).then_some(at),
@@ -107,7 +109,8 @@ impl<'n> Sides<'n> {
         pace(batch.len(), &run.ctx.eval).await?;
         let pairs = self.node.equal.iter();
         let exprs: Vec<&Expr> = pairs.map(|(a, b)| if side == self.left { a } else { b }).collect();
-        let (mut parts, scratch) = (Parts::new(), run.shared.pool.scratch());
+        let mut parts = Parts::new();
+        let scratch = run.shared.pool.scratch();
         let mut mapped = Vec::with_capacity(batch.len());
         while let Some(part) = parts.next(batch, mapped.len(), exprs.iter().copied(), run).await? {
             mapped.extend(map(&part.values)?);

@@ -38,7 +38,8 @@ impl SpooledLoop {
             spool.push(batch)?;
         }
         spool.flush()?;
-        let (mut matched, mut held) = (Vec::new(), run.shared.pool.reserve());
+        let mut matched = Vec::new();
+        let mut held = run.shared.pool.reserve();
         if sides.build_alone != Alone::Never {
             held.grow(spool.len())?;
             matched.resize(spool.blocks(), Vec::new());

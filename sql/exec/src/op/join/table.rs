@@ -23,7 +23,8 @@ pub(super) struct TableBuilder {
 
 impl TableBuilder {
     pub(super) fn new(types: &[SqlType], sides: &Sides<'_>, pool: &Pool) -> SqlResult<Self> {
-        let (rows, index) = (RowBuffer::new(types, pool), sides.new_index(pool)?);
+        let rows = RowBuffer::new(types, pool);
+        let index = sides.new_index(pool)?;
         Ok(TableBuilder { rows, index, keys: Vec::new(), held: pool.reserve() })
     }
 
@@ -33,7 +34,8 @@ impl TableBuilder {
         sides: &Sides<'_>,
         run: &mut Run<'_>,
     ) -> SqlResult<()> {
-        let (ctx, index) = (&run.ctx.eval, &mut self.index);
+        let ctx = &run.ctx.eval;
+        let index = &mut self.index;
         let number = |keys: &Batch| {
             let mut numbers = index.number(&index.encode(keys, ctx)?, usize::MAX)?;
             for nulls in keys.columns().iter().filter_map(|column| column.nulls()) {
@@ -57,7 +59,8 @@ impl TableBuilder {
 
     /// Links the rows. With `is_numbered`, their last column holds row numbers.
     pub(super) fn finish(mut self, is_numbered: bool) -> SqlResult<Table> {
-        let (mut heads, mut next) = (vec![NONE; self.index.len()], self.keys);
+        let mut heads = vec![NONE; self.index.len()];
+        let mut next = self.keys;
         for (row, link) in next.iter_mut().enumerate().rev() {
             if let Some(head) = heads.get_mut(*link as usize) {
                 *link = std::mem::replace(head, row as u32);
@@ -105,7 +108,9 @@ impl Table {
         sides: &Sides<'_>,
         run: &mut Run<'_>,
     ) -> SqlResult<Vec<u32>> {
-        let (ctx, index, heads) = (&run.ctx.eval, &mut self.index, &self.heads);
+        let ctx = &run.ctx.eval;
+        let index = &mut self.index;
+        let heads = &self.heads;
         let first = |keys: &Batch| {
             let numbers = index.number(&index.encode(keys, ctx)?, 0)?;
             Ok(numbers.into_iter().map(|key| *heads.get(key as usize).unwrap_or(&NONE)).collect())

@@ -91,7 +91,8 @@ impl Growing {
             _ => None,
         };
         if added.is_none() {
-            (self.kept, self.kept_bytes) = (Vec::new(), 0);
+            self.kept = Vec::new();
+            self.kept_bytes = 0;
         }
         if added.is_none() || !self.accumulator.goes_on() {
             self.accumulator = (self.make)();

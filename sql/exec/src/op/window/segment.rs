@@ -207,8 +207,8 @@ impl Segments {
         let exprs: Vec<&Expr> =
             node.partition.iter().chain(node.order.iter().map(|key| &key.expr)).collect();
         let types: Vec<SqlType> = exprs.iter().map(|expr| expr.ty()).collect();
-        let (mut keys, scratch) =
-            (RowBuffer::new(&types, &run.shared.pool), run.shared.pool.scratch());
+        let mut keys = RowBuffer::new(&types, &run.shared.pool);
+        let scratch = run.shared.pool.scratch();
         while let Some(part) =
             self.parts.next(batch, keys.len(), exprs.iter().copied(), run).await?
         {
@@ -228,7 +228,8 @@ async fn arguments(batch: &Batch, node: &node::Window, run: &mut Run<'_>) -> Sql
             continue;
         }
         let types: Vec<SqlType> = call.args.iter().map(Expr::ty).collect();
-        let (mut values, mut places) = (RowBuffer::new(&types, pool), vec![NONE; batch.len()]);
+        let mut values = RowBuffer::new(&types, pool);
+        let mut places = vec![NONE; batch.len()];
         let mut arguments = Arguments::of(call, batch, run).await?;
         while let Some((rows, part)) = arguments.next(run).await? {
             rows.iter().zip(values.len() as u32..).for_each(|(row, place)| places[*row] = place);

@@ -33,8 +33,8 @@ fn keys_of(column: Option<&Column>) -> Option<&PackedKeys> {
 }
 
 fn splice(sources: [Option<&PackedKeys>; 2], runs: &[Run]) -> Option<Column> {
-    let (mut cursors, mut packer) =
-        (sources.map(|keys| keys.map(PackedKeys::cursor)), Packer::default());
+    let mut cursors = sources.map(|keys| keys.map(PackedKeys::cursor));
+    let mut packer = Packer::default();
     for run in runs {
         let cursor = cursors[usize::from(run.is_patch)].as_mut()?;
         for row in run.rows.clone() {

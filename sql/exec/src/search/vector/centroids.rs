@@ -163,7 +163,8 @@ impl Training {
     }
 
     pub(super) fn step(&mut self, space: Space, work: &mut usize) {
-        let (len, mut point) = (self.sample.len(), Vec::new());
+        let len = self.sample.len();
+        let mut point = Vec::new();
         let first = self.placed % len;
         for at in first..len.min(first + STEP_POINTS) {
             space.locate(self.sample.get(at), &mut point);

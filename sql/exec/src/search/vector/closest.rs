@@ -48,7 +48,8 @@ impl<K: Ord> Closest<K> {
             self.kept.select_nth_unstable_by(self.capacity, Neighbour::order);
         }
         for gone in self.kept.drain(self.capacity.min(self.kept.len())..) {
-            (self.cutoff, self.dropped) = (self.cutoff.min(gone.high), self.dropped.min(gone.low));
+            self.cutoff = self.cutoff.min(gone.high);
+            self.dropped = self.dropped.min(gone.low);
         }
     }
 

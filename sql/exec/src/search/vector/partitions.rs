@@ -265,7 +265,8 @@ impl Upkeep {
         let Some(layout) = self.layout.as_ref().filter(is_missing) else { return };
         // The table takes the highest and the lowest bits of a hash.
         let widen = |hash: u32| (u64::from(hash) << 32) | u64::from(hash);
-        let (mut point, mut places) = (Vec::new(), Vec::with_capacity(block.len()));
+        let mut point = Vec::new();
+        let mut places = Vec::with_capacity(block.len());
         for row in 0..block.len() {
             let value = block.values.get(row);
             let hash = xxh3_64(value) as u32;
@@ -283,7 +284,8 @@ impl Upkeep {
 
 /// Draws pseudo-random values from blocks that have `rows` rows in all.
 fn sample(blocks: &[Arc<Block>], rows: usize) -> Strings {
-    let (mut starts, mut start) = (Vec::with_capacity(blocks.len()), 0);
+    let mut starts = Vec::with_capacity(blocks.len());
+    let mut start = 0;
     for block in blocks {
         starts.push(start);
         start += block.len();

@@ -72,7 +72,9 @@ impl Quantized {
         let offset = all.iter().copied().fold(f64::INFINITY, f64::min) + 0.0;
         let step = (all.iter().copied().fold(offset, f64::max) - offset) / max_code + 0.0;
         let codes: Vec<i16> = all.iter().map(|x| ((x - offset) / step).round() as i16).collect();
-        let (mut error, mut sum, mut squares) = (0.0, 0.0, 0.0);
+        let mut error = 0.0;
+        let mut sum = 0.0;
+        let mut squares = 0.0;
         for (x, code) in all.iter().zip(codes.iter().copied().map(f64::from)) {
             let remainder = x - offset - step * code;
             error += remainder * remainder;
@@ -95,7 +97,8 @@ impl Quantized {
         let [offset, step, error, sum, squares] =
             std::array::from_fn(|at| f64::from_le_bytes(words[at]));
         let [own_offset, own_step, own_error, own_sum, own_squares] = self.header;
-        let (count, shift) = (codes.len() as f64, own_offset - offset);
+        let count = codes.len() as f64;
+        let shift = own_offset - offset;
         if self.metric == Metric::L1 {
             let gaps = self.codes.iter().zip(codes).map(|(own, code)| {
                 (shift + own_step * f64::from(*own) - step * f64::from(*code)).abs()

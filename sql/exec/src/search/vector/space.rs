@@ -112,11 +112,13 @@ impl Target {
         }
         let own = self.bits.as_ref()?;
         let stored = Bits::of(stored).filter(|stored| stored.len == own.len)?;
-        let (mut both, mut either) = (0, 0);
+        let mut both = 0;
+        let mut either = 0;
         for (a, b) in own.bytes.iter().zip(&stored.bytes) {
             (both, either) = (both + (a & b).count_ones(), either + (a | b).count_ones());
         }
-        let (both, either) = (f64::from(both), f64::from(either));
+        let both = f64::from(both);
+        let either = f64::from(either);
         Some(if self.space.kind == JACCARD { 1.0 - both / either.max(1.0) } else { either - both })
     }
 }

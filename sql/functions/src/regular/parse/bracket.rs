@@ -32,7 +32,9 @@ pub(super) fn read(parser: &mut Parser<'_>) -> SqlResult<Node> {
         return Ok(Node::Assert(Assertion::WordEnd));
     }
     let is_negated = parser.eat("^");
-    let (mut ranges, mut is_first, mut merge_at) = (Vec::new(), true, PENDING_RANGES);
+    let mut ranges = Vec::new();
+    let mut is_first = true;
+    let mut merge_at = PENDING_RANGES;
     // A closing bracket in the first place is an ordinary character.
     while std::mem::take(&mut is_first) || !parser.eat("]") {
         let first = item(parser)?;

@@ -90,7 +90,8 @@ impl Binder<'_> {
         alias: Option<&syntax::Alias>,
     ) -> SqlResult<()> {
         self.origin.record_positions(scope, alias);
-        let (depth, is_view) = (self.budget.queries, self.origin.view.is_some());
+        let depth = self.budget.queries;
+        let is_view = self.origin.view.is_some();
         if is_view {
             self.record_dropped_column(scope, alias);
             return Ok(());
@@ -108,7 +109,8 @@ impl Binder<'_> {
         };
         let (Some(position), Some(item)) = (position, scope.items.first()) else { return Ok(()) };
         let Some(table) = &item.table else { return Ok(()) };
-        let (row, name) = (type_of_rows(table)?, item.name.clone());
+        let row = type_of_rows(table)?;
+        let name = item.name.clone();
         let columns = scope.entries.iter().map(|entry| entry.name.clone()).collect();
         let alias = FunctionAlias { position, is_written: alias.is_some(), name, columns };
         self.record_alias(alias, &[(row, 0)], scope);
@@ -118,7 +120,8 @@ impl Binder<'_> {
     /// Keeps a view's column aliases on their columns when a table is about to lose an earlier one.
     fn record_dropped_column(&mut self, scope: &mut Scope, alias: Option<&syntax::Alias>) {
         let position = alias.and_then(|alias| alias.name.position);
-        let (depth, written) = (self.budget.queries, alias.map_or(0, |alias| alias.columns.len()));
+        let depth = self.budget.queries;
+        let written = alias.map_or(0, |alias| alias.columns.len());
         let Some(recorder) = self.origin.recorder() else { return };
         let ConstantMode::Stored(Some(UserType::Composite(new))) = recorder.reading else { return };
         let Some(item) = scope.items.first() else { return };
@@ -151,7 +154,8 @@ impl Binder<'_> {
         alias: &syntax::Alias,
         rename: fn(&mut Scope, Option<&syntax::Alias>) -> SqlResult<()>,
     ) -> SqlResult<()> {
-        let (position, depth) = (alias.name.position, self.budget.queries);
+        let position = alias.name.position;
+        let depth = self.budget.queries;
         let Some(recorder) = self.origin.recorder() else { return rename(scope, Some(alias)) };
         let all = scope.star.clone();
         scope.star.retain(|at| !is_added(&scope.entries[*at]));

@@ -10,7 +10,8 @@ use crate::bind::{Resolver, fold};
 /// Returns the bound SQL of a row or an array of rows, or `None` to leave it as written.
 pub(super) fn bound(resolver: &Resolver<'_>, text: &str, ty: SqlType) -> Option<String> {
     let SqlType::Composite(_) = ty.element().unwrap_or(ty).underlying() else { return None };
-    let (functions, catalog) = (resolver.functions, resolver.catalog);
+    let functions = resolver.functions;
+    let catalog = resolver.catalog;
     let value = fold::constant_cast(Datum::text(text), ty.base(), functions, catalog).ok()?;
     expression(&value, ty.base())
 }

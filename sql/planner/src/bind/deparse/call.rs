@@ -34,7 +34,8 @@ impl Printer<'_, '_> {
         }
         let mut sorted = Vec::new();
         if !call.within_group.is_empty() {
-            let (mut texts, mut at) = (Vec::new(), 0);
+            let mut texts = Vec::new();
+            let mut at = 0;
             for key in &call.within_group {
                 let piece = self.expr(&key.expr)?;
                 sorted.push(self.settled(piece)?);
@@ -86,16 +87,19 @@ impl Printer<'_, '_> {
         sorted: Vec<Fragment>,
         is_in_from: bool,
     ) -> SqlResult<Fragment> {
-        let (callee, args) = (self.binder.callee(&call.name)?, &call.args);
+        let callee = self.binder.callee(&call.name)?;
+        let args = &call.args;
         if self.binder.json_syntax_of(&callee, args, None).is_some() {
             return match first {
                 "" => self.json_call(&callee.name, args, last),
                 _ => Err(unknown(first)),
             };
         }
-        let (mut pieces, mut is_variadic) = (Vec::with_capacity(args.len()), false);
+        let mut pieces = Vec::with_capacity(args.len());
+        let mut is_variadic = false;
         // True if each argument is an expression that the function's parameter in its place takes.
-        let (mut is_positional, mut has_star) = (true, false);
+        let mut is_positional = true;
+        let mut has_star = false;
         for arg in args {
             match arg {
                 Argument::Value(syntax::Expr::Identifier(form))
@@ -231,7 +235,8 @@ impl Printer<'_, '_> {
     /// home or has a user's function of its name. With named or omitted arguments, any such function
     /// may take a call.
     fn contested_name(&mut self, name: &Name) -> SqlResult<Option<String>> {
-        let (catalog, functions) = (self.binder.resolver.catalog, self.binder.resolver.functions);
+        let catalog = self.binder.resolver.catalog;
+        let functions = self.binder.resolver.functions;
         let callee = self.binder.callee(name)?;
         let provided = match callee.schema.as_deref().map(Provider::parse) {
             None | Some(Some(Provider::Core)) => functions.functions(&callee.name).first(),
@@ -448,7 +453,8 @@ impl Printer<'_, '_> {
             syntax::Expr::Literal(Literal { value: Value::String(text), position, .. })
                 if text.trim().parse::<f64>().is_err() =>
             {
-                let (ty, text) = (TypeId::Interval.def().ty, text.clone());
+                let ty = TypeId::Interval.def().ty;
+                let text = text.clone();
                 self.expr(&syntax::Expr::Interval { ty, text, position: *position })?
             }
             offset => self.expr(offset)?,
@@ -537,7 +543,8 @@ impl Printer<'_, '_> {
         let has_keys = matches!(root.ty.underlying(), SqlType::Jsonb | SqlType::Hstore);
         // Adjacent subscripts would be read as those of one multidimensional array.
         let is_element = root.text.ends_with(']') && matches!(chain, [Step::Subscript(_), ..]);
-        let (mut text, mut shape) = (root.text, if is_element { Shape::Plain } else { root.shape });
+        let mut text = root.text;
+        let mut shape = if is_element { Shape::Plain } else { root.shape };
         for step in chain {
             match step {
                 Step::Field(field) => {

@@ -337,7 +337,8 @@ impl Printer<'_, '_> {
         right: &syntax::Expr,
     ) -> SqlResult<Fragment> {
         let word = connective.keyword();
-        let (mut all, mut first) = (vec![right], left);
+        let mut all = vec![right];
+        let mut first = left;
         while let syntax::Expr::Logic { left, connective: own, right } = first.bare()
             && *own == connective
         {
@@ -675,8 +676,8 @@ impl Printer<'_, '_> {
             true => array,
             false => self.cast(array, wanted.array().ok_or_else(|| unknown("this array"))?)?,
         };
-        let (value, array) =
-            (self.within(&value, Enclosing::Other), self.within(&array, Enclosing::Other));
+        let value = self.within(&value, Enclosing::Other);
+        let array = self.within(&array, Enclosing::Other);
         let name = self.operator_called(&operator)?;
         let text = self.enclosed(format!("{value} {name} {word} ({array})"));
         Ok(Fragment::new(text, SqlType::Bool, Shape::Quantified))
@@ -747,7 +748,8 @@ impl Printer<'_, '_> {
         if let Some(operand) = &operand {
             text.push_str(&format!(" {}", operand.text));
         }
-        let (mut whens, mut results) = (Vec::new(), Vec::new());
+        let mut whens = Vec::new();
+        let mut results = Vec::new();
         for (condition, result) in &case.branches {
             let condition = self.expr(condition)?;
             whens.push(match &operand {

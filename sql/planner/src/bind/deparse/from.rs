@@ -120,7 +120,8 @@ impl Printer<'_, '_> {
                 Ok(self.table(table)? + &self.sample(table.sample.as_deref())?)
             }
             FromItem::Subquery { is_lateral: lateral, query: subquery, alias } => {
-                let (place, name) = (self.next, self.next_name());
+                let place = self.next;
+                let name = self.next_name();
                 // Without LATERAL, sibling FROM items are not visible.
                 let here = self.binder.levels.len().saturating_sub(1);
                 let level = self.binder.levels.get_mut(here);
@@ -146,7 +147,8 @@ impl Printer<'_, '_> {
             }
             FromItem::Joined { tree, alias: None } => self.joined(tree),
             FromItem::Joined { tree, alias: Some(alias) } => {
-                let (place, name) = (self.next, self.next_name());
+                let place = self.next;
+                let name = self.next_name();
                 let joined = self.seeing(0..place, |printer| printer.aliased_join(tree))?;
                 let joined = if self.pretty { format!("({joined})") } else { joined };
                 Ok(joined + &shown_alias(&name, alias))
@@ -168,14 +170,17 @@ impl Printer<'_, '_> {
 
     /// Prints a table, a WITH query or a function without parentheses, such as CURRENT_USER.
     fn table(&mut self, from: &syntax::Table) -> SqlResult<String> {
-        let (written, alias) = (&from.name, from.alias.as_ref());
+        let written = &from.name;
+        let alias = from.alias.as_ref();
         let only = if from.is_only { "ONLY " } else { "" };
-        let (place, shown) = (self.next, self.next_name());
+        let place = self.next;
+        let shown = self.next_name();
         let item = self.binder.levels.last().and_then(|level| level.scope.items.get(place));
         let item = item.cloned().ok_or_else(|| unknown(&written.name))?;
         let Some(printed) = &item.table else {
             if item.is_scalar {
-                let (function, columns) = (written.name.to_uppercase(), self.columns_of(place));
+                let function = written.name.to_uppercase();
+                let columns = self.columns_of(place);
                 return Ok(format!("{function} {}({columns})", quoted_identifier(&shown)));
             }
             return Ok(
@@ -208,7 +213,8 @@ impl Printer<'_, '_> {
 
     /// Prints a function in FROM with its alias and all column names.
     fn rows_of(&mut self, item: &FunctionItem) -> SqlResult<String> {
-        let (place, shown) = (self.next, self.next_name());
+        let place = self.next;
+        let shown = self.next_name();
         let text = self.seeing(0..place, |printer| match &item.source {
             FunctionSource::RowsFrom { functions, .. } => printer.rows_from(functions),
             FunctionSource::Call(call) => {
@@ -247,7 +253,8 @@ impl Printer<'_, '_> {
     }
 
     fn rows_from(&mut self, functions: &[(syntax::Expr, Vec<AliasColumn>)]) -> SqlResult<String> {
-        let (mut calls, mut arrays) = (Vec::with_capacity(functions.len()), Vec::new());
+        let mut calls = Vec::with_capacity(functions.len());
+        let mut arrays = Vec::new();
         for (expr, columns) in functions {
             let syntax::Expr::Call(written) = expr else {
                 let value = self.expr(expr)?;
@@ -260,7 +267,8 @@ impl Printer<'_, '_> {
                 });
                 continue;
             };
-            let (name, call) = (&written.name, self.call_of(written)?.text);
+            let name = &written.name;
+            let call = self.call_of(written)?.text;
             calls.push(match self.typed_columns(columns)? {
                 Some(columns) => format!("{call} AS ({columns})"),
                 // One call needs ROWS FROM only to hold its column list.
@@ -352,7 +360,8 @@ pub(super) fn keep_column_names(scope: &mut Scope, fixed: &[String]) {
                 column.name.clone_from(name);
                 continue;
             }
-            let (own, mut number) = (column.name.clone(), 0);
+            let own = column.name.clone();
+            let mut number = 0;
             while !taken.insert(column.name.clone()) {
                 number += 1;
                 column.name = format!("{own}_{number}");

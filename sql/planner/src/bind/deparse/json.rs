@@ -15,7 +15,9 @@ impl Printer<'_, '_> {
         args: &[Argument],
         order: &str,
     ) -> SqlResult<Fragment> {
-        let (mut text, mut returning, mut has_jsonb) = (String::new(), None, false);
+        let mut text = String::new();
+        let mut returning = None;
+        let mut has_jsonb = false;
         let parts = if let [Argument::Clauses(parts)] = args { Some(parts) } else { None };
         for arg in args.iter().filter(|_| parts.is_none()) {
             let Argument::Value(expr) = arg else {

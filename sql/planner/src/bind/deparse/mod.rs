@@ -293,7 +293,8 @@ impl<'b, 'a> Printer<'b, 'a> {
 
     /// Prints `piece` with the implicit cast that the binder applied in `fitted`.
     fn fitted(&self, piece: Fragment, fitted: &Expr) -> SqlResult<Fragment> {
-        let (ty, own) = (fitted.ty().uncollated(), piece.ty.uncollated());
+        let ty = fitted.ty().uncollated();
+        let own = piece.ty.uncollated();
         // Dropping a type modifier needs no cast.
         let is_wider = own == own.underlying() && own.base() == ty;
         if own == ty || is_wider || matches!(ty, SqlType::Record) {

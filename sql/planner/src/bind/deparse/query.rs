@@ -28,7 +28,8 @@ struct Tail<'q> {
 }
 
 fn tail(query: &syntax::Query) -> Tail<'_> {
-    let (limit, offset) = (query.limit.as_ref(), query.offset.as_ref());
+    let limit = query.limit.as_ref();
+    let offset = query.offset.as_ref();
     Tail { order: &query.order, limit, offset, ties: query.with_ties, locks: &query.locks }
 }
 
@@ -555,7 +556,8 @@ fn recursion(Recursion { search, cycle }: &Recursion) -> String {
     let mut text = String::new();
     if let Some(search) = search {
         let order = if search.depth_first { "DEPTH" } else { "BREADTH" };
-        let (by, sequence) = (identifiers(&search.columns), quoted_identifier(&search.sequence));
+        let by = identifiers(&search.columns);
+        let sequence = quoted_identifier(&search.sequence);
         text.push_str(&format!(" SEARCH {order} FIRST BY {by} SET {sequence}"));
     }
     if let Some(cycle) = cycle {
@@ -564,7 +566,8 @@ fn recursion(Recursion { search, cycle }: &Recursion) -> String {
         let defaults = (Value::Boolean(true), Value::Boolean(false));
         let values = cycle.values.as_ref().filter(|values| **values != defaults);
         let values = values.map(|(to, default)| format!(" TO {to} DEFAULT {default}"));
-        let (columns, values) = (identifiers(&cycle.columns), values.unwrap_or_default());
+        let columns = identifiers(&cycle.columns);
+        let values = values.unwrap_or_default();
         text.push_str(&format!(" CYCLE {columns} SET {mark}{values} USING {path}"));
     }
     text

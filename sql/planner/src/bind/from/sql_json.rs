@@ -37,7 +37,8 @@ impl Binder<'_> {
             let value =
                 self.laterally(level, |binder| binder.bind_json_scalar(name, call, position))?;
             let column = alias.map_or_else(|| name.to_owned(), |alias| alias.name.name.clone());
-            let (mut columns, mut row) = (vec![(column, value.ty())], vec![value]);
+            let mut columns = vec![(column, value.ty())];
+            let mut row = vec![value];
             let lateral = lift(&mut row);
             if ordinality {
                 row.push(Expr::Const(Datum::Int8(1), SqlType::Int8));

@@ -86,7 +86,8 @@ impl Binder<'_> {
         let shows_text = self.boolean(argument.clone(), NAME, *place)?;
 
         let exprs = view.columns.iter().enumerate().map(|(slot, column)| {
-            let (value, ty) = (Expr::Slot(slot, column.ty), column.ty);
+            let value = Expr::Slot(slot, column.ty);
+            let ty = column.ty;
             match column.name.as_str() {
                 "query" | "sample_plan" => {
                     Expr::Case { branches: vec![(shows_text.clone(), value)], otherwise: None, ty }

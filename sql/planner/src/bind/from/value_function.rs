@@ -42,7 +42,8 @@ impl Binder<'_> {
         let level = Level::new(Scope::default(), Clause::Function);
         let (value, _) = self.within(level, |binder| binder.special(name, None))?;
         let name = written.visible_name().to_owned();
-        let (mut scope, ty) = (Scope::default(), value.ty());
+        let mut scope = Scope::default();
+        let ty = value.ty();
         scope.add(
             Item { is_scalar: true, ..Item::derived(name.clone()) },
             [(name, ty, None, false)],

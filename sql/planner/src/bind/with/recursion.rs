@@ -58,8 +58,10 @@ impl Binder<'_> {
         &mut self,
         cte: &syntax::Cte,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let (query, recursion) = (&cte.query, &cte.recursion);
-        let (name, own) = (cte.name.name.as_str(), cte.name.position);
+        let query = &cte.query;
+        let recursion = &cte.recursion;
+        let name = cte.name.name.as_str();
+        let own = cte.name.position;
         if query.body.writes() {
             let text =
                 format!("recursive query \"{name}\" must not contain data-modifying statements");
@@ -112,7 +114,8 @@ impl Binder<'_> {
         )?;
         let distinct = !all;
         let (base, step) = self.add_tracking_columns(base, step, &columns, carried, recursion)?;
-        let (base, step) = (Box::new(base), Box::new(step));
+        let base = Box::new(base);
+        let step = Box::new(step);
         let union = Node::RecursiveUnion(node::RecursiveUnion { base, step, number, distinct });
         Ok(shown(union, columns, recursion))
     }
@@ -254,7 +257,8 @@ impl Binder<'_> {
             all: false,
         };
         let ty = value.ty();
-        let (branches, otherwise) = (vec![(is_cycle, value)], Some(Box::new(default.clone())));
+        let branches = vec![(is_cycle, value)];
+        let otherwise = Some(Box::new(default.clone()));
         let next = Expr::Case { branches, otherwise, ty };
         carried.push(TrackingColumn { name: MARK, first: default, next });
         let next = appended(path, key.clone(), self)?;

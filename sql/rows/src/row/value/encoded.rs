@@ -54,7 +54,9 @@ impl<'b> Encoded<'b> {
 /// Splits off a varint of up to 63 bits.
 #[inline]
 pub(super) fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let (mut value, mut shift, mut rest) = (0, 0, bytes);
+    let mut value = 0;
+    let mut shift = 0;
+    let mut rest = bytes;
     while shift < 63
         && let [byte, after @ ..] = rest
     {

@@ -61,7 +61,8 @@ impl Reference {
     }
 
     fn encode(&self) -> Bytes {
-        let (mut body, mut out) = (BytesMut::new(), BytesMut::new());
+        let mut body = BytesMut::new();
+        let mut out = BytesMut::new();
         put_varint(&mut body, self.bytes as u64);
         body.put_slice(&self.locator);
         out.put_u8(REFERENCE);
@@ -113,9 +114,11 @@ pub fn references(row: &[u8]) -> SqlResult<Vec<Reference>> {
 /// Replaces the large values of a row with references, and returns them. `key` is the row's key
 /// without the prefix of its index.
 pub fn split(key: &[u8], row: &mut Bytes) -> SqlResult<Vec<(Reference, Bytes)>> {
-    let (mut kept, mut large) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut large = Vec::new();
     for (column, value) in columns(row)? {
-        let (bytes, value) = (value.len(), row.slice_ref(value));
+        let bytes = value.len();
+        let value = row.slice_ref(value);
         if bytes <= LARGE_BYTES {
             kept.push((column, value));
             continue;

@@ -56,7 +56,8 @@ impl Unprepared {
     pub(super) fn info(&self) -> PreparedInfo {
         let MovedStatement { name, text, types, written, since, .. } = self.definition.clone();
         let ty = |oid| SqlType::from_oid(oid).unwrap_or(SqlType::Unknown);
-        let (types, from_sql) = (types.into_iter().map(ty).collect(), written.is_some());
+        let types = types.into_iter().map(ty).collect();
+        let from_sql = written.is_some();
         PreparedInfo { name, text: written.unwrap_or(text), since, types, from_sql }
     }
 
@@ -72,7 +73,8 @@ impl Unprepared {
             map.literal_format = definition.literal_zone.as_deref().map(|it| (it.into(), style));
             map.literal_time = definition.literal_time;
         }
-        (prepared.written, prepared.since) = (definition.written.clone(), definition.since);
+        prepared.written = definition.written.clone();
+        prepared.since = definition.since;
         Ok(prepared)
     }
 }
@@ -143,7 +145,8 @@ impl Statements {
     ) -> SqlResult<()> {
         closed.iter().for_each(|name| _ = self.remove(name));
         for definition in statements {
-            let (name, mut held) = (definition.name.clone(), self.memory.reserve());
+            let name = definition.name.clone();
+            let mut held = self.memory.reserve();
             // As with Parse, the one unnamed statement is free.
             if !name.is_empty() {
                 held.grow(name.len() + definition.text.len())?;

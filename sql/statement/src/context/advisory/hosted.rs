@@ -156,7 +156,8 @@ impl SessionAdvisory {
         if let Place::Gateway { unreleased, .. } = &mut self.state().place {
             unreleased.insert(name);
         }
-        let (lock, txn) = (moved(name, Counts::default()), txn.clone());
+        let lock = moved(name, Counts::default());
+        let txn = txn.clone();
         let timeout = timeout.map(|limit| limit.as_millis() as u64);
         let request = Box::new(LockRequest { lock, waits, timeout, txn });
         let answer = gateway.call(Callback::Lock(request)).await;

@@ -80,7 +80,8 @@ fn old_and_new(rows: &[Row], width: usize) -> (Vec<&Key>, Vec<&Key>) {
 
 /// Returns a NOT NULL column that an action sets to NULL.
 fn nulled_column(link: &Link, action: ReferentialAction, is_deleted: bool) -> Option<&str> {
-    let (table, some) = (&link.referring.table, &link.key.set_columns);
+    let table = &link.referring.table;
+    let some = &link.key.set_columns;
     let set = if is_deleted && !some.is_empty() { some } else { &link.referring.ids };
     let mut columns = table.columns.iter().filter(|it| it.not_null && set.contains(&it.id));
     let column = match action {
@@ -102,7 +103,8 @@ impl StatementContext<'_> {
         part: &ConstraintChanges,
         is_deleted: bool,
     ) -> SqlResult<()> {
-        let (is_safe, width) = (self.shut_out_referring(link).await?, link.referred.ids.len());
+        let is_safe = self.shut_out_referring(link).await?;
+        let width = link.referred.ids.len();
         let nulled = nulled_column(link, action, is_deleted);
         if let Some(column) = nulled.filter(|_| self.open.is_read_committed()) {
             let gone = Vec::from_iter(part.changes.iter().filter_map(|it| it.old.as_deref()));
@@ -116,7 +118,9 @@ impl StatementContext<'_> {
         // A later block would move the rows again that an earlier one has given a contested key.
         let needs_all =
             !is_deleted && action == ReferentialAction::Cascade && part.has_contested_keys;
-        let (mut kept, mut held, mut block) = (Vec::<Row>::new(), None, 0);
+        let mut kept = Vec::<Row>::new();
+        let mut held = None;
+        let mut block = 0;
         while let Some(rows) = part.earlier_keys(block)? {
             if needs_all {
                 let held = held.get_or_insert_with(|| self.memory().reserve());
@@ -148,7 +152,8 @@ impl StatementContext<'_> {
         column: &str,
         gone: &[&Key],
     ) -> SqlResult<()> {
-        let (table, types) = (&link.referring.table, link.referred.types());
+        let table = &link.referring.table;
+        let types = link.referred.types();
         let may_change = |it: &TriggerDescriptor| {
             it.is_row && it.timing == Timing::Before && it.events.has(Event::Update)
         };
@@ -167,7 +172,8 @@ impl StatementContext<'_> {
                     "null value in column \"{column}\" of relation \"{}\" violates not-null constraint",
                     table.name
                 );
-                let (column, constraint) = (Some(column.to_owned()), None);
+                let column = Some(column.to_owned());
+                let constraint = None;
                 let about = ErrorObject { column, constraint, ..object(table, "") };
                 return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, text).about(about));
             }
@@ -190,8 +196,8 @@ impl StatementContext<'_> {
     ) -> SqlResult<()> {
         // Under a deferred key, a default that equals an earlier removed key waits for the commit.
         if gone.len() > 1 && !self.open.constraints.is_deferred(link.key.oid, link.key.deferral) {
-            let (start, queued) =
-                (self.open.txn.savepoint().or_sql()?, self.open.constraints.clone());
+            let start = self.open.txn.savepoint().or_sql()?;
+            let queued = self.open.constraints.clone();
             let outcome = match self.change(link, what, gone).await {
                 Ok(()) => self.forbid_referring(link, gone, false).await,
                 failed => failed,
@@ -220,7 +226,8 @@ impl StatementContext<'_> {
         old: &[&Key],
         new: &[&Key],
     ) -> SqlResult<()> {
-        let (table, types) = (own(&link.referring.table), link.referred.types());
+        let table = own(&link.referring.table);
+        let types = link.referred.types();
         let width = types.len();
         let left: BTreeSet<Vec<u8>> =
             old.iter().map(|key| encoded(key, &types)).collect::<SqlResult<_>>()?;
@@ -259,9 +266,10 @@ impl StatementContext<'_> {
                 lists.extend(group.chunks(most_listed(&link.referring)).map(<[usize]>::to_vec));
             }
             for list in lists {
-                let (old, new) = (&pick(old, &list), &pick(new, &list));
-                let (tests, values) =
-                    (conditions(&link.referring, old), [listed(old), listed(new)].concat());
+                let old = &pick(old, &list);
+                let new = &pick(new, &list);
+                let tests = conditions(&link.referring, old);
+                let values = [listed(old), listed(new)].concat();
                 let set = link.referring.set(|column| {
                     let number = |at: usize| (tests.len() + at) * width + column + 1;
                     let case = |at: usize| format!("when {} then ${}", tests[at], number(at));
@@ -322,7 +330,8 @@ impl StatementContext<'_> {
                 rest = &rest[next.len()..];
                 continue;
             }
-            let (mut types, mut values) = (types.clone(), first.to_vec());
+            let mut types = types.clone();
+            let mut values = first.to_vec();
             let mut text = format!("{what} where {}", link.referring.equal(1));
             if let Some((array, at)) = array.zip(text.rfind('$')).filter(|_| count > 1) {
                 (types[last], values[last]) = (array, last_values(&rest[..count]));

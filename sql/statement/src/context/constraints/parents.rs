@@ -32,7 +32,8 @@ pub(in crate::context) async fn lock(
     references: &[&Key],
     waits: bool,
 ) -> SqlResult<bool> {
-    let (engine, open) = (cx.session.engine, &mut *cx.open);
+    let engine = cx.session.engine;
+    let open = &mut *cx.open;
     if !(1..=MAX_KEYS).contains(&references.len())
         || !is_locked_by_key(engine, parent)
         || !open.catalog.staged.loads.is_empty()

@@ -98,7 +98,8 @@ impl Constraints {
 
     /// Gives changes their place after everything that the transaction has queued.
     pub(crate) fn numbered(&mut self, mut changes: ConstraintChanges) -> Arc<ConstraintChanges> {
-        (changes.earlier_triggers, changes.rank) = (self.triggers.count_queued(), self.next_rank);
+        changes.earlier_triggers = self.triggers.count_queued();
+        changes.rank = self.next_rank;
         self.next_rank += 1;
         Arc::new(changes)
     }
@@ -159,7 +160,8 @@ impl Constraints {
 
     /// Merges the deferred work of nested statements.
     pub(crate) fn join(&mut self, other: Constraints) {
-        (self.all, self.each) = (other.all, other.each);
+        self.all = other.all;
+        self.each = other.each;
         self.has_withdrawn_keys |= other.has_withdrawn_keys;
         self.deferred_at = self.deferred_at.max(other.deferred_at);
         self.next_rank = self.next_rank.max(other.next_rank);

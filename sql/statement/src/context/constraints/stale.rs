@@ -75,7 +75,8 @@ impl StatementContext<'_> {
         // A batch takes its locks in key order too.
         let mut order: Vec<usize> = (0..keys.len()).collect();
         order.sort_by_cached_key(|at| encoded(keys[*at], types).ok());
-        let (at_once, mut locked) = (format!("{query} for key share skip locked"), Vec::new());
+        let at_once = format!("{query} for key share skip locked");
+        let mut locked = Vec::new();
         for at in order {
             if self.look(&at_once, types, keys[at]).await?.is_empty() {
                 break;
@@ -109,7 +110,8 @@ impl StatementContext<'_> {
         if keys.len() > MAX_KEYS || !self.open.is_read_committed() {
             return Ok(keys);
         }
-        let (columns, mut rest) = (Columns::of_index(table, index), Vec::new());
+        let columns = Columns::of_index(table, index);
+        let mut rest = Vec::new();
         for key in keys {
             if self.find_own_rows(&columns, key).await? == OwnRows::MayBeNew {
                 rest.push(key);
@@ -129,7 +131,8 @@ impl StatementContext<'_> {
             && !table.has_family()
             && table.columns.iter().all(|column| column.name != "ctid");
         let (output, most) = if knows_rows { ("ctid", MAX_ROWS) } else { ("1", 0) };
-        let (from, equal) = (own(table), columns.not_distinct(key));
+        let from = own(table);
+        let equal = columns.not_distinct(key);
         let text = format!("select {output} from {from} where {equal} limit {}", most + 1);
         // No other writer can change the answer, so the commit need not validate the reads.
         self.open.txn.try_catch_up().await.or_sql()?;

@@ -92,8 +92,8 @@ impl StatementContext<'_> {
         let may_yield = !keys.is_empty() && self.open.is_read_committed();
         let mut is_locking = true;
         for _ in (0..MAX_SEARCHES).filter(|_| may_yield) {
-            let (validated, reads) =
-                (ValidatedReads::of(&self.open.txn), OuterReads::of(&self.open.txn));
+            let validated = ValidatedReads::of(&self.open.txn);
+            let reads = OuterReads::of(&self.open.txn);
             let locked = if is_locking { names } else { &[] };
             let found = Box::pin(self.search_or_yield(columns, keys, locked)).await?;
             let must_pass = match found {
@@ -159,7 +159,8 @@ impl StatementContext<'_> {
         keys: &[&'k Key],
         passes: bool,
     ) -> SqlResult<Option<&'k Key>> {
-        let (table, types) = (own(&columns.table), columns.types());
+        let table = own(&columns.table);
+        let types = columns.types();
         for keys in keys.chunks(self.open.txn.gateway().config().page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && !keys.iter().any(|key| key.iter().any(Datum::is_null))

@@ -72,7 +72,8 @@ pub(super) async fn fill_column(
     table: &TableDescriptor,
     name: &str,
 ) -> SqlResult<u64> {
-    let (target, column) = (quoted(table), quote(name));
+    let target = quoted(table);
+    let column = quote(name);
     let text = format!("update only {target} set {column} = default");
     let mut plan = cx.bind_text(&text).await?;
     if let Node::Update(node::Update { table, rules, .. }) = &mut plan.root {

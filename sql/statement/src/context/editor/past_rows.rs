@@ -122,7 +122,8 @@ pub(super) async fn present_columns(
             })?;
         }
         if let SqlType::Collated(collated) = old {
-            let (oid, open) = (old.collation_oid(), &mut *cx.open);
+            let oid = old.collation_oid();
+            let open = &mut *cx.open;
             // A column whose collation has been dropped gets the default one.
             if oid < FIRST_USER_OID
                 || open.catalog.descriptor_by_id(&mut open.txn, TableId(oid)).await?.is_some()

@@ -120,8 +120,8 @@ impl StatementContext<'_> {
     /// (TABLE-LOCKS-3).
     async fn check_lockable(&mut self, name: &Name, mode: TableLockMode) -> SqlResult<()> {
         let Some(named) = self.find_lockable(name, mode).await? else { return Ok(()) };
-        let (mut left, mut seen) =
-            (vec![(named, self.current_role.bound.clone())], BTreeSet::new());
+        let mut left = vec![(named, self.current_role.bound.clone())];
+        let mut seen = BTreeSet::new();
         while let Some((id, role)) = left.pop() {
             let Some(table) = self.read_lockable(id, role, mode).await? else { continue };
             if let Some(view) = table.view().filter(|_| seen.insert(id)) {
@@ -201,7 +201,8 @@ impl StatementContext<'_> {
     }
 
     async fn lock_table(&mut self, table: &TableDescriptor, lock: &LockTable) -> SqlResult<()> {
-        let (id, open) = (table.id, &mut *self.open);
+        let id = table.id;
+        let open = &mut *self.open;
         let is_strong = lock.mode >= TableLockMode::Share;
         let has_something = open.catalog.known().next().is_some() || open.txn.reads().has_read;
         let timeout = self.session.settings.present().lock_timeout;

@@ -48,7 +48,8 @@ pub async fn remember(
     params: &[Datum],
     plan: &Plan,
 ) -> SqlResult<()> {
-    let (identity, present) = (cx.session.identity, cx.session.settings.present());
+    let identity = cx.session.identity;
+    let present = cx.session.settings.present();
     let catalog = &cx.open.catalog;
     if !ShortQuery::suffices_for(plan)
         || !variants::known(generic, params).is_some_and(|known| std::ptr::eq(&*known, plan))
@@ -122,7 +123,9 @@ impl LoneQuery {
         blank: &mut BlankState,
         params: &[Datum],
     ) -> SqlResult<Option<RowList>> {
-        let (engine, present, plan) = (session.engine, session.settings.present(), &*self.plan);
+        let engine = session.engine;
+        let present = session.settings.present();
+        let plan = &*self.plan;
         if !self.catalog.keeps_statistics(&plan.statistics) {
             return Ok(None);
         }
@@ -173,7 +176,8 @@ impl LoneQuery {
         query: ShortQuery<'_>,
         params: &[Datum],
     ) -> SqlResult<Option<RowList>> {
-        let (modes, time) = (session.settings.present().modes, session.statement_time);
+        let modes = session.settings.present().modes;
+        let time = session.statement_time;
         // A cancelled statement drops the state, together with its descriptors.
         let mut open = blank.0.take().unwrap_or_else(|| {
             let mut open = OpenTxn::begin(session.engine, false, modes, time);
@@ -181,8 +185,10 @@ impl LoneQuery {
             open.txn.rollback();
             open
         });
-        (open.read_only, open.isolation) = (modes.read_only, modes.isolation);
-        (open.deferrable, open.started) = (modes.deferrable, time);
+        open.read_only = modes.read_only;
+        open.isolation = modes.isolation;
+        open.deferrable = modes.deferrable;
+        open.started = time;
         let temporary = session.temporary.map(|schema| (schema.name().clone(), schema.oid()));
         open.catalog.set_temporary_schema(temporary);
         if !open.catalog.show_epoch(&self.catalog, txn.read_ts()) {
@@ -190,7 +196,8 @@ impl LoneQuery {
         }
         let (_, notes, outer) = open.lend();
         // Only monitoring functions read the role's privileges. They wait, so no program calls one.
-        let (bound, raised) = (None, &mut Vec::new());
+        let bound = None;
+        let raised = &mut Vec::new();
         let caller = Caller { outer, notes, bound, trigger_depth: 0, raised };
         let rows = short::run_in_context(session, txn, query, (params, None), caller).await;
         open.catalog.hide_epoch();

@@ -23,7 +23,8 @@ impl StatementContext<'_> {
         let text = &format!("select {columns} from {from} limit 1");
         let mut cx = exempt(self, Exemption::NamedTables);
         // One-off queries are not cached.
-        let (plan, mut rows) = (cx.bind(&own_query(text)?, &[]).await?, Collected::default());
+        let plan = cx.bind(&own_query(text)?, &[]).await?;
+        let mut rows = Collected::default();
         cx.run(&plan, &[], &mut rows).await?;
         Ok(rows.0.pop())
     }

@@ -63,7 +63,8 @@ pub(in crate::context) async fn run(
         snapshot = snapshots::choose(cx.open, source, plan).await?;
     }
     let rows = {
-        let (session, trigger_depth) = (&cx.session, cx.calls.triggers);
+        let session = &cx.session;
+        let trigger_depth = cx.calls.triggers;
         let (txn, notes, outer) = cx.open.lend();
         let txn = &mut *txn.with((At::Snapshot, snapshot.as_mut()));
         let inputs = (params, wanted);
@@ -99,7 +100,9 @@ pub(super) async fn run_plainly(
     query: ShortQuery<'_>,
     (params, wanted): (&[Datum], Option<usize>),
 ) -> SqlResult<Option<RowList>> {
-    let (engine, pid, interrupt) = (session.engine, session.connection_id, session.interrupt);
+    let engine = session.engine;
+    let pid = session.connection_id;
+    let interrupt = session.interrupt;
     let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
     query.run(txn, Inputs { params, interrupt, context: None }, wanted, &count).await
 }
@@ -113,8 +116,9 @@ pub(super) async fn run_in_context(
     (params, wanted): (&[Datum], Option<usize>),
     Caller { outer, notes, bound, trigger_depth, raised }: Caller<'_>,
 ) -> SqlResult<Option<RowList>> {
-    let (engine, pid, present) =
-        (session.engine, session.connection_id, session.settings.present());
+    let engine = session.engine;
+    let pid = session.connection_id;
+    let present = session.settings.present();
     let memory = engine.memory.statement(present.work_mem);
     let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present));
     let state = SessionView {
@@ -126,7 +130,8 @@ pub(super) async fn run_in_context(
         locks: OnceLock::new(),
         notes: Mutex::new(notes),
     };
-    let (clock, random) = (|| engine.now(), || engine.env.rng.next_u64());
+    let clock = || engine.now();
+    let random = || engine.env.rng.next_u64();
     let eval = state.eval(&view, &clock, &random, &memory);
     let changes = ChangeLog::new(&memory);
     let context = ExecContext { params, ..ExecContext::without_session(eval, &changes) };

@@ -135,9 +135,12 @@ impl<'p> Acquisition<'p> {
             }
             return Ok(found);
         }
-        let (plan, selection) = (self.plan, self.selection);
+        let plan = self.plan;
+        let selection = self.selection;
         let scanned = &*self.scanned.get_or_insert_with(|| scanned_by(plan, selection));
-        let (mut first, mut pending, mut top) = (Some(id), Vec::new(), None);
+        let mut first = Some(id);
+        let mut pending = Vec::new();
+        let mut top = None;
         while let Some(next) = first.take().or_else(|| pending.pop()) {
             if scanned.contains(&next) || self.written.touches(next) {
                 return Ok(None);

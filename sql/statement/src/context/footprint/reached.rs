@@ -272,7 +272,8 @@ fn known(expr: &Expr, params: &[Datum]) -> Option<Datum> {
 
 /// Returns the inputs of an Append that a run reads, if the parameters decide that.
 pub(in crate::context) fn chosen(choice: &Choice, params: &[Datum]) -> Option<Vec<usize>> {
-    let (asked, family) = (restrictions(choice, params)?, &choice.table.family);
+    let asked = restrictions(choice, params)?;
+    let family = &choice.table.family;
     let is_read = |at: &usize| asked.iter().any(|asked| family.may_have(choice.places[*at], asked));
     Some(match &asked[..] {
         // A whole key is searched for, as that of a new row is.
@@ -297,7 +298,8 @@ fn restrictions(choice: &Choice, params: &[Datum]) -> Option<Vec<KeyRestriction>
         needs_zone.set(true);
         Zone::UTC
     };
-    let (types, mut asked) = (choice.key_types(), Vec::new());
+    let types = choice.key_types();
+    let mut asked = Vec::new();
     for span in &choice.spans {
         let values = span.exprs().into_iter().map(|it| known(it, params)).collect::<Option<_>>()?;
         asked.extend(span.ranges(values, &types, &zone).into_iter().map(KeyRestriction::from));

@@ -98,7 +98,8 @@ impl StatementContext<'_> {
             return Ok(None);
         };
         let class = {
-            let (catalog, functions) = (&self.view(), sql_functions::registry());
+            let catalog = &self.view();
+            let functions = sql_functions::registry();
             let environment = Environment {
                 catalog,
                 functions,
@@ -129,7 +130,8 @@ impl StatementContext<'_> {
         let differs =
             |plan: &Plan| grow_stack(|| plan.root != generic.root || plan.ctes != generic.ctes);
         let plan = made.filter(|(plan, _)| differs(plan)).map(|(mut plan, types)| {
-            (plan.types, plan.looks_up) = (types, generic.looks_up);
+            plan.types = types;
+            plan.looks_up = generic.looks_up;
             // It is outdated exactly when the generic plan is, which then takes it along.
             plan.statistics.clone_from(&generic.statistics);
             plan.absent_names.clone_from(&generic.absent_names);

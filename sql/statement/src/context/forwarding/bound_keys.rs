@@ -104,7 +104,8 @@ impl<'a> BoundKeys<'a> {
         if stable.is_empty() {
             return Ok(spans);
         }
-        let (types, mut rows) = (stable.iter().map(Expr::ty).collect(), Collected::default());
+        let types = stable.iter().map(Expr::ty).collect();
+        let mut rows = Collected::default();
         let values = Plan::of(Node::Values(Values { rows: vec![stable.clone()], types }));
         cx.run(&values, params, &mut rows).await?;
         Ok(BoundKeys::of(plan, params, stable, rows.0.pop().unwrap_or_default()).spans)

@@ -69,7 +69,8 @@ impl Destination {
         open: &OpenTxn,
         plan: &Plan,
     ) -> Result<Destination, &'static str> {
-        let (engine, writes) = (session.engine, Destination::is_writer(plan));
+        let engine = session.engine;
+        let writes = Destination::is_writer(plan);
         if open.past().is_some() {
             return Err("any replica serves a historical read");
         }
@@ -85,8 +86,8 @@ impl Destination {
         let mut uses = Uses::default();
         plan.ctes.iter().chain([&plan.root]).for_each(|root| uses.add(root));
         let is_one_read = !writes && uses.spans.len() == 1 && !uses.needs_rows;
-        let (mut spans, known) =
-            (uses.spans, |(id, _): &(TableId, u64)| open.catalog.known_by_id(*id));
+        let mut spans = uses.spans;
+        let known = |(id, _): &(TableId, u64)| open.catalog.known_by_id(*id);
         let objects = || plan.tables.iter().filter_map(known);
         let named = plan.required_privileges().iter();
         let mut named = named.filter_map(|it| open.catalog.known_by_id(it.table)?.relation());
@@ -170,7 +171,8 @@ impl Uses {
             Node::Scan(scan)
                 if scan.table.locality() == TableLocality::Global && !scan.is_locking() => {}
             Node::Scan(scan) => {
-                let (table, place) = (&scan.table, scan.table.place());
+                let table = &scan.table;
+                let place = scan.table.place();
                 let has_rows = scan.index == table.primary_id() || scan.is_index_only();
                 self.has_partition |= table.family.is_partition;
                 self.needs_rows |= !has_rows || scan.search.is_some();

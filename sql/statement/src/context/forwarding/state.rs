@@ -223,7 +223,8 @@ impl Block {
         let isolation = LEVELS[self.level as usize % LEVELS.len()];
         let modes = Modes { read_only: self.read_only, isolation, deferrable: self.deferrable };
         let mut open = spare.begin(engine, modes, self.started);
-        (open.explicit, open.statements) = (true, self.has_statements.into());
+        open.explicit = true;
+        open.statements = self.has_statements.into();
         open.rest();
         open
     }
@@ -256,12 +257,14 @@ impl SessionResources {
         engine: &SqlEngine,
         oid: u32,
     ) -> SqlResult<TemporarySchema> {
-        let (leases, database) = (&engine.leases, engine.database);
+        let leases = &engine.leases;
+        let database = engine.database;
         let Some(gateway) = self.gateway() else {
             return TemporarySchema::create(leases, database, oid).await;
         };
         let [oid, born] = gateway.call(Callback::Temporary(oid)).await?;
-        let (born, deadline) = (Timestamp::from_raw(born), gateway.guarantees().temporary.clone());
+        let born = Timestamp::from_raw(born);
+        let deadline = gateway.guarantees().temporary.clone();
         Ok(TemporarySchema::of_gateway(leases, database, oid as u32, born, deadline))
     }
 

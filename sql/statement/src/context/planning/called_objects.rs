@@ -51,7 +51,8 @@ pub(in crate::context) fn runs_code(plan: &Plan) -> bool {
 /// Follows the triggers and functions among `roots`. `path` is the search path.
 pub(super) fn guess(snapshot: &Snapshot, roots: &[TableId], path: &[String]) -> Called {
     let mut seen: BTreeSet<TableId> = roots.iter().copied().collect();
-    let (mut next, mut called) = (roots.to_vec(), Called::default());
+    let mut next = roots.to_vec();
+    let mut called = Called::default();
     for _ in 0..MAX_LEVELS {
         let mut found = Vec::new();
         for object in next.iter().filter_map(|id| snapshot.get(*id)) {

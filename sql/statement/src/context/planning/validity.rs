@@ -33,7 +33,8 @@ impl StatementContext<'_> {
     /// Acquires the plan's tables and returns true if the node knows that none of its inputs has changed.
     fn is_unchanged(&mut self, plan: &Plan) -> bool {
         let Some(footprint) = Footprint::of(plan) else { return false };
-        let (present, open) = (self.session.settings.present(), &mut *self.open);
+        let present = self.session.settings.present();
+        let open = &mut *self.open;
         // A session with `debug_plan_without` is the reference of a test.
         if present.without.is_some() || open.past().is_some() {
             return false;

@@ -130,7 +130,8 @@ async fn reserve_blocks(
         return Ok(());
     }
     let authority = cx.current_role().await?.bound;
-    let (engine, setting) = (cx.session.engine, cx.session.settings.present().sequence_node_cache);
+    let engine = cx.session.engine;
+    let setting = cx.session.settings.present().sequence_node_cache;
     let mut blocks = Vec::new();
     for id in ids {
         if let Some(sequence) = snapshot.get(id)

@@ -32,7 +32,8 @@ pub fn describe(
         && let Some(authority) = authority(catalog, connected, settings)
         && authority.may_with_columns(table, Privileges::SELECT, &BTreeSet::new())
     {
-        (object.schema, object.table) = (Some(table.schema.clone()), Some(table.name.clone()));
+        object.schema = Some(table.schema.clone());
+        object.table = Some(table.name.clone());
         let is_visible = !hides_rows(catalog, table.id, &authority);
         let key = key_text(table, &key, &authority).filter(|_| is_visible).unwrap_or_default();
         let reason = error.detail.unwrap_or_default();
@@ -65,7 +66,8 @@ fn key_text(table: &TableDescriptor, key: &[u8], authority: &Authority) -> Optio
     if !authority.may_with_columns(table, Privileges::SELECT, &ids) {
         return None;
     }
-    let (mut names, mut values) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut values = Vec::new();
     for ((id, _), value) in index.declared().iter().zip(row::decode_key(table, index, key).ok()?) {
         let column = &table.columns[table.position(*id)?];
         let mut text = match value.is_null() {

@@ -166,7 +166,8 @@ pub(in crate::context) fn at_once(
 }
 
 fn lacks_epoch(cx: &StatementContext<'_>, plan: &Plan) -> bool {
-    let (identity, present) = (cx.session.identity, cx.session.settings.present());
+    let identity = cx.session.identity;
+    let present = cx.session.settings.present();
     let catalog = &cx.open.catalog;
     let is_seen = |(id, version): &(TableId, u64)| {
         id.0 < FIRST_USER_OID || catalog.sees_committed(*id, *version)

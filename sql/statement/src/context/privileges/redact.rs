@@ -17,7 +17,8 @@ impl StatementContext<'_> {
             && let Some(object) = &mut error.object
         {
             // The table behind the view was named only for the privilege check.
-            (object.schema, object.table) = (None, None);
+            object.schema = None;
+            object.table = None;
         }
         error
     }

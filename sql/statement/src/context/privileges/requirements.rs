@@ -56,7 +56,8 @@ pub(in crate::context) async fn authorize<'p>(
 /// Gives up the leases on relations that a plan names only as a type or in a `regclass` literal,
 /// if the role has no privilege on them.
 fn release_named(cx: &mut StatementContext<'_>, plan: &Plan, role: &Authority) {
-    let (needs, catalog) = (plan.required_privileges(), &mut cx.open.catalog);
+    let needs = plan.required_privileges();
+    let catalog = &mut cx.open.catalog;
     for id in needs.iter().filter(|need| need.rights.is_empty()).map(|need| need.table) {
         let is_referenced = |id: TableId| {
             let others = plan

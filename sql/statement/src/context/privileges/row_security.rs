@@ -44,7 +44,8 @@ pub(in crate::context) async fn decide(
         return Ok(None);
     }
     let then = history::authority_then(cx.open, now).await?;
-    let (then, now) = (apply(access, table, Some(&then)), apply(access, current, Some(now)));
+    let then = apply(access, table, Some(&then));
+    let now = apply(access, current, Some(now));
     Ok(Some(match (&then.positions, &now.positions) {
         // `earlier` also marks present policies that are evaluated over the past (GUARDS-1).
         (_, Some(_)) => AppliedPolicies { earlier: Some(Box::new(then)), ..now },
@@ -81,7 +82,8 @@ pub(in crate::context) async fn is_current(
     }
     // Row security may have been enabled after the version of the table that the plan uses.
     for need in plan.required_privileges() {
-        let (table, view) = (need.table, need.view);
+        let table = need.table;
+        let view = need.view;
         let is_decided =
             plan.row_security.iter().any(|it| (it.access.table, it.access.view) == (table, view));
         if !is_decided

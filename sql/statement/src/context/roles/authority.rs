@@ -200,7 +200,8 @@ impl crate::context::SessionContext<'_> {
 impl LoginIdentity {
     /// Creates the bootstrap role's identity under `name`.
     pub fn first(name: &str) -> Self {
-        let (name, renames) = (name.to_owned(), Renames::default());
+        let name = name.to_owned();
+        let renames = Renames::default();
         LoginIdentity {
             name,
             role: BOOTSTRAP_ROLE,
@@ -217,7 +218,8 @@ impl LoginIdentity {
 
     /// Sets the login role.
     pub fn set_role(&mut self, login: Login) {
-        (self.role, self.is_unattended) = (login.role, login.is_unattended);
+        self.role = login.role;
+        self.is_unattended = login.is_unattended;
         self.is_expiry = login.is_expiry;
     }
 
@@ -273,7 +275,8 @@ pub async fn login(
     if !role.options.login {
         return refused(format!("role \"{name}\" is not permitted to log in"));
     }
-    let (role, engine) = (role.oid, engine.of_database(database).await?);
+    let role = role.oid;
+    let engine = engine.of_database(database).await?;
     let roles = match &engine.presence {
         Some(presence) => roles.seen_from(&presence.database),
         None => roles,
@@ -475,8 +478,10 @@ impl StatementContext<'_> {
 
     /// Gives the session's roles the names that they have in `roles` (AUTHORITY-4).
     pub(in crate::context) async fn follow_renames(&mut self, roles: &Roles) -> SqlResult<()> {
-        let (engine, settings) = (self.session.engine, self.session.settings);
-        let (present, connected) = (settings.present(), self.session.identity.connected);
+        let engine = self.session.engine;
+        let settings = self.session.settings;
+        let present = settings.present();
+        let connected = self.session.identity.connected;
         let identity = SessionIdentity { connected, definer: None };
         let before = identity.name(present);
         let id_of = |key: &str, is_set: bool| present.role_ids.get(key).filter(|_| is_set);

@@ -18,7 +18,8 @@ use super::restricted::{Restriction, trusts};
 use crate::context::StatementContext;
 
 fn refusal(table: &TableDescriptor, trigger: &TriggerDescriptor) -> SqlError {
-    let (trigger, table) = (&trigger.name, &table.name);
+    let trigger = &trigger.name;
+    let table = &table.name;
     denied(format!("a job cannot fire trigger \"{trigger}\" on table \"{table}\""))
 }
 
@@ -94,7 +95,8 @@ pub(in crate::context) async fn check_names(
             None => continue,
         };
         if !trusts(cx, owner).await? {
-            let (kind, name) = (noun(&object), name_in_errors(&object));
+            let kind = noun(&object);
+            let name = name_in_errors(&object);
             return Err(denied(format!(
                 "row-level TTL cannot use {kind} {}.{name}",
                 object.schema

@@ -124,8 +124,10 @@ pub(in crate::context) async fn run(
         return Ok(Vec::new());
     }
     let leading = leading_columns(&types, &call.result, categories.as_ref().map(BTreeMap::len))?;
-    let (mut rows, mut held) = (Vec::<Vec<Datum>>::new(), cx.memory().reserve());
-    let (mut current, mut filled) = (None, 0);
+    let mut rows = Vec::<Vec<Datum>>::new();
+    let mut held = cx.memory().reserve();
+    let mut current = None;
+    let mut filled = 0;
     for row in &source.rows {
         cx.session.interrupt.spend(1)?;
         let name = Some(text_of(cx, &row[0], types[0]).await?);
@@ -139,7 +141,8 @@ pub(in crate::context) async fn run(
             }
             held.grow(new.iter().map(datum_bytes).sum())?;
             rows.push(new);
-            (current, filled) = (name, 0);
+            current = name;
+            filled = 0;
         }
         let place = match &categories {
             Some(all) => text_of(cx, &row[leading], types[leading])

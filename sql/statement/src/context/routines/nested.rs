@@ -345,7 +345,8 @@ pub(in crate::context) async fn collect(
     }
     // The statement cannot stop early, so it runs in one step, as a client's does.
     let pin = cx.calls.pin;
-    let (mut rows, mut held) = (Collected::default(), cx.memory().reserve());
+    let mut rows = Collected::default();
+    let mut held = cx.memory().reserve();
     let count = cx.with_policy(pin).run(&plan, params, &mut rows).await?;
     rows.0.iter().try_for_each(|row| held.grow_row(row))?;
     Ok(Outcome::of_plan(plan, rows.0, count, held))
@@ -362,7 +363,8 @@ async fn fetch_all(
     if hides_writes {
         execution.expect_hidden_writes(&plan, &mut cx.open.txn)?;
     }
-    let (mut held, mut rows) = (cx.memory().reserve(), Vec::new());
+    let mut held = cx.memory().reserve();
+    let mut rows = Vec::new();
     let mut most = usize::MAX;
     if let Wanted::First(count) = wanted {
         execution.stop_after(count);
@@ -488,7 +490,8 @@ async fn run_explain(
         return Err(SqlError::unsupported("EXPLAIN of anything but a query"));
     };
     let clock = &cx.session.engine.env.clock;
-    let (started, trip) = (clock.monotonic(), txn::trips::Trip::begin());
+    let started = clock.monotonic();
+    let trip = txn::trips::Trip::begin();
     let plan = cx.plan(query, text, types).await?;
     let plan = cx.custom_plan(plan, params).await?;
     let planning_time = clock.monotonic().saturating_sub(started);
@@ -497,14 +500,16 @@ async fn run_explain(
     let trips = cx.session.engine.regions().and(trip.so_far());
     let values = explained.rows(&plan, options, trips.map(|trips| trips.regions));
     let rows: Vec<Row> = values.into_iter().map(|value| vec![value]).collect();
-    let (column, mut held) = (crate::explain::column(options), cx.memory().reserve());
+    let column = crate::explain::column(options);
+    let mut held = cx.memory().reserve();
     rows.iter().try_for_each(|row| held.grow_row(row))?;
     Ok(Outcome::of_utility(vec![column], rows, held))
 }
 
 async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlResult<Outcome> {
     let Statement::Control(control) = &statement.statement else { return Err(refusal(statement)) };
-    let (mut columns, mut rows) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut rows = Vec::new();
     match control {
         Control::Set(set) => {
             check_volatile(cx, "SET")?;
@@ -537,7 +542,8 @@ async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlRe
         }
         Control::Prepare(prepare) => {
             check_volatile(cx, "PREPARE")?;
-            let (statements, settings) = (cx.session.statements, set_config::current(cx).await?);
+            let statements = cx.session.statements;
+            let settings = set_config::current(cx).await?;
             let settings = settings.as_deref().unwrap_or(cx.session.settings);
             statements.prepare(&mut cx.with_settings(settings), prepare).await?;
         }

@@ -109,7 +109,8 @@ async fn fetch(
     let substitution = is_other_role.then(|| cx.open.assignments.substitute(&query.settings));
     let cx = &mut cx.as_role(None);
     cx.session.identity.definer = None;
-    (cx.calls.is_read_only, cx.calls.pin) = (false, None);
+    cx.calls.is_read_only = false;
+    cx.calls.pin = None;
     let settings = set_config::current(cx).await?;
     let outer_timeout = cx.session.settings.present().lock_timeout;
     let cx = &mut set_config::using(cx, settings.as_deref());

@@ -23,7 +23,8 @@ pub(crate) fn with_scalars<T>(
 ) -> T {
     let session =
         &SessionContext { settings: settings.unwrap_or(cx.session.settings), ..cx.session };
-    let (engine, present) = (session.engine, session.settings.present());
+    let engine = session.engine;
+    let present = session.settings.present();
     let (_, notes, outer) = cx.open.lend();
     let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present));
     let state = SessionView {

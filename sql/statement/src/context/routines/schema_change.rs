@@ -79,7 +79,8 @@ pub(in crate::context) async fn run(
     {
         ensure_temporary(cx).await?;
     }
-    let (session, settings) = (cx.session, set_config::current(cx).await?);
+    let session = cx.session;
+    let settings = set_config::current(cx).await?;
     let cx = &mut set_config::using(cx, settings.as_deref());
     cx.session.temporary = session.ddl.new_temporary().get().or(session.temporary);
     let open = &mut *cx.open;
@@ -126,7 +127,8 @@ pub(in crate::context) async fn run(
 }
 
 async fn ensure_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {
-    let (engine, place) = (cx.session.engine, cx.session.ddl.new_temporary());
+    let engine = cx.session.engine;
+    let place = cx.session.ddl.new_temporary();
     if place.get().is_some() || cx.session.temporary.is_some_and(TemporarySchema::is_alive) {
         return Ok(());
     }
@@ -141,7 +143,8 @@ async fn ensure_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {
 
 /// Returns the tables that the calling statements use, with their partitions.
 async fn active_tables(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-    let (mut pending, mut tables) = (cx.open.active_tables.clone(), Vec::new());
+    let mut pending = cx.open.active_tables.clone();
+    let mut tables = Vec::new();
     while let Some(id) = pending.pop() {
         let Some(table) = cx.open.catalog.table_by_id(&mut cx.open.txn, id).await? else {
             continue;

@@ -58,8 +58,8 @@ impl SessionSequences {
             (TableId(it.id), Used { last: it.last, cached })
         };
         let mut known = self.known();
-        (known.sequences, known.latest) =
-            (all.into_iter().map(import).collect(), latest.map(TableId));
+        known.sequences = all.into_iter().map(import).collect();
+        known.latest = latest.map(TableId);
     }
 
     /// Drops the cached values, which a lost host may have issued (CONTEXT-SEQUENCES-1).

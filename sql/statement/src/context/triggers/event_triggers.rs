@@ -21,7 +21,8 @@ impl StatementContext<'_> {
         function: Callable,
         event: &Arc<DdlEvent>,
     ) -> SqlResult<()> {
-        let (around, within) = (self.calls, self.calls.deeper(false)?);
+        let around = self.calls;
+        let within = self.calls.deeper(false)?;
         let _stack = within.reserve(&self.session)?;
         // The function's statements get their own queue (TRIGGERS-1).
         let own = self.open.constraints.fork();
@@ -33,7 +34,8 @@ impl StatementContext<'_> {
             GrowStack::new(self.with_policy(OwnWrites::ALL).run_event_trigger(function, event))
                 .await;
         self.open.call_state.lock().event = outer_event;
-        (self.calls, self.arguments) = (around, arguments);
+        self.calls = around;
+        self.arguments = arguments;
         let own = std::mem::replace(&mut self.open.constraints, outside);
         self.open.constraints.join(own);
         done

@@ -173,7 +173,8 @@ impl Array {
         let mut within = Vec::with_capacity(dimensions.len());
         for (at, dimension) in dimensions.iter().enumerate() {
             let (from, to) = bounds.get(at).copied().unwrap_or_default();
-            let (from, to) = (from.unwrap_or(dimension.lower), to.unwrap_or(dimension.upper()));
+            let from = from.unwrap_or(dimension.lower);
+            let to = to.unwrap_or(dimension.upper());
             if from > to {
                 return Err(subscript_error("upper bound cannot be less than lower bound"));
             }
@@ -209,7 +210,8 @@ impl Array {
 
 /// Extends a dimension to cover `from..=to`.
 fn grown(dimension: Dimension, from: i32, to: i32) -> SqlResult<Dimension> {
-    let (lower, upper) = (dimension.lower.min(from), dimension.upper().max(to));
+    let lower = dimension.lower.min(from);
+    let upper = dimension.upper().max(to);
     let len = i64::from(upper) - i64::from(lower) + 1;
     let grown = Dimension { len: i32::try_from(len).unwrap_or(i32::MAX), lower };
     count(&[grown])?;

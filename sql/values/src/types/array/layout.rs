@@ -91,7 +91,9 @@ impl Array {
                 "multidimensional arrays must have array expressions with matching dimensions";
             SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, text)
         };
-        let (mut dimensions, mut values, mut empty) = (None, Vec::new(), false);
+        let mut dimensions = None;
+        let mut values = Vec::new();
+        let mut empty = false;
         for part in parts {
             let part = match part {
                 Datum::Array(part) if !part.is_empty() => part,

@@ -56,7 +56,8 @@ fn bounds(text: &str) -> SqlResult<(Vec<Dimension>, &str)> {
             return Err(malformed(text, "Missing \"]\" after array dimensions."));
         };
         let value = |text: &str| text.parse::<i32>().unwrap_or(0);
-        let (lower, upper) = (value(lower), value(upper));
+        let lower = value(lower);
+        let upper = value(upper);
         if upper < lower {
             let text = "upper bound cannot be less than lower bound";
             return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, text));
@@ -155,7 +156,8 @@ impl Reader<'_> {
         if self.lens.len() == level {
             self.lens.push(None);
         }
-        let (mut parts, mut closed) = (0, false);
+        let mut parts = 0;
+        let mut closed = false;
         while !closed {
             while self.chars.next_if(|c| is_blank(*c)).is_some() {}
             match self.chars.peek() {

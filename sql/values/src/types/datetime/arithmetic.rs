@@ -62,7 +62,8 @@ impl Zone {
         }
         let mut instant = utc_micros;
         // Add months and days separately, because the intermediate local time may not exist.
-        let (months, days) = (interval.months, interval.days);
+        let months = interval.months;
+        let days = interval.days;
         let parts = [(months, 0), (0, days)].into_iter().filter(|part| *part != (0, 0));
         for (months, days) in parts {
             let part = Interval { months, days, micros: 0 };
@@ -109,7 +110,8 @@ pub fn age(a: i64, b: i64) -> SqlResult<Interval> {
     }
     let negative = a < b;
     let (late, early) = if negative { (b, a) } else { (a, b) };
-    let (late, early) = (Civil::from_micros(late), Civil::from_micros(early));
+    let late = Civil::from_micros(late);
+    let early = Civil::from_micros(early);
     let mut micros = late.micros - early.micros;
     let mut days = late.day - early.day;
     let mut months = (late.year - early.year) * 12 + late.month - early.month;

@@ -209,7 +209,9 @@ const INTERVAL_CODEC: Codec = Codec {
     },
     receive: |_, bytes, _| {
         let mut rest = &wire::exactly::<16>(bytes)?[..];
-        let (micros, days, months) = (rest.get_i64(), rest.get_i32(), rest.get_i32());
+        let micros = rest.get_i64();
+        let days = rest.get_i32();
+        let months = rest.get_i32();
         Ok(Datum::Interval { months, days, micros })
     },
     ..DATE_CODEC

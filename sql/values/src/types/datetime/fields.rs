@@ -103,10 +103,12 @@ impl IntervalModifier {
         } else if least(IntervalFields::DAY) {
             micros = 0;
         } else if least(IntervalFields::MONTH) {
-            (days, micros) = (0, 0);
+            days = 0;
+            micros = 0;
         } else if least(IntervalFields::YEAR) {
             months -= months % 12;
-            (days, micros) = (0, 0);
+            days = 0;
+            micros = 0;
         }
         if let Some(digits) = self.digits {
             // At most half a second is added.

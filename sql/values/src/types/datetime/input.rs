@@ -224,7 +224,8 @@ impl Fields {
         {
             match word(part) {
                 Some(Word::Month(month)) => {
-                    (self.month, self.is_month_named) = (month, true);
+                    self.month = month;
+                    self.is_month_named = true;
                     add(&mut found, FieldSet::MONTH)?;
                 }
                 Some(Word::Ignored) => {}
@@ -300,7 +301,9 @@ impl Fields {
         } else if has(FieldSet::YEAR.with(FieldSet::MONTH)) {
             if self.is_month_named && is_long && self.is_short_year {
                 // The number first taken as the year was the day.
-                (self.day, self.year, self.is_short_year) = (self.year, value, false);
+                self.day = self.year;
+                self.year = value;
+                self.is_short_year = false;
                 return Ok(FieldSet::DAY);
             }
             FieldSet::DAY
@@ -421,7 +424,8 @@ impl Fields {
                     // The number before was the day.
                     self.day = self.month;
                 }
-                (self.month, self.is_month_named) = (month, true);
+                self.month = month;
+                self.is_month_named = true;
                 if moved { FieldSet::DAY } else { FieldSet::MONTH }
             }
             Word::Weekday => FieldSet::WEEKDAY,
@@ -441,7 +445,10 @@ impl Fields {
                 _ => return Err(ParseError::Syntax),
             },
             Word::AllBalls => {
-                (self.hour, self.minute, self.second, self.micros) = (0, 0, 0, 0);
+                self.hour = 0;
+                self.minute = 0;
+                self.second = 0;
+                self.micros = 0;
                 self.zone = Some(Zone::UTC);
                 FieldSet::TIME.with(FieldSet::ZONE)
             }

@@ -99,7 +99,8 @@ impl Interval {
 
     /// Justifies both hours and days, giving all fields the same sign.
     pub fn justify(self) -> Option<Interval> {
-        let (mut months, mut days) = (i64::from(self.months), i64::from(self.days));
+        let mut months = i64::from(self.months);
+        let mut days = i64::from(self.days);
         let mut micros = self.micros;
         let carry = |months: &mut i64, days: &mut i64| {
             *months += *days / 30;
@@ -126,7 +127,8 @@ impl Interval {
             micros -= DAY;
             days += 1;
         }
-        let (months, days) = (i32::try_from(months).ok()?, i32::try_from(days).ok()?);
+        let months = i32::try_from(months).ok()?;
+        let days = i32::try_from(days).ok()?;
         Some(Interval { months, days, micros })
     }
 

@@ -217,7 +217,9 @@ const CLOCK: u16 = 0b1_1111;
 /// Parses numbers and units from right to left, so that each unit precedes its number. With
 /// `of_all`, the leading sign applies to all fields.
 fn verbose(pieces: &[Token], fields: IntervalFields, of_all: bool) -> Result<Sum, ParseError> {
-    let (mut sum, mut seen, mut is_ago) = (Sum::default(), 0, false);
+    let mut sum = Sum::default();
+    let mut seen = 0;
+    let mut is_ago = false;
     let mut next: Option<Unit> = None;
     // A number without a unit may not precede `ago`.
     let mut is_bare = false;
@@ -286,10 +288,14 @@ fn verbose(pieces: &[Token], fields: IntervalFields, of_all: bool) -> Result<Sum
 fn iso(text: &str) -> Result<Sum, ParseError> {
     let mut rest =
         text.strip_prefix('P').filter(|rest| !rest.is_empty()).ok_or(ParseError::Syntax)?;
-    let (mut sum, mut is_time, mut has_field) = (Sum::default(), false, false);
+    let mut sum = Sum::default();
+    let mut is_time = false;
+    let mut has_field = false;
     while !rest.is_empty() {
         if let Some(time) = rest.strip_prefix('T') {
-            (rest, is_time, has_field) = (time, true, false);
+            rest = time;
+            is_time = true;
+            has_field = false;
             continue;
         }
         let (value, tail) = iso_number(rest)?;
@@ -311,7 +317,8 @@ fn iso(text: &str) -> Result<Sum, ParseError> {
             _ => return Err(ParseError::Syntax),
         };
         sum.add(value, unit)?;
-        (rest, has_field) = (&tail[1..], true);
+        rest = &tail[1..];
+        has_field = true;
     }
     Ok(sum)
 }

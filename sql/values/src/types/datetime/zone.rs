@@ -104,7 +104,9 @@ impl Zone {
 
     /// Formats a fixed offset in seconds east as a POSIX rule, such as `<+02>-02`.
     pub fn posix(east: i32) -> String {
-        let (hours, minutes, seconds) = (east.abs() / 3600, east.abs() / 60 % 60, east.abs() % 60);
+        let hours = east.abs() / 3600;
+        let minutes = east.abs() / 60 % 60;
+        let seconds = east.abs() % 60;
         let mut offset = format!("{hours:02}");
         if minutes != 0 || seconds != 0 {
             offset += &format!(":{minutes:02}");

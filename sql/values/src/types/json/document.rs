@@ -60,8 +60,11 @@ impl Document {
     pub fn parsed_bytes(text: &str) -> usize {
         const MEMBER_BYTES: usize = 40;
         let sized = |length: usize| length + if length < 0x80 { 2 } else { 6 };
-        let (mut reader, mut outer) = (Reader::checking(text), Vec::new());
-        let (mut bytes, mut members, mut most) = (0, 0_usize, 0_usize);
+        let mut reader = Reader::checking(text);
+        let mut outer = Vec::new();
+        let mut bytes = 0;
+        let mut members = 0_usize;
+        let mut most = 0_usize;
         while let Ok(Some(event)) = reader.next() {
             bytes += match event {
                 Event::Array | Event::Object => {
@@ -194,7 +197,8 @@ impl<'a> Json<'a> {
             return Numeric::ZERO;
         };
         let digits = digits.iter().map(|digit| u16::from_be_bytes(*digit)).collect();
-        let (sign, scale) = (u16::from_be_bytes(*sign), u16::from_be_bytes(*scale));
+        let sign = u16::from_be_bytes(*sign);
+        let scale = u16::from_be_bytes(*scale);
         let weight = i16::from_be_bytes(*weight);
         Numeric::from_wire(digits, weight, sign, scale).unwrap_or(Numeric::ZERO)
     }
@@ -501,7 +505,9 @@ impl Writer {
     /// Like [`Writer::number`], without an allocation.
     pub fn integer(&mut self, value: i64) {
         const NEGATIVE: u16 = 0x4000;
-        let (mut digits, mut first, mut rest) = ([0_u16; 5], 5, value.unsigned_abs());
+        let mut digits = [0_u16; 5];
+        let mut first = 5;
+        let mut rest = value.unsigned_abs();
         while rest > 0 {
             first -= 1;
             (digits[first], rest) = ((rest % 10_000) as u16, rest / 10_000);

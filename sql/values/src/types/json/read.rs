@@ -77,7 +77,8 @@ fn is_blank(byte: u8) -> bool {
 impl<'t> Reader<'t> {
     /// Creates a validating parser. Strings are returned unquoted but not unescaped.
     pub fn checking(text: &'t str) -> Self {
-        let (open, expected) = (Vec::new(), Expected::Value);
+        let open = Vec::new();
+        let expected = Expected::Value;
         Reader { text, at: 0, decodes: false, open, expected, last: 0..0 }
     }
 

@@ -354,7 +354,8 @@ fn singles(pairs: impl Iterator<Item = u64>) -> Vec<u16> {
 fn multiply(a: &[u16], b: &[u16], within: &Interrupt) -> SqlResult<Vec<u16>> {
     /// This many products below 10^16, plus a carry, fit in a `u64`.
     const ROWS: usize = 1_800;
-    let (a, b) = (pairs(a), pairs(b));
+    let a = pairs(a);
+    let b = pairs(b);
     let row_work = work(b.len());
     let mut columns = vec![0u64; a.len() + b.len()];
     let mut rows = 0;
@@ -389,7 +390,8 @@ fn carry(columns: &mut [u64]) {
 
 /// Divides integers, truncating. Uses Knuth's algorithm D on digit pairs.
 fn divide(dividend: &[u16], divisor: &[u16], within: &Interrupt) -> SqlResult<Vec<u16>> {
-    let (dividend, divisor) = (pairs(dividend), pairs(divisor));
+    let dividend = pairs(dividend);
+    let divisor = pairs(divisor);
     if let [single] = divisor.as_slice() {
         let by = u64::from(*single);
         let mut rest = 0u64;
@@ -457,7 +459,8 @@ fn subtract(from: &mut [i64], number: &[i64], times: i64) -> bool {
     for (place, pair) in from[1..].iter_mut().zip(number).rev() {
         // The value is non-negative, and the borrow is at most the base.
         let value = times * pair + borrow;
-        let (above, below) = (value / base, value % base);
+        let above = value / base;
+        let below = value % base;
         let rest = *place - below;
         let is_short = i64::from(rest < 0);
         *place = rest + is_short * base;

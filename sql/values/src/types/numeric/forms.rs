@@ -56,7 +56,8 @@ fn in_decimal(digits: impl Iterator<Item = u32>, radix: u32) -> String {
         let mut carry = u64::from(digit);
         for group in &mut groups {
             let value = *group * u64::from(radix) + carry;
-            (*group, carry) = (value % BILLION, value / BILLION);
+            *group = value % BILLION;
+            carry = value / BILLION;
         }
         groups.extend((carry > 0).then_some(carry));
     }

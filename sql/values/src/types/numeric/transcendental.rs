@@ -91,7 +91,8 @@ fn round_root(
         let power = 10u16.pow((places_up * DIGIT_PLACES - places) as u32);
         Decimal { negative: false, digits: vec![digit * power], weight: -places_up, scale: places }
     };
-    let (last, half) = (unit(1, scale), unit(5, scale + 1));
+    let last = unit(1, scale);
+    let half = unit(5, scale + 1);
     let mut cut = root.clone();
     cut.truncate(scale);
     let beyond_half = root.sub(&cut).sub(&half);
@@ -136,10 +137,12 @@ fn ln_of_small(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<De
     // Take square roots until the value is near 1. Each one halves the logarithm.
     let mut reduced = value.clone();
     let mut doublings = 0;
-    let (low, high) = (Numeric::parse("0.9"), Numeric::parse("1.1"));
+    let low = Numeric::parse("0.9");
+    let high = Numeric::parse("1.1");
     let bound =
         |n: SqlResult<Numeric>| n.ok().and_then(|n| n.decimal()).unwrap_or_else(Decimal::one);
-    let (low, high) = (bound(low), bound(high));
+    let low = bound(low);
+    let high = bound(high);
     let places_root = places + 24;
     while reduced.compare(&low).is_lt() || reduced.compare(&high).is_gt() {
         reduced = sqrt(&reduced, places_root + (-reduced.exponent()).max(0), within)?;
@@ -281,7 +284,8 @@ impl Numeric {
         if self.is_nan() || argument.is_nan() {
             return Ok(Numeric::NAN);
         }
-        let (base, value) = (self.logarithm_argument()?, argument.logarithm_argument()?);
+        let base = self.logarithm_argument()?;
+        let value = argument.logarithm_argument()?;
         let (Some(base), Some(value)) = (base, value) else {
             return Ok(match (self.sign, argument.sign) {
                 (NumericSign::Infinity, NumericSign::Infinity) => Numeric::NAN,
@@ -292,13 +296,15 @@ impl Numeric {
         if base.compare(&Decimal::one()).is_eq() {
             return Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
         }
-        let (weight_base, weight) = (ln_weight(&base), ln_weight(&value));
+        let weight_base = ln_weight(&base);
+        let weight = ln_weight(&value);
         let scale = (MIN_SIGNIFICANT - (weight - weight_base))
             .max(base.scale)
             .max(value.scale)
             .clamp(0, MAX_DISPLAY_SCALE);
         let places = scale + weight_base.abs() + weight.abs() + 8;
-        let (above, below) = (ln(&value, places, within)?, ln(&base, places, within)?);
+        let above = ln(&value, places, within)?;
+        let below = ln(&base, places, within)?;
         finish(above.div(&below, scale, true, within)?, scale)
     }
 

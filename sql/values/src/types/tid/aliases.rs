@@ -113,7 +113,8 @@ impl NodeAliases {
     pub fn open(&self, role: u32) -> RowAliases {
         let mut table = self.lock();
         table.last_session += 1;
-        let (session, is_used) = (table.last_session, AtomicBool::new(false));
+        let session = table.last_session;
+        let is_used = AtomicBool::new(false);
         let unreported = OnceLock::new();
         RowAliases(Arc::new(Holder { role, session, node: self.clone(), is_used, unreported }))
     }

@@ -87,7 +87,8 @@ fn receive(_: SqlType, mut bytes: &[u8], _: u8) -> SqlResult<Datum> {
         return Err(malformed());
     }
     // The operands are filled in by the second pass.
-    let (mut nodes, none) = (Vec::new(), TsQuery::of(&[]));
+    let mut nodes = Vec::new();
+    let none = TsQuery::of(&[]);
     for _ in 0..count {
         nodes.push(match bytes.try_get_u16().map_err(short)?.to_be_bytes() {
             [WIRE_TERM, weights @ 0..16] => {

@@ -138,7 +138,8 @@ impl<'a> TsQuery<'a> {
 
     /// Returns all nodes in the wire format's order: an operator, its right operand, its left one.
     pub fn nodes(self) -> impl Iterator<Item = Node<'a>> {
-        let (mut next, mut pending) = (Some(self), Vec::new());
+        let mut next = Some(self);
+        let mut pending = Vec::new();
         std::iter::from_fn(move || {
             let node = next.take().or_else(|| pending.pop())?.node();
             match node {
@@ -231,7 +232,8 @@ impl TsQueryBuilder {
             };
         };
         let between = (self.gaps.1 + distance.min(MAX_DISTANCE) + right.gaps.0).min(MAX_DISTANCE);
-        let (before, after) = (self.gaps.0, right.gaps.1);
+        let before = self.gaps.0;
+        let after = right.gaps.1;
         match (self.is_empty(), right.is_empty()) {
             (true, true) => Ok(Self { gaps: (between, between), ..self }),
             (true, false) => Ok(Self { gaps: (between, after), ..right }),

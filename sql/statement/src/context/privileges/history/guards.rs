@@ -79,8 +79,10 @@ fn asks_for_caller(text: &str) -> bool {
 
 /// Returns a view with the views below it, and the number of other relations that they read.
 fn expanded(catalog: &TxnCatalog, view: TableId) -> (Vec<&ViewDescriptor>, usize) {
-    let (mut unvisited, mut seen) = (vec![view], BTreeSet::new());
-    let (mut views, mut count) = (Vec::new(), 0);
+    let mut unvisited = vec![view];
+    let mut seen = BTreeSet::new();
+    let mut views = Vec::new();
+    let mut count = 0;
     while let Some(id) = unvisited.pop() {
         let known =
             catalog.known_by_id(id).filter(|it| it.relation().is_some_and(|it| !it.is_stored()));
@@ -148,7 +150,8 @@ fn check_policies(plan: &Plan) -> SqlResult<bool> {
         for policy in applied.covering(PolicyCommand::Select) {
             let Some(condition) = policy.condition(PolicyClause::Using) else { continue };
             if condition.names.len() > 1 || reads_through_built_in(&condition.query) {
-                let (policy, table) = (&policy.name, &applied.source.name);
+                let policy = &policy.name;
+                let table = &applied.source.name;
                 return Err(refusal(&format!(
                     "policy \"{policy}\" for table \"{table}\" reads a table or a privilege"
                 )));
