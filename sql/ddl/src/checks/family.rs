@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
-use sql_parse::{AlterAction, ConstraintKind, ConstraintSpec};
+use sql_parse::{AlterAction, ConstraintKind, ConstraintSpec, Generated};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::Objects;
@@ -188,6 +188,15 @@ pub(crate) fn check_action(
         }
         AlterAction::AddColumn { .. } if is_only => {
             "column must be added to child tables too".to_owned()
+        }
+        // A child would inherit NOT NULL, but not the sequence.
+        AlterAction::AddColumn { column: new, .. }
+            if !family.children.is_empty()
+                && !table.is_partitioned()
+                && new.generated.iter().any(|it| matches!(it, Generated::Identity { .. }))
+                && column(table, &new.name).is_err() =>
+        {
+            "cannot recursively add identity column to table that has child tables".to_owned()
         }
         AlterAction::DropColumn { name, .. } if is_inherited(name) => {
             format!("cannot drop inherited column \"{name}\"")

@@ -171,6 +171,13 @@ fn an_action_keeps_a_family_alike() {
         ("b drop note", "42P16 cannot drop inherited column \"note\""),
         ("b rename note to n", "42P16 cannot rename inherited column \"note\""),
         ("only a add more int", "42P16 column must be added to child tables too"),
+        (
+            "a add n int generated always as identity",
+            "42P16 cannot recursively add identity column to table that has child tables",
+        ),
+        ("a add if not exists id int generated always as identity", "ok"),
+        ("a add n serial", "ok"),
+        ("p add n int generated always as identity", "ok"),
         ("q add more int", "42809 cannot add column to a partition"),
         ("q alter id drop not null", "42P16 column \"id\" is marked NOT NULL in parent table"),
         ("only p alter id set not null", "ok"),

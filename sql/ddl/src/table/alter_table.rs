@@ -714,7 +714,10 @@ async fn rename_column(
     from: &str,
     to: &str,
 ) -> SqlResult<()> {
-    let id = column(old, from)?.id;
+    let Ok(id) = column(old, from).map(|column| column.id) else {
+        let text = format!("column \"{from}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, text));
+    };
     Box::pin(statistics_object::rename_column(cx, old, from, to)).await?;
     if old.object_kind() != ObjectKind::View {
         check_not_system_column(to)?;
