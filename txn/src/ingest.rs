@@ -103,6 +103,9 @@ pub struct Ingester {
     limit: usize,
     /// The range boundaries that no key has passed yet, the highest first.
     bounds: Vec<Bytes>,
+    /// The ascending ends of the spans that no run crosses, and the one that `current` lies before.
+    ends: Vec<Bytes>,
+    end: usize,
     full: VecDeque<Run>,
     in_flight: VecDeque<oneshot::Receiver<Result<Ingested, IngestError>>>,
     /// The highest end key of the runs sent so far.
@@ -123,6 +126,8 @@ impl Ingester {
             current: RunBuilder::default(),
             limit: RUN_BYTES,
             bounds: Vec::new(),
+            ends: Vec::new(),
+            end: 0,
             full: VecDeque::new(),
             in_flight: VecDeque::new(),
             frontier: Bytes::new(),
@@ -162,6 +167,12 @@ impl Ingester {
         }
     }
 
+    /// Keeps each run within one of these ascending spans. A run would otherwise latch and check
+    /// the keys between them, which others are using.
+    pub fn keep_within(&mut self, spans: &[Range<Bytes>]) {
+        self.ends = spans.iter().map(|span| span.end.clone()).collect();
+    }
+
     /// Ends later runs at the boundaries of the ranges in `span`. A run that crosses one is encoded
     /// twice, and may leave a piece that is too small for the engine to ingest.
     #[kv::boxed]
@@ -199,8 +210,12 @@ impl Ingester {
         while self.bounds.pop_if(|bound| &bound[..] <= key).is_some() {
             self.cut(0);
         }
+        if self.ends.get(self.end).is_some_and(|end| &end[..] <= key) {
+            self.cut(0);
+        }
         // A run goes to one range at once, so keep it well below the range's size limit.
         if self.current.last_key().is_empty() {
+            self.end = self.ends.partition_point(|end| &end[..] <= key);
             self.limit = RUN_BYTES.min((self.size_limits(key).segment / 4) as usize);
         }
         self.current.push(key, value);

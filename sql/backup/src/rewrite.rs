@@ -254,7 +254,9 @@ impl Rewriter {
 
     fn definition(&mut self, definition: &mut ObjectDefinition) -> SqlResult<()> {
         match definition {
-            ObjectDefinition::Extension(..) | ObjectDefinition::FeatureFlag => {}
+            ObjectDefinition::Extension(..)
+            | ObjectDefinition::FeatureFlag
+            | ObjectDefinition::Distribution(_) => {}
             ObjectDefinition::Cast(UserCast { types, context: _, conversion, label: _ }) => {
                 self.each(types);
                 if let Conversion::Function(function) = conversion {
@@ -350,6 +352,7 @@ impl Rewriter {
             include: _,
             nulls_equal: _,
             buckets: _,
+            shards: _,
             parent,
             method: _,
             exclusion: _,

@@ -3,6 +3,7 @@
 mod cast;
 mod column;
 mod descriptor;
+mod distribution;
 pub(crate) mod earlier;
 mod event_trigger;
 mod family;

@@ -133,7 +133,9 @@ async fn drop_expired_outcomes(leases: &Arc<Leases>) -> Result<(), TxnError> {
         if prefixes.is_empty() {
             return Ok(());
         }
-        prefixes.iter().try_for_each(|prefix| pending_drops::record(leases, &mut txn, prefix))?;
+        prefixes
+            .iter()
+            .try_for_each(|prefix| pending_drops::record(leases, &mut txn, (prefix, &[])))?;
         txn.commit().await?;
         prefixes.into_iter().for_each(|prefix| pending_drops::clear(leases, prefix));
     }

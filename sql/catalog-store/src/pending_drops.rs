@@ -1,6 +1,6 @@
 //! Background deletion of the keys of dropped tables and indexes.
 //!
-//! The dropping transaction records the key prefix in one catalog row. After the commit, its node
+//! The dropping transaction records the key prefix, and the slots that may have it, in one catalog row. After the commit, its node
 //! deletes a few keys individually, and more by span. Any other node takes over once the row, which
 //! is a claim (`claim`), has expired.
 //!
@@ -18,8 +18,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_records::claim::{self, Kind, Record};
 use sql_records::keys;
+use sql_rows::Spans;
 use sql_rows::row::{after, prefix_span};
 use txn::Timestamp;
 use txn::db::{Db, Flush, TxnError, TxnHandle, TxnOptions};
@@ -38,11 +40,20 @@ const GC_MARGIN: Duration = Duration::from_secs(300);
 const MAX_SWEPT: usize = 100;
 
 /// The claim of whichever node deletes the keys. The deletion is idempotent, so it names no owner.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 struct PendingDrop {
     /// Raw timestamp of the last renewal.
     #[prost(fixed64, tag = "1")]
     since: u64,
+    /// The slots in which keys may have the prefix too.
+    #[prost(uint32, repeated, tag = "2")]
+    slots: Vec<u32>,
+}
+
+impl PendingDrop {
+    fn slots(&self) -> Vec<Slot> {
+        self.slots.iter().map(|slot| Slot(*slot as u16)).collect()
+    }
 }
 
 impl Record for PendingDrop {
@@ -52,9 +63,14 @@ impl Record for PendingDrop {
 }
 
 /// Records `prefix` for deletion, in the transaction that drops its object, or renews the row.
-pub(crate) fn record(leases: &Leases, txn: &mut TxnHandle, prefix: &[u8]) -> Result<(), TxnError> {
+pub(crate) fn record(
+    leases: &Leases,
+    txn: &mut TxnHandle,
+    (prefix, slots): (&[u8], &[Slot]),
+) -> Result<(), TxnError> {
     let since = leases.env().clock.now().raw();
-    txn.put(keys::pending_drops(prefix), codec::encode(&PendingDrop { since }))
+    let slots = slots.iter().map(|slot| slot.0.into()).collect();
+    txn.put(keys::pending_drops(prefix), codec::encode(&PendingDrop { since, slots }))
 }
 
 /// Deletes the keys in the background, unless this node is already doing so.
@@ -71,15 +87,16 @@ async fn delete(leases: Arc<Leases>, prefix: Bytes) -> Result<(), TxnError> {
     if let Some(database) = keys::database_of_catalog(&prefix) {
         Box::pin(delete_leases(db, &row, database)).await?;
     }
-    if db.run(options, |txn| Box::pin(delete_few(txn, row.clone(), span.clone()))).await? {
-        return Ok(());
-    }
-    let mut start = span.start.clone();
-    while start < span.end {
-        let end = db.segment(start.clone()).await?.end.min(span.end.clone());
-        db.run(options, |txn| Box::pin(std::future::ready(record(&leases, txn, &prefix)))).await?;
-        db.clear_span(start..end.clone()).await?;
-        start = end;
+    let left = db.run(options, |txn| Box::pin(delete_few(txn, row.clone(), span.clone()))).await?;
+    let Some((slots, used)) = left else { return Ok(()) };
+    for Range { mut start, end } in used {
+        while start < end {
+            let next = db.segment(start.clone()).await?.end.min(end.clone());
+            let renew = |txn: &mut TxnHandle| record(&leases, txn, (&prefix, &slots));
+            db.run(options, |txn| Box::pin(std::future::ready(renew(txn)))).await?;
+            db.clear_span(start..next.clone()).await?;
+            start = next;
+        }
     }
     db.run(options, |txn| Box::pin(finish_or_postpone(txn, row.clone(), span.clone()))).await
 }
@@ -123,20 +140,34 @@ async fn delete_first_leases(
     Ok(descriptors.get(FEW_KEYS - 1).map(|last| after(&last.key)))
 }
 
-/// Does the whole deletion if the span is small. Returns false if work remains.
-async fn delete_few(txn: &mut TxnHandle, row: Bytes, span: Range<Bytes>) -> Result<bool, TxnError> {
+/// The slots of a pending drop, and those of its spans that have keys.
+type Remainder = (Vec<Slot>, Vec<Range<Bytes>>);
+
+/// Does the whole deletion if the keys are few. Otherwise returns what remains.
+async fn delete_few(
+    txn: &mut TxnHandle,
+    row: Bytes,
+    span: Range<Bytes>,
+) -> Result<Option<Remainder>, TxnError> {
     // The drop was rolled back, or the deletion has already finished.
-    if txn.get(row.clone()).await?.is_none() {
-        return Ok(true);
+    let Some(pending) = codec::get::<PendingDrop>(txn, row.clone()).await? else { return Ok(None) };
+    let slots = pending.slots();
+    let mut used = Spans::around_slots(span.clone(), &slots).to_vec();
+    if used.len() > 1 {
+        let mut found = txn.scan_spans(&used, 1).await?.into_iter();
+        used.retain(|_| found.next().is_none_or(|(rows, rest)| !rows.is_empty() || rest.is_some()));
     }
-    let entries = txn.scan(span.start.clone(), span.end.clone(), FEW_KEYS).await?;
-    let bytes: usize = entries.iter().map(|entry| entry.value.len()).sum();
-    if entries.len() == FEW_KEYS || bytes >= FEW_BYTES {
-        return Ok(false);
+    let mut entries = Vec::new();
+    for Range { start, end } in used.clone() {
+        entries.extend(txn.scan(start, end, FEW_KEYS - entries.len()).await?);
+        let bytes: usize = entries.iter().map(|entry| entry.value.len()).sum();
+        if entries.len() >= FEW_KEYS || bytes >= FEW_BYTES {
+            return Ok(Some((slots, used)));
+        }
     }
     entries.into_iter().try_for_each(|entry| txn.delete(entry.key))?;
     txn::zone_config::remove_all(txn, span).await?;
-    txn.delete(row).map(|()| true)
+    txn.delete(row).map(|()| None)
 }
 
 /// Ends a deletion by span (PENDING-DROPS-2), unless the span has its own GC age (PENDING-DROPS-3).
@@ -148,7 +179,7 @@ async fn finish_or_postpone(
     let zones = txn::zone_config::list(txn, span.clone()).await?;
     if let Some(seconds) = zones.iter().filter_map(|(_, zone)| zone.garbage_seconds).max() {
         let since = txn.read_ts().saturating_add(Duration::from_secs(seconds) + GC_MARGIN).raw();
-        return txn.put(row, codec::encode(&PendingDrop { since }));
+        return txn.put(row, codec::encode(&PendingDrop { since, slots: Vec::new() }));
     }
     txn::zone_config::remove_all(txn, span).await?;
     txn.delete(row)

@@ -15,10 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor};
 use sql_records::claim::{self, Claim, Heartbeat, Kind};
 use sql_records::keys::{self, StagingRow};
-use sql_rows::{OrSql, pages, row};
+use sql_rows::{OrSql, Spans, pages, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Condition, Db, KeyRole, OwnWrites, TxnError, TxnHandle, TxnOptions};
@@ -43,6 +44,9 @@ pub fn change_log_of(job: u32) -> IndexId {
 struct StagedSpans {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     prefixes: Vec<Bytes>,
+    /// The slots in which keys may have these prefixes too.
+    #[prost(uint32, repeated, tag = "2")]
+    slots: Vec<u32>,
 }
 
 /// Owns staged indexes. Dropping it discards them, unless their publication has committed.
@@ -92,7 +96,8 @@ impl Staging {
     fn spans(&self) -> StagedSpans {
         let prefix = |id: IndexId| row::index_prefix(self.table.place(), id).into();
         let ids = self.staged.iter().flat_map(|id| self.table.span_ids(*id));
-        StagedSpans { prefixes: ids.map(prefix).collect() }
+        let slots = self.table.slots().iter().map(|slot| slot.0.into()).collect();
+        StagedSpans { prefixes: ids.map(prefix).collect(), slots }
     }
 
     /// Fails with 40001 if the spans have been discarded at the transaction's timestamp.
@@ -179,12 +184,25 @@ async fn unused_ids(
             .any(|id| ids.contains(id) || table.maintained().any(|index| index.id == *id));
         if !is_named
             && txn.get(keys::pending_drops(&span.start)).await?.is_none()
-            && txn.scan(span.start, span.end, 1).await?.is_empty()
+            && are_empty(&mut txn, Spans::around_slots(span, &table.slots())).await?
         {
             ids.push(id);
         }
     }
     Ok(ids)
+}
+
+async fn are_empty(txn: &mut TxnHandle, spans: Spans) -> Result<bool, TxnError> {
+    let mut unread = spans.to_vec();
+    while !unread.is_empty() {
+        for (rows, rest) in txn.scan_spans(&std::mem::take(&mut unread), 1).await? {
+            if !rows.is_empty() {
+                return Ok(false);
+            }
+            unread.extend(rest);
+        }
+    }
+    Ok(true)
 }
 
 /// Deletes an owner's rows, and schedules the spans that it still lists for deletion.
@@ -200,8 +218,9 @@ async fn discard(
             let key = keys::staging(StagingRow::Spans, owner);
             let spans: StagedSpans =
                 codec::get(txn, key.clone()).await?.or(known).unwrap_or_default();
+            let slots: Vec<Slot> = spans.slots.iter().map(|slot| Slot(*slot as u16)).collect();
             for prefix in &spans.prefixes {
-                pending_drops::record(&leases, txn, prefix)?;
+                pending_drops::record(&leases, txn, (prefix, &slots))?;
             }
             txn.delete(key)?;
             txn.delete(keys::staging(StagingRow::Heartbeat, owner))?;
@@ -229,9 +248,9 @@ pub async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
 /// at `ts` must not use such a table, because it would see a part of a load.
 pub(crate) async fn was_loading(db: &Db, table: &Descriptor, ts: Timestamp) -> SqlResult<bool> {
     let mut txn = pages::snapshot(db, ts);
-    for index in table.indexes() {
-        let span = row::index_span(table.place(), index.id);
-        if !txn.scan(span.start, span.end, 1).await.or_sql()?.is_empty() {
+    let Some(table) = table.relation() else { return Ok(false) };
+    for index in &table.indexes {
+        if !are_empty(&mut txn, Spans::of_index(table, index.id)).await.or_sql()? {
             return Ok(true);
         }
     }

@@ -5,6 +5,7 @@ pub mod colocation;
 mod column;
 pub mod database;
 pub mod definition;
+pub mod distribution;
 pub mod event_trigger;
 pub mod extension;
 pub mod family;
@@ -174,6 +175,8 @@ pub enum ObjectDefinition {
     Statistics(statistics_object::StatisticsObject),
     /// All publications of a database, in OID order.
     Publications(Vec<publication::Publication>),
+    /// How the database is distributed by tenant.
+    Distribution(distribution::Distribution),
     /// The cluster's roles. Only the [`ROLES`] descriptor has this kind.
     Roles(Box<Roles>),
 }
@@ -411,6 +414,7 @@ impl Descriptor {
             ObjectDefinition::Extension(..) => ObjectKind::Extension,
             ObjectDefinition::Cast(_)
             | ObjectDefinition::FeatureFlag
+            | ObjectDefinition::Distribution(_)
             | ObjectDefinition::Publications(_) => ObjectKind::Unscoped,
             ObjectDefinition::TextSearch(SearchObject::Configuration(_)) => {
                 ObjectKind::SearchConfiguration

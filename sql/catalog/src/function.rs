@@ -497,6 +497,8 @@ pub enum SizeTarget {
         table: u32,
         /// The numbers of the indexes.
         indexes: Vec<u32>,
+        /// The slots in which the table has keys.
+        slots: Vec<crate::descriptor::distribution::Slot>,
     },
     /// All tables of the database with this id.
     Database(u32),

@@ -493,7 +493,10 @@ async fn leave_family(
 
 /// Removes a part of a table that stays.
 async fn remove_part(cx: &mut DataEditor<'_>, table: TableId, part: &Part) -> SqlResult<()> {
-    let old = cx.follow_change(table).await?;
+    let mut old = cx.follow_change(table).await?;
+    if let Part::Column(id) = part {
+        old = crate::distribution::table::before_drop(cx, old, *id).await?;
+    }
     let mut table = (*old).clone();
     match part {
         Part::Index(id) if old.maintained().all(|index| index.id != *id) => return Ok(()),

@@ -21,7 +21,7 @@ use sql_plan::Expr;
 use sql_rows::large::{self, Loader};
 use sql_rows::notes::{self, Stamp};
 use sql_rows::pages::{self, Pages};
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, Row, Spans, row};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -95,7 +95,7 @@ async fn amend_all(
     table: &Table,
     (stored, values): (&[ColumnId], &[Expr]),
 ) -> SqlResult<()> {
-    let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
+    let mut pages = Pages::new(Spans::of_rows(table));
     let loader = Loader::new(table, None);
     while let Some(page) = pages.next_group(&mut cx.open.txn, &loader).await? {
         let rows = page.to_vec().into_iter().map(|row| row.value).collect();

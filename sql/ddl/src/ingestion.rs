@@ -12,7 +12,7 @@ use sql_catalog_store::store::concurrent_change;
 use sql_exec::bulk::{BulkWriter, KeyColumns, KeyPage};
 use sql_plan::Expr;
 use sql_rows::pages::Pages;
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans};
 use sql_statement::context::editor::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::SqlResult;
@@ -35,8 +35,7 @@ pub(crate) async fn is_worthwhile(
     if change::dry_run(cx.open, table.id).is_some() {
         return Ok(false);
     }
-    let span = row::index_span(table.place(), table.primary_id());
-    let mut pages = Pages::with_first(span, missing.min(PROBE_ROWS));
+    let mut pages = Pages::with_first(Spans::of_rows(table), missing.min(PROBE_ROWS));
     while missing > 0 {
         let Some(page) = pages.next(&mut cx.open.txn).await? else { return Ok(false) };
         missing = missing.saturating_sub(page.len());
@@ -113,7 +112,7 @@ pub(crate) async fn try_backfill(
     }
     let old = cx.follow_change(table.id).await?;
     let (staging, mut writer) = stage(cx, &old, vec![index.id]).await?;
-    let mut pages = Pages::new(row::index_span(old.place(), old.primary_id()));
+    let mut pages = Pages::new(Spans::of_rows(&old));
     let mut count = 0;
     let columns = KeyColumns::new(&staging.table, &staging.staged, old.primary_id());
     pages = pages.loading(columns.loader.clone());
@@ -198,7 +197,13 @@ pub(crate) async fn rewrite(
         writer.make_room(cx.session.interrupt).await?;
     }
     match publish(cx, new, &staging, writer).await? {
-        true => cx.open.catalog.mark_commit(&mut cx.open.txn, old, Step::Rewrite).await,
+        true => {
+            // The publication has dropped these IDs only in the slots that `new` has.
+            if old.shards() != new.shards() {
+                old.indexes.iter().try_for_each(|it| Catalog::of(cx).drop_index(old, it.id))?;
+            }
+            cx.open.catalog.mark_commit(&mut cx.open.txn, old, Step::Rewrite).await
+        }
         false if should_move && must_move(cx, old).await? => Err(concurrent_change()),
         false => rows::rewrite(cx, old, new, values).await,
     }

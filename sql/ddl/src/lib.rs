@@ -54,6 +54,7 @@ mod recursion;
 pub mod regions;
 pub mod zone;
 
+mod distribution;
 mod index_values;
 
 mod access;
@@ -80,6 +81,7 @@ mod nested;
 
 pub use access::login::set_initial_root_password;
 pub use dispatch::{changes_schemas, run, runs_alone};
+pub use distribution::database::{explain as explain_distribution, misplaced_tables};
 pub use first_step::{has_first_step, run_first_step};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
 pub use jobs::divided_scan::help_build;

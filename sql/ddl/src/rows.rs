@@ -1,7 +1,6 @@
 //! Row work done within a schema change's own transaction. A dry run skips it (`transition`).
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{
@@ -14,13 +13,13 @@ use sql_exec::{bulk, search, store};
 use sql_plan::Expr;
 use sql_rows::large::Loader;
 use sql_rows::recorder::Recorder;
-use sql_rows::{OrSql, Row, notes, pages, row};
+use sql_rows::{OrSql, Row, Spans, notes, pages, row};
 use sql_statement::context::editor::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use txn::db::{Flush, RowLock, TxnHandle, WithPolicy, written};
+use txn::db::{Access, Flush, RowLock, TxnHandle, WithPolicy, written};
 
 use crate::change::{self, Table};
 use crate::columns::column_name;
@@ -35,8 +34,8 @@ const ROW_ID: u32 = 15_520;
 /// Entries read at a time.
 const BATCH: usize = 1_000;
 
-async fn clear(txn: &mut TxnHandle, span: Range<Bytes>) -> SqlResult<()> {
-    let mut pages = pages::Pages::new(span);
+async fn clear(txn: &mut TxnHandle, spans: Spans) -> SqlResult<()> {
+    let mut pages = pages::Pages::new(spans);
     while let Some(page) = pages.next(txn).await? {
         page.iter().try_for_each(|(key, _)| txn.delete(Bytes::copy_from_slice(key))).or_sql()?;
         txn.flush(Flush::IfFull).await.or_sql()?;
@@ -50,7 +49,7 @@ pub(crate) async fn clear_index(
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
     for id in table.span_ids(index.id) {
-        clear(txn, row::index_span(table.place(), id)).await?;
+        clear(txn, Spans::of_index(table, id)).await?;
     }
     Ok(())
 }
@@ -65,8 +64,7 @@ pub(crate) async fn has_more_rows_than(
     table: &TableDescriptor,
     count: usize,
 ) -> SqlResult<bool> {
-    let span = row::index_span(table.place(), table.primary_id());
-    Ok(txn.scan(span.start, span.end, count + 1).await.or_sql()?.len() > count)
+    Ok(Spans::of_rows(table).read(txn, count + 1, Access::Plain).await?.len() > count)
 }
 
 /// Deletes every entry of every index.
@@ -87,7 +85,7 @@ pub(crate) async fn clear_table(
     // The rest of the table's span may hold indexes that other transactions have staged.
     let ids: Vec<_> = table.maintained().flat_map(|index| table.span_ids(index.id)).collect();
     for id in ids.iter().chain(&table.layout.change_logs) {
-        clear(&mut cx.open.txn, row::index_span(table.place(), *id)).await?;
+        clear(&mut cx.open.txn, Spans::of_index(table, *id)).await?;
     }
     Box::pin(cx.open.catalog.statistics.truncate(&mut cx.open.txn, table)).await
 }
@@ -95,11 +93,11 @@ pub(crate) async fn clear_table(
 /// Tells logical decoding which deletions belong to a TRUNCATE, and keeps the rows that the
 /// transaction has written itself.
 async fn record_clearing(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<()> {
-    let span = row::index_span(table.place(), table.primary_id());
-    if !written::may_have_written(txn, &span) {
+    let spans = Spans::of_rows(table);
+    if !spans.iter().any(|span| written::may_have_written(txn, span)) {
         return SchemaNote::Cleared(table.id, table.primary_id()).put(txn, table.database);
     }
-    let mut pages = pages::Pages::new(span);
+    let mut pages = pages::Pages::new(spans);
     while let Some(page) = pages.next(txn).await? {
         let keys = page.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
         Recorder::truncate(txn, table, keys).await?;
@@ -110,8 +108,7 @@ async fn record_clearing(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlRes
 
 /// Begins a scan of a table's rows, with their large values.
 fn whole_rows(table: &TableDescriptor) -> pages::Pages {
-    pages::Pages::new(row::index_span(table.place(), table.primary_id()))
-        .loading(Loader::new(table, None))
+    pages::Pages::new(Spans::of_rows(table)).loading(Loader::new(table, None))
 }
 
 /// Writes entries of any total size.
@@ -323,6 +320,7 @@ pub(crate) fn duplicated(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlError {
+    let index = table.shown_index(index);
     let positions = index.declared().iter().filter_map(|(id, _)| table.position(*id));
     let values: Vec<Datum> = positions.map(|at| row[at].clone()).collect();
     duplicated_key(table, index, &values)

@@ -46,6 +46,12 @@ impl Run for ConfigureZone {
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         cx.current_role.check_superuser("configure zones")?;
         let zone = resolve(cx, &self.of).await?;
+        if self.parameters.is_some() && zone.table.as_ref().is_some_and(|it| it.shards().is_some())
+        {
+            return Err(SqlError::unsupported("a zone configuration for a distributed table").hint(
+                "Configure its database or a tenant, or use ALTER TABLE ... SET DISTRIBUTION SHARED.",
+            ));
+        }
         let before = config_at(cx, &zone.span.start).await?.unwrap_or_default();
         let mut rule = before.clone();
         if self.replaces {

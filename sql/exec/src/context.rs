@@ -32,6 +32,7 @@ use crate::materialized::Materialized;
 use crate::pending::{BufferedWrites, Pending};
 use crate::profile::{Measurement, Profile};
 use crate::result_cache::SubqueryResult;
+use crate::route::{LastTenant, NO_TENANT};
 use crate::spill::Spool;
 use crate::store::Encoder;
 
@@ -270,6 +271,8 @@ pub struct ExecContext<'a> {
     pub changes: &'a ChangeLog,
     /// Encodes the keys and rows that the statement writes.
     pub encoder: Encoder<'a>,
+    /// The session's guess for the tenant of a row.
+    pub tenant: &'a LastTenant,
     /// True on the first attempt of a single-statement transaction that will be retried after a
     /// serialization failure. Its constraint checks and referential actions inherit this.
     pub may_repeat: bool,
@@ -295,6 +298,7 @@ impl<'a> ExecContext<'a> {
             routines: &Unavailable,
             changes,
             encoder: Encoder(None),
+            tenant: &NO_TENANT,
             may_repeat: false,
             may_restart: false,
             may_restart_caller: false,
@@ -441,7 +445,7 @@ pub(crate) struct Shared {
     /// The last unique key that a write found taken, unless the statement had written it itself.
     pub(crate) found_key: Option<bytes::Bytes>,
     /// The tables in which a locking scan could miss a moved row (MOVES-3).
-    pub(crate) watched: Vec<sql_catalog::descriptor::database::QualifiedTableId>,
+    pub(crate) watched: Vec<Arc<TableDescriptor>>,
     /// The timestamp at which the first of those scans began.
     pub(crate) watched_since: Option<Timestamp>,
     /// A locking read has waited (RECHECK-5).

@@ -60,7 +60,7 @@ impl Run<'_> {
             let id = *columns.iter().find(|id| table.layout.stored(**id) == reference.column)?;
             let at = table.position(id).filter(|_| uses.may_defer((table.id, id)))?;
             let mut text = format!("{}{} ", state.marker, reference.bytes);
-            text.extend(side.iter().chain(&reference.locator).map(|byte| char::from(*byte)));
+            text.extend(row::absolute(&side, &reference.locator).into_iter().map(char::from));
             placeholder(table.columns[at].ty, text)
         })
     }

@@ -98,8 +98,8 @@ impl Run<'_> {
             return Ok(());
         }
         for reference in row::references(stored)? {
-            let mut key = row::index_prefix(table.place(), primary.side());
-            key.extend_from_slice(&reference.locator);
+            let side = row::index_prefix(table.place(), primary.side());
+            let key = row::absolute(&side, &reference.locator);
             let bytes = RECORD_BYTES + 2 * key.len();
             if self.shared.large_values.insert(key, reference).is_none() {
                 self.shared.held.grow(bytes)?;

@@ -61,6 +61,8 @@ pub mod access;
 mod authorized;
 pub mod changes;
 mod column_uses;
+pub mod route;
+
 mod context;
 mod eval;
 mod large;

@@ -1,11 +1,13 @@
 //! A statement's write buffer, and the prefetched values of keys that it is about to write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use hashbrown::HashTable;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::QualifiedTableId;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_rows::{OrSql, from_txn, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -87,8 +89,23 @@ impl BufferedWrites {
     pub fn concerns(&self, table: QualifiedTableId, writes: bool) -> bool {
         self.table == Some(table.id)
             || writes && self.reads.contains(&table.id)
-            || !self.entries.is_empty()
-                && self.entries.range(row::table_span(table)).next().is_some()
+            || !self.entries.is_empty() && self.has_entries_of(table)
+    }
+
+    /// True if a buffered key belongs to the table, outside the slots or in one of them.
+    fn has_entries_of(&self, table: QualifiedTableId) -> bool {
+        let span = row::table_span(table);
+        let has = |span: Range<Bytes>| self.entries.range(span).next().is_some();
+        let mut next = Slot(0);
+        loop {
+            let start = Bytes::from(row::slot_prefix(table.database, next));
+            let first = self.entries.range(start..).next();
+            match first.and_then(|(key, _)| row::slot_of_key(key)) {
+                Some(slot) if has(row::span_in_slot(&span, slot)) => return true,
+                Some(slot) if slot >= next => next = Slot(slot.0 + 1),
+                _ => return has(span),
+            }
+        }
     }
 
     /// True after [`BufferedWrites::give`].
@@ -339,7 +356,7 @@ impl Pending {
     }
 
     /// Returns the keys in a span that have a buffered value.
-    pub(crate) fn keys_in(&self, span: std::ops::Range<Bytes>) -> impl Iterator<Item = &Bytes> {
+    pub(crate) fn keys_in(&self, span: Range<Bytes>) -> impl Iterator<Item = &Bytes> {
         self.entries.range(span).filter(|(_, value)| value.is_some()).map(|(key, _)| key)
     }
 

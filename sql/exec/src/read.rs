@@ -4,6 +4,7 @@ pub(crate) mod ahead;
 mod blind;
 mod entries;
 mod found;
+pub(crate) mod locate;
 mod lookups;
 mod matching;
 mod merge;
@@ -35,7 +36,7 @@ use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::changed::{self, Lookup};
 use crate::context::Run;
 pub(crate) use crate::spans::{Keys, index_of, inputs, keys};
-use crate::store;
+use crate::{route, store};
 
 /// After this many failed attempts, a statement locks all that it scans, so that it makes progress.
 /// One with a snapshot of its own tests its join again instead ([`changed::JoinLocks`]).
@@ -217,6 +218,7 @@ pub(crate) async fn rows_of(
     how: ReadMode,
     run: &mut Run<'_>,
 ) -> SqlResult<Rows> {
+    entries.iter().take(1).for_each(|entry| run.ctx.tenant.note(table, index, entry));
     if table.holds_rows(index) {
         return Ok(entries);
     }
@@ -237,7 +239,14 @@ pub(crate) async fn rows_of(
     };
     let rows = points(keys, how, run).await?;
     if rows.len() < entries.len() && !may_lack {
-        return Err(store::missing_row(table, index));
+        // The statement may have guessed the entry, which then is in no read set (LOCATE-1).
+        let is_guess =
+            how != ReadMode::Plain && table.locator().is_some_and(|it| it.id == index.id);
+        return Err(if is_guess {
+            store::restart_error()
+        } else {
+            store::missing_row(table, index)
+        });
     }
     Ok(rows)
 }
@@ -264,7 +273,7 @@ pub(crate) async fn point_row(
             _ => None,
         };
         let push = |key: &mut Vec<u8>| scan.push_key(key, node, run.ctx.params, &mut outer_value);
-        run.ctx.encoder.with(|buffer| buffer.point_key(&scan.encoder, index, push))
+        run.ctx.encoder.with(|buffer| buffer.point_key(&scan.encoder, (table, index), push))
     };
     let key = match resolved.and_then(encode) {
         Some(key) => key,
@@ -278,8 +287,14 @@ pub(crate) async fn point_row(
     let lookup = Lookup::begin(node, index, lock, run);
     if let Some(matcher) = Matcher::of(node, run) {
         let mut keys = vec![key];
-        if !table.holds_rows(index) {
+        if route::is_located(node) {
+            keys =
+                row_keys(table, index, &Box::pin(locate::entries(table, keys, how, run)).await?)?;
+        } else if !table.holds_rows(index) {
             keys = row_keys(table, index, &Box::pin(points(keys, ReadMode::Plain, run)).await?)?;
+        }
+        if let Some((primary, key)) = table.primary().zip(keys.first()) {
+            run.ctx.tenant.note(table, primary, (key, &[]));
         }
         let selected = if table.holds_rows(index) { Vec::new() } else { keys.clone() };
         let matched = Box::pin(matcher.lock(Candidates::Points(keys), 1, 1, run)).await;
@@ -291,12 +306,19 @@ pub(crate) async fn point_row(
         };
         return run.decode(table, Some(columns), stored).await.map(Some);
     }
-    let value = point(&key, how.of_entries(table, index), update, run).await.map_err(named)?;
+    let value = match route::is_located(node) {
+        true => Box::pin(locate::entries(table, vec![key.clone()], how, run))
+            .await
+            .map(|entries| entries.into_value(&key)),
+        false => point(&key, how.of_entries(table, index), update, run).await,
+    };
+    let value = value.map_err(named)?;
     run.ctx.changes.count_reads(node, 1, value.is_some().into());
     lookup.check(&key, &value, run).await?;
     let Some(value) = value else {
         return Ok(None);
     };
+    run.ctx.tenant.note(table, index, (&key, &value));
     let entry = (key, value);
     let is_locked = lock.is_some();
     // A statement that reads nothing else may as well have begun after its wait.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::family::KeyRestriction;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, IndexSpan, KeyRange, KeyValues, node};
@@ -13,6 +14,7 @@ use sql_values::types::{Datum, Form, SqlType};
 use txn::mvcc::Order;
 
 use crate::context::Run;
+use crate::route;
 
 /// A part of an index, as keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +23,7 @@ pub(crate) enum Keys {
     Point(Bytes),
     /// `[start, end)`, not empty.
     Span(Bytes, Bytes),
-    /// One span per bucket of an index, and the offset of the columns in its keys.
+    /// One span per bucket and slot of an index, and the offset of the columns in its keys.
     Buckets(Vec<Range<Bytes>>, usize),
 }
 
@@ -33,6 +35,15 @@ impl Keys {
             Keys::Span(start, end) => Some(start.clone()..end.clone()),
             Keys::Buckets(..) => None,
         }
+    }
+
+    /// Replaces a merge with its spans.
+    pub(crate) fn unmerged(self) -> impl Iterator<Item = Keys> {
+        let (one, many) = match self {
+            Keys::Buckets(spans, _) => (None, spans),
+            other => (Some(other), Vec::new()),
+        };
+        one.into_iter().chain(many.into_iter().map(|span| Keys::Span(span.start, span.end)))
     }
 }
 
@@ -130,15 +141,24 @@ pub(crate) async fn keys(
         Some(proof) => run.eval(proof, &[]).await.is_ok_and(|value| value == Datum::Bool(true)),
         None => false,
     };
-    encode_all((table, index), ranges, first_bucket_only, run.ctx.eval.interrupt)
+    let slots = match &scan.tenants[..] {
+        [] => None,
+        // The filter reports an error, if it meets a row.
+        tenants => match self::ranges(tenants, &route::key(table)?, run).await {
+            Ok(tenants) => route::slots_of(table, &tenants)?,
+            Err(_) => None,
+        },
+    };
+    let route = (first_bucket_only, slots.as_deref());
+    encode_all((table, index), ranges, route, run.ctx.eval.interrupt)
 }
 
 /// Returns the union of ranges as disjoint keys in index order. With `first_bucket_only`, a partial
-/// index is read only for the rows that satisfy its predicate.
+/// index is read only for the rows that satisfy its predicate. The wanted rows lie in `slots`, if given.
 pub(crate) fn encode_all(
     (table, index): (&TableDescriptor, &IndexDescriptor),
     ranges: Vec<KeyRange>,
-    first_bucket_only: bool,
+    (first_bucket_only, slots): (bool, Option<&[Slot]>),
     interrupt: &Interrupt,
 ) -> SqlResult<Vec<Keys>> {
     let is_point = |equal: &[Datum]| {
@@ -167,19 +187,30 @@ pub(crate) fn encode_all(
         if is_point(&equal) {
             return row::point_key(table, index, &equal).map(Keys::Point);
         }
-        if index.bucket_count() == 0 {
+        let shards = table.shards_for(index);
+        if index.bucket_count() == 0 && shards.is_none() {
             return Ok(Keys::Span(span.start, span.end));
         }
-        let mut spans = row::in_buckets(table, index, &span, equal.len() == index.key.len());
+        let mut spans = match index.bucket_count() {
+            0 => vec![span],
+            _ => row::in_buckets(table, index, &span, equal.len() == index.key.len()),
+        };
         if first_bucket_only && index.predicate_buckets {
             spans.truncate(1);
         }
+        if let Some((shards, _)) = shards {
+            let slots =
+                route::slots_of_range((table, index, shards), &equal, first_bucket_only, slots)?;
+            interrupt.spend(slots.len() as u32)?;
+            let within = |slot: Slot| spans.iter().map(move |span| row::span_in_slot(span, slot));
+            spans = slots.into_iter().flat_map(within).collect();
+        }
         Ok(match spans.as_slice() {
             [only] => Keys::Span(only.start.clone(), only.end.clone()),
-            _ => Keys::Buckets(spans, row::index_prefix(table.place(), index.id).len() + 1),
+            _ => Keys::Buckets(spans, row::columns_offset(table, index)),
         })
     });
-    keys.collect()
+    keys.filter(|keys| !matches!(keys, Ok(Keys::Buckets(spans, _)) if spans.is_empty())).collect()
 }
 
 /// Encodes a range without its bucket. Returns `None` if it is empty.

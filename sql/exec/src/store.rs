@@ -46,14 +46,15 @@ impl Encoder<'_> {
         self.with(|buffer| buffer.key(table, index, row))
     }
 
-    /// Returns the key of a row's entry in an index, if the entry is exclusive.
+    /// Returns the key of a row's entry in an index, if a new row must claim it.
     pub(crate) fn exclusive_key(
         self,
         table: &TableDescriptor,
         index: &IndexDescriptor,
         row: &[Datum],
     ) -> SqlResult<Option<Bytes>> {
-        is_exclusive(table, index, row).then(|| self.key(table, index, row)).transpose()
+        let is_claimed = is_exclusive(table, index, row) && !is_located(table, index);
+        is_claimed.then(|| self.key(table, index, row)).transpose()
     }
 }
 
@@ -139,7 +140,7 @@ pub fn side_entries(
         return Ok(Vec::new());
     }
     let [own, side] = [index.id, index.id.side()].map(|id| row::index_prefix(table.place(), id));
-    let large = row::split(&entry.key[own.len()..], &mut entry.value)?;
+    let large = row::split(&row::relative(&entry.key, &own), &mut entry.value)?;
     Ok(large.iter().flat_map(|(reference, value)| reference.chunks(&side, value)).collect())
 }
 
@@ -203,8 +204,8 @@ pub(crate) const TOMBSTONES: IndexId = IndexId(0);
 /// Returns the move tombstone of a row's key. Move tombstones have the order of their keys.
 pub(crate) fn tombstone(key: &[u8]) -> Option<Bytes> {
     let table = row::table_of_key(key)?;
-    let rest = key.get(row::table_prefix(table).len()..)?;
-    Some([&row::index_prefix(table, TOMBSTONES), rest].concat().into())
+    let rest = row::relative(key, &row::table_prefix(table));
+    Some(row::absolute(&row::index_prefix(table, TOMBSTONES), &rest).into())
 }
 
 /// Returns the move tombstone which says that another row has taken a key (MOVES-6).
@@ -231,12 +232,19 @@ pub(crate) fn is_exclusive(
         && !is_random(table, index)
 }
 
+/// True for a primary index with a locator. A new row claims only its key in the locator, without which
+/// no other row can have its primary key. Claiming both would deadlock with an upsert, which begins
+/// with the locator.
+pub(crate) fn is_located(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
+    table.locator_of(index).is_some()
+}
+
 /// True if the key is the hidden row ID of a table without a primary key. The ID is a timestamp
 /// plus 64 random bits and users cannot supply it, so a uniqueness check would waste a request per
 /// row.
 pub fn is_random(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
     let is_row_id = |id| table.position(id).is_some_and(|at| table.columns[at].is_row_id());
-    index.key.iter().all(|(id, _)| is_row_id(*id))
+    index.identity().iter().all(|(id, _)| is_row_id(*id))
 }
 
 /// The error for an entry whose row is not there.

@@ -5,6 +5,7 @@ use sqlparser::tokenizer::Token;
 
 use crate::control::set_value;
 use crate::cursor::Cursor;
+use crate::ddl::{Ddl, Distribute};
 use crate::query;
 use crate::statement::{ExplainFormat, ExplainOptions, ExplainSerialize, Statement};
 
@@ -13,6 +14,10 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
     let options = options(cursor)?;
     let statement = match cursor.eat("execute") {
         true => query::execute(cursor)?,
+        false if cursor.is_at(3, "distribute") && cursor.eat("alter") => {
+            let change = Distribute::parse(cursor, "alter")?.ok_or_else(|| cursor.error())?;
+            cursor.finish().map(|()| Statement::Ddl(Ddl::Distribute(change)))?
+        }
         false => {
             Statement::Query(Box::new(query::parse(cursor.source, cursor.rest(), cursor.end)?))
         }

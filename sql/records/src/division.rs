@@ -278,10 +278,10 @@ impl Team {
         parts::by_range(&self.claims.db, spans, (count, limit)).await
     }
 
-    /// Returns the parts of a whole span, for work that saves no progress.
-    pub async fn cut_all(&self, span: Range<Bytes>) -> SqlResult<Vec<Part>> {
+    /// Returns the parts of whole spans, for work that saves no progress.
+    pub async fn cut_all(&self, spans: &[Range<Bytes>]) -> SqlResult<Vec<Part>> {
         let count = self.size() * PARTS_PER_NODE;
-        Ok(parts::by_range(&self.claims.db, &[span], (count, usize::MAX)).await?.parts)
+        Ok(parts::by_range(&self.claims.db, spans, (count, usize::MAX)).await?.parts)
     }
 
     /// Returns whether there are several parts, and other nodes that could take some.

@@ -101,6 +101,10 @@ pub enum Task {
     /// and its progress counts the keys.
     #[prost(message, tag = "26")]
     RestoredKeys(RestoredKeys),
+    /// Moves the rows of a database's tables to where its distribution wants them. The job's table ID
+    /// is zero, and its progress counts the tables.
+    #[prost(message, tag = "27")]
+    Distribute(()),
     /// Backs up, restores or copies data (`sql_backup`). Holds the statement's name. The job's table
     /// ID is zero.
     #[prost(string, tag = "30")]
@@ -235,7 +239,7 @@ pub struct Job {
     #[prost(uint32, tag = "3")]
     pub table: u32,
     /// `None` for a task unknown to this build, which leaves it to other nodes.
-    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 25, 26, 30, 40")]
+    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 25, 26, 27, 30, 40")]
     pub task: Option<Task>,
     /// The job added the constraint and drops it on failure.
     #[prost(bool, tag = "4")]

@@ -7,11 +7,11 @@ use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::{Access, At, OwnWrites, TxnHandle, Validate};
-use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use crate::errors::OrSql;
 use crate::row::{self, Encoded, IN_ROW, Reference, Replacement, Row};
+use crate::spans::Spans;
 
 /// The bytes after which no further row is loaded together with others.
 const GROUP_BYTES: usize = 1 << 20;
@@ -203,14 +203,10 @@ pub fn row_of_copy(table: &TableDescriptor, stored: &[u8]) -> SqlResult<Option<B
 /// Returns whether a table has a large value. The commit validates a negative answer.
 #[txn::boxed]
 pub async fn are_in(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<bool> {
-    let span = row::index_span(table.place(), table.primary_id().side());
-    // Only an empty span is relied on, so writers of large values do not fail the caller.
-    let rows = txn
-        .read_span((span.start.clone(), span.end.clone()), Order::Ascending, 1, Access::Peek)
-        .await;
-    if !rows.or_sql()?.is_empty() {
+    let spans = Spans::of_index(table, table.primary_id().side());
+    // Only empty spans are relied on, so writers of large values do not fail the caller.
+    if !spans.read(txn, 1, Access::Peek).await?.is_empty() {
         return Ok(true);
     }
-    let rows = txn.with(Validate::AtCommit).scan(span.start, span.end, 1).await;
-    Ok(!rows.or_sql()?.is_empty())
+    Ok(!spans.read(&mut txn.with(Validate::AtCommit), 1, Access::Plain).await?.is_empty())
 }

@@ -4,6 +4,7 @@
 pub mod decimal;
 mod errors;
 pub mod row;
+mod spans;
 
 pub mod large;
 pub mod pages;
@@ -13,3 +14,4 @@ pub mod recorder;
 
 pub use errors::{OrSql, from_txn, of_table};
 pub use row::Row;
+pub use spans::Spans;

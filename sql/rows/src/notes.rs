@@ -135,7 +135,7 @@ impl Stamp {
     }
 }
 
-/// The removal of a version from its key (NOTES-3). Its keys omit the table's prefix.
+/// The removal of a version from its key (NOTES-3). Its keys are [relative](row::relative) to the table.
 #[derive(Clone, PartialEq, Message)]
 pub struct RowNote {
     /// The change's [`Place`]. Absent if TRUNCATE has removed the row.
@@ -202,8 +202,8 @@ pub fn parse_key(suffix: &[u8]) -> Option<(Writer, Place)> {
 
 /// Returns the key under which a writer keeps a chunk that it has both written and deleted.
 pub fn copy_key(table: QualifiedTableId, writer: &Writer, chunk: &[u8]) -> Bytes {
-    let suffix = &chunk[row::table_prefix(table).len()..];
-    [&row::notes_prefix(table)[..], &writer[..], &[COPY][..], suffix].concat().into()
+    let suffix = row::relative(chunk, &row::table_prefix(table));
+    [&row::notes_prefix(table)[..], &writer[..], &[COPY][..], &suffix[..]].concat().into()
 }
 
 /// Returns the key prefix of a database's messages.

@@ -1,17 +1,14 @@
-//! Reads a whole span in pages of bounded size.
-
-use std::ops::Range;
+//! Reads whole spans in pages of bounded size.
 
 use bytes::Bytes;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::{Access, Db, TxnHandle};
-use txn::mvcc::Order;
 use txn::rows::Rows;
 
-use crate::errors::OrSql;
 use crate::large::Loader;
 use crate::row;
+use crate::spans::Spans;
 
 const FIRST_ROWS: usize = 64;
 const MAX_ROWS: usize = 4_096;
@@ -26,20 +23,20 @@ pub fn snapshot(db: &Db, ts: Timestamp) -> TxnHandle {
 /// The position of an ascending scan.
 #[derive(Clone)]
 pub struct Pages {
-    unread: Range<Bytes>,
+    unread: Spans,
     limit: usize,
     loader: Option<Loader>,
 }
 
 impl Pages {
-    /// Starts at the beginning of `span`.
-    pub fn new(span: Range<Bytes>) -> Self {
-        Pages::with_first(span, FIRST_ROWS)
+    /// Starts at the beginning of `spans`.
+    pub fn new(spans: impl Into<Spans>) -> Self {
+        Pages::with_first(spans, FIRST_ROWS)
     }
 
     /// Like [`Pages::new`], with a first page of `rows` rows.
-    pub fn with_first(span: Range<Bytes>, rows: usize) -> Self {
-        Pages { unread: span, limit: rows, loader: None }
+    pub fn with_first(spans: impl Into<Spans>, rows: usize) -> Self {
+        Pages { unread: spans.into(), limit: rows, loader: None }
     }
 
     /// Makes a scan of rows load their large values.
@@ -50,9 +47,7 @@ impl Pages {
     /// Returns the next page, or `None` at the end. An error leaves the position unchanged.
     #[txn::boxed]
     pub async fn next(&mut self, txn: &mut TxnHandle) -> SqlResult<Option<Rows>> {
-        let span = (self.unread.start.clone(), self.unread.end.clone());
-        let mut rows =
-            txn.read_span(span, Order::Ascending, self.limit, Access::Plain).await.or_sql()?;
+        let mut rows = self.unread.read(txn, self.limit, Access::Plain).await?;
         if let Some(loader) = &self.loader
             && rows.iter().any(|(_, stored)| row::is_partial(stored))
         {
@@ -71,11 +66,13 @@ impl Pages {
         txn: &mut TxnHandle,
         loader: &Loader,
     ) -> SqlResult<Option<Rows>> {
+        let mut unread = self.unread.clone();
         let Some(mut rest) = self.next(txn).await? else { return Ok(None) };
         let count = loader.group(rest.iter().map(|(_, stored)| stored))?;
         let group = rest.take(count);
         if let Some((key, _)) = rest.iter().next() {
-            self.unread.start = Bytes::copy_from_slice(key);
+            unread.skip_to(&Bytes::copy_from_slice(key));
+            self.unread = unread;
             self.limit = 2 * count;
         }
         Ok(Some(group))
@@ -84,8 +81,10 @@ impl Pages {
     /// Moves past a page, and returns it unless it is empty.
     fn pass(&mut self, rows: Rows) -> Option<Rows> {
         let last = rows.last_key()?;
-        self.unread.start =
-            if rows.len() < self.limit { self.unread.end.clone() } else { row::after(last) };
+        match rows.len() < self.limit {
+            true => self.unread = Spans::default(),
+            false => self.unread.skip_to(&row::after(last)),
+        }
         self.limit = (PAGE_BYTES * rows.len() / rows.bytes().max(1)).clamp(1, MAX_ROWS);
         Some(rows)
     }

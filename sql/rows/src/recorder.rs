@@ -115,9 +115,10 @@ impl Recorder {
 
     /// Adds a note whose keys still have the table's prefix.
     fn push(&mut self, table: &TableDescriptor, mut note: RowNote) -> SqlResult<()> {
-        let start = row::table_prefix(table.place()).len();
-        note.key = note.key.slice(start..);
-        note.moved_to = note.moved_to.map(|key| key.slice(start..));
+        let prefix = row::table_prefix(table.place());
+        for key in [&mut note.key].into_iter().chain(&mut note.moved_to) {
+            *key = row::relative(key, &prefix).into_owned().into();
+        }
         let values = self.values.entry(table.place()).or_default();
         if values.last().is_none_or(|last| last.len() + note.encoded_len() > VALUE_BYTES) {
             values.push(Vec::new());

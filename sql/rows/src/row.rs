@@ -27,6 +27,7 @@ mod entry;
 mod key;
 mod ordered;
 mod pointer;
+mod slots;
 mod value;
 
 use std::ops::Range;
@@ -40,6 +41,11 @@ pub use entry::EntryLayout;
 pub use key::{decode_key_datum, encode_key_datum};
 pub use ordered::steps;
 pub use pointer::PointerDecoder;
+pub use slots::{
+    SLOT_BYTES, absolute, after_prefix, encode_tenant, in_slot, is_global, located_at,
+    number_of_id, relative, slot_of_key, slot_of_tenant, slot_prefix, span_in_slot,
+    tenant_of_entry, tenant_position, without_slot,
+};
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{
@@ -123,24 +129,30 @@ pub fn reserved_prefix(database: DatabaseId, catalog: TableId) -> Vec<u8> {
 
 /// Returns the user table that a key belongs to, if any.
 pub fn table_of_key(key: &[u8]) -> Option<QualifiedTableId> {
-    let (first, rest) = key.split_first()?;
-    let mut bytes = rest.iter().copied();
-    let mut next_id = || {
-        let id =
-            ordered::take_integer(|| bytes.next().ok_or_else(|| corrupted("a key is cut short")));
-        u32::try_from(id.ok()?).ok()
-    };
+    let (first, mut rest) = key.split_first()?;
     let database = match *first {
         DATA_PREFIX => DatabaseId::FIRST,
-        DATABASES_PREFIX => DatabaseId(next_id()?),
+        DATABASES_PREFIX => DatabaseId(take_id(&mut rest)?),
         _ => return None,
     };
-    Some(database.place(TableId(next_id()?)))
+    if let Some(slot) = slots::prefix_of_key(key) {
+        rest = &key[slot.len()..];
+    }
+    Some(database.place(TableId(take_id(&mut rest)?)))
 }
 
-/// Returns the keys that stay in one range with `key`: those of its colocation group, or else of its
-/// database's other tables.
+/// Removes an ID from the start of a key's remainder.
+fn take_id(rest: &mut &[u8]) -> Option<u32> {
+    let next = || rest.split_off_first().copied().ok_or_else(|| corrupted("a key is cut short"));
+    u32::try_from(ordered::take_integer(next).ok()?).ok()
+}
+
+/// Returns the keys that stay in one range with `key`: those of its slot or its colocation group, or
+/// else of its database's other tables.
 pub fn colocated_span(key: &[u8]) -> Option<Range<Bytes>> {
+    if let Some(slot) = slots::prefix_of_key(key) {
+        return Some(prefix_span(slot));
+    }
     let table = table_of_key(key);
     let database =
         if key.first() == Some(&DATA_PREFIX) { DatabaseId::FIRST } else { table?.database };
@@ -166,9 +178,7 @@ fn append_index_prefix(out: &mut Vec<u8>, table: QualifiedTableId, index: IndexI
 
 /// Returns the index that a key of a user table belongs to, if any.
 pub fn index_of_key(key: &[u8]) -> Option<IndexId> {
-    let mut rest = key.get(table_prefix(table_of_key(key)?).len()..)?.iter().copied();
-    let id = ordered::take_integer(|| rest.next().ok_or_else(|| corrupted("a key is cut short")));
-    u32::try_from(id.ok()?).ok().map(IndexId)
+    take_id(&mut after_prefix(key, &table_prefix(table_of_key(key)?))?).map(IndexId)
 }
 
 /// Returns the key prefix of a table's notes ([`crate::notes`]), which precede all its indexes.
@@ -203,12 +213,12 @@ pub fn after(key: &[u8]) -> Bytes {
     next.into()
 }
 
-/// Returns a table's key span, including its indexes.
+/// Returns a table's keys outside the slots. [`crate::Spans::of_table`] has them all.
 pub fn table_span(table: QualifiedTableId) -> Range<Bytes> {
     prefix_span(&table_prefix(table))
 }
 
-/// The keys of an index.
+/// Returns an index's keys outside the slots. [`crate::Spans::of_index`] has them all.
 pub fn index_span(table: QualifiedTableId, index: IndexId) -> Range<Bytes> {
     prefix_span(&index_prefix(table, index))
 }
@@ -326,8 +336,31 @@ fn append_primary_key(
 ) -> SqlResult<()> {
     let start = key.len();
     append_columns(key, table, index, row)?;
+    place(key, start, table, index)
+}
+
+/// Adds the bucket and the slot to the key of a row or of a unique entry. The rest of the key from
+/// `start` must be exactly the index's columns.
+#[inline]
+fn place(
+    key: &mut Vec<u8>,
+    start: usize,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    let slot = match table.shards_for(index) {
+        Some((shards, _)) => Some(slots::of_columns(table, index, shards, &key[start..])?),
+        None => None,
+    };
     buckets::insert(key, start, index);
+    slot.into_iter().for_each(|slot| slots::insert(key, slot));
     Ok(())
+}
+
+/// Returns the offset of the first column in the keys of an index.
+pub fn columns_offset(table: &TableDescriptor, index: &IndexDescriptor) -> usize {
+    let slot = if table.shards_for(index).is_some() { SLOT_BYTES } else { 0 };
+    index_prefix(table.place(), index.id).len() + slot + usize::from(index.bucket_count() > 0)
 }
 
 /// Returns the key and value of a row's entry in an ordered secondary index.
@@ -336,14 +369,14 @@ pub fn index_entry(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<(Bytes, Bytes)> {
-    let mut key = index_prefix(table.place(), index.id);
+    let mut key = Vec::with_capacity(32);
     let mut value = Vec::with_capacity(1);
-    append_index_entry(table, index, row, (&mut key, &mut value))?;
+    encode_index_entry(table, index, row, (&mut key, &mut value))?;
     Ok((key.into(), value.into()))
 }
 
-/// Like [`index_entry`], into buffers. `key` must hold the [`index_prefix`], and `value` nothing.
-pub fn append_index_entry(
+/// Like [`index_entry`], into buffers, whose contents it replaces.
+pub fn encode_index_entry(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     row: &[Datum],
@@ -352,20 +385,32 @@ pub fn append_index_entry(
     if !index.is_ordered() {
         return Err(SqlError::internal("expected an ordered index"));
     }
+    key.clear();
+    value.clear();
+    append_index_prefix(key, table.place(), index.id);
     let start = key.len();
     let has_null = append_columns(key, table, index, row)?;
-    buckets::insert(key, start, index);
+    let primary = primary(table, index)?;
     value.push(VALUE_VERSION);
     // NULLs are distinct, so a unique entry with a NULL is encoded like a non-unique one.
-    let to = if index.unique && !has_null { value } else { key };
-    append_columns(to, table, primary(table, index)?, row).map(drop)
+    if index.unique && !has_null {
+        append_columns(value, table, primary, row)?;
+        return place(key, start, table, index);
+    }
+    buckets::insert(key, start, index);
+    let suffix = key.len();
+    append_columns(key, table, primary, row)?;
+    if let Some(shards) = &primary.shards {
+        let slot = slots::of_columns(table, primary, shards, &key[suffix..])?;
+        slots::insert(key, slot);
+    }
+    Ok(())
 }
 
 /// Moves a key of an index to its side span.
 pub fn side_key(table: &TableDescriptor, index: &IndexDescriptor, key: &[u8]) -> Bytes {
-    let mut out = index_prefix(table.place(), index.id.side());
-    out.extend_from_slice(&key[index_prefix(table.place(), index.id).len()..]);
-    out.into()
+    let [own, side] = [index.id, index.id.side()].map(|id| index_prefix(table.place(), id));
+    absolute(&side, &relative(key, &own)).into()
 }
 
 /// Returns the value of an entry's covering copy: a row with the key columns and the INCLUDE
@@ -403,17 +448,17 @@ pub fn key_of_suffix(table: &TableDescriptor, suffix: [&[u8]; 2]) -> SqlResult<B
     let mut out = index_prefix(table.place(), primary.id);
     let start = out.len();
     suffix.iter().for_each(|piece| out.extend_from_slice(piece));
-    buckets::insert(&mut out, start, primary);
+    place(&mut out, start, table, primary)?;
     Ok(out.into())
 }
 
-/// Strips the index prefix and bucket from a key.
+/// Strips the index prefix, the slot and the bucket from a key.
 fn columns_in<'k>(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     key: &'k [u8],
 ) -> SqlResult<&'k [u8]> {
-    let rest = key.strip_prefix(&index_prefix(table.place(), index.id)[..]);
+    let rest = after_prefix(key, &index_prefix(table.place(), index.id));
     let rest = rest.and_then(|rest| rest.get(usize::from(index.bucket_count() > 0)..));
     rest.ok_or_else(|| corrupted("key does not belong to its index"))
 }
@@ -451,8 +496,8 @@ pub fn point_key(
     values: &[Datum],
 ) -> SqlResult<Bytes> {
     let mut key = append_values(table, index, values)?;
-    if index.bucket_count() > 0 {
-        buckets::insert(&mut key, index_prefix(table.place(), index.id).len(), index);
+    if index.bucket_count() > 0 || table.shards().is_some() {
+        place(&mut key, index_prefix(table.place(), index.id).len(), table, index)?;
     }
     Ok(key.into())
 }
@@ -466,6 +511,11 @@ pub fn boundaries(
 ) -> SqlResult<Vec<Bytes>> {
     if !index.is_ordered() && !values.is_empty() {
         return Err(SqlError::unsupported("splitting an inverted or vector index at a value"));
+    }
+    if table.shards_for(index).is_some() {
+        return Err(SqlError::unsupported("splitting a distributed table").hint(
+            "Its ranges part between shards. ALTER TENANT ... ISOLATE gives a tenant its own.",
+        ));
     }
     let span = prefix_span(&append_values(table, index, values)?);
     Ok(match index.bucket_count() {
@@ -494,7 +544,7 @@ pub type Bound<'a> = Option<(&'a Datum, bool)>;
 /// Returns the span whose leading columns match `equal` and whose next column is within the bounds.
 /// Bounds refer to value order, regardless of the index's direction, and exclude NULL. In `equal`,
 /// NULL matches NULL. Returns `None` if a bound is NULL or the bounds cross. The keys contain no
-/// bucket: see [`in_buckets`].
+/// bucket and no slot: see [`in_buckets`] and [`span_in_slot`].
 pub fn bounded_span(
     table: &TableDescriptor,
     index: &IndexDescriptor,

@@ -1,9 +1,10 @@
-//! EXPLAIN of a query or of EXECUTE.
+//! EXPLAIN of a query, of EXECUTE or of a distribution.
 
 use sql_exec::sink::ResultSink;
-use sql_parse::{ExplainOptions, Statement};
+use sql_parse::{Ddl, ExplainFormat, ExplainOptions, Statement};
 use sql_statement::context::explain::explain;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
 
 use super::portal::{current_of, listing};
 use super::{Mode, Session};
@@ -16,6 +17,15 @@ pub(super) async fn run(
     mode: Mode<'_>,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
+    if let Statement::Ddl(Ddl::Distribute(change)) = statement {
+        if options.analyze || options.format != ExplainFormat::Text {
+            return Err(SqlError::unsupported("ANALYZE or FORMAT in EXPLAIN ALTER DATABASE"));
+        }
+        let mut cx = session.statement_context()?;
+        let lines = sql_ddl::explain_distribution(&mut cx.editor(), change).await?;
+        sink.columns(&[sql_statement::explain::column(options)])?;
+        return lines.into_iter().try_for_each(|line| sink.row(&[Datum::text(line)]));
+    }
     let call = match statement {
         Statement::Execute { name, arguments } => {
             Some(session.prepared_call(name, arguments).await?)

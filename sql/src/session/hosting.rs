@@ -184,7 +184,8 @@ impl Session {
         if hosting.is_chosen_by_key && !hosting.has_strayed {
             let db = &self.engine.db;
             let own = self.engine.env.node_id;
-            hosting.has_strayed = Destination::needs_other_node(db, own, plan, params);
+            let tenant = self.resources.tenant.get();
+            hosting.has_strayed = Destination::needs_other_node(db, own, (plan, params), &tenant);
         }
     }
 

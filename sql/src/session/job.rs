@@ -10,11 +10,13 @@
 //! - JOB-3. A step that keeps losing deadlocks while a session with advisory locks awaits the job
 //!   makes the other party lose. Retrying cannot break a cycle through those locks (JOBS-5).
 
+mod distribution;
 mod help;
 mod restored_keys;
 pub(super) mod scheduled;
 mod scheduler;
 mod slots;
+mod statements;
 mod upgrade;
 
 use std::pin::pin;
@@ -202,8 +204,17 @@ fn run_for(
                 Box::pin(scheduled::run(engine, key, id)).await;
                 return Ok(());
             }
-            if matches!(job.task, Some(jobs::Task::RestoredKeys(_))) {
-                Box::pin(restored_keys::run(engine, key, id)).await;
+            let step: Option<statements::Step> = match job.task {
+                Some(jobs::Task::RestoredKeys(_)) => {
+                    Some(|engine, job| Box::pin(restored_keys::step(engine, job)))
+                }
+                Some(jobs::Task::Distribute(())) => {
+                    Some(|engine, job| Box::pin(distribution::step(engine, job)))
+                }
+                _ => None,
+            };
+            if let Some(step) = step {
+                Box::pin(statements::run(engine, key, id, step)).await;
                 return Ok(());
             }
             log_event(engine, &job);

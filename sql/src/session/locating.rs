@@ -1,5 +1,7 @@
 //! Finds the node that should run a session's next transaction (`docs/internals/calls.md`).
 
+use std::collections::BTreeSet;
+
 use futures::FutureExt;
 use sql_parse::{Parsed, Query, Statement};
 use sql_plan::Plan;
@@ -26,6 +28,36 @@ pub(super) enum Survey {
     Stays,
     /// That of the first plan that had one, and the session's count of commits before that plan.
     Found(Box<Destination>, u64),
+}
+
+/// The most statements whose guesses a session remembers as wrong.
+const MAX_WRONG_GUESSES: usize = 256;
+
+/// Decides whether a statement's rows probably belong to the session's last tenant. The statement that
+/// begins a request seldom has the tenant of the one before it, and the others usually do.
+#[derive(Default)]
+pub(super) struct Guesses {
+    /// The key of the statement that was located last, and the session's tenant before it ran.
+    last: Option<(u64, Vec<u8>)>,
+    /// The statements whose latest run has changed the tenant.
+    wrong: BTreeSet<u64>,
+}
+
+impl Guesses {
+    /// Returns the tenant to assume for a statement that is about to run, or nothing.
+    fn before(&mut self, statement: u64, tenant: Vec<u8>) -> Vec<u8> {
+        if self.wrong.len() >= MAX_WRONG_GUESSES {
+            self.wrong.clear();
+        }
+        match self.last.replace((statement, tenant.clone())) {
+            Some((last, before)) if before != tenant && !before.is_empty() => {
+                self.wrong.insert(last)
+            }
+            Some((last, _)) => self.wrong.remove(&last),
+            None => false,
+        };
+        if self.wrong.contains(&statement) { Vec::new() } else { tenant }
+    }
 }
 
 /// Where a session's settings want its transactions to run.
@@ -82,17 +114,19 @@ impl Session {
         Destination::has_node_blocks(&session_context!(self))
     }
 
-    /// Returns the keys of the first query of a simple query's text.
-    pub fn locate_text(&mut self, text: &str) -> Option<Destination> {
+    /// Returns the keys of the first query of a simple query's text. Here and below, `statement` is equal
+    /// for the runs of one statement.
+    pub fn locate_text(&mut self, statement: u64, text: &str) -> Option<Destination> {
         let script = self.engine.shared_script(text).or_else(|| self.script(text).ok())?;
         let is_control = |parsed: &Parsed| matches!(parsed.statement, Statement::Control(_));
         let first = script.map_while(Result::ok).find(|parsed| !is_control(parsed))?;
-        self.locate(&first, &[], &[])
+        self.locate(statement, &first, &[], &[])
     }
 
     /// Returns the keys of a statement that a Parse message is about to prepare, with these values.
     pub fn locate_unprepared(
         &mut self,
+        statement: u64,
         text: &str,
         oids: &[u32],
         values: &[Value],
@@ -100,19 +134,25 @@ impl Session {
         let ty = |oid: &u32| SqlType::from_oid(*oid).unwrap_or(SqlType::Unknown);
         let types: Vec<_> = oids.iter().map(ty).collect();
         let parsed = self.engine.shared_query(text)?;
-        self.locate(&parsed, &types, values)
+        self.locate(statement, &parsed, &types, values)
     }
 
     /// Returns the keys of a prepared statement with these values.
-    pub fn locate_prepared(&mut self, name: &str, values: &[Value]) -> Option<Destination> {
+    pub fn locate_prepared(
+        &mut self,
+        statement: u64,
+        name: &str,
+        values: &[Value],
+    ) -> Option<Destination> {
         let prepared = self.statements.named(name).ok()?;
-        self.locate(prepared.parsed.as_ref()?, &prepared.types, values)
+        self.locate(statement, prepared.parsed.as_ref()?, &prepared.types, values)
     }
 
     /// Plans a query in a transaction of its own, which leaves no trace in the session. Gives up on any
     /// error and on any wait: the query then runs here, and loads what the next one needs.
     fn locate(
         &mut self,
+        statement: u64,
         parsed: &Parsed,
         types: &[SqlType],
         values: &[Value],
@@ -125,7 +165,7 @@ impl Session {
         let payer = self.payer();
         let found = {
             let planned = std::pin::pin!(async {
-                Ok(self.plan_keys((query, &parsed.text), types, values).await)
+                Ok(self.plan_keys(statement, (query, &parsed.text), types, values).await)
             });
             payer.charge(planned).now_or_never().and_then(Result::ok).flatten()
         };
@@ -136,6 +176,7 @@ impl Session {
 
     async fn plan_keys(
         &mut self,
+        statement: u64,
         (query, text): (&Query, &str),
         types: &[SqlType],
         values: &[Value],
@@ -163,7 +204,8 @@ impl Session {
         if needs_values(&plan) {
             plan = cx.plan_for_values(plan, &params).await.ok()??;
         }
-        Destination::of_run(&mut cx, &plan, &params).await
+        let tenant = self.guesses.before(statement, self.resources.tenant.get());
+        Destination::of_run(&mut self.statement_context().ok()?, &plan, &params, &tenant).await
     }
 
     /// Returns the node that runs a transaction which begins with `plan`, or why that is the client's.
@@ -189,10 +231,11 @@ impl Session {
             return Err("the block has begun here");
         }
         let mut destination = Destination::of(&session_context!(self), open, plan)?;
+        let tenant = self.resources.tenant.get();
         if destination.leaseholders(&self.engine.db) == Leaseholders::Several
             && (open.explicit || !destination.is_one_read)
             && let Ok(mut cx) = self.statement_context()
-            && let Some(run) = Destination::of_run(&mut cx, plan, params).await
+            && let Some(run) = Destination::of_run(&mut cx, plan, params, &tenant).await
         {
             destination = run;
         }

@@ -222,6 +222,7 @@ pub struct Session {
     types: Holder,
     retry: RetryState,
     survey: locating::Survey,
+    guesses: locating::Guesses,
     /// Set if the client is connected to another node.
     hosting: Option<Box<hosting::Hosting>>,
     horizon: horizon::HorizonChoice,
@@ -289,6 +290,7 @@ impl Session {
             types: Holder::default(),
             retry: RetryState::default(),
             survey: locating::Survey::default(),
+            guesses: locating::Guesses::default(),
             hosting: None,
             horizon: horizon::HorizonChoice::default(),
             failed_without_savepoint: false,

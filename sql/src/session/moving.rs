@@ -54,6 +54,7 @@ impl Session {
             types: _,
             horizon: _,
             survey: _,
+            guesses: _,
             hosting: _,
             // These end with their statement or transaction, which moves only as a `Block`.
             state: _,
@@ -132,6 +133,7 @@ impl Session {
             holdings: Some(self.resources.holdings(cursors)),
             first_runs: self.resources.first_runs.export(),
             unreported: unreported.flat_map(<[String; 2]>::from).collect(),
+            tenant: self.resources.tenant.get(),
             ..Changes::default()
         };
         self.statements.export(&peer.statements, &mut changes);
@@ -166,8 +168,10 @@ impl Session {
             holdings,
             first_runs,
             unreported,
+            tenant,
             has_user_schema: _,
         } = changes;
+        self.resources.tenant.set(tenant);
         holdings.into_iter().for_each(|holdings| self.import_holdings(holdings));
         self.resources.first_runs.import(first_runs);
         let unreported = unreported.as_chunks::<2>().0.iter().cloned();

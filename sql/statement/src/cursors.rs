@@ -127,7 +127,7 @@ pub fn positioned_target(plan: &Plan) -> SqlResult<(&TableDescriptor, bool)> {
 /// Converts the [key slots](CursorSource::width) of a cursor's row to the parameters of WHERE
 /// CURRENT OF for a [target](positioned_target).
 pub fn position_parameters(mut key: Row, (table, has_leaves): (&TableDescriptor, bool)) -> Row {
-    let width = table.primary().map_or(0, |primary| primary.key.len());
+    let width = table.primary().map_or(0, |primary| primary.identity().len());
     let own = Datum::Oid(table.id.0);
     let oid = key.get(width).cloned().unwrap_or_else(|| own.clone());
     key.truncate(width);

@@ -20,7 +20,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog_store::databases;
 use sql_catalog_store::store::descriptors_of;
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_values::error::SqlResult;
 use sql_values::shares::{Limit, Tenant};
 use tokio::sync::oneshot;
@@ -282,7 +282,9 @@ impl SizeLimits {
             let all = descriptors_of(&mut txn, database.id).await?;
             let tables = all.iter().filter_map(Descriptor::relation);
             let owned = tables.filter(|table| table.is_stored() && table.rights.own.owner == role);
-            let spans = Vec::from_iter(owned.map(|it| row::table_span(database.id.place(it.id))));
+            let spans = Vec::from_iter(owned.flat_map(|it| {
+                Spans::around_slots(row::table_span(database.id.place(it.id)), &it.slots())
+            }));
             size += bytes_in(&mut txn, &spans).await.or_sql()?.into_iter().sum::<u64>();
             self.env.pace().await;
         }

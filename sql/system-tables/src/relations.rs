@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
+use sql_catalog::descriptor::distribution;
 use sql_catalog::descriptor::family::{KeyPart, KeySource};
 use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::rights::Rights;
@@ -179,7 +180,9 @@ fn persistence(table: &TableDescriptor) -> Datum {
 /// Returns `reloptions`, including a view's security and check options.
 fn options(table: &TableDescriptor) -> Datum {
     let Some(view) = table.view().filter(|_| !table.is_stored()) else {
-        return option_array(&table.options);
+        // PostgreSQL would refuse it in a dump.
+        let shown = table.options.iter().filter(|(name, _)| name != distribution::PARAMETER);
+        return option_array(&shown.cloned().collect::<Vec<_>>());
     };
     let switches = view.options.iter().map(|(name, is)| text(format!("{name}={is}")));
     let check = view.check.map(|check| match check {

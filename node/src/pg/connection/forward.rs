@@ -21,7 +21,7 @@ use crate::pg::session::PgSession;
 use crate::pg::wire::WireError;
 
 /// The most hosts that keep a copy of one session.
-const MAX_MIRRORS: usize = 4;
+const MAX_MIRRORS: usize = 8;
 /// ReadyForQuery outside a block.
 const READY: &[u8] = b"Z\0\0\0\x05I";
 

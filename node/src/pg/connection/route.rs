@@ -78,6 +78,7 @@ pub(super) fn sql_of(session: &mut impl PgSession) -> &mut Session {
 /// Returns the keys of a batch's first query, with the values that the client has sent.
 fn locate<'a>(
     session: &mut Session,
+    key: u64,
     batch: impl Iterator<Item = (u8, &'a [u8])>,
     encoding: Encoding,
 ) -> Option<Destination> {
@@ -87,17 +88,17 @@ fn locate<'a>(
         let frame = Frame { tag, body: Bytes::copy_from_slice(body), thrown_away: None };
         let is_query = |text: &str| Verb::of(text.as_bytes()) != Verb::Prepare;
         match (Message::decode_from(frame, encoding).ok()?, &parsed) {
-            (Message::Query(text), _) => return session.locate_text(&text),
+            (Message::Query(text), _) => return session.locate_text(key, &text),
             (Message::Parse { name, text, types }, _) => parsed = Some((name, text, types)),
             (Message::Bind(bind), Some((name, text, types))) if *name == bind.statement => {
                 if is_query(text) {
-                    return session.locate_unprepared(text, types, &values(&bind));
+                    return session.locate_unprepared(key, text, types, &values(&bind));
                 }
             }
             (Message::Bind(bind), _)
                 if session.with_statement_text(&bind.statement, is_query)? =>
             {
-                return session.locate_prepared(&bind.statement, &values(&bind));
+                return session.locate_prepared(key, &bind.statement, &values(&bind));
             }
             _ => {}
         }
@@ -167,7 +168,7 @@ where
             if !gains {
                 return None;
             }
-            let mut run = locate(session, all(), self.values.encoding)?;
+            let mut run = locate(session, key, all(), self.values.encoding)?;
             run.writes |= known.destination.writes;
             found = run.leaseholders(&session.engine().db);
             by_key = (!is_alone).then_some(known);

@@ -16,6 +16,7 @@ use sql_values::types::{DatabaseLocale, Held, UserType};
 use txn::version::NodeVersion;
 
 use super::column::{Check, Column, decode_check, decode_column, encode_check, encode_column};
+use super::distribution::{StoredDistribution, decode_distribution, encode_distribution};
 use super::family::{CHILDREN, Relatives, decode_family, encode_family};
 use super::foreign_key::{
     ForeignKey, REFERENCES, Reference, decode_foreign_key, decode_references, encode_foreign_key,
@@ -138,6 +139,9 @@ struct Table {
     /// Since version 22.
     #[prost(bool, tag = "332")]
     is_feature_flag: bool,
+    /// Since version 24: it is a database's distribution.
+    #[prost(message, optional, tag = "1310")]
+    distribution: Option<StoredDistribution>,
     /// Since version 15.
     #[prost(message, optional, tag = "100")]
     layout: Option<StoredLayout>,
@@ -276,6 +280,7 @@ fn message(
         event_trigger: descriptor.event_trigger().map(|(_, it)| event_trigger::encode(it)),
         search_object: descriptor.search_object().map(|(_, it)| text_search::encode(it)),
         is_feature_flag: matches!(descriptor.definition(), Some(ObjectDefinition::FeatureFlag)),
+        distribution: descriptor.distribution().map(encode_distribution),
         extension: installed_by(descriptor).map(|extension| extension.name().to_owned()),
         extension_version: recorded_version(descriptor).map(str::to_owned),
         database: Some(descriptor.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
@@ -311,6 +316,8 @@ fn take_definition(
         ObjectDefinition::TextSearch(text_search::decode(object))
     } else if let Some(all) = stored.publications.take() {
         ObjectDefinition::Publications(publication::decode(all))
+    } else if let Some(distribution) = stored.distribution.take() {
+        ObjectDefinition::Distribution(decode_distribution(distribution)?)
     } else if stored.is_feature_flag {
         ObjectDefinition::FeatureFlag
     } else if let Some(name) = &stored.extension {

@@ -1,10 +1,13 @@
 //! The stored form of an index.
 
+use std::sync::Arc;
+
 use prost::Message;
 use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::{FIRST_INDEX, IndexDescriptor, IndexId};
 use sql_values::error::SqlResult;
 
+use super::distribution::{StoredShards, decode_shards, encode_shards};
 use super::{DEFERRALS, column_id, column_ids, corrupted, number_of, numbered, numbers};
 
 /// The collation version of all releases that recorded none.
@@ -58,6 +61,9 @@ pub(super) struct Index {
     /// Since version 24.
     #[prost(bool, tag = "901")]
     has_terms: bool,
+    /// Since version 24.
+    #[prost(message, optional, tag = "902")]
+    shards: Option<StoredShards>,
     #[prost(bool, tag = "111")]
     stores_include: bool,
     /// Absent for the [first](FIRST_COLLATION_VERSION).
@@ -106,6 +112,7 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
             .filter(|it| *it != FIRST_COLLATION_VERSION),
         include: numbers(&index.include),
         buckets: index.buckets.into(),
+        shards: index.shards.as_deref().map(encode_shards),
         method: number_of(&IndexMethod::ALL, &index.method),
         exclusion: index
             .exclusion
@@ -121,7 +128,9 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
 pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
     let key = index.key.iter().map(|part| Ok((column_id(part.column)?, part.descending)));
     let exclusion = index.exclusion.iter().map(|it| numbered(&ExclusionOperator::ALL, *it));
+    let shards = index.shards.map(|shards| decode_shards(shards, index.key.len())).transpose()?;
     Ok(IndexDescriptor {
+        shards: shards.map(Arc::new),
         id: IndexId(index.id),
         oid: index.oid,
         name: index.name,

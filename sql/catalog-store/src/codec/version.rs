@@ -4,8 +4,10 @@
 //! previous binary can therefore read the result of every schema change that succeeds. All versions
 //! use one message, in which a lower one has fewer fields.
 
-use sql_catalog::descriptor::Descriptor;
+use std::sync::Arc;
+
 use sql_catalog::descriptor::extension::installed_by;
+use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::SqlType;
@@ -19,7 +21,7 @@ const GATE: Gate = Gate::Definitions5;
 
 /// The tests for descriptors that the previous binary would reject or misread.
 const NEED_GATE: &[fn(&Descriptor) -> bool] =
-    &[has_cube_key, has_terms, has_operator_order, is_newer_extension];
+    &[has_cube_key, has_terms, has_operator_order, is_newer_extension, is_distributed];
 
 /// The previous binary does not know which cubes are equal, or their order.
 fn has_cube_key(descriptor: &Descriptor) -> bool {
@@ -39,6 +41,12 @@ fn has_terms(descriptor: &Descriptor) -> bool {
 fn has_operator_order(descriptor: &Descriptor) -> bool {
     let by = descriptor.relation().and_then(|table| table.family.partitioning.as_ref());
     by.is_some_and(|by| by.depends_on_order() && !by.has_key_order)
+}
+
+fn is_distributed(descriptor: &Descriptor) -> bool {
+    let has_shards =
+        |table: &Arc<TableDescriptor>| table.maintained().any(|it| it.shards.is_some());
+    descriptor.distribution().is_some() || descriptor.relation().is_some_and(has_shards)
 }
 
 fn is_newer_extension(descriptor: &Descriptor) -> bool {

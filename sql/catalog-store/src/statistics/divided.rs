@@ -11,8 +11,8 @@ use futures::future::BoxFuture;
 use prost::Message;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_records::division::{Helper, Part, Round, Team, Work, Worker};
+use sql_rows::Spans;
 use sql_rows::pages::{Pages, snapshot};
-use sql_rows::row;
 use sql_values::error::SqlResult;
 use txn::db::{Db, TxnHandle};
 use txn::{Env, Timestamp};
@@ -134,7 +134,7 @@ pub(super) async fn read(
     let Some(team) = Team::new(db, env).filter(|_| (1..=MAX_CAPACITY).contains(&capacity)) else {
         return Ok(());
     };
-    let parts = team.cut_all(row::index_span(table.place(), table.primary_id())).await?;
+    let parts = team.cut_all(&Spans::of_rows(table)).await?;
     let weight: u64 = parts.iter().map(|part| part.weight).sum();
     let least_weight = capacity.saturating_sub(SMALL_CAPACITY) as u64 * TABLE_BYTES_PER_KEY;
     if weight < least_weight || !team.can_share(&parts) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_catalog::statistics::ColumnGroup;
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, Row, Spans, row};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Memory, Pool, Reservation, heap_bytes, row_bytes};
@@ -72,7 +72,7 @@ impl<'a> Sampler<'a> {
         Sample {
             sampler: self,
             table,
-            unread: Some(row::index_span(table.place(), table.primary_id())),
+            unread: Spans::of_rows(table),
             page_rows: FIRST_PAGE_ROWS,
             rows: 0,
             sampled: 0,
@@ -120,7 +120,7 @@ impl SampledRow {
 pub(super) struct Sample<'a> {
     sampler: Sampler<'a>,
     table: &'a TableDescriptor,
-    unread: Option<Range<Bytes>>,
+    unread: Spans,
     page_rows: usize,
     /// The number of rows read so far.
     pub(super) rows: u64,
@@ -158,7 +158,7 @@ impl Sample<'_> {
         }
         if !self.expressions.is_empty() {
             // The rows that were read so far lack the expressions' values.
-            self.unread = Some(row::index_span(table.place(), table.primary_id()));
+            self.unread = Spans::of_rows(table);
             self.rows = 0;
             self.bytes = 0;
             self.hash_limit = u64::MAX;
@@ -210,8 +210,11 @@ impl Sample<'_> {
 
     /// Reads a page without adding it to the read set. Returns false at the end of the table.
     pub(super) async fn read_page(&mut self, txn: &mut TxnHandle) -> SqlResult<bool> {
-        let Some(Range { start, end }) = self.unread.take() else { return Ok(false) };
-        let page = txn.peek_span((start, end.clone()), self.page_rows).await.or_sql()?;
+        let mut unread = std::mem::take(&mut self.unread);
+        if unread.is_empty() {
+            return Ok(false);
+        }
+        let page = unread.read(txn, self.page_rows, Access::Peek).await?;
         for (key, value) in page.iter() {
             self.sampler.interrupt.spend(1)?;
             self.rows += 1;
@@ -225,12 +228,13 @@ impl Sample<'_> {
             }
         }
         if let Some(last) = page.last_key().filter(|_| page.len() == self.page_rows) {
-            self.unread = Some(row::after(last)..end);
+            unread.skip_to(&row::after(last));
+            self.unread = unread;
             let fitting = page.len() * PAGE_BYTES / page.bytes().max(1);
             self.page_rows = fitting.min(2 * page.len()).clamp(1, MAX_PAGE_ROWS);
         }
         self.sampler.interrupt.give_way().await?;
-        Ok(self.unread.is_some())
+        Ok(!self.unread.is_empty())
     }
 
     /// Returns the most rows that the sample keeps.
@@ -238,9 +242,9 @@ impl Sample<'_> {
         SAMPLE_ROWS_PER_TARGET * self.sampler.target
     }
 
-    /// Takes the span that is still to be read, for a caller that divides it.
-    pub(super) fn take_unread(&mut self) -> Option<Range<Bytes>> {
-        self.unread.take()
+    /// Takes the spans that are still to be read, for a caller that divides them.
+    pub(super) fn take_unread(&mut self) -> Spans {
+        std::mem::take(&mut self.unread)
     }
 
     /// Reads one of the spans into which the caller has divided the table.
@@ -249,7 +253,7 @@ impl Sample<'_> {
         txn: &mut TxnHandle,
         span: Range<Bytes>,
     ) -> SqlResult<()> {
-        self.unread = Some(span);
+        self.unread = span.into();
         while self.read_page(txn).await? {}
         Ok(())
     }

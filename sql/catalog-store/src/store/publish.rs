@@ -201,7 +201,7 @@ impl TxnCatalog {
         let key = commit_mark::key(table.place());
         if self.staged.marked.contains(&table.id) {
             // The transaction's own mark must be a part of its commit.
-            return self.schedule_deletion(txn, key.to_vec());
+            return self.schedule_deletion(txn, key.to_vec(), &[]);
         }
         // An unlogged table may have been permanent.
         let may_have_one = matches!(table.kind, RelationKind::Table)

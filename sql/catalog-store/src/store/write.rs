@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::database::Database;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::rights::{Rights, Securable};
 use sql_catalog::descriptor::{Descriptor, IndexId, Object, ObjectKind, TableDescriptor};
 use sql_records::keys;
@@ -141,16 +142,18 @@ impl TxnCatalog {
         table: &TableDescriptor,
         index: IndexId,
     ) -> SqlResult<()> {
+        let slots = table.slots();
         let mut prefixes = table.span_ids(index).map(|id| row::index_prefix(table.place(), id));
-        prefixes.try_for_each(|prefix| self.schedule_deletion(txn, prefix))
+        prefixes.try_for_each(|prefix| self.schedule_deletion(txn, prefix, &slots))
     }
 
     pub(super) fn schedule_deletion(
         &mut self,
         txn: &mut TxnHandle,
         prefix: Vec<u8>,
+        slots: &[Slot],
     ) -> SqlResult<()> {
-        pending_drops::record(&self.leases, txn, &prefix).or_sql()?;
+        pending_drops::record(&self.leases, txn, (&prefix, slots)).or_sql()?;
         self.pending_drops.push(prefix.into());
         Ok(())
     }
@@ -193,7 +196,10 @@ impl TxnCatalog {
             }
             None if !table.is_relation() => {}
             // The drop writes only system keys, which a full disk still accepts.
-            _ => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
+            _ => {
+                let slots = table.relation().map(|table| table.slots()).unwrap_or_default();
+                self.schedule_deletion(txn, row::table_prefix(table.place()), &slots)?;
+            }
         }
         self.overlay.forget_dropped(table.id);
         Ok(())
@@ -204,7 +210,7 @@ impl TxnCatalog {
     pub fn drop_database(&mut self, txn: &mut TxnHandle, database: &Database) -> SqlResult<()> {
         databases::forget(txn, &database.name)?;
         comments::put(txn, comments::SHARED, (database.id.0, 0), None)?;
-        self.schedule_deletion(txn, keys::catalog_of(database.id).to_vec())?;
-        self.schedule_deletion(txn, row::database_prefix(database.id))
+        self.schedule_deletion(txn, keys::catalog_of(database.id).to_vec(), &[])?;
+        self.schedule_deletion(txn, row::database_prefix(database.id), &[])
     }
 }

@@ -1,7 +1,10 @@
 //! Indexes, and the key constraints that they enforce.
 
+use std::sync::Arc;
+
 use sql_values::types::COLLATION_VERSION;
 
+use super::distribution::Shards;
 use super::method::{ExclusionOperator, IndexMethod};
 use super::{ColumnId, IndexId};
 
@@ -53,6 +56,8 @@ pub struct IndexDescriptor {
     /// The bucket count of a hash-sharded index, or zero. A hash of the key columns selects the
     /// bucket.
     pub buckets: u8,
+    /// Set on the primary index of a distributed table.
+    pub shards: Option<Arc<Shards>>,
     /// On a partition, the OID of the parent index.
     pub parent: Option<u32>,
     /// The declared access method.
@@ -108,6 +113,7 @@ impl IndexDescriptor {
             is_side: false,
             nulls_equal: false,
             buckets: 0,
+            shards: None,
             parent: None,
             method: IndexMethod::Btree,
             exclusion: Vec::new(),

@@ -1,4 +1,5 @@
-//! Descriptors that belong to no schema: casts, event triggers, feature flags and the list of publications.
+//! Descriptors that belong to no schema: casts, event triggers, feature flags, the list of
+//! publications and the distribution.
 //!
 //! The binder looks for these in many statements, and most databases have none. Nodes therefore
 //! remember their absence, as they do that of overloads of built-in functions.

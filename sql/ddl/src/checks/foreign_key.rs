@@ -62,7 +62,7 @@ pub(crate) fn referred(
     let mut fitting = target.indexes.iter().filter(|index| {
         let mut key: Vec<_> = index.key.iter().map(|(id, _)| *id).collect();
         key.sort_unstable();
-        index.demands_unique() && key == wanted
+        index.demands_unique() && key == wanted && !index.name.is_empty()
     });
     let first = fitting.clone().next();
     match fitting.find(|index| index.unique) {

@@ -38,7 +38,7 @@ use sql_plan::Expr;
 use sql_records::jobs::progress::Phase;
 use sql_records::jobs::{Job, NamedCheck, Progress, Task};
 use sql_rows::large::{self, Loader};
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, Row, Spans, row};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -73,9 +73,8 @@ async fn next_rows(
     job: &Job,
     count: usize,
 ) -> SqlResult<(Vec<(Bytes, Bytes)>, Progress)> {
-    let span = row::index_span(table.place(), table.primary_id());
-    let start = job.progress.next.clone().unwrap_or(span.start);
-    let mut rows = txn.scan(start, span.end, count).await.or_sql()?;
+    let unread = Spans::of_rows(table).starting_at(job.progress.next.as_ref());
+    let mut rows = unread.read(txn, count, Access::Plain).await?.to_vec();
     let fitting = Loader::new(table, None).group(rows.iter().map(|row| &row.value[..]))?;
     let is_through = rows.len() < count && fitting == rows.len();
     rows.truncate(fitting);

@@ -15,8 +15,6 @@
 //!
 //! A build has few parts, because each of them writes to every range of the index.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, IndexId};
@@ -26,6 +24,7 @@ use sql_exec::bulk::{self, BulkWriter, KeyColumns};
 use sql_records::division::{Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker};
 use sql_records::jobs::Job;
 use sql_records::jobs::progress::Phase;
+use sql_rows::Spans;
 use sql_rows::large::Loader;
 use sql_rows::pages::{self, Pages};
 use sql_rows::row;
@@ -135,7 +134,8 @@ impl<'a, 'c> Builder<'a, 'c> {
         let count = (bytes / team.bytes_worth_a_range(&span.start, total)) as usize;
         // Each part sends a run to each range, and small runs cost more for each entry.
         let count = count.min(team.size().max(MIN_PREPARED_RANGES)).min(MAX_PREPARED_RANGES);
-        if count < 2 {
+        // The ranges of a distributed table part between shards.
+        if count < 2 || self.table.shards().is_some() {
             return Ok(());
         }
         let engine = self.cx.session.engine;
@@ -194,9 +194,9 @@ pub(super) struct DividedScan {
     team: Team,
     arguments: IndexArguments,
     /// The rows that no round has covered yet.
-    unread: Range<Bytes>,
+    unread: Spans,
     /// The spans of the staged indexes, apart from a primary one.
-    secondary: Vec<Range<Bytes>>,
+    secondary: Vec<Spans>,
     /// The load ID of the last round of the scan, if that round has finished.
     load: Option<u64>,
     is_prepared: bool,
@@ -214,13 +214,13 @@ impl DividedScan {
     ) -> SqlResult<Option<DividedScan>> {
         let engine = cx.session.engine;
         let Some(team) = Team::new(&engine.db, &engine.env) else { return Ok(None) };
-        let unread = row::index_span(table.place(), table.primary_id());
-        if !team.can_share(&team.cut_coarsely(std::slice::from_ref(&unread)).await?.parts) {
+        let unread = Spans::of_rows(table);
+        if !team.can_share(&team.cut_coarsely(&unread).await?.parts) {
             return Ok(None);
         }
         let staged = staging.table.maintained().filter(|it| staging.staged.contains(&it.id));
         let secondary = staged.filter(|index| !staging.table.holds_rows(index));
-        let secondary = secondary.map(|index| row::index_span(table.place(), index.id)).collect();
+        let secondary = secondary.map(|index| Spans::of_index(&staging.table, index.id)).collect();
         let arguments = IndexArguments {
             at: at.raw(),
             table: codec::encode_table(&Descriptor::from(table)),
@@ -273,15 +273,15 @@ impl DividedScan {
         Ok(Some(cx.session.engine.env.clock.reach(Timestamp::from_raw(written)).await))
     }
 
-    /// Runs a round at the start of `span`. Returns its totals and the rest of the span.
+    /// Runs a round at the start of `spans`. Returns its totals and the rest of them.
     async fn round(
         &mut self,
         cx: &mut CatalogEditor<'_>,
         job: &Job,
         (work, at): (Work, u64),
-        span: Range<Bytes>,
-    ) -> SqlResult<(Totals, Range<Bytes>)> {
-        let cut = self.team.cut_coarsely(std::slice::from_ref(&span)).await?;
+        spans: Spans,
+    ) -> SqlResult<(Totals, Spans)> {
+        let cut = self.team.cut_coarsely(&spans).await?;
         let arguments = codec::encode(&IndexArguments { at, ..self.arguments.clone() });
         let round =
             Round::new(work, arguments, cut.parts).of_job(job.place().id, job.id, job.runner);
@@ -293,6 +293,6 @@ impl DividedScan {
         for result in self.team.run(&round, &mut builder).await? {
             totals.add(&codec::decode(&result)?);
         }
-        Ok((totals, cut.next.unwrap_or_else(|| span.end.clone())..span.end))
+        Ok((totals, cut.next.map(|next| spans.starting_at(Some(&next))).unwrap_or_default()))
     }
 }

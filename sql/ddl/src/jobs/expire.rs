@@ -4,13 +4,15 @@
 //!
 //! - EXPIRE-1. A row is deleted only if it is still expired under its lock.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::ttl::Ttl;
 use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RowLock, WaitPolicy, node};
 use sql_records::jobs::Progress;
 use sql_rows::large::{self, Loader};
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, Row, Spans, row};
 use sql_statement::context::editor::{QueryEditor, WithRows};
 use sql_statement::context::quoted;
 use sql_statement::context::roles::exemption::Exemption;
@@ -37,15 +39,14 @@ pub async fn expire_batch(
         return Ok(finished);
     };
     let start = progress.next.clone().unwrap_or_default();
-    let (Some(settings), Some(table)) =
-        (Ttl::of(&root), next_table(&mut Catalog::of(cx), id, &start).await?)
+    let (Some(settings), Some((table, span))) =
+        (Ttl::of(&root), next_span(&mut Catalog::of(cx), id, &start).await?)
     else {
         return Ok(finished);
     };
     let limit = settings.batch_size.unbounded_shr(failures).max(1);
-    let span = row::index_span(table.place(), table.primary_id());
     let mut reader = cx.session.engine.db.begin(TxnOptions::default());
-    let mut found = reader.scan(start.max(span.start), span.end.clone(), limit).await.or_sql()?;
+    let mut found = reader.scan(span.start, span.end.clone(), limit).await.or_sql()?;
     let count = Loader::new(&table, None).group(found.iter().map(|row| &row.value[..]))?;
     let limit = if count < found.len() { count } else { limit };
     found.truncate(limit);
@@ -58,12 +59,12 @@ pub async fn expire_batch(
     Ok(Progress { next: Some(next), rows: progress.rows + deleted, ..Progress::default() })
 }
 
-/// Among a table and its descendants, returns the first that has keys at or after `start`.
-async fn next_table(
+/// Among a table and its descendants, returns the first span of rows at or after `start`.
+async fn next_span(
     catalog: &mut Catalog<'_>,
     root: TableId,
     start: &Bytes,
-) -> SqlResult<Option<Table>> {
+) -> SqlResult<Option<(Table, Range<Bytes>)>> {
     let mut pending = vec![root];
     let mut remaining = Vec::new();
     while let Some(id) = pending.pop() {
@@ -71,12 +72,12 @@ async fn next_table(
             continue;
         };
         pending.extend(table.family.children.iter().map(|child| child.table));
-        let end = row::index_span(table.place(), table.primary_id()).end;
-        if !table.is_partitioned() && !table.is_temporary() && end > *start {
-            remaining.push((end, table));
+        if !table.is_partitioned() && !table.is_temporary() {
+            let first = Spans::of_rows(&table).starting_at(Some(start)).into_iter().next();
+            remaining.extend(first.map(|span| (table, span)));
         }
     }
-    Ok(remaining.into_iter().min_by(|a, b| a.0.cmp(&b.0)).map(|(_, table)| table))
+    Ok(remaining.into_iter().min_by(|a, b| a.1.end.cmp(&b.1.end)))
 }
 
 /// Deletes rows by primary key (EXPIRE-1), which SQL text cannot do for a hidden key. Locked rows
@@ -94,7 +95,10 @@ async fn delete(
     };
     let point = |row: &Row| {
         let key = primary.key.iter().filter_map(|(id, _)| table.position(*id));
-        let value = |at: usize| KeyValues::One(Expr::Const(row[at].clone(), table.columns[at].ty));
+        let value = |at: usize| match &row[at] {
+            Datum::Null => KeyValues::Null,
+            value => KeyValues::One(Expr::Const(value.clone(), table.columns[at].ty)),
+        };
         IndexSpan { prefix: key.map(value).collect(), bounds: Vec::new() }
     };
     let scan = node::Scan {

@@ -36,7 +36,7 @@ use sql_records::jobs::progress::{Counter, Phase};
 use sql_records::jobs::{Job, Status, Task};
 use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
-use sql_rows::{OrSql, Row, pages, row};
+use sql_rows::{OrSql, Row, Spans, pages, row};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -167,9 +167,9 @@ impl Rebuild {
         // Another schema change may have copied the rows.
         self.unfilled.take_if(|(known, ..)| known.version != table.version);
         let engine = cx.session.engine;
-        let span = row::index_span(table.place(), table.primary_id());
         let tallies = &engine.monitor.tallies;
-        let start = || (table.clone(), Some(Pages::new(span)), tallies.count(job, None));
+        let start =
+            || (table.clone(), Some(Pages::new(Spans::of_rows(table))), tallies.count(job, None));
         let (_, unfilled, counter) = self.unfilled.get_or_insert_with(start);
         tallies.set_phase(job, Phase::Computing);
         // Rows that are written after this timestamp have their values (BACKFILL-6).
@@ -236,7 +236,7 @@ impl Build {
         let token = txn.meta().id.clone();
         txn.put(log.clone(), token.clone()).or_sql()?;
         let ts = engine.env.clock.reach(txn.commit().await.or_sql()?).await;
-        let pages = Pages::new(row::index_span(table.place(), table.primary_id()));
+        let pages = Pages::new(Spans::of_rows(&table));
         Ok(Build {
             table,
             recipe,

@@ -61,7 +61,7 @@ fn is_as_planned(table: &TableDescriptor, form: &TransitionPlan) -> bool {
         return false;
     };
     let [built, needed] = [table, &form.during]
-        .map(|table| table.building.iter().map(|index| (&index.key, index.unique)));
+        .map(|table| table.building.iter().map(|index| (&index.key, index.unique, &index.shards)));
     let [checked, demanded] =
         [done, wanted].map(|transition| transition.checks.iter().map(|(_, text)| text));
     let link =

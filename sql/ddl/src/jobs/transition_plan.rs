@@ -200,6 +200,7 @@ impl Planner<'_> {
         let is_it = |known: &IndexDescriptor| {
             known.key == self.key(index)
                 && known.buckets == index.buckets
+                && known.shards == index.shards
                 && self.copied(index).iter().all(|id| self.before.is_copied(known, *id))
         };
         !self.before.index(index.id).is_some_and(is_it)
@@ -237,6 +238,7 @@ impl Planner<'_> {
             include,
             nulls_equal: index.nulls_equal,
             buckets: index.buckets,
+            shards: index.shards.clone(),
             method: index.method,
             classes: index.classes.clone(),
             exclusion: index.exclusion.clone(),

@@ -15,6 +15,7 @@ use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::checks::partition::check_replaceable;
 use crate::columns::{column_name, plain_constraint};
+use crate::distribution::table::with_other_key;
 use crate::errors::{check_conflict, duplicate_constraint, notice, undefined_object};
 use crate::ingestion;
 use crate::object_address::{ObjectAddress, Part};
@@ -119,8 +120,11 @@ async fn add_primary_key(
         table.next_index += 1;
         return index::add_index(cx, old, table, index).await;
     }
-    table.columns.retain(|column| !column.is_row_id());
-    table.indexes[0] = index;
+    let replace = |table: &mut sql_catalog::descriptor::TableDescriptor| {
+        table.columns.retain(|column| !column.is_row_id());
+        table.indexes[0] = index;
+    };
+    with_other_key(&mut Catalog::of(cx), &mut table, replace).await?;
     let values = rows::values_of_rows(old, &table)?;
     ingestion::rewrite(cx, old, &mut table, values).await?;
     Catalog::of(cx).update(old, table)

@@ -30,6 +30,7 @@ use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
 use crate::columns::{MAX_COLUMNS, column, too_many_columns};
+use crate::distribution::table as placed;
 use crate::errors::{
     invalid_table, no_constraint, not_supported_for, notice, syntax_error, wrong_type,
 };
@@ -133,6 +134,7 @@ fn name_of(action: &AlterAction) -> &'static str {
         AlterAction::Inherit { is: true, .. } => "INHERIT",
         AlterAction::Inherit { is: false, .. } => "NO INHERIT",
         AlterAction::Owner(_) => "OWNER TO",
+        AlterAction::Distribution(_) => "SET DISTRIBUTION",
         AlterAction::EnableRowSecurity(true) => "ENABLE ROW SECURITY",
         AlterAction::EnableRowSecurity(false) => "DISABLE ROW SECURITY",
         AlterAction::ForceRowSecurity(true) => "FORCE ROW SECURITY",
@@ -223,11 +225,9 @@ impl Alter for DataEditor<'_> {
                     notices.push(notice(text));
                     return Ok(());
                 }
-                let id = column(&old, name)?.id;
-                notices.extend(
-                    self.drop_all(vec![ObjectAddress::Part(old, Part::Column(id))], *cascade)
-                        .await?,
-                );
+                let dropped =
+                    ObjectAddress::Part(old.clone(), Part::Column(column(&old, name)?.id));
+                notices.extend(self.drop_all(vec![dropped], *cascade).await?);
                 Ok(())
             }
             AlterAction::DropConstraint { name, if_exists, cascade } => {
@@ -343,6 +343,7 @@ impl Alter for DataEditor<'_> {
                 notices.extend(set_options(self, &mut table, options, *is_reset).await?);
                 Catalog::of(self).update(&old, table)
             }
+            AlterAction::Distribution(change) => Box::pin(placed::alter(self, &old, change)).await,
             AlterAction::Owner(to) => owner::give_to(self, old.id, to).await,
             AlterAction::EnableTriggers { triggers, enabled } => {
                 trigger::enable_triggers(self, &old, triggers, *enabled, true).await
@@ -547,6 +548,7 @@ pub(crate) async fn take_actions(
             action,
             AlterAction::Owner(_)
                 | AlterAction::Cluster(_)
+                | AlterAction::Distribution(_)
                 | AlterAction::EnableRowSecurity(_)
                 | AlterAction::ForceRowSecurity(_)
                 | AlterAction::ReplicaIdentity { .. }
@@ -571,6 +573,7 @@ pub(crate) async fn take_actions(
     if !alter.only {
         Box::pin(locality::propagate(cx, found)).await?;
     }
+    Box::pin(placed::follow(cx, found)).await?;
     Box::pin(ttl::apply(cx, found.id, Some(found))).await?;
     Box::pin(nested_rows::follow(cx, found)).await?;
     Box::pin(bodies::follow_rename(cx, renamed, found, &alter.actions)).await?;

@@ -17,6 +17,7 @@ use super::key::{global_key, key_columns, wants_canonical_keys, wants_copies};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
+use crate::distribution::table::with_other_key;
 use crate::errors::{duplicate_constraint, invalid_table, taken};
 use crate::rows::{self, check_no_index_build};
 use crate::{columns, definition, ingestion, names};
@@ -25,8 +26,11 @@ use crate::{columns, definition, ingestion, names};
 pub(super) async fn drop_primary_key(cx: &mut DataEditor<'_>, old: &Table) -> SqlResult<()> {
     check_no_index_build(old)?;
     let mut table = (**old).clone();
-    let hidden = hidden_primary(&mut table, Catalog::of(cx).allocate(1).await?);
-    table.indexes[0] = IndexDescriptor { id: old.primary_id(), ..hidden };
+    let oid = Catalog::of(cx).allocate(1).await?;
+    let replace = |table: &mut TableDescriptor| {
+        table.indexes[0] = IndexDescriptor { id: old.primary_id(), ..hidden_primary(table, oid) };
+    };
+    with_other_key(&mut Catalog::of(cx), &mut table, replace).await?;
     choose_row_ids(cx, &mut table);
     let values = rows::values_of_rows(old, &table)?;
     ingestion::rewrite_preferring_intents(cx, old, &mut table, values).await?;

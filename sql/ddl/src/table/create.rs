@@ -19,7 +19,7 @@ use crate::columns::{
     MAX_COLUMNS, SYSTEM_COLUMNS, is_pseudo, of_column, separate_hidden_ids, too_many_columns,
 };
 use crate::errors::{invalid_table, taken, type_exists};
-use crate::{definition, lookup, names, zone};
+use crate::{definition, distribution, lookup, names, zone};
 
 impl Run<WithRows> for CreateTable {
     const NAME: &str = "CREATE TABLE";
@@ -113,6 +113,8 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
     }
     crate::virtual_column::check_uses(&table)?;
     table.layout.is_recorded = is_recorded && table.is_recordable();
+    let above = partition.as_ref().map(|(parent, _)| *parent);
+    Box::pin(distribution::table::place_new(&mut Catalog::of(cx), &mut table, above)).await?;
     Catalog::of(cx).create(table.clone())?;
     cx.open.record_on_commit([id].into_iter());
     change::check_expressions(cx, &table).await?;

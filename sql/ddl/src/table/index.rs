@@ -414,7 +414,7 @@ pub(crate) async fn remove_index(
     if let Some(oid) = oid {
         Catalog::of(cx).forget_comment(oid).await?;
     }
-    if id == old.primary_id() {
+    if id == old.primary_id() || old.locator().is_some_and(|locator| locator.id == id) {
         return constraint::drop_primary_key(cx, old).await;
     }
     Catalog::of(cx).drop_index(old, id)?;

@@ -10,7 +10,7 @@ use sql_parse::{Reindex, ReindexTarget};
 use sql_plan::Expr;
 use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_statement::context::editor::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::undefined;
@@ -337,8 +337,7 @@ async fn has_its_entries(
     let interrupt = cx.session.interrupt;
     let mut expected = 0;
     let mut stored = 0;
-    let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()))
-        .loading(Loader::new(table, None));
+    let mut pages = Pages::new(Spans::of_rows(table)).loading(Loader::new(table, None));
     while let Some(page) = pages.next(txn).await? {
         let (mut keys, mut values): (Vec<Bytes>, Vec<Option<Bytes>>) = Default::default();
         for (at, (_, value)) in page.iter().enumerate() {
@@ -357,7 +356,7 @@ async fn has_its_entries(
         }
     }
     for id in table.span_ids(index.id) {
-        let mut pages = Pages::new(row::index_span(table.place(), id));
+        let mut pages = Pages::new(Spans::of_index(table, id));
         while let Some(page) = pages.next(txn).await? {
             stored += page.len();
             interrupt.give_way().await?;

@@ -3,11 +3,10 @@
 use crate::catalog::Catalog;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog_store::staging::Staging;
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::{Access, RowLock, TxnHandle, WaitPolicy};
-use txn::mvcc::Order;
 
 /// A table of this size is large, however few rows it has.
 const LARGE_BYTES: usize = 4 << 20;
@@ -63,20 +62,18 @@ async fn is_large(
     table: &TableDescriptor,
     mut rows: usize,
 ) -> SqlResult<bool> {
-    let mut span = row::index_span(table.place(), table.primary_id());
+    let mut unread = Spans::of_rows(table);
     let mut bytes = 0;
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     loop {
-        let rest = (span.start, span.end.clone());
-        let page =
-            txn.read_span(rest, Order::Ascending, PAGE_ROWS, Access::Look(skip)).await.or_sql()?;
+        let page = unread.read(txn, PAGE_ROWS, Access::Look(skip)).await?;
         (rows, bytes) = (rows.saturating_sub(page.len()), bytes + page.bytes());
         for (_, stored) in page.iter() {
             bytes += row::references(stored)?.iter().map(|it| it.bytes).sum::<usize>();
         }
         match page.last_key() {
             _ if rows == 0 || bytes >= LARGE_BYTES => return Ok(true),
-            Some(last) if page.len() == PAGE_ROWS => span.start = row::after(last),
+            Some(last) if page.len() == PAGE_ROWS => unread.skip_to(&row::after(last)),
             _ => return Ok(false),
         }
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
 use sql_rows::pages::Pages;
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, Row, Spans, row};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use txn::db::{TxnHandle, bulk};
@@ -25,7 +25,7 @@ pub async fn copy_staged(
     let is_checked = staged == index.id && index.unique && !store::is_random(table, index);
     let [from, to] = [staged, target].map(|id| row::index_prefix(table.place(), id));
     let (mut pages, (max_keys, max_bytes)) =
-        (Pages::new(row::prefix_span(&from)), txn.gateway().config().sorted_room());
+        (Pages::new(Spans::of_index(table, staged)), txn.gateway().config().sorted_room());
     let mut has_ended = false;
     while !has_ended {
         let mut part = Vec::new();
@@ -36,7 +36,7 @@ pub async fn copy_staged(
                 break;
             };
             for entry in page.to_vec() {
-                let key = Bytes::from([&to[..], &entry.key[from.len()..]].concat());
+                let key = Bytes::from(row::absolute(&to, &row::relative(&entry.key, &from)));
                 bytes += key.len() + entry.value.len();
                 part.push((key, Some(entry.value)));
             }
@@ -52,7 +52,7 @@ pub async fn copy_staged(
         let entries = part.into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
         bulk::insert_sorted(txn, entries.collect()).await.or_sql()?;
         if let Some(taken) = bulk::confirm_inserts(txn).await.or_sql()?.first() {
-            let key = Bytes::from([&from[..], &taken.key[to.len()..]].concat());
+            let key = Bytes::from(row::absolute(&from, &row::relative(&taken.key, &to)));
             return row_of_entry(table, index, (&key, &taken.value), source).await.map(Some);
         }
     }

@@ -3,11 +3,9 @@
 //! Entries leave in *passes*, each in key order. Ascending input needs no sort and is sent as it
 //! arrives. Other input makes a single pass at the end, unless it outgrows the temporary files.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 use sql_rows::pages::snapshot;
-use sql_rows::{OrSql, from_txn};
+use sql_rows::{OrSql, Spans, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
@@ -44,8 +42,10 @@ pub(super) struct IndexWriter {
     db: Db,
     sorter: EntrySorter,
     ingester: Ingester,
-    /// The index's span, if it was split in advance and the ingester does not know its ranges yet.
-    unaligned: Option<Range<Bytes>>,
+    /// The keys of the index.
+    pub(super) spans: Spans,
+    /// The index was split in advance, and the ingester does not know its ranges yet.
+    is_unaligned: bool,
     /// The last key, for as long as all keys have ascended.
     ascending: Option<Vec<u8>>,
     /// The greatest key of earlier passes.
@@ -67,12 +67,15 @@ fn from_ingest(error: IngestError) -> SqlError {
 }
 
 impl IndexWriter {
-    pub(super) fn new(db: &Db, prefix_len: usize) -> Self {
+    pub(super) fn new(db: &Db, spans: Spans) -> Self {
+        let mut ingester = db.ingester(IngestOptions::default());
+        ingester.keep_within(&spans);
         IndexWriter {
             db: db.clone(),
-            sorter: EntrySorter::new(prefix_len),
-            ingester: db.ingester(IngestOptions::default()),
-            unaligned: None,
+            sorter: EntrySorter::within(&spans),
+            ingester,
+            spans,
+            is_unaligned: false,
             ascending: Some(Vec::new()),
             highest: Vec::new(),
             is_exclusive: false,
@@ -82,14 +85,10 @@ impl IndexWriter {
         }
     }
 
-    pub(super) fn make_repeatable(
-        &mut self,
-        span: Range<Bytes>,
-        source_ts: Timestamp,
-        source: Option<RunSource>,
-    ) {
-        self.unaligned = Some(span);
+    pub(super) fn make_repeatable(&mut self, source_ts: Timestamp, source: Option<RunSource>) {
+        self.is_unaligned = true;
         self.ingester = self.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
+        self.ingester.keep_within(&self.spans);
         self.ingester.set_source_ts(source_ts);
         if let Some(source) = source {
             self.ingester.set_source(source);
@@ -163,8 +162,8 @@ impl IndexWriter {
 
     /// Hands all remaining entries to the ingester.
     pub(super) async fn pass(&mut self, interrupt: &Interrupt) -> SqlResult<()> {
-        if let Some(span) = self.unaligned.take() {
-            self.ingester.align(span).await;
+        if std::mem::take(&mut self.is_unaligned) {
+            self.ingester.align(self.spans.cover()).await;
         }
         self.announce_sort(interrupt)?;
         let mut merge = self.sorter.take_sorted()?;

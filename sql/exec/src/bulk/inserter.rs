@@ -21,8 +21,7 @@ use crate::store;
 pub struct Inserter {
     table: Arc<TableDescriptor>,
     writer: SortedWriter,
-    /// For each index, a buffer that begins with its prefix, and the length of that.
-    keys: Vec<(Vec<u8>, usize)>,
+    key: Vec<u8>,
     value: Vec<u8>,
 }
 
@@ -36,9 +35,7 @@ impl Inserter {
     pub fn new(table: Arc<TableDescriptor>, pool: &Pool) -> Self {
         let indexes = table.indexes.iter().map(|index| (index, is_checked(&table, index)));
         let writer = SortedWriter::new(&table, indexes, pool).with_sides(&table);
-        let prefixes = table.indexes.iter().map(|index| row::index_prefix(table.place(), index.id));
-        let keys = prefixes.map(|prefix| (prefix.clone(), prefix.len())).collect();
-        Inserter { table, writer, keys, value: Vec::new() }
+        Inserter { table, writer, key: Vec::new(), value: Vec::new() }
     }
 
     /// Buffers a row's entries. Row numbers must ascend. `stored` replaces the encoded row.
@@ -49,8 +46,7 @@ impl Inserter {
         number: u64,
     ) -> SqlResult<()> {
         let table = &*self.table;
-        for (at, (index, (key, prefix_len))) in table.indexes.iter().zip(&mut self.keys).enumerate()
-        {
+        for (at, index) in table.indexes.iter().enumerate() {
             if table.holds_rows(index) || index.stores_include {
                 let mut entry = match stored.take_if(|_| table.holds_rows(index)) {
                     Some(value) => {
@@ -65,10 +61,8 @@ impl Inserter {
                 self.writer.push(at, (&entry.key, Some(&entry.value)), number)?;
                 continue;
             }
-            key.truncate(*prefix_len);
-            self.value.clear();
-            row::append_index_entry(table, index, row, (key, &mut self.value))?;
-            self.writer.push(at, (key, Some(&self.value)), number)?;
+            row::encode_index_entry(table, index, row, (&mut self.key, &mut self.value))?;
+            self.writer.push(at, (&self.key, Some(&self.value)), number)?;
         }
         Ok(())
     }

@@ -42,9 +42,11 @@ impl Cuts {
         }
     }
 
-    /// Returns non-empty parts that cover the span of the index.
+    /// Returns non-empty parts that cover one of the index's spans.
     pub(super) fn divide(&self, span: Range<Bytes>) -> Vec<Range<Bytes>> {
-        let mut bounds = [&self.keys[..], &[span.start, span.end]].concat();
+        let mut bounds: Vec<Bytes> =
+            self.keys.iter().filter(|it| span.contains(*it)).cloned().collect();
+        bounds.extend([span.start, span.end]);
         bounds.sort_unstable();
         bounds.dedup();
         bounds.windows(2).map(|pair| pair[0].clone()..pair[1].clone()).collect()

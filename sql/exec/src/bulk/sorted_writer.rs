@@ -12,7 +12,7 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_rows::{OrSql, from_txn, row};
+use sql_rows::{OrSql, Spans, from_txn, row};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
@@ -105,7 +105,7 @@ impl SortedWriter {
     ) -> Self {
         let unsent = |(index, is_checked): (&IndexDescriptor, bool)| {
             let prefix = row::index_prefix(table.place(), index.id);
-            let sorter = EntrySorter::new(prefix.len());
+            let sorter = EntrySorter::within(&Spans::of_index(table, index.id));
             let ascending = Some(Vec::new());
             let is_primary = index.id == table.primary_id();
             Unsent { prefix, is_checked, is_primary, sorter, count: 0, ascending, repeat: None }
@@ -125,7 +125,7 @@ impl SortedWriter {
 
     /// Returns the position of the index that a key belongs to, if the writer has that index.
     pub(crate) fn index_of(&self, key: &[u8]) -> Option<usize> {
-        self.indexes.iter().position(|index| key.starts_with(&index.prefix))
+        self.indexes.iter().position(|index| row::after_prefix(key, &index.prefix).is_some())
     }
 
     /// Adds a write to the index at `position`. The numbers must ascend.
@@ -230,7 +230,10 @@ impl SortedWriter {
                 Some((_, last)) => *last = value,
                 None => {
                     let key = Bytes::copy_from_slice(key);
-                    if part.writes.len() >= keys || part.bytes >= bytes {
+                    // Other tables lie between two slots.
+                    let slot = part.writes.last().map(|(last, _)| row::slot_of_key(last));
+                    let leaves_slot = slot.is_some_and(|slot| slot != row::slot_of_key(&key));
+                    if part.writes.len() >= keys || part.bytes >= bytes || leaves_slot {
                         self.send_part(position, std::mem::take(&mut part), txn, interrupt).await?;
                     }
                     if part.writes.is_empty() {

@@ -5,8 +5,10 @@
 
 use std::cmp::Ordering;
 use std::collections::binary_heap::{BinaryHeap, PeekMut};
+use std::ops::Range;
 use std::vec::IntoIter;
 
+use bytes::Bytes;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::temp::TempFile;
@@ -92,6 +94,12 @@ pub struct EntrySorter {
 impl EntrySorter {
     pub(super) fn new(shared: usize) -> Self {
         EntrySorter { shared, ..EntrySorter::default() }
+    }
+
+    /// Creates a sorter for the keys of an index.
+    pub(super) fn within(spans: &[Range<Bytes>]) -> Self {
+        let Some((first, last)) = spans.first().zip(spans.last()) else { return Self::default() };
+        Self::new(first.start.iter().zip(&last.start).take_while(|(a, b)| a == b).count())
     }
 
     /// Buffers a record.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
-use sql_rows::OrSql;
 use sql_rows::pages::snapshot;
 use sql_rows::row::{self, Row};
+use sql_rows::{OrSql, Spans};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
@@ -82,8 +82,9 @@ pub struct BulkWriter {
     table: Arc<TableDescriptor>,
     /// The indexes, followed by those of their side spans that have entries.
     indexes: Vec<(IndexDescriptor, IndexWriter)>,
-    /// For each index, a buffer that begins with its prefix, and the length of that.
-    keys: Vec<(Vec<u8>, usize)>,
+    /// The number of `indexes` that are no side spans.
+    count: usize,
+    key: Vec<u8>,
     /// See [`BulkWriter::make_repeatable`].
     source_ts: Option<Timestamp>,
     value: Vec<u8>,
@@ -97,17 +98,15 @@ impl BulkWriter {
     /// Creates a writer for the `staged` indexes of `table`.
     pub fn new(db: &Db, table: Arc<TableDescriptor>, staged: &[IndexId], pool: Pool) -> Self {
         let mut indexes = Vec::new();
-        let mut keys = Vec::new();
         for index in table.maintained().filter(|index| staged.contains(&index.id)) {
-            let prefix = row::index_prefix(table.place(), index.id);
-            let prefix_len = prefix.len();
-            indexes.push((index.clone(), IndexWriter::new(db, prefix_len)));
-            keys.push((prefix, prefix_len));
+            indexes.push((index.clone(), IndexWriter::new(db, Spans::of_index(&table, index.id))));
         }
         let db = db.clone();
+        let count = indexes.len();
+        let key = Vec::new();
         let value = Vec::new();
         let held = pool.reserve();
-        BulkWriter { db, table, indexes, keys, source_ts: None, value, pool, held, kept: 0 }
+        BulkWriter { db, table, indexes, count, key, source_ts: None, value, pool, held, kept: 0 }
     }
 
     /// Prepares a new writer for some of the rows, whose entries another attempt may also write. A
@@ -119,8 +118,7 @@ impl BulkWriter {
         for (index, writer) in &mut self.indexes {
             // Only a key that includes its row's primary key is certain to be in no other part.
             let is_distinct = !index.unique && !self.table.holds_rows(index);
-            let span = row::index_span(self.table.place(), index.id);
-            writer.make_repeatable(span, source_ts, source.filter(|_| is_distinct).cloned());
+            writer.make_repeatable(source_ts, source.filter(|_| is_distinct).cloned());
         }
     }
 
@@ -150,13 +148,16 @@ impl BulkWriter {
     ) -> SqlResult<()> {
         let table = &*self.table;
         let mut sides = Vec::new();
-        for ((index, writer), (key, prefix_len)) in self.indexes.iter_mut().zip(&mut self.keys) {
+        for (index, writer) in &mut self.indexes[..self.count] {
             // The common case allocates nothing.
             if index.is_ordered() && !table.holds_rows(index) && !index.stores_include {
-                key.truncate(*prefix_len);
-                self.value.clear();
-                row::append_index_entry(table, index, row, (key, &mut self.value))?;
-                writer.push(key, &self.value, store::is_exclusive(table, index, row), number)?;
+                row::encode_index_entry(table, index, row, (&mut self.key, &mut self.value))?;
+                writer.push(
+                    &self.key,
+                    &self.value,
+                    store::is_exclusive(table, index, row),
+                    number,
+                )?;
                 continue;
             }
             if !index.is_ordered() {
@@ -199,10 +200,9 @@ impl BulkWriter {
         if side.is_none() {
             let index =
                 self.indexes[own.ok_or_else(|| SqlError::internal("no such index"))?].0.side();
-            let span = row::index_span(self.table.place(), index.id);
-            let mut writer = IndexWriter::new(&self.db, span.start.len());
+            let mut writer = IndexWriter::new(&self.db, Spans::of_index(&self.table, index.id));
             if let Some(source_ts) = self.source_ts {
-                writer.make_repeatable(span, source_ts, None);
+                writer.make_repeatable(source_ts, None);
             }
             self.indexes.push((index, writer));
         }
@@ -288,7 +288,8 @@ impl BulkWriter {
             if self.table.holds_rows(index) {
                 continue;
             }
-            let parts = writer.cuts.divide(row::index_span(self.table.place(), index.id));
+            let parts =
+                writer.spans.iter().flat_map(|span| writer.cuts.divide(span.clone())).collect();
             let stored = read_back::totals((env, &self.db), parts, ts, interrupt).await?;
             check_totals(index, writer.totals, stored)?;
         }

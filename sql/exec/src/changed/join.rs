@@ -224,7 +224,7 @@ async fn add_partners(
             is_complete = false;
             continue;
         };
-        let stored = match key.iter().any(Datum::is_null) {
+        let stored = match key.first().is_none_or(Datum::is_null) {
             true => None,
             false => {
                 let key = row::point_key(&scan.table, index, &key)?;

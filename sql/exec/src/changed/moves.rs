@@ -27,10 +27,12 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::{LockStrength, RowLock, WaitPolicy, node};
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Isolation, KeyChange, LockBatch, TxnError, TxnHandle, changes, written};
@@ -232,8 +234,8 @@ pub(crate) fn watch(scan: &node::Scan, lock: RowLock, run: &mut Run<'_>) {
         || scan.index != scan.table.primary_id();
     if !is_exempt && may_match(scan) {
         run.shared.watched_since.get_or_insert(run.txn.read_ts());
-        if !run.shared.watched.contains(&scan.table.place()) {
-            run.shared.watched.push(scan.table.place());
+        if run.shared.watched.iter().all(|table| table.id != scan.table.id) {
+            run.shared.watched.push(scan.table.clone());
         }
     }
 }
@@ -254,7 +256,10 @@ pub(crate) async fn check_watched(run: &mut Run<'_>) -> SqlResult<()> {
         return Ok(());
     }
     // The move tombstones of MOVES-6 come first, and move no row.
-    let all = run.shared.watched.iter().map(|table| row::index_span(*table, TOMBSTONES));
+    let of_table = |table: &Arc<TableDescriptor>| {
+        Spans::around_slots(row::index_span(table.place(), TOMBSTONES), &table.slots())
+    };
+    let all = run.shared.watched.iter().flat_map(of_table);
     let spans = all.filter_map(|span| Some(tombstone(&span.end)?..span.end)).collect();
     changes::ensure_unchanged(run.txn, spans, since, now).await.or_sql()
 }

@@ -173,7 +173,8 @@ async fn keys_of(
             continue;
         }
         let key = run.eval_all(&source.key, row).await?;
-        if key.iter().any(Datum::is_null) {
+        // An outer join has found no row. A later column may be a tenant, which can be NULL.
+        if key.first().is_none_or(Datum::is_null) {
             continue;
         }
         if let Some(condition) = &node.only_if

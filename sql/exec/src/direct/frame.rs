@@ -19,6 +19,7 @@ use crate::context::ExecContext;
 use crate::eval::{self, Evaluator, unconditional_subqueries};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::result_cache::{ResultCache, SubqueryResult, address};
+use crate::route::LastTenant;
 
 /// The bytes that a short query may hold. Any statement may hold as many without
 /// charging the node (MEMORY-3), so a short query reserves none.
@@ -33,6 +34,8 @@ pub struct Inputs<'a> {
     pub params: &'a [Datum],
     /// Stops the statement.
     pub interrupt: &'a Interrupt,
+    /// The session's guess for the tenant of a row.
+    pub tenant: &'a LastTenant,
     /// The context of functions. A query that only copies and compares values needs none.
     pub context: Option<&'a ExecContext<'a>>,
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
-use sql_plan::{KeyBound, KeyRange, KeyValues, Node, node};
+use sql_plan::{IndexSpan, KeyBound, KeyRange, KeyValues, Node, node};
 use sql_rows::{OrSql, of_table, row};
 use sql_values::types::{Datum, SqlType, Zone};
 use txn::db::{PageRead, SpanEnd, SpanPage};
@@ -14,9 +14,9 @@ use txn::rows::Rows;
 use super::compile::Note;
 use super::frame::{Demand, Frame, Sink, Step, Stop, Waits};
 use super::rows::RowList;
-use crate::read::{FIRST_LOOKUPS, ResolvedScan};
+use crate::read::{FIRST_LOOKUPS, ResolvedScan, locate};
 use crate::spans::{self, Keys};
-use crate::store;
+use crate::{route, store};
 
 /// The most index entries that one run of a scan reads.
 pub(crate) const MAX_ROWS: usize = 256;
@@ -59,19 +59,19 @@ impl<'p> IndexRead<'p> {
         if !resolved.is_point {
             return None;
         }
-        resolved.encoder.key(self.index, |key| {
+        resolved.encoder.key((&self.scan.table, self.index), |key| {
             resolved.push_key(key, self.scan, params, &mut |it| frame.value(it, &[]).ok())
         })
     }
 
-    /// Returns the keys of a single span whose values need no conversion, intersection or bucket.
+    /// Returns the keys of a single span whose values need no conversion, intersection, bucket or slot.
     /// All other scans, including those that fail, are left to [`IndexRead::keys`].
     fn plain_span(&self, frame: &mut Frame<'_>) -> Option<Vec<Keys>> {
         let ([span], (table, index)) = (&self.scan.spans[..], (&*self.scan.table, self.index))
         else {
             return None;
         };
-        if index.bucket_count() != 0 || self.resolved.needs_zone {
+        if index.bucket_count() != 0 || table.shards().is_some() || self.resolved.needs_zone {
             return None;
         }
         let next = self.resolved.encoder.types().get(span.prefix.len());
@@ -109,23 +109,17 @@ impl<'p> IndexRead<'p> {
         Some(found.into_iter().map(|span| Keys::Span(span.start, span.end)).collect())
     }
 
-    /// Returns the keys of one execution, in index order.
-    fn keys(&self, frame: &mut Frame<'_>) -> Step<Vec<Keys>> {
-        if let Some(keys) = self.plain_span(frame) {
-            return Ok(keys);
-        }
+    /// Evaluates conditions on a key with these types.
+    fn ranges(spans: &[IndexSpan], key: &[SqlType], frame: &mut Frame<'_>) -> Step<Vec<KeyRange>> {
         let mut ranges = Vec::new();
-        if self.scan.spans.is_empty() {
-            ranges.push(KeyRange::default());
-        }
-        for span in &self.scan.spans {
+        for span in spans {
             let values = span.exprs().into_iter().map(|expr| frame.value(expr, &[]));
             let values = values.collect::<Step<Vec<_>>>()?;
             if values.iter().any(|it| matches!(it, Datum::Array(items) if items.len() > MAX_ROWS)) {
                 return Err(Stop::Many);
             }
             let zone = || frame.inputs.context.map_or(Zone::UTC, |context| context.eval.zone());
-            let more = span.ranges(values, self.resolved.encoder.types(), &zone);
+            let more = span.ranges(values, key, &zone);
             if ranges.is_empty() {
                 ranges = more
             } else {
@@ -135,14 +129,32 @@ impl<'p> IndexRead<'p> {
                 return Err(Stop::Many);
             }
         }
+        Ok(ranges)
+    }
+
+    /// Returns the keys of one execution, in index order.
+    fn keys(&self, frame: &mut Frame<'_>) -> Step<Vec<Keys>> {
+        if let Some(keys) = self.plain_span(frame) {
+            return Ok(keys);
+        }
+        let ranges = match &self.scan.spans[..] {
+            [] => vec![KeyRange::default()],
+            spans => Self::ranges(spans, self.resolved.encoder.types(), frame)?,
+        };
         let is_proven = match &self.scan.implies_predicate {
             Some(proof) => frame.holds(proof, &[])?,
             None => false,
         };
+        let table = &*self.scan.table;
+        let mut slots = None;
+        if !self.scan.tenants.is_empty() {
+            let tenants = Self::ranges(&self.scan.tenants, &route::key(table)?, frame)?;
+            slots = route::slots_of(table, &tenants).map_err(Stop::of_call)?;
+        }
         let keys = spans::encode_all(
             (&self.scan.table, self.index),
             ranges,
-            is_proven,
+            (is_proven, slots.as_deref()),
             frame.inputs.interrupt,
         );
         keys.map_err(Stop::of_call)
@@ -197,6 +209,34 @@ impl<'p> IndexRead<'p> {
             }
         }
         waits.end(values)
+    }
+
+    /// Returns the value of a locator's entry and what [`Self::decode`] needs of it, if its row lies with
+    /// the session's last tenant.
+    fn guess(&self, key: &Bytes, frame: &mut Frame<'_>) -> Step<Option<(Bytes, Bytes)>> {
+        if !route::is_located(self.scan) {
+            return Ok(None);
+        }
+        let found = locate::guess(&self.scan.table, key, frame.inputs.tenant, frame.txn)?;
+        let has_rows = self.resolved.has_pointers;
+        Ok(found.map(|(value, row)| (value.clone(), if has_rows { row } else { value })))
+    }
+
+    /// Like [`Self::get_all`], for keys of the scan's own index.
+    fn get_entries(&self, keys: &[Bytes], frame: &mut Frame<'_>) -> Step<Vec<Option<Bytes>>> {
+        if !route::is_located(self.scan) {
+            return self.get_all(keys, frame);
+        }
+        let mut values = Vec::with_capacity(keys.len());
+        let mut unknown = Vec::new();
+        for key in keys {
+            frame.spend(1)?;
+            let value = self.guess(key, frame)?.map(|(value, _)| value);
+            unknown.extend(value.is_none().then(|| key.clone()));
+            values.push(value);
+        }
+        let mut read = self.get_all(&unknown, frame)?.into_iter();
+        Ok(values.into_iter().map(|value| value.or_else(|| read.next().flatten())).collect())
     }
 
     fn page(&self, span: Range<Bytes>, limit: u32, frame: &mut Frame<'_>) -> Step<SpanPage> {
@@ -261,6 +301,7 @@ impl<'p> IndexRead<'p> {
     ) -> Step<RowList> {
         frame.counts_of(self.number).0 += 1;
         let Some(mut value) = value else { return Ok(RowList::default()) };
+        frame.inputs.tenant.note(&self.scan.table, self.index, (key, &value));
         if self.resolved.has_pointers {
             let table = &self.scan.table;
             let index = self.index;
@@ -291,6 +332,9 @@ impl<'p> IndexRead<'p> {
     /// Returns the rows of entries that pass the filter.
     fn fetch(&self, entries: &Rows, frame: &mut Frame<'_>) -> Step<RowList> {
         let mut rows = RowList::with_capacity(self.resolved.width, entries.len());
+        if let Some(first) = entries.iter().next() {
+            frame.inputs.tenant.note(&self.scan.table, self.index, first);
+        }
         if !self.resolved.has_pointers || entries.is_empty() {
             entries
                 .iter()
@@ -320,7 +364,7 @@ impl<'p> IndexRead<'p> {
             points.push(key);
         }
         if !points.is_empty() {
-            let values = self.get_all(&points, frame)?;
+            let values = self.get_entries(&points, frame)?;
             return Ok(points
                 .iter()
                 .zip(values)
@@ -341,6 +385,12 @@ impl<'p> IndexRead<'p> {
         if left > 0
             && let Some(key) = self.point_key(frame)
         {
+            if let Some((_, stored)) = self.guess(&key, frame)? {
+                frame.counts_of(self.number).0 += 1;
+                let mut rows = RowList::with_capacity(self.resolved.width, 1);
+                self.decode(&key, &stored, &mut rows, frame)?;
+                return sink(self.filtered(rows, frame)?, frame);
+            }
             let value = self.get(&key, frame)?;
             return sink(self.row(&key, value, frame)?, frame);
         }

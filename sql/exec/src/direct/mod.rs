@@ -156,8 +156,12 @@ impl Program {
         let Some(query) = self.catalog_query.as_ref().filter(|it| it.should_try()) else {
             return Ok(None);
         };
-        let inputs =
-            Inputs { params: ctx.params, interrupt: ctx.eval.interrupt, context: Some(ctx) };
+        let inputs = Inputs {
+            params: ctx.params,
+            interrupt: ctx.eval.interrupt,
+            tenant: ctx.tenant,
+            context: Some(ctx),
+        };
         let mut fetches = Fetches::default();
         let indexes = LookupCache::new();
         let mut frame = Frame::new(query, &plan.root, txn, inputs, &mut fetches);

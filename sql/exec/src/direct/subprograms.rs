@@ -238,8 +238,12 @@ impl Part {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Computed>> {
         let ctx = run.ctx;
-        let inputs =
-            Inputs { params: ctx.params, interrupt: ctx.eval.interrupt, context: Some(ctx) };
+        let inputs = Inputs {
+            params: ctx.params,
+            interrupt: ctx.eval.interrupt,
+            tenant: ctx.tenant,
+            context: Some(ctx),
+        };
         let mut frame = Frame::new(&self.query, node, run.txn, inputs, fetches);
         frame.outer = std::mem::take(&mut run.outer);
         frame.row_indexes = Some(&run.shared.row_indexes);

@@ -16,7 +16,7 @@ use sql_catalog::function::{
     UserFunctionCall,
 };
 use sql_plan::Expr;
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, snapshot_from};
 use txn::db::{At, Condition, OwnWrites, bytes_in};
@@ -101,10 +101,10 @@ impl Run<'_> {
     async fn size(&mut self, of: SizeTarget) -> SqlResult<Datum> {
         let spans: Vec<_> = match of {
             SizeTarget::Nothing => return Ok(Datum::Null),
-            SizeTarget::Indexes { database, table, indexes } => {
+            SizeTarget::Indexes { database, table, indexes, slots } => {
                 let place = DatabaseId(database).place(TableId(table));
                 let ids = indexes.into_iter().map(IndexId).flat_map(|id| [id, id.side()]);
-                ids.map(|id| row::index_span(place, id)).collect()
+                ids.flat_map(|id| Spans::around_slots(row::index_span(place, id), &slots)).collect()
             }
             SizeTarget::Database(id) => {
                 vec![row::prefix_span(&row::database_prefix(DatabaseId(id)))]

@@ -137,8 +137,6 @@ async fn delete_all(
     let indexes = table.indexes.iter().map(|index| (index, false));
     let mut count = 0;
     let mut writer = SortedWriter::new(table, indexes, &run.shared.pool).with_sides(table);
-    let prefix = |index: &IndexDescriptor| row::index_prefix(table.place(), index.id);
-    let prefixes: Vec<_> = table.indexes.iter().map(prefix).collect();
     let mut key = Vec::new();
     let mut value = Vec::new();
     let mut unchecked = 0;
@@ -152,9 +150,7 @@ async fn delete_all(
             if table.holds_rows(index) {
                 writer.push(at, (&store::entry_key(table, index, &row)?, None), count)?;
             } else if index.is_ordered() {
-                key.clone_from(&prefixes[at]);
-                value.clear();
-                row::append_index_entry(table, index, &row, (&mut key, &mut value))?;
+                row::encode_index_entry(table, index, &row, (&mut key, &mut value))?;
                 writer.push(at, (&key, None), count)?;
                 if index.stores_include {
                     writer.push(

@@ -49,7 +49,7 @@ impl LookupJoin {
         let needs_one_match = matches!(node.kind, JoinKind::Semi | JoinKind::Anti);
         let inner = InnerRows {
             needs_one_match,
-            queue: LookupQueue::new(!needs_one_match),
+            queue: LookupQueue::new(scan, !needs_one_match),
             decoder: EntryDecoder::new(scan),
             fetch: 2 * FIRST_LOOKUPS,
             rows: Rows::default(),

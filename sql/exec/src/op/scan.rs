@@ -25,13 +25,13 @@ use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
-use crate::changed;
 use crate::context::Run;
 use crate::pushdown::{Omissions, PushedScan, Reduction, Step};
 use crate::read::{
-    self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, Merge, ReadMode,
+    self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, Merge, ReadMode, locate,
     next_count, page_of,
 };
+use crate::{changed, route};
 
 /// Entries of the first page.
 const FIRST_PAGE: usize = 16;
@@ -181,7 +181,7 @@ impl Scan {
                     && keys.iter().all(is_span)
                     && (reads_pointers || node.allows_batched_lookups())
                 {
-                    queue.insert(LookupQueue::new(true)).extend(0, std::mem::take(&mut keys));
+                    queue.insert(LookupQueue::new(node, true)).extend(0, std::mem::take(&mut keys));
                 }
                 let candidates = short_spans(node, index, &keys, run);
                 if candidates.is_some() {
@@ -292,7 +292,8 @@ impl Scan {
                         Step::Page => {}
                     }
                 }
-                let Some(page) = started.page(how.of_entries(table, index), exact, run).await?
+                let Some(page) =
+                    started.page(node, how.of_entries(table, index), exact, run).await?
                 else {
                     return Ok(None);
                 };
@@ -434,6 +435,7 @@ impl ScanState {
     /// Reads the next page, which may be empty. Returns `None` at the end.
     async fn page(
         &mut self,
+        node: &node::Scan,
         how: ReadMode,
         exact: bool,
         run: &mut Run<'_>,
@@ -461,7 +463,13 @@ impl ScanState {
         }
         let keys = self.pop_points(page);
         if !keys.is_empty() {
-            let rows = read::points(keys, how, run).await?;
+            let rows = match route::is_located(node) {
+                true => {
+                    Box::pin(locate::entries(&node.table, keys, ReadMode::of(node, run), run))
+                        .await?
+                }
+                false => read::points(keys, how, run).await?,
+            };
             self.page = next_count(self.page, &rows, LAST_PAGE);
             return Ok(Some(rows));
         }
@@ -517,13 +525,14 @@ impl ScanState {
         }
         let mut candidates = match self.candidates.take() {
             Some(candidates) => candidates,
-            None if !table.holds_rows(index) => match self.page(ReadMode::Plain, false, run).await?
-            {
-                Some(entries) => Candidates::Points(read::row_keys(table, index, &entries)?),
-                None => return Ok(false),
-            },
+            None if !table.holds_rows(index) => {
+                match self.page(node, ReadMode::Plain, false, run).await? {
+                    Some(entries) => Candidates::Points(read::row_keys(table, index, &entries)?),
+                    None => return Ok(false),
+                }
+            }
             None if self.merge.is_some() => {
-                match self.page(matcher.read_mode(run), false, run).await? {
+                match self.page(node, matcher.read_mode(run), false, run).await? {
                     Some(rows) => Candidates::Points(changed::keys_of(&rows)),
                     None => return Ok(false),
                 }

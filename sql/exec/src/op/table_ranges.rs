@@ -15,7 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
 use sql_catalog::function::{MonitorRequest, SetRows};
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::db::Access;
@@ -81,7 +81,12 @@ async fn starts(
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<(Bound, u64)>> {
     let primary = table.primary().ok_or_else(|| SqlError::internal("no primary index"))?;
-    let span = row::index_span(table.place(), primary.id);
+    let span = Spans::of_rows(table).cover();
+    if table.shards().is_some() {
+        // No range of the key's values selects a shard.
+        let node = run.txn.gateway().range_status(span.start).await.or_sql()?.lease_holder;
+        return Ok(vec![(Bound::new(), node)]);
+    }
     // The part of the index in each segment, and its leaseholder.
     let mut ranges: Vec<(Range<Bytes>, u64)> = Vec::new();
     let mut next = span.start.clone();

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_plan::{Node, WaitPolicy, node};
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, Row, Spans};
 use sql_values::error::SqlResult;
 use txn::db::{Prefetch, lock_ahead};
 use txn::rows::Rows;
@@ -54,7 +54,7 @@ fn is_predictable(inner: &Node) -> bool {
 
 /// True if [`request`] may save round trips for this inner plan.
 pub(crate) fn pays(inner: &Node, run: &Run<'_>) -> bool {
-    let is_remote = |node: &Node| matches!(node, Node::Scan(scan) if run.txn.gateway().may_be_remote(&row::table_span(scan.table.place())));
+    let is_remote = |node: &Node| matches!(node, Node::Scan(scan) if run.txn.gateway().may_be_remote(&Spans::of_table(&scan.table).cover()));
     !run.txn.gateway().is_only_node()
         && !run.shared.is_paused
         && run.shared.replaced.is_empty()

@@ -151,7 +151,7 @@ impl FoundRows {
         while keys.len() < count
             && let Some(key) = self.pop(scan)
         {
-            if primary.buckets > 0 {
+            if primary.buckets > 0 || primary.shards.is_some() {
                 keys.push(&key.in_table(&scan.table)?, &[]);
             } else {
                 encoded.truncate(prefix);

@@ -2,15 +2,19 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::TableDescriptor;
+use sql_plan::node;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult};
 use txn::rows::{Rows, RowsBuilder};
 
-use super::Keys;
+use super::{Keys, ReadMode, locate};
 use crate::batch::MAX_ROWS;
 use crate::context::Run;
+use crate::route;
 
 /// The keys or spans of the first request, and the entries that it asks of each span.
 pub(crate) const FIRST_LOOKUPS: usize = 32;
@@ -40,6 +44,8 @@ struct Page {
 pub(crate) struct LookupQueue {
     /// Without order, the rest of a span goes to the back of the queue, where it may be cancelled.
     keeps_order: bool,
+    /// The table, if the keys are those of its locator.
+    located: Option<Arc<TableDescriptor>>,
     unread: VecDeque<(u32, Keys)>,
     pages: VecDeque<Page>,
     /// The number of keys or spans in the next request.
@@ -51,9 +57,10 @@ pub(crate) struct LookupQueue {
 }
 
 impl LookupQueue {
-    pub(crate) fn new(keeps_order: bool) -> Self {
+    pub(crate) fn new(scan: &node::Scan, keeps_order: bool) -> Self {
         LookupQueue {
             keeps_order,
+            located: route::is_located(scan).then(|| scan.table.clone()),
             unread: VecDeque::new(),
             pages: VecDeque::new(),
             count: FIRST_LOOKUPS,
@@ -62,8 +69,10 @@ impl LookupQueue {
         }
     }
 
+    /// Adds lookups. The entries of a merge arrive span by span.
     pub(crate) fn extend(&mut self, owner: u32, keys: Vec<Keys>) {
-        self.unread.extend(keys.into_iter().map(|keys| (owner, keys)));
+        let keys = keys.into_iter().flat_map(Keys::unmerged);
+        self.unread.extend(keys.map(|keys| (owner, keys)));
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -117,7 +126,10 @@ impl LookupQueue {
             keys.push(key.clone());
         }
         let count = keys.len();
-        let mut rows = super::points(keys, super::ReadMode::Plain, run).await?;
+        let mut rows = match &self.located {
+            Some(table) => Box::pin(locate::entries(table, keys, ReadMode::Plain, run)).await?,
+            None => super::points(keys, ReadMode::Plain, run).await?,
+        };
         self.count = adapted(self.count, count, rows.bytes(), MAX_ROWS);
         // The rows have the order of the keys, and a repeated key has its row each time.
         for (owner, keys) in self.unread.drain(..count) {

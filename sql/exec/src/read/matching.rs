@@ -139,7 +139,9 @@ fn merges_past_its_end(scan: &node::Scan, run: &Run<'_>) -> bool {
         && scan.table.index(scan.index).is_some_and(|index| {
             let are_points = !scan.spans.is_empty()
                 && scan.spans.iter().all(|span| span.is_point(index.key.len()));
-            index.buckets > 0 && scan.table.holds_rows(index) && !are_points
+            (index.buckets > 0 || index.shards.is_some())
+                && scan.table.holds_rows(index)
+                && !are_points
         })
 }
 

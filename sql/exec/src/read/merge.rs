@@ -1,4 +1,5 @@
-//! Reads a span in pages, and merges one across all buckets of a hash-sharded index, in column order.
+//! Reads a span in pages, and merges one across the buckets of a hash-sharded index or the slots of a
+//! distributed one, in column order. This module calls both buckets.
 //!
 //! Each bucket is asked for twice its share of a page. The hash spreads entries evenly, so most
 //! buckets need one request per page, and about two pages are buffered at most.
@@ -9,7 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::Access;
+use txn::db::{Access, PageRead};
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
@@ -69,10 +70,13 @@ impl Merge {
         how: ReadMode,
         run: &mut Run<'_>,
     ) -> SqlResult<Rows> {
-        let share = count.min(2 * count.div_ceil(self.buckets.len()));
         let mut page = RowsBuilder::default();
-        while page.len() < count {
+        while page.len() < count && !self.buckets.is_empty() {
+            let share = count.min(2 * count.div_ceil(self.buckets.len()));
             // The merge needs a buffered entry from every bucket that is not exhausted.
+            if how == ReadMode::Plain {
+                self.fill_together(share, run).await?;
+            }
             for bucket in &mut self.buckets {
                 while bucket.read.is_empty()
                     && let Some(span) = bucket.rest.take()
@@ -81,10 +85,31 @@ impl Merge {
                     *bucket = Bucket { read: rows.to_vec().into(), rest };
                 }
             }
+            self.buckets.retain(|bucket| !bucket.read.is_empty());
             let Some(next) = self.take_next() else { break };
             page.push(&next.key, &next.value);
         }
         Ok(page.finish())
+    }
+
+    /// If a bucket has run out, reads on in all that have less than half a `share`, in one round trip.
+    async fn fill_together(&mut self, share: usize, run: &mut Run<'_>) -> SqlResult<()> {
+        let reverse = self.reverse;
+        while self.buckets.iter().any(|bucket| bucket.read.is_empty() && bucket.rest.is_some()) {
+            run.step().await?;
+            let low = self.buckets.iter_mut().filter(|it| it.read.len() <= share / 2);
+            let mut low: Vec<&mut Bucket> = low.filter(|it| it.rest.is_some()).collect();
+            let read =
+                |Range { start, end }| PageRead::Span { start, end, reverse, limit: share as u32 };
+            let reads: Vec<_> = low.iter().filter_map(|it| it.rest.clone()).map(read).collect();
+            for (bucket, page) in low.iter_mut().zip(run.txn.read_pages(&reads).await.or_sql()?) {
+                if let Some((rows, rest)) = page {
+                    bucket.read.extend(rows.to_vec());
+                    bucket.rest = rest.filter(|rest| !rest.is_empty());
+                }
+            }
+        }
+        Ok(())
     }
 
     fn take_next(&mut self) -> Option<Row> {

@@ -202,6 +202,7 @@ pub fn unique_violation(
     row: &[Datum],
     text: impl Fn(&Datum, SqlType) -> Option<String>,
 ) -> SqlError {
+    let index = table.shown_index(index);
     let show = |(id, _): &(ColumnId, bool)| {
         let at = table.position(*id)?;
         let column = &table.columns[at];

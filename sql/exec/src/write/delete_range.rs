@@ -12,7 +12,7 @@
 use bytes::Bytes;
 use sql_plan::Node;
 use sql_plan::node::{Delete, Scan};
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_values::error::SqlResult;
 use txn::api::MAX_DELETED_KEYS;
 use txn::db::{Access, At, WithPolicy, bulk};
@@ -73,7 +73,7 @@ async fn whole_spans(run: &mut Run<'_>, node: &Node) -> SqlResult<Option<(KeySpa
         return Ok(None);
     };
     let others = table.maintained().skip(1).flat_map(|index| table.span_ids(index.id));
-    let others = others.map(|id| row::index_span(table.place(), id));
+    let others = others.flat_map(|id| Spans::of_index(table, id));
     let others: Vec<_> = others.map(|span| (span.start, span.end)).collect();
     if !others.is_empty() && !spans.is_empty() {
         return Ok(None);

@@ -119,7 +119,7 @@ impl Run<'_> {
             let mut entry = self.ctx.encoder.entry(table, index, &row, xmin)?;
             // Arbiter indexes were checked above.
             let is_arbiter = on_conflict.is_some() && arbiter.is_none_or(|id| id == index.id);
-            let is_open = entry.exclusive && !is_arbiter;
+            let is_open = entry.exclusive && !is_arbiter && !store::is_located(table, index);
             let claimed = UniqueKey { table, index, key: entry.key };
             if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                 return Err(self.duplicate(table, index, &row));
@@ -137,6 +137,9 @@ impl Run<'_> {
                 entry.value = self.record_insert(entry.value)?;
             }
             self.write_copy((table, index), None, &row)?;
+            if index.id == table.primary_id() {
+                self.ctx.tenant.note(table, index, (&claimed.key, &[]));
+            }
             self.shared.pending.set(claimed.key, Some(entry.value))?;
         }
         if !global_values.is_empty() {

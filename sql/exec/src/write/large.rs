@@ -109,7 +109,7 @@ impl Run<'_> {
             let [own, side] =
                 [index.id, index.id.side()].map(|id| row::index_prefix(table.place(), id));
             self.ctx.eval.interrupt.spend_bytes(value.len())?;
-            for (reference, bytes) in row::split(&key[own.len()..], &mut value)? {
+            for (reference, bytes) in row::split(&row::relative(key, &own), &mut value)? {
                 if existing.contains(&reference) {
                     continue;
                 }

@@ -282,6 +282,7 @@ pub(crate) fn scan(index: IndexId, spans: Vec<IndexSpan>) -> Node {
         search: None,
         implies_predicate: None,
         reverse: false,
+        tenants: Vec::new(),
     })
 }
 

@@ -6,6 +6,7 @@ use sqlparser::ast::DeferrableInitial;
 use sqlparser::tokenizer::Token;
 
 use super::column::{ColumnSpec, ConstraintSpec};
+use super::distribution::DistributionChange;
 use super::identity::{IdentityChange, always, changes, in_parentheses};
 use super::partition::{PartitionBound, bound};
 use super::role::RoleSpec;
@@ -169,6 +170,8 @@ pub enum AlterAction {
     EnableRowSecurity(bool),
     /// FORCE or NO FORCE ROW LEVEL SECURITY.
     ForceRowSecurity(bool),
+    /// SET DISTRIBUTION or REDISTRIBUTE.
+    Distribution(DistributionChange),
     /// OWNER TO.
     Owner(RoleSpec),
     /// SET (…) and RESET (…), which take effect only on views.
@@ -288,6 +291,10 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         let options = super::view::option_list(cursor)?;
         cursor.finish()?;
         return Ok(Some(AlterAction::Options { options, is_reset }));
+    }
+    if let Some(change) = DistributionChange::parse(cursor)? {
+        cursor.finish()?;
+        return Ok(Some(AlterAction::Distribution(change)));
     }
     if cursor.eat("set locality") {
         let options = vec![super::regions::locality(cursor)?];

@@ -12,6 +12,7 @@ mod comment;
 mod create_index;
 mod create_table;
 mod database;
+mod distribution;
 mod do_block;
 mod domain;
 mod drop;
@@ -67,6 +68,7 @@ pub use create_table::CreateTable;
 pub use database::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase,
 };
+pub use distribution::{Distribute, DistributeBy, DistributionChange};
 pub use do_block::DoBlock;
 pub use domain::{AlterDomain, AlterDomainAction, CreateDomain, DropDomain, VALUE};
 pub use drop::{Drop, DropIndex, DropTable, Truncate};
@@ -176,6 +178,7 @@ macro_rules! changes {
             AlterSearchObject: "alter";
             DropSearchObject: "drop";
             CreateDatabase: "create";
+            Distribute: "alter";
             AlterRegions: "alter";
             AlterDatabaseSettings: "alter";
             AlterDatabase: "alter";

@@ -41,13 +41,19 @@ pub struct Scan {
     /// For an index with predicate buckets: a condition over parameters, under which all wanted
     /// rows satisfy the index's predicate.
     pub implies_predicate: Option<Box<Expr>>,
+    /// For a distributed table: conditions on the tenant column, of which each wanted row satisfies one.
+    /// They only select the slots to read, so the spans or the filter repeat them.
+    pub tenants: Vec<IndexSpan>,
 }
 
 shape! {
-    Scan { spans, filter, search, implies_predicate }
+    Scan { spans, filter, search, implies_predicate, tenants }
     inputs |_visit| {}
     exprs |visit| {
         for span in spans {
+            span_exprs!(span, visit);
+        }
+        for span in tenants {
             span_exprs!(span, visit);
         }
         search.visit_exprs(visit);
@@ -72,6 +78,7 @@ impl Scan {
             looks: None,
             search: None,
             implies_predicate: None,
+            tenants: Vec::new(),
             reverse: false,
         }
     }
@@ -154,6 +161,9 @@ impl Scan {
         let _ = write!(text, " ({})", names(table, columns));
         for span in spans {
             let _ = write!(text, " {}", show.span(span));
+        }
+        for span in &self.tenants {
+            let _ = write!(text, " tenant {}", show.span(span));
         }
         for index in self.searched_indexes() {
             let _ = write!(text, " search {}", index.name);

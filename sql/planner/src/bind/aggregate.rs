@@ -112,7 +112,7 @@ fn determined(slot: usize, keys: &[Expr], scope: &Scope) -> bool {
         return false;
     };
     let Some(primary) = table.primary() else { return false };
-    primary.key.iter().all(|(column, _)| {
+    primary.identity().iter().all(|(column, _)| {
         scope.entries.iter().any(|entry| {
             entry.table == Some(item)
                 && entry.source == Some((table.id, *column))

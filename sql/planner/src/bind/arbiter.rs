@@ -73,7 +73,7 @@ impl Binder<'_> {
         let table: &Arc<TableDescriptor> = target;
         let mut fitting = Vec::new();
         let mut candidates = Vec::new();
-        for index in table.indexes.iter().filter(|index| index.demands_unique()) {
+        for index in table.indexes.iter().filter(|it| it.demands_unique() && !it.name.is_empty()) {
             let mut columns = Vec::with_capacity(index.key.len());
             for (id, _) in &index.key {
                 columns.push(self.bind_index_column(table, *id)?);
@@ -146,7 +146,7 @@ fn index_on_columns(target: &Target, columns: &[Ident]) -> SqlResult<IndexId> {
     let fits = |index: &&IndexDescriptor| {
         let mut key: Vec<_> = index.key.iter().map(|(column, _)| *column).collect();
         key.sort_unstable();
-        index.demands_unique() && key == wanted
+        index.demands_unique() && key == wanted && !index.name.is_empty()
     };
     one_of(target.indexes.iter().filter(fits))
 }

@@ -28,7 +28,7 @@ impl Binder<'_> {
             first.max(self.parameters.arguments.map_or(0, |arguments| arguments.names.len()));
         let primary =
             target.primary().ok_or_else(|| SqlError::internal("table has no primary index"))?;
-        let key = primary.key.iter().map(|(id, _)| target.position(*id).unwrap_or_default());
+        let key = primary.identity().iter().map(|(id, _)| target.position(*id).unwrap_or_default());
         let mut slots: Vec<_> = key.map(|at| (at, target.columns[at].ty)).collect();
         // Another table of the hierarchy may have a row with the same key.
         slots.extend(target.family().map(|_| (target.columns.len(), SqlType::Oid)));
@@ -84,6 +84,6 @@ fn has_key_of(leaf: &TableDescriptor, ancestor: &TableDescriptor) -> bool {
 }
 
 fn key_positions(table: &TableDescriptor) -> impl Iterator<Item = usize> {
-    let key = table.primary().into_iter().flat_map(|primary| &primary.key);
+    let key = table.primary().into_iter().flat_map(|primary| primary.identity());
     key.filter_map(|(id, _)| table.position(*id))
 }

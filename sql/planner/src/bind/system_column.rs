@@ -90,7 +90,7 @@ pub(super) fn key_in(leaf: &TableDescriptor, parent: &TableDescriptor) -> Option
         at if leaf.id == parent.id => Some(at),
         at => parent.counterpart(&leaf.columns[at]),
     };
-    leaf.primary()?.key.iter().map(|(id, _)| place(*id)).collect()
+    leaf.primary()?.identity().iter().map(|(id, _)| place(*id)).collect()
 }
 
 /// Defines `xmax` for the RETURNING list of an upsert: zero for a new row. The executor appends a

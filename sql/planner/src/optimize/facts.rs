@@ -380,7 +380,7 @@ fn slot_never_null(slot: usize, node: &Node) -> bool {
             let position = columns.get(slot).and_then(|id| table.position(*id));
             let declared = position.is_some_and(|position| table.columns[position].not_null);
             let primary = table.primary().is_some_and(|index| {
-                columns.get(slot).is_some_and(|id| index.key.iter().any(|(column, _)| column == id))
+                columns.get(slot).is_some_and(|id| index.identity().iter().any(|it| it.0 == *id))
             });
             declared || primary
         }

@@ -26,6 +26,11 @@ pub(super) fn cheaper_than(
     facts: &Facts<'_>,
 ) -> Option<Node> {
     let key: Vec<_> = scan.table.primary()?.key.iter().map(|(id, _)| *id).collect();
+    // The join below would lose the rows of the NULL tenant.
+    let tenant = scan.table.tenant().and_then(|id| scan.table.position(id));
+    if tenant.is_some_and(|at| !scan.table.columns[at].not_null) {
+        return None;
+    }
     let usable = paths.iter().filter(|(index, _)| scan.is_covered(*index, key.iter().copied()));
     let mut costed: Vec<_> = usable
         .map(|&(index, set)| (of_spans(scan, index, &set.spans, SlotSet::NONE, facts), index, set))

@@ -50,6 +50,7 @@ mod pushdown;
 mod question;
 mod recheck_partners;
 mod refute;
+mod route;
 mod sampling;
 mod scan_cost;
 mod search;
@@ -138,6 +139,7 @@ fn apply_rules(
     plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)?;
     computed::ask_about_arguments(plan, facts);
     plan.ctes.iter_mut().chain([&mut plan.root]).for_each(covering::read_copies);
+    plan.ctes.iter_mut().chain([&mut plan.root]).for_each(|root| route::scans(root, facts));
     plan.unread = unread::columns(plan);
     plan.options.depends_on_tolerance = facts.depends_on_tolerance.get();
     Ok(())

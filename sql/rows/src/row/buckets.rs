@@ -17,17 +17,14 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::distribution::hash;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 
 use super::{index_prefix, prefix_end};
 
-/// Returns the one-based bucket for encoded columns, using FNV-1a and a final mixing step. This
-/// function is part of the storage format.
+/// Returns the one-based bucket for encoded columns. This function is part of the storage format.
 fn bucket_of(columns: &[u8], buckets: u8) -> u8 {
-    let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    let hash = columns.iter().fold(0xcbf2_9ce4_8422_2325, add);
-    let stirred = (hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    ((stirred >> 32) % u64::from(buckets)) as u8 + 1
+    (hash(columns) % u32::from(buckets)) as u8 + 1
 }
 
 fn bucket_in(index: &IndexDescriptor, columns: &[u8]) -> u8 {

@@ -7,7 +7,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::{
-    KeyEncoder, VALUE_VERSION, append_index_entry, append_index_prefix, append_primary_key, value,
+    KeyEncoder, VALUE_VERSION, append_index_prefix, append_primary_key, encode_index_entry, value,
 };
 
 /// The size of a block. Any result that is still in use keeps its whole block alive.
@@ -56,12 +56,12 @@ impl EntryBuffer {
         index: &IndexDescriptor,
         row: &[Datum],
     ) -> SqlResult<Bytes> {
-        self.key.clear();
-        self.pointer.clear();
-        append_index_prefix(&mut self.key, table.place(), index.id);
-        let encoded = match table.holds_rows(index) {
-            true => append_primary_key(table, index, row, &mut self.key),
-            false => append_index_entry(table, index, row, (&mut self.key, &mut self.pointer)),
+        let encoded = if table.holds_rows(index) {
+            self.key.clear();
+            append_index_prefix(&mut self.key, table.place(), index.id);
+            append_primary_key(table, index, row, &mut self.key)
+        } else {
+            encode_index_entry(table, index, row, (&mut self.key, &mut self.pointer))
         };
         // A key that is too long may be of any size.
         encoded.inspect_err(|_| *self = EntryBuffer::default())?;
@@ -102,7 +102,7 @@ impl EntryBuffer {
     pub fn point_key(
         &mut self,
         encoder: &KeyEncoder,
-        index: &IndexDescriptor,
+        index: (&TableDescriptor, &IndexDescriptor),
         push: impl FnOnce(&mut Vec<u8>) -> Option<()>,
     ) -> Option<Bytes> {
         let mut scratch = std::mem::take(&mut self.key);

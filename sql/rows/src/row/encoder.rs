@@ -5,7 +5,7 @@ use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::{buckets, encode_column, index_prefix, key_column};
+use super::{encode_column, index_prefix, key_column, place};
 
 /// Room for each column of a key, which is enough for a uuid.
 const COLUMN_BYTES: usize = 18;
@@ -45,7 +45,7 @@ impl KeyEncoder {
     /// Returns the key whose columns `push` appends with [`Self::push`], unless that gives up.
     pub fn key(
         &self,
-        index: &IndexDescriptor,
+        index: (&TableDescriptor, &IndexDescriptor),
         push: impl FnOnce(&mut Vec<u8>) -> Option<()>,
     ) -> Option<Bytes> {
         let mut key = Vec::with_capacity(self.prefix.len() + COLUMN_BYTES * self.types.len());
@@ -56,12 +56,11 @@ impl KeyEncoder {
     pub(super) fn encode(
         &self,
         key: &mut Vec<u8>,
-        index: &IndexDescriptor,
+        (table, index): (&TableDescriptor, &IndexDescriptor),
         push: impl FnOnce(&mut Vec<u8>) -> Option<()>,
     ) -> Option<()> {
         key.extend_from_slice(&self.prefix);
         push(key)?;
-        buckets::insert(key, self.prefix.len(), index);
-        Some(())
+        place(key, self.prefix.len(), table, index).ok()
     }
 }

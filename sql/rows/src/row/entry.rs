@@ -4,11 +4,11 @@ use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::{VALUE_VERSION, corrupted, decode_key_datum, index_prefix, key_column, primary};
+use super::{VALUE_VERSION, columns_offset, corrupted, decode_key_datum, key_column, primary};
 
 /// The positions of some columns in the entries of a secondary index.
 pub struct EntryLayout {
-    /// The length of the index prefix and the bucket.
+    /// The length of the index prefix, the slot and the bucket.
     pub start: usize,
     /// The index columns and then the primary key, up to the last one that is wanted.
     fields: Vec<Field>,
@@ -41,8 +41,7 @@ impl EntryLayout {
                 }
             }
         }
-        let start =
-            index_prefix(table.place(), index.id).len() + usize::from(index.bucket_count() > 0);
+        let start = columns_offset(table, index);
         Ok(EntryLayout { start, fields, index_columns: index.key.len() })
     }
 

@@ -63,6 +63,11 @@ pub(super) fn put_integer(out: &mut Vec<u8>, value: impl Into<i128>) {
     put_digits(out, value as u128, digits);
 }
 
+/// Returns the length of a non-negative integer that begins with this byte.
+pub(super) fn integer_length(first: u8) -> usize {
+    1 + usize::from(first.saturating_sub(LARGE))
+}
+
 /// Decodes an integer from the bytes that `next` returns. Rejects non-canonical encodings.
 pub(super) fn take_integer(mut next: impl FnMut() -> SqlResult<u8>) -> SqlResult<i128> {
     let first = next()?;

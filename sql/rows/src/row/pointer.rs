@@ -5,7 +5,8 @@ use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_values::error::SqlResult;
 
 use super::{
-    VALUE_VERSION, buckets, corrupted, decode_key_datum, index_prefix, key_column, primary,
+    SLOT_BYTES, VALUE_VERSION, after_prefix, corrupted, decode_key_datum, index_prefix, key_column,
+    place, primary,
 };
 
 /// Room for the columns of most primary keys.
@@ -32,7 +33,7 @@ impl<'t> PointerDecoder<'t> {
     /// Returns the primary key that an entry points to.
     pub fn primary_key(&self, key: &[u8], value: &[u8]) -> SqlResult<Bytes> {
         let mut out = Vec::new();
-        self.append(key, value, &mut out)?;
+        self.encode(key, value, &mut out)?;
         Ok(out.into())
     }
 
@@ -44,8 +45,10 @@ impl<'t> PointerDecoder<'t> {
     ) -> SqlResult<Vec<Bytes>> {
         let mut out = Vec::with_capacity(count * (self.row_prefix.len() + USUAL_KEY_BYTES));
         let mut ends = Vec::with_capacity(count);
+        let mut one = Vec::new();
         for (key, value) in entries {
-            self.append(key, value, &mut out)?;
+            self.encode(key, value, &mut one)?;
+            out.extend_from_slice(&one);
             ends.push(out.len());
         }
         let all = Bytes::from(out);
@@ -53,8 +56,9 @@ impl<'t> PointerDecoder<'t> {
         Ok(ends.into_iter().map(|end| all.slice(std::mem::replace(&mut start, end)..end)).collect())
     }
 
-    fn append(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
-        let rest = key.strip_prefix(&self.entry_prefix[..]);
+    /// Replaces `out` with the primary key that an entry points to.
+    fn encode(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
+        let rest = after_prefix(key, &self.entry_prefix);
         let rest = rest.and_then(|rest| rest.get(usize::from(self.index.bucket_count() > 0)..));
         let mut rest = rest.ok_or_else(|| corrupted("key does not belong to its index"))?;
         for at in 0..self.index.key.len() {
@@ -71,12 +75,11 @@ impl<'t> PointerDecoder<'t> {
         if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
             return Err(corrupted("index entry has an invalid primary key"));
         }
+        out.clear();
         // One more byte is for the bucket.
-        out.reserve(self.row_prefix.len() + suffix.len() + 1);
+        out.reserve(self.row_prefix.len() + suffix.len() + SLOT_BYTES + 1);
         out.extend_from_slice(&self.row_prefix);
-        let start = out.len();
         out.extend_from_slice(suffix);
-        buckets::insert(out, start, self.primary);
-        Ok(())
+        place(out, self.row_prefix.len(), self.table, self.primary)
     }
 }

@@ -142,6 +142,7 @@ impl JobInfo {
             (_, Some(Task::Transfer(_))) if job.progress.is_through => "publishing",
             (_, Some(Task::Transfer(_))) => "copying data",
             (_, Some(Task::Scheduled(_))) => "executing",
+            (_, Some(Task::Distribute(()))) => "converting tables",
             (_, Some(Task::Recompute(_))) => "rewriting rows",
             _ if job.progress.is_through => LOCKING,
             (_, Some(Task::Index(_))) => "populating index",

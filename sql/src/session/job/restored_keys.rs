@@ -1,39 +1,17 @@
 //! Adds the foreign keys of tables that RESTORE has brought back from the history.
-//!
-//! Each key takes ordinary statements, with their locks and privilege checks. These commit apart from
-//! the job's progress, so another runner may repeat them.
 
 use std::sync::Arc;
 
-use sql_records::jobs::{self, Job, JobKey, RestoredKey, Status, Task};
-use sql_rows::OrSql;
-use sql_statement::sinks::Collected;
+use sql_records::jobs::{Job, RestoredKey, Status, Task};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::{AGAIN, MAX_FAILURES, log_event, record_alone, scheduled};
+use super::record_alone;
+use super::statements::execute;
 use crate::session::SqlEngine;
 use crate::session::retry::is_transient;
 
-/// Advances the job until it ends or this runner is replaced.
-pub(super) async fn run(engine: &Arc<SqlEngine>, key: JobKey, runner: u64) {
-    let mut failures = 0;
-    while failures < MAX_FAILURES {
-        let result = match jobs::read(&engine.db, key).await.or_sql() {
-            Ok(Some(job)) if job.has_ended() => return log_event(engine, &job),
-            Ok(Some(job)) if job.runner == Some(runner) => Box::pin(step(engine, job)).await,
-            Ok(_) => return,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = result {
-            tracing::debug!(%error, ?key, "retrying the foreign key of a restored table");
-            failures += 1;
-            engine.env.clock.sleep(AGAIN).await;
-        }
-    }
-}
-
 /// Adds the next key, or ends the job. The job fails if a key is missing or has lost its validity.
-async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()> {
+pub(super) async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()> {
     let Some(Task::RestoredKeys(mut work)) = job.task.take() else { return Ok(()) };
     let settings = work.lock_timeout.clone().map(|it| ("lock_timeout".to_owned(), it));
     if job.status() == Status::Reverting {
@@ -78,16 +56,4 @@ async fn add(
         Some(validation) => execute(engine, job, settings, validation).await,
         None => Ok(()),
     }
-}
-
-async fn execute(
-    engine: &Arc<SqlEngine>,
-    job: &Job,
-    settings: &[(String, String)],
-    text: &str,
-) -> SqlResult<()> {
-    let mut session = Box::new(scheduled::connect(engine, job, settings).await?);
-    let result = session.simple_query(text, &mut Collected::default()).await;
-    session.close();
-    result.map(drop)
 }

@@ -310,6 +310,7 @@ impl StatementContext<'_> {
             routines: &routines,
             changes: &changes,
             encoder: session.resources.encoder(),
+            tenant: &session.resources.tenant,
             may_repeat,
             may_restart,
             may_restart_caller,

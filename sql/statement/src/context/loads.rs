@@ -27,12 +27,11 @@ use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_exec::bulk::{self, BulkWriter, Inserter, Load, Phase, Stager};
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::pages::snapshot;
-use sql_rows::{OrSql, Row, notes, row};
+use sql_rows::{OrSql, Row, Spans, notes, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
 use txn::db::{Access, RowLock, Savepoint, TxnHandle, TxnOptions, Validate, WaitPolicy, WriteView};
-use txn::mvcc::Order;
 use txn::{Mutant, Timestamp};
 
 use super::transaction::{OpenTxn, runs_code};
@@ -48,10 +47,8 @@ pub fn threshold(cx: &StatementContext<'_>) -> Option<usize> {
 
 /// Returns whether the table looks empty, without waiting or adding to the read set.
 async fn looks_empty(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<bool> {
-    let span = row::index_span(table.place(), table.primary_id());
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
-    let rows = txn.read_span((span.start, span.end), Order::Ascending, 1, Access::Look(skip)).await;
-    Ok(rows.or_sql()?.is_empty())
+    Ok(Spans::of_rows(table).read(txn, 1, Access::Look(skip)).await?.is_empty())
 }
 
 /// The table of a load.
@@ -323,9 +320,8 @@ async fn try_publish(cx: &mut StatementContext<'_>, staging: &Arc<Staging>) -> S
         return Ok(false);
     }
     let Some(old) = catalog.table_by_id(txn, id).await? else { return Ok(false) };
-    let span = row::index_span(old.place(), old.primary_id());
-    let rows = txn.with(Validate::AtCommit).scan(span.start, span.end, 1).await;
-    if !rows.or_sql()?.is_empty() && !ignores_rows {
+    let rows = Spans::of_rows(&old).read(&mut txn.with(Validate::AtCommit), 1, Access::Plain).await;
+    if !rows?.is_empty() && !ignores_rows {
         return Ok(false);
     }
     let mut table = (*old).clone();

@@ -43,6 +43,7 @@ use sql_catalog_store::temporary::TemporarySchema;
 use sql_exec::Execution;
 use sql_exec::bulk::Load;
 use sql_exec::profile::Profile;
+use sql_exec::route::LastTenant;
 use sql_exec::sink::ResultSink;
 use sql_exec::store::Encoder;
 use sql_planner::bind::Arguments;
@@ -111,6 +112,8 @@ pub struct SessionResources {
     pub row_aliases: std::sync::OnceLock<sql_values::types::tid::aliases::RowAliases>,
     /// The roles that have a schema of their name.
     pub user_schemas: user_schemas::UserSchemas,
+    /// The tenant of the row that the session has used last.
+    pub tenant: LastTenant,
     /// The space in which statements encode their writes.
     entries: Mutex<EntryBuffer>,
     /// The checks that plans have passed.
@@ -142,6 +145,7 @@ impl SessionResources {
             first_runs: FirstRuns::default(),
             row_aliases: Default::default(),
             user_schemas: Default::default(),
+            tenant: LastTenant::of_session(),
             entries: Mutex::default(),
             checks: privileges::epoch::PassedChecks::default(),
             functions: Functions::new(memory),

@@ -47,7 +47,7 @@ fn record(
 
 /// Returns the `ctid` of NEW or OLD. The binder has added their `xmin` if the function names it.
 fn ctid(firing: &TriggerCall<'_>, row: Option<&[Datum]>) -> Option<Datum> {
-    let key = firing.table.primary()?.key.iter();
+    let key = firing.table.primary()?.identity().iter();
     let key = key.map(|(id, _)| row?.get(firing.table.position(*id)?).cloned());
     let key: Vec<Datum> = key.collect::<Option<_>>()?;
     // An AFTER trigger has the catalog's descriptor, which lacks the column. It lies before a mark.

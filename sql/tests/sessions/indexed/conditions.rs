@@ -37,10 +37,10 @@ impl Pair {
 }
 
 async fn compare_across(key: &str, stored: &str, compared: &[(&str, &str)]) {
-    let mut pair = Pair::new(&format!(
+    let mut pair = Box::pin(Pair::new(&format!(
         "create table t (k {key}); create index on t (k desc);
          insert into t select unnest('{{{stored},null}}'::{key}[])"
-    ))
+    )))
     .await;
     for (ty, values) in compared {
         let all = format!("'{{{values},null}}'::{ty}[]");

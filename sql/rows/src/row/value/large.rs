@@ -47,7 +47,7 @@ pub struct Reference {
     pub column: ColumnId,
     /// The length of the encoded value.
     pub bytes: usize,
-    /// What follows the prefix of the side span in the keys of all its chunks.
+    /// The start of the keys of all its chunks, [relative](crate::row::relative) to the side span.
     pub locator: Vec<u8>,
 }
 
@@ -72,8 +72,8 @@ impl Reference {
 
     /// Returns the keys of its chunks, given the prefix of the side span.
     pub fn keys(&self, side: &[u8]) -> Vec<Bytes> {
-        let key =
-            |number: u16| [side, &self.locator[..], &number.to_be_bytes()[..]].concat().into();
+        let start = crate::row::slots::absolute(side, &self.locator);
+        let key = |number: u16| [&start[..], &number.to_be_bytes()[..]].concat().into();
         (0..self.bytes.div_ceil(CHUNK_BYTES) as u16).map(key).collect()
     }
 
@@ -112,7 +112,7 @@ pub fn references(row: &[u8]) -> SqlResult<Vec<Reference>> {
 }
 
 /// Replaces the large values of a row with references, and returns them. `key` is the row's key
-/// without the prefix of its index.
+/// [relative](crate::row::relative) to its index.
 pub fn split(key: &[u8], row: &mut Bytes) -> SqlResult<Vec<(Reference, Bytes)>> {
     let mut kept = Vec::new();
     let mut large = Vec::new();

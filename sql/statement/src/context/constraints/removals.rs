@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, Descriptor, IndexDescriptor, TableDescriptor};
 use sql_catalog_store::store::TxnCatalog;
-use sql_rows::row::index_span;
+use sql_rows::Spans;
 
 /// The checks of more keys cost more to validate than the intents do.
 const MAX_KEYS: usize = 32;
@@ -33,12 +33,12 @@ pub(super) fn is_easy_to_validate(
 
 /// Returns spans that have all the rows that the transaction has removed from `parent`.
 pub(super) fn row_spans(catalog: &TxnCatalog, parent: &TableDescriptor) -> Vec<Range<Bytes>> {
-    let mut spans = vec![index_span(parent.place(), parent.primary_id())];
+    let mut spans = Spans::of_rows(parent).to_vec();
     if parent.is_partitioned() {
         // A statement may have written a partition without using the tables above it.
         for table in catalog.known().filter_map(Descriptor::relation) {
             if table.family.is_partition && !table.is_partitioned() {
-                spans.push(index_span(table.place(), table.primary_id()));
+                spans.extend(Spans::of_rows(table));
             }
         }
     }

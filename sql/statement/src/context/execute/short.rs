@@ -104,7 +104,8 @@ pub(super) async fn run_plainly(
     let pid = session.connection_id;
     let interrupt = session.interrupt;
     let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
-    query.run(txn, Inputs { params, interrupt, context: None }, wanted, &count).await
+    let tenant = &session.resources.tenant;
+    query.run(txn, Inputs { params, interrupt, tenant, context: None }, wanted, &count).await
 }
 
 /// Runs a query that calls built-in functions. None of them is volatile, so it needs no sequences,
@@ -135,7 +136,8 @@ pub(super) async fn run_in_context(
     let eval = state.eval(&view, &clock, &random, &memory);
     let changes = ChangeLog::new(&memory);
     let context = ExecContext { params, ..ExecContext::without_session(eval, &changes) };
-    let inputs = Inputs { params, interrupt: session.interrupt, context: Some(&context) };
+    let tenant = &session.resources.tenant;
+    let inputs = Inputs { params, interrupt: session.interrupt, tenant, context: Some(&context) };
     let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
     let rows = query.run(txn, inputs, wanted, &count).await;
     raised.append(&mut state.notices.lock().unwrap_or_else(PoisonError::into_inner));

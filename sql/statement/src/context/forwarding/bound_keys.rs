@@ -1,18 +1,21 @@
 //! Finds the keys that one run of a plan uses, before it runs.
 //!
 //! Constants, parameters and stable calls of built-in functions, such as `current_setting`, narrow an
-//! index to some spans and a partitioned table to some partitions. Any other condition narrows nothing.
+//! index to some spans, a partitioned table to some partitions and a distributed one to some slots. Any
+//! other condition narrows nothing.
 
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::distribution::{Shards, Slot};
 use sql_catalog::descriptor::family::KeyRestriction;
 use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_catalog::function::{Body, Volatility};
+use sql_exec::route;
 use sql_plan::node::{Append, Insert, Scan, Values};
 use sql_plan::{Effects, Expr, IndexSpan, KeyRange, Node, Plan};
-use sql_rows::row;
+use sql_rows::{Spans, row};
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType, Zone};
@@ -26,10 +29,11 @@ const MAX_RANGES: usize = 64;
 
 /// Returns the keys that an INSERT may add to an index, whatever its values.
 pub(super) fn new_entries(insert: &Insert, index: &IndexDescriptor) -> Range<Bytes> {
-    let mut span = row::index_span(insert.table.place(), index.id);
+    let mut span = Spans::of_index(&insert.table, index.id).cover();
     // A sequence's next value usually follows all stored keys.
     if index.primary
         && index.buckets == 0
+        && insert.table.shards().is_none()
         && matches!(index.key.first(), Some((_, false)))
         && insert.input.effects() == Effects::Sequence
     {
@@ -54,6 +58,10 @@ fn is_stable(expr: &Expr) -> bool {
     })
 }
 
+fn refers_out(expr: &Expr) -> bool {
+    expr.any(&mut |part| matches!(part, Expr::Outer { .. }))
+}
+
 /// Returns a span that has all keys of a range, or `None` if that is the whole index.
 fn span_of(
     table: &TableDescriptor,
@@ -75,6 +83,8 @@ fn span_of(
 pub(super) struct BoundKeys<'a> {
     plan: &'a Plan,
     params: &'a [Datum],
+    /// The encoded tenant that rows probably have if the plan names none. Empty if there is no such guess.
+    tenant: &'a [u8],
     /// The stable expressions that the pass has met, and their values if an earlier pass has found them.
     stable: Vec<Expr>,
     values: Vec<Datum>,
@@ -82,15 +92,19 @@ pub(super) struct BoundKeys<'a> {
 }
 
 impl<'a> BoundKeys<'a> {
-    fn of(plan: &'a Plan, params: &'a [Datum], stable: Vec<Expr>, values: Vec<Datum>) -> Self {
-        let mut keys = BoundKeys { plan, params, stable, values, spans: Vec::new() };
+    fn of(
+        (plan, params, tenant): (&'a Plan, &'a [Datum], &'a [u8]),
+        stable: Vec<Expr>,
+        values: Vec<Datum>,
+    ) -> Self {
+        let mut keys = BoundKeys { plan, params, tenant, stable, values, spans: Vec::new() };
         plan.ctes.iter().chain([&plan.root]).for_each(|root| keys.add(root));
         keys
     }
 
     /// Returns the keys, unless they depend on a stable expression.
-    pub(super) fn known(plan: &Plan, params: &[Datum]) -> Option<Vec<Range<Bytes>>> {
-        let keys = BoundKeys::of(plan, params, Vec::new(), Vec::new());
+    pub(super) fn known(plan: &Plan, params: &[Datum], tenant: &[u8]) -> Option<Vec<Range<Bytes>>> {
+        let keys = BoundKeys::of((plan, params, tenant), Vec::new(), Vec::new());
         keys.stable.is_empty().then_some(keys.spans)
     }
 
@@ -99,8 +113,10 @@ impl<'a> BoundKeys<'a> {
         cx: &mut StatementContext<'_>,
         plan: &Plan,
         params: &[Datum],
+        tenant: &[u8],
     ) -> SqlResult<Vec<Range<Bytes>>> {
-        let BoundKeys { stable, spans, .. } = BoundKeys::of(plan, params, Vec::new(), Vec::new());
+        let BoundKeys { stable, spans, .. } =
+            BoundKeys::of((plan, params, tenant), Vec::new(), Vec::new());
         if stable.is_empty() {
             return Ok(spans);
         }
@@ -108,7 +124,7 @@ impl<'a> BoundKeys<'a> {
         let mut rows = Collected::default();
         let values = Plan::of(Node::Values(Values { rows: vec![stable.clone()], types }));
         cx.run(&values, params, &mut rows).await?;
-        Ok(BoundKeys::of(plan, params, stable, rows.0.pop().unwrap_or_default()).spans)
+        Ok(BoundKeys::of((plan, params, tenant), stable, rows.0.pop().unwrap_or_default()).spans)
     }
 
     fn value(&mut self, expr: &Expr) -> Option<Datum> {
@@ -175,7 +191,8 @@ impl<'a> BoundKeys<'a> {
     }
 
     fn add_indexes(&mut self, table: &TableDescriptor, is_used: impl Fn(&IndexDescriptor) -> bool) {
-        let used = table.indexes.iter().filter(|index| is_used(index));
+        // The other entries of a distributed table mostly lie with their rows.
+        let used = table.indexes.iter().filter(|index| is_used(index) && table.shards().is_none());
         self.spans.extend(used.map(|index| row::index_span(table.place(), index.id)));
     }
 
@@ -192,13 +209,62 @@ impl<'a> BoundKeys<'a> {
     fn add_scan(&mut self, scan: &Scan) {
         let table = &*scan.table;
         let Some(index) = table.index(scan.index).filter(|_| scan.search.is_none()) else {
-            return self.spans.push(row::table_span(table.place()));
+            return self.spans.push(Spans::of_table(table).cover());
         };
         let types = (0..index.key.len()).map(|at| Some(row::key_column(table, index, at).ok()?.0));
         let ranges = types.collect::<Option<Vec<_>>>().and_then(|it| self.ranges(&scan.spans, &it));
+        if let Some((shards, _)) = table.shards_for(index) {
+            let slots = self.slots_of(scan, (index, shards), ranges);
+            return self.add_slots(table, slots);
+        }
         let spans = ranges.and_then(|all| all.iter().map(|it| span_of(table, index, it)).collect());
         self.spans.extend(spans.unwrap_or_else(|| vec![row::index_span(table.place(), index.id)]));
         self.add_indexes(table, |other| other.primary && !index.primary && !scan.is_index_only());
+    }
+
+    /// Adds the rows of a distributed table in some slots, or in all.
+    fn add_slots(&mut self, table: &TableDescriptor, slots: Option<Vec<Slot>>) {
+        let rows = row::index_span(table.place(), table.primary_id());
+        match slots {
+            Some(slots) => self.spans.extend(slots.iter().map(|it| row::span_in_slot(&rows, *it))),
+            None => self.spans.push(Spans::of_rows(table).cover()),
+        }
+    }
+
+    /// Returns the slot of the guessed tenant, if there is one.
+    fn guessed(&self, shards: &Shards) -> Option<Vec<Slot>> {
+        (!self.tenant.is_empty()).then(|| vec![shards.of_tenant(self.tenant)])
+    }
+
+    /// Returns the slots in which a scan's rows probably lie. Without a guess, a global key is read first.
+    fn slots_of(
+        &mut self,
+        scan: &Scan,
+        (index, shards): (&IndexDescriptor, &Shards),
+        ranges: Option<Vec<KeyRange>>,
+    ) -> Option<Vec<Slot>> {
+        let table = &*scan.table;
+        let tenants = self.ranges(&scan.tenants, &route::key(table).ok()?);
+        if let Some(slots) = tenants.and_then(|all| route::slots_of(table, &all).ok()?) {
+            return Some(slots);
+        }
+        let is_point = |span: &IndexSpan| span.prefix.len() == index.key.len();
+        if route::is_located(scan) && !scan.spans.is_empty() && scan.spans.iter().all(is_point) {
+            // A key that comes from another table's row leads to that row's tenant, whichever it is.
+            if ranges.is_none() && scan.spans.iter().flat_map(IndexSpan::exprs).any(refers_out) {
+                return Some(Vec::new());
+            } else if let Some(guessed) = self.guessed(shards) {
+                return Some(guessed);
+            }
+        }
+        let mut slots = Vec::new();
+        for range in ranges? {
+            let in_predicate = scan.always_implies_predicate();
+            let found =
+                route::slots_of_range((table, index, shards), &range.equal, in_predicate, None);
+            slots.extend(Some(found.ok()?).filter(|found| found.len() == 1)?);
+        }
+        Some(slots)
     }
 
     fn add_insert(&mut self, insert: &Insert) {
@@ -219,6 +285,15 @@ impl<'a> BoundKeys<'a> {
         table: &TableDescriptor,
         source: &dyn Fn(usize) -> Option<usize>,
     ) {
+        if let Some((shards, tenant)) = table.shards().zip(table.tenant()) {
+            let slot_of = |row: usize| {
+                let tenant = self.inserted(&insert.input, row, source(table.position(tenant)?)?)?;
+                row::slot_of_tenant(table, &tenant).ok()?
+            };
+            let slots = row_count(&insert.input).map(|rows| Vec::from_iter((0..rows).map(slot_of)));
+            let slots = slots.and_then(|slots| slots.into_iter().collect());
+            return self.add_slots(table, slots.or_else(|| self.guessed(shards)));
+        }
         for index in &table.indexes {
             let entry_of = |row: usize| {
                 let column = |id| self.inserted(&insert.input, row, source(table.position(id)?)?);

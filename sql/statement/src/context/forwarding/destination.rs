@@ -9,7 +9,7 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::locality::TableLocality;
 use sql_plan::node::Insert;
 use sql_plan::{Effects, Node, Plan};
-use sql_rows::row;
+use sql_rows::{Spans, row};
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 use txn::NodeId;
@@ -95,7 +95,7 @@ impl Destination {
         if uses.has_partition && named.any(|table| table.is_partitioned()) {
             let tables = objects().filter_map(|object| object.relation());
             let partitions = tables.filter(|table| table.family.is_partition && table.is_stored());
-            spans.extend(partitions.map(|table| row::table_span(table.place())));
+            spans.extend(partitions.map(|table| Spans::of_table(table).cover()));
         }
         // The plan omits pruned partitions, and the tables of its functions.
         if !plan.pruned_parents.is_empty()
@@ -113,20 +113,28 @@ impl Destination {
         Some(Destination { spans, cover, writes, is_one_read: false })
     }
 
-    /// Returns the keys of one run of a plan. Evaluates the stable expressions that select them.
+    /// Returns the keys of one run of a plan. Evaluates the stable expressions that select them. The
+    /// rows of a distributed table belong to the encoded `tenant`, if any, unless the plan names another.
     #[txn::boxed]
     pub async fn of_run(
         cx: &mut StatementContext<'_>,
         plan: &Plan,
         params: &[Datum],
+        tenant: &[u8],
     ) -> Option<Destination> {
-        let spans = BoundKeys::evaluated(cx, plan, params).await.ok()?;
+        let spans = BoundKeys::evaluated(cx, plan, params, tenant).await.ok()?;
         Destination::of_spans(spans, Destination::is_writer(plan))
     }
 
     /// True if the constants and parameters show that a run needs another node than `own`.
-    pub fn needs_other_node(db: &Db, own: NodeId, plan: &Plan, params: &[Datum]) -> bool {
-        let found = BoundKeys::known(plan, params).and_then(|it| Destination::of_spans(it, false));
+    pub fn needs_other_node(
+        db: &Db,
+        own: NodeId,
+        (plan, params): (&Plan, &[Datum]),
+        tenant: &[u8],
+    ) -> bool {
+        let found =
+            BoundKeys::known(plan, params, tenant).and_then(|it| Destination::of_spans(it, false));
         found.is_some_and(|found| match found.leaseholders(db) {
             Leaseholders::One(node) => node != own,
             Leaseholders::Several => true,
@@ -172,13 +180,12 @@ impl Uses {
                 if scan.table.locality() == TableLocality::Global && !scan.is_locking() => {}
             Node::Scan(scan) => {
                 let table = &scan.table;
-                let place = scan.table.place();
                 let has_rows = scan.index == table.primary_id() || scan.is_index_only();
                 self.has_partition |= table.family.is_partition;
                 self.needs_rows |= !has_rows || scan.search.is_some();
                 self.spans.push(match has_rows && scan.search.is_none() {
-                    true => row::index_span(place, scan.index),
-                    false => row::table_span(place),
+                    true => Spans::of_index(table, scan.index).cover(),
+                    false => Spans::of_table(table).cover(),
                 });
             }
             Node::Insert(insert) => self.add_insert(insert),

@@ -131,6 +131,9 @@ pub struct Changes {
     /// The names and values of changed parameters, of which the client has not heard.
     #[prost(string, repeated, tag = "10")]
     pub unreported: Vec<String>,
+    /// The encoded tenant of the row that the session has used last.
+    #[prost(bytes = "vec", tag = "11")]
+    pub tenant: Vec<u8>,
 }
 
 /// What the gateway must hold for the session (CALLBACK-1). No replay changes it.
@@ -289,6 +292,7 @@ impl SessionResources {
             // `Changes` has these.
             sequences: _,
             generator: _,
+            tenant: _,
             advisory,
             listening,
             first_runs,

@@ -60,15 +60,15 @@ fn authority(
 
 fn key_text(table: &TableDescriptor, key: &[u8], authority: &Authority) -> Option<String> {
     let mut indexes = table.maintained().filter(|index| index.is_ordered());
-    let index =
-        indexes.find(|index| key.starts_with(&row::index_prefix(table.place(), index.id)))?;
-    let ids = index.key.iter().map(|(id, _)| *id).collect();
+    let index = indexes.find(|index| row::index_of_key(key) == Some(index.id))?;
+    let shown = table.shown_index(index);
+    let ids = shown.key.iter().map(|(id, _)| *id).collect();
     if !authority.may_with_columns(table, Privileges::SELECT, &ids) {
         return None;
     }
     let mut names = Vec::new();
     let mut values = Vec::new();
-    for ((id, _), value) in index.declared().iter().zip(row::decode_key(table, index, key).ok()?) {
+    for ((id, _), value) in shown.declared().iter().zip(row::decode_key(table, index, key).ok()?) {
         let column = &table.columns[table.position(*id)?];
         let mut text = match value.is_null() {
             true => "null".to_owned(),

@@ -1,0 +1,105 @@
+//! The stored forms of a database's distribution and of a table's shards.
+
+use prost::Message;
+use sql_catalog::descriptor::distribution::{
+    Distribution, Ids, MAX_SHARDS, SLOTS_PER_SHARD, Shards, Slot,
+};
+use sql_values::error::SqlResult;
+
+use super::corrupted;
+
+#[derive(Clone, PartialEq, Message)]
+struct Isolated {
+    /// Encoded as in the table's keys or, for a database, as text.
+    #[prost(bytes = "vec", tag = "1")]
+    tenant: Vec<u8>,
+    #[prost(uint32, tag = "2")]
+    slot: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct StoredShards {
+    #[prost(uint32, tag = "1")]
+    tenant: u32,
+    #[prost(uint32, tag = "2")]
+    count: u32,
+    #[prost(message, repeated, tag = "3")]
+    isolated: Vec<Isolated>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct StoredDistribution {
+    #[prost(string, tag = "1")]
+    column: String,
+    #[prost(uint32, tag = "2")]
+    shards: u32,
+    #[prost(message, repeated, tag = "3")]
+    isolated: Vec<Isolated>,
+    #[prost(bool, tag = "4")]
+    has_ids_per_tenant: bool,
+    #[prost(string, optional, tag = "5")]
+    tenants_schema: Option<String>,
+    #[prost(string, optional, tag = "6")]
+    tenants_table: Option<String>,
+}
+
+fn decode_count(count: u32) -> SqlResult<u16> {
+    let count = u16::try_from(count).ok().filter(|count| (1..=MAX_SHARDS).contains(count));
+    count.ok_or_else(|| corrupted("an invalid number of shards"))
+}
+
+fn decode_isolated(stored: Isolated, count: u16) -> SqlResult<(Vec<u8>, Slot)> {
+    let slot = u16::try_from(stored.slot).ok().filter(|slot| *slot < count * SLOTS_PER_SHARD);
+    Ok((stored.tenant, Slot(slot.ok_or_else(|| corrupted("an invalid slot"))?)))
+}
+
+pub(super) fn encode_shards(shards: &Shards) -> StoredShards {
+    let isolated = shards.isolated.iter().cloned();
+    StoredShards {
+        tenant: shards.tenant as u32,
+        count: shards.count.into(),
+        isolated: isolated.map(|(tenant, slot)| Isolated { tenant, slot: slot.0.into() }).collect(),
+    }
+}
+
+/// Decodes the shards of an index with this many key columns.
+pub(super) fn decode_shards(stored: StoredShards, columns: usize) -> SqlResult<Shards> {
+    let tenant = stored.tenant as usize;
+    if tenant >= columns {
+        return Err(corrupted("a key without its tenant"));
+    }
+    let count = decode_count(stored.count)?;
+    let isolated = stored.isolated.into_iter().map(|it| decode_isolated(it, count));
+    Ok(Shards { tenant, count, isolated: isolated.collect::<SqlResult<_>>()? })
+}
+
+pub(super) fn encode_distribution(distribution: &Distribution) -> StoredDistribution {
+    let isolated = |(tenant, slot): &(String, Slot)| Isolated {
+        tenant: tenant.clone().into_bytes(),
+        slot: slot.0.into(),
+    };
+    let (tenants_schema, tenants_table) = distribution.tenants.clone().unzip();
+    StoredDistribution {
+        tenants_schema,
+        tenants_table,
+        column: distribution.column.clone(),
+        shards: distribution.shards.into(),
+        isolated: distribution.isolated.iter().map(isolated).collect(),
+        has_ids_per_tenant: distribution.ids == Ids::PerTenant,
+    }
+}
+
+pub(super) fn decode_distribution(stored: StoredDistribution) -> SqlResult<Distribution> {
+    let shards = decode_count(stored.shards)?;
+    let isolated = stored.isolated.into_iter().map(|stored| {
+        let (tenant, slot) = decode_isolated(stored, shards)?;
+        Ok((String::from_utf8(tenant).map_err(|_| corrupted("an invalid tenant"))?, slot))
+    });
+    Ok(Distribution {
+        column: stored.column,
+        tenants: stored.tenants_schema.zip(stored.tenants_table),
+        shards,
+        ids: if stored.has_ids_per_tenant { Ids::PerTenant } else { Ids::Ordered },
+        isolated: isolated.collect::<SqlResult<_>>()?,
+    })
+}

@@ -1,0 +1,92 @@
+//! Derives the indexes of a distributed table from those of the undistributed one, and back.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::distribution::{Distribution, Kind, Shards};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
+use sql_rows::row;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{Datum, SqlType};
+
+/// A table's tenant column and its shards, whose position of the tenant is yet to be set.
+pub(crate) type Placement = (ColumnId, Shards);
+
+/// Makes a descriptor that of an undistributed table. Returns how it was distributed, and the ID of the
+/// locator whose entries are no longer needed. The caller must rewrite the rows.
+pub(crate) fn gather(table: &mut TableDescriptor) -> (Option<Placement>, Option<IndexId>) {
+    let placement = table.tenant().zip(table.shards().map(|shards| Shards::clone(shards)));
+    let locator = table.locator().map(|locator| locator.id);
+    if locator.is_some() {
+        let hidden = table.indexes.remove(0);
+        table.indexes[0].id = hidden.id;
+    } else if let Some(primary) = table.indexes.first_mut().filter(|_| placement.is_some()) {
+        primary.key.truncate(primary.identity().len());
+        primary.nulls_equal = false;
+        primary.shards = None;
+    }
+    (placement, locator)
+}
+
+/// Undoes [`gather`]. A hidden primary index, if one is needed, gets the OID `spare`.
+pub(crate) fn spread(table: &mut TableDescriptor, (tenant, shards): Placement, spare: u32) {
+    let declared = table.indexes[0].clone();
+    let position = declared.key.iter().position(|(id, _)| *id == tenant);
+    let shards = Arc::new(Shards { tenant: position.unwrap_or(declared.key.len()), ..shards });
+    if position.is_none() {
+        let key = declared.key.iter().copied().chain([(tenant, false)]).collect();
+        let oid = if declared.name.is_empty() { declared.oid } else { spare };
+        table.indexes[0] = IndexDescriptor {
+            unique: true,
+            // NULL is one more tenant.
+            nulls_equal: true,
+            canonical_keys: declared.canonical_keys,
+            ..IndexDescriptor::new(declared.id, oid, "", key)
+        };
+        if !declared.name.is_empty() {
+            table.indexes.insert(1, IndexDescriptor { id: IndexId(table.next_index), ..declared });
+            table.next_index += 1;
+        }
+    }
+    table.indexes[0].shards = Some(shards);
+}
+
+/// Returns the descriptor with which a table would lie as it should, unless it does. Also returns the ID
+/// of a locator that it loses. A hidden primary index gets the OID `spare`.
+pub(crate) fn relaid(
+    table: &TableDescriptor,
+    distribution: Option<&Distribution>,
+    spare: u32,
+) -> SqlResult<Option<(TableDescriptor, Option<IndexId>)>> {
+    // A partitioned table has no rows.
+    let distribution = distribution.filter(|_| table.is_stored() && !table.is_partitioned());
+    let wanted = distribution.and_then(|it| match it.classify(table).0 {
+        Kind::Tenant(column) => Some((it, column)),
+        Kind::Reference | Kind::Shared => None,
+    });
+    if wanted.is_none() && table.shards().is_none() {
+        return Ok(None);
+    }
+    let mut new = table.clone();
+    let (_, locator) = gather(&mut new);
+    if let Some((distribution, column)) = wanted {
+        let shards = Shards { tenant: 0, count: distribution.shards, isolated: Vec::new() };
+        spread(&mut new, (column, shards), spare);
+        let mut isolated = Vec::new();
+        for (tenant, slot) in &distribution.isolated {
+            // No row of this table can have a tenant that its column cannot hold.
+            if let Some(tenant) = tenant_in(&new, tenant) {
+                isolated.push((row::encode_tenant(&new, &tenant)?, *slot));
+            }
+        }
+        let shards = new.indexes[0].shards.as_mut();
+        Arc::make_mut(shards.ok_or_else(|| SqlError::internal("no shards"))?).isolated = isolated;
+    }
+    let is_same = (new.tenant(), new.shards()) == (table.tenant(), table.shards());
+    Ok((!is_same).then_some((new, locator)))
+}
+
+/// Converts a tenant's text to a value of a distributed table's tenant column, if it is one.
+pub(crate) fn tenant_in(table: &TableDescriptor, text: &str) -> Option<Datum> {
+    let ty: SqlType = table.columns[table.position(table.tenant()?)?].ty.underlying();
+    Datum::parse_text(ty, text, &sql_values::types::TextFormat::UTC).ok()
+}

@@ -1,0 +1,9 @@
+//! Distribution by tenant (`sql_catalog::descriptor::distribution`).
+//!
+//! ALTER DATABASE only records how the tables should lie. A job then gives each table that differs an
+//! ALTER TABLE, which moves its rows like any other change of a primary key. Conversion, reversal and the
+//! isolation of a tenant are thus one procedure, which can stop and resume between any two tables.
+
+pub(crate) mod database;
+pub(crate) mod layout;
+pub(crate) mod table;
