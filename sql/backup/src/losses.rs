@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
 use sql_catalog_store::codec;
 use sql_catalog_store::image::{self, Contents};
 use sql_catalog_store::store::commit_mark;
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlResult, SqlState};
@@ -38,15 +38,22 @@ pub(crate) struct Identity {
     pub(crate) schema: String,
     pub(crate) name: String,
     pub(crate) owner: u32,
+    /// The shortest GC age of its rows.
+    age: Duration,
 }
 
 impl Identity {
-    fn of(object: &Descriptor) -> Option<Identity> {
+    fn of(engine: &SqlEngine, object: &Descriptor) -> Option<Identity> {
         let is_table = object.object_kind() == ObjectKind::Table;
         let table = object.relation().filter(|table| is_table && !table.is_temporary())?;
         let schema = table.schema.clone();
         let name = table.name.clone();
-        Some(Identity { id: table.id, schema, name, owner: table.rights.own.owner })
+        let spans = match table.shards() {
+            Some(_) => Spans::of_rows(table),
+            None => row::table_span(table.place()).into(),
+        };
+        let age = spans.iter().map(|span| garbage_age(engine, &span.start)).min()?;
+        Some(Identity { id: table.id, schema, name, owner: table.rights.own.owner, age })
     }
 }
 
@@ -86,9 +93,8 @@ async fn between(
     let marks = commit_mark::span(engine.database);
     let catalog_age = garbage_age(engine, &descriptors.start);
     let loss = |table: Identity, is_drop, commit: Timestamp| {
-        let rows = row::table_span(engine.database.place(table.id));
         let before = commit.prev().unwrap_or_default();
-        let expiry = before.saturating_add(catalog_age.min(garbage_age(engine, &rows.start)));
+        let expiry = before.saturating_add(catalog_age.min(table.age));
         Loss { table, is_drop, before, expiry }
     };
     let mut txn = engine.db.begin(TxnOptions { as_of: Some(to), ..TxnOptions::default() });
@@ -105,7 +111,9 @@ async fn between(
             let commit = Timestamp::from_raw(change.ts);
             if descriptors.contains(&change.key) {
                 let old = change.old.as_deref().map(codec::decode_table).transpose()?;
-                let Some(table) = old.as_ref().and_then(Identity::of) else { continue };
+                let Some(table) = old.as_ref().and_then(|old| Identity::of(engine, old)) else {
+                    continue;
+                };
                 held.grow(2 * (size_of::<Loss>() + table.schema.len() + table.name.len()))?;
                 if change.value.is_none() {
                     losses.push(loss(table.clone(), true, commit));
@@ -117,7 +125,7 @@ async fn between(
             {
                 let next = earlier.range((id, commit)..=(id, Timestamp::MAX)).next();
                 let table = next.map(|(_, table)| table.clone());
-                let Some(table) = table.or_else(|| Identity::of(present.get(&id)?)) else {
+                let Some(table) = table.or_else(|| Identity::of(engine, present.get(&id)?)) else {
                     continue;
                 };
                 held.grow(size_of::<Loss>() + table.schema.len() + table.name.len())?;

@@ -28,6 +28,7 @@ use crate::spans;
 use crate::state::RestorePlan;
 
 struct Mapping<'t> {
+    /// The keys of an index outside the slots. The mapping applies in every slot too.
     source: Range<Bytes>,
     /// The new prefix of the index or, if it is rewritten, of its table.
     target: Vec<u8>,
@@ -42,7 +43,7 @@ pub(crate) struct Rekeyer<'t> {
     rewriter: &'t Rewriter,
     /// The new writer of large objects.
     mark: u64,
-    /// The remaining indexes, the next one last.
+    /// In the order of their sources.
     mappings: Vec<Mapping<'t>>,
 }
 
@@ -139,8 +140,15 @@ impl<'t> Rekeyer<'t> {
                 mappings.push(Mapping { source, target, rewritten, has_headers: false });
             }
         }
-        mappings.sort_by(|a, b| b.source.start.cmp(&a.source.start));
+        mappings.sort_by(|a, b| a.source.start.cmp(&b.source.start));
         Rekeyer { rewriter: &placement.rewriter, mark: mark(plan), mappings }
+    }
+
+    /// Returns the mapping of a key, unless the key is dropped.
+    fn mapping_of(&self, key: &[u8]) -> Option<&Mapping<'t>> {
+        let key = row::without_slot(key);
+        let at = self.mappings.partition_point(|it| it.source.end[..] <= *key);
+        self.mappings.get(at).filter(|it| key.starts_with(&it.source.start))
     }
 
     /// Takes the next rows from a page, with the large values of those that will be rewritten.
@@ -156,9 +164,7 @@ impl<'t> Rekeyer<'t> {
         let mut bytes = 0;
         for (key, value) in page.iter() {
             if row::is_partial(value)
-                && let Some(mapping) = self.mappings.iter().rfind(|it| it.source.end[..] > *key)
-                && let Some(change) =
-                    mapping.rewritten.as_ref().filter(|_| key.starts_with(&mapping.source.start))
+                && let Some(Mapping { rewritten: Some(change), .. }) = self.mapping_of(key)
             {
                 let loader = Loader::new(change.table, None);
                 bytes += loader.bytes(value)?;
@@ -190,22 +196,20 @@ impl<'t> Rekeyer<'t> {
 
     /// Converts the source's next page. Drops the keys of dropped and unfinished indexes.
     pub(crate) fn convert(
-        &mut self,
+        &self,
         page: &Rows,
         mut emit: impl FnMut(&[u8], &[u8]) -> SqlResult<()>,
     ) -> SqlResult<()> {
-        let mut new_key = Vec::new();
+        let mut current = None;
         let mut derived = Vec::new();
         for (key, value) in page.iter() {
-            while self.mappings.pop_if(|mapping| mapping.source.end[..] <= *key).is_some() {}
-            let Some(Mapping { source, target, rewritten, has_headers }) = self.mappings.last()
-            else {
-                break;
+            let has_key = |it: &&Mapping<'_>| row::after_prefix(key, &it.source.start).is_some();
+            current = current.filter(has_key).or_else(|| self.mapping_of(key));
+            let Some(Mapping { source, target, rewritten, has_headers }) = current else {
+                continue;
             };
-            let Some(suffix) = key.strip_prefix(&source.start[..]) else { continue };
             let Some(change @ RowChange { table, .. }) = rewritten else {
-                new_key.clone_from(target);
-                new_key.extend_from_slice(suffix);
+                let new_key = row::absolute(target, &row::relative(key, &source.start));
                 match has_headers {
                     true => {
                         emit(&new_key, &restored(Header::decode(value)?, self.rewriter, self.mark))?
@@ -222,10 +226,11 @@ impl<'t> Rekeyer<'t> {
                 values[*at] = generation.evaluate(&values)?;
             }
             let table = change.reordered.as_deref().unwrap_or(table);
-            let prefix = row::table_prefix(table.place()).len();
+            let prefix = row::table_prefix(table.place());
             for index in table.indexes.iter().filter(|index| change.affects(index)) {
                 for entry in bulk::all_entries(table, index, &values)? {
-                    derived.push(([&target[..], &entry.key[prefix..]].concat(), entry.value));
+                    let key = row::absolute(target, &row::relative(&entry.key, &prefix));
+                    derived.push((key, entry.value));
                 }
             }
         }

@@ -9,7 +9,7 @@ use sql_catalog::descriptor::ttl::Ttl;
 use sql_catalog_store::image;
 use sql_catalog_store::store::roles_now;
 use sql_records::jobs::{self, Job};
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::shares::Tenant;
@@ -97,10 +97,16 @@ pub(crate) async fn prepare(
     }
     Box::pin(large_objects::prepare(&mut txn, source, plan)).await?;
     let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
-    for (table, _) in placement.tables() {
-        if !source.covers(&row::table_span(table.place())) {
+    let tables = placement.tables();
+    for (table, _) in &tables {
+        if !Spans::of_table(table).iter().all(|span| source.covers(span)) {
             return Err(refused(format!("the backup has no rows of table \"{}\"", table.name)));
         }
+    }
+    for database in &mut plan.databases {
+        let own = tables.iter().filter(|(table, _)| table.database.0 == database.source);
+        let slots = BTreeSet::from_iter(own.flat_map(|(table, _)| table.slots()));
+        database.slots = slots.into_iter().map(|slot| slot.0.into()).collect();
     }
     for sequence in placement.originals() {
         if image::state_span(sequence).is_some_and(|state| !source.covers(&state)) {
@@ -115,7 +121,7 @@ pub(crate) async fn prepare(
     let replaced =
         placement.rewriter.ids.iter().filter(|it| placement.rewriter.seen.contains(it.0));
     let mut preview = Preview {
-        tables: placement.tables().len(),
+        tables: tables.len(),
         notices,
         later: Recomputations::default(),
         restored: Descriptors::new(),
@@ -234,7 +240,9 @@ pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
             true => vec![row::prefix_span(&row::database_prefix(target))],
             false => {
                 let ids = plan.numbering_of(database).ranges();
-                ids.map(|ids| start_of(ids.start)..start_of(ids.end)).collect()
+                let slots = database.slots();
+                let spans = ids.map(|ids| start_of(ids.start)..start_of(ids.end));
+                spans.flat_map(|span| Spans::around_slots(span, &slots)).collect()
             }
         };
         for span in spans {

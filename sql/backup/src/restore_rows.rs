@@ -2,6 +2,8 @@
 //!
 //! A repeated part writes equal rows, which the leaseholders accept. A late one is checked for deletions.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
@@ -14,7 +16,7 @@ use sql_records::division::{self, Cut, Helper, Part, Team, Totals, Work, Worker}
 use sql_records::jobs;
 use sql_records::jobs::Job;
 use sql_records::jobs::progress::{Counter, Total};
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Condition, TxnOptions};
@@ -84,18 +86,31 @@ impl Loader<'_> {
         let mut ranges = Vec::new();
         for (table, _) in self.placement.tables() {
             // One scan of a database is faster than a scan of each small table.
-            ranges.push(match self.plan.tables.is_empty() {
-                true => {
-                    let objects = large_object::span(table.database, LARGE_OBJECT_HEADERS, None);
-                    objects.end..row::prefix_span(&row::database_prefix(table.database)).end
-                }
-                false => row::table_span(table.place()),
-            });
+            if self.plan.tables.is_empty() {
+                let objects = large_object::span(table.database, LARGE_OBJECT_HEADERS, None);
+                ranges
+                    .push(objects.end..row::prefix_span(&row::database_prefix(table.database)).end);
+            } else {
+                ranges.extend(Spans::of_table(table));
+            }
         }
         for database in self.plan.databases.iter().filter(|it| large_objects::ingests(it)) {
             ranges.push(row::prefix_span(&row::database_prefix(DatabaseId(database.source))));
         }
         spans::merged(ranges)
+    }
+
+    /// Returns the spans that no run may leave. In the slots, single tables lie among others that are
+    /// in use.
+    fn run_limits(&self) -> Vec<Range<Bytes>> {
+        let tables = self.placement.tables();
+        match (tables.first().zip(tables.last()), &self.plan.databases[..]) {
+            (Some(((_, first), (_, last))), [database]) if !self.plan.tables.is_empty() => {
+                let span = row::table_span(first.place()).start..row::table_span(last.place()).end;
+                Spans::around_slots(span, &database.slots()).to_vec()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Ingests the rows in `spans`, and returns the totals since the last checkpoint. Saves
@@ -111,11 +126,12 @@ impl Loader<'_> {
         let placement = self.placement;
         let mut ingester = engine.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
         ingester.set_source_ts(self.source_ts);
+        ingester.keep_within(&self.run_limits());
         if has_own_range {
             ingester.start_own_range();
         }
         let mut scan = self.source.scan(spans).await?;
-        let mut rekeyer = Rekeyer::new(&engine.env, placement, self.plan);
+        let rekeyer = Rekeyer::new(&engine.env, placement, self.plan);
         let mut totals = Totals::default();
         let mut rest = Rows::default();
         loop {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::future::{Either, select};
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog_store::codec;
 use sql_records::division::{Part, Round, Work};
 use sql_records::jobs::progress::{Counter, Total};
@@ -182,6 +183,15 @@ pub(crate) struct DatabasePlan {
     pub(crate) first_id: u32,
     #[prost(uint32, repeated, tag = "8")]
     pub(crate) detached: Vec<u32>,
+    /// The slots in which the restored tables may have keys, in ascending order.
+    #[prost(uint32, repeated, tag = "9")]
+    pub(crate) slots: Vec<u32>,
+}
+
+impl DatabasePlan {
+    pub(crate) fn slots(&self) -> Vec<Slot> {
+        self.slots.iter().map(|slot| Slot(*slot as u16)).collect()
+    }
 }
 
 /// The options of CREATE DATABASE, which a copy has in place of its template's.

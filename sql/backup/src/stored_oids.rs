@@ -12,9 +12,7 @@
 //!   again (`recomputation`).
 
 use std::collections::{BTreeSet, VecDeque};
-use std::ops::Range;
 
-use bytes::Bytes;
 use sql_catalog::descriptor::definition::map_oid_constants;
 use sql_catalog::descriptor::family::{Bound, BoundValue, KeySource, Strategy};
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
@@ -22,7 +20,7 @@ use sql_catalog::system::LARGE_OBJECT_HEADERS;
 use sql_exec::large_object::{last_number, span};
 use sql_parse::mentions_column;
 use sql_rows::large::{Chunks, Loader};
-use sql_rows::row;
+use sql_rows::{Spans, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType};
@@ -147,7 +145,6 @@ impl Watch<'_> {
 /// A table with its open questions.
 struct Watched<'t> {
     table: &'t TableDescriptor,
-    rows: Range<Bytes>,
     watches: Vec<Watch<'t>>,
 }
 
@@ -253,7 +250,7 @@ fn watched<'t>(
     for text in stale_columns(table).into_iter().filter_map(|column| table.generation(column)) {
         watches.extend(inputs(table, &text, Fault::Function, oids));
     }
-    Watched { table, rows: row::index_span(table.place(), table.primary_id()), watches }
+    Watched { table, watches }
 }
 
 impl<'t> Watched<'t> {
@@ -308,33 +305,39 @@ impl<'t> Watched<'t> {
 /// Reads each table until its questions are answered. For most that takes one row.
 async fn search<'t>(
     (source, oids): (&Source<'_>, &Renumbering<'_>),
-    mut tables: VecDeque<Watched<'t>>,
+    mut tables: Vec<Watched<'t>>,
     is_whole: bool,
 ) -> SqlResult<Vec<Finding<'t>>> {
     let mut found = Vec::new();
-    'seek: while let Some((first, last)) = tables.front().zip(tables.back()) {
+    // The spans of the tables with open questions, each with its table's position.
+    let mut unread = VecDeque::new();
+    for (at, watched) in tables.iter().enumerate() {
+        unread.extend(Spans::of_rows(watched.table).into_iter().map(|span| (span, at)));
+    }
+    unread.make_contiguous().sort_by(|a, b| a.0.start.cmp(&b.0.start));
+    'seek: while let Some(((first, _), (last, _))) = unread.front().zip(unread.back()) {
         // One scan of a database is faster than a scan of each small table.
         let ranges = match is_whole {
-            true => vec![first.rows.start.clone()..last.rows.end.clone()],
-            false => tables.iter().map(|it| it.rows.clone()).collect(),
+            true => vec![first.start.clone()..last.end.clone()],
+            false => unread.iter().map(|(span, _)| span.clone()).collect(),
         };
         let mut scan = source.scan(spans::merged(ranges)).await?;
         let mut needless = 0;
         while let Some(page) = scan.next_page().await? {
             for (key, value) in page.iter() {
-                while let Some(passed) = tables.pop_front_if(|it| it.rows.end[..] <= *key) {
-                    found.extend(passed.end());
-                }
-                let Some(table) = tables.front_mut() else { break 'seek };
-                if table.rows.start[..] <= *key {
+                while unread.pop_front_if(|(span, _)| span.end[..] <= *key).is_some() {}
+                let Some(&(ref span, at)) = unread.front() else { break 'seek };
+                if span.start[..] <= *key {
                     needless = 0;
-                    table.visit((source, oids), value, &mut found).await?;
-                    tables.pop_front_if(|it| it.watches.is_empty());
+                    tables[at].visit((source, oids), value, &mut found).await?;
+                    if tables[at].watches.is_empty() {
+                        unread.retain(|(_, table)| *table != at);
+                    }
                 }
             }
             source.engine.env.pace().await;
-            let Some(next) = tables.front() else { break 'seek };
-            if page.last_key().is_some_and(|key| *key < next.rows.start[..]) {
+            let Some((next, _)) = unread.front() else { break 'seek };
+            if page.last_key().is_some_and(|key| *key < next.start[..]) {
                 needless += 1;
                 if source.is_cluster() || needless > PAGES_BEFORE_SEEK {
                     continue 'seek;
@@ -344,6 +347,7 @@ async fn search<'t>(
         break;
     }
     found.extend(tables.into_iter().flat_map(Watched::end));
+    found.sort_by_key(|finding| finding.table.place());
     Ok(found)
 }
 
@@ -393,11 +397,10 @@ pub(crate) async fn check(
     let stored = selection::relations(all).filter(|it| it.is_stored() && !it.is_partitioned());
     let mut tables = Vec::from_iter(stored.map(|table| watched(all, table, &oids)));
     tables.retain(|it| !it.watches.is_empty());
-    tables.sort_by(|a, b| a.rows.start.cmp(&b.rows.start));
     if tables.iter().flat_map(|it| &it.watches).any(|it| matches!(it.test, Test::PlainOid)) {
         oids.large_objects = large_objects(source, (all, rewriter)).await?;
     }
-    let found = Box::pin(search((source, &oids), tables.into(), is_whole)).await?;
+    let found = Box::pin(search((source, &oids), tables, is_whole)).await?;
     let mut treatment = Treatment::default();
     let mut kept = Vec::new();
     for finding in &found {

@@ -12,7 +12,7 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::{Descriptor, RelationKind};
 use sql_records::{keys, slots};
-use sql_rows::row;
+use sql_rows::{Spans, row};
 use sql_values::error::SqlResult;
 
 use crate::codec::{self, NextId};
@@ -33,8 +33,8 @@ pub fn is_needed(span: &Range<Bytes>) -> bool {
 /// The catalog at the recovery timestamp.
 #[derive(Default)]
 pub struct SalvagedCatalog {
-    /// The span and name of each relation that stores rows or a position.
-    tables: Vec<(Range<Bytes>, String)>,
+    /// The spans and the name of each relation that stores rows or a position.
+    tables: Vec<(Spans, String)>,
     /// By the key of their state.
     sequences: BTreeMap<Bytes, SequenceDescriptor>,
     /// The new values of counters, by key.
@@ -85,7 +85,8 @@ impl SalvagedCatalog {
             if id.database != DatabaseId::FIRST {
                 name += &format!(" (database OID {})", id.database.0);
             }
-            self.tables.push((row::table_span(id), name));
+            let slots = table.relation().map(|table| table.slots()).unwrap_or_default();
+            self.tables.push((Spans::around_slots(row::table_span(id), &slots), name));
         }
     }
 
@@ -98,7 +99,8 @@ impl SalvagedCatalog {
     /// The names of the tables and sequences that can have data in `span`.
     pub fn tables_in(&self, span: &Range<Bytes>) -> Vec<&str> {
         let overlaps = |table: &Range<Bytes>| table.start < span.end && span.start < table.end;
-        self.tables.iter().filter(|(table, _)| overlaps(table)).map(|(_, name)| &**name).collect()
+        let tables = self.tables.iter().filter(|(spans, _)| spans.iter().any(overlaps));
+        tables.map(|(_, name)| &**name).collect()
     }
 }
 

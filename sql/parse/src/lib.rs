@@ -186,6 +186,9 @@ fn statement(
         "security" if cursor.is_at(3, REGIONS_PROVIDER) => {
             Ok(Statement::Ddl(Ddl::AlterRegions(AlterRegions::parse_label(&mut cursor)?)))
         }
+        "security" if cursor.is_at(3, DISTRIBUTION_PROVIDER) => {
+            parse_distribution_label(&mut cursor).map(Statement::Ddl)
+        }
         "security" if cursor.is_at(3, ZONE_PROVIDER) => {
             Ok(Statement::Ddl(Ddl::ConfigureZone(ConfigureZone::parse_label(&mut cursor)?)))
         }

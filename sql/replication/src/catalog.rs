@@ -12,7 +12,7 @@ use sql_catalog::{CatalogView, system};
 use sql_catalog_store::store::{commit_mark, schema_notes};
 use sql_catalog_store::{codec, image};
 use sql_rows::pages::{Pages, snapshot};
-use sql_rows::{notes, row};
+use sql_rows::{Spans, notes, row};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
@@ -192,11 +192,11 @@ impl Catalog {
     pub(crate) fn spans_of(&self, id: TableId) -> impl Iterator<Item = Range<Bytes>> {
         self.stored_table(id).into_iter().flat_map(|table| {
             let notes = row::prefix_span(&row::notes_prefix(table.place()));
-            [notes, row::index_span(table.place(), table.primary_id())]
+            std::iter::once(notes).chain(Spans::of_rows(table))
         })
     }
 
-    /// Returns all spans that a feed must follow, in order.
+    /// Returns all spans that a feed must follow.
     pub(crate) fn spans(&self) -> Vec<Range<Bytes>> {
         let rows = self.followed.keys().flat_map(|id| self.spans_of(*id));
         let general = [&self.marks, &self.schema_notes, &self.messages];
@@ -244,7 +244,8 @@ impl Catalog {
     pub(crate) fn has_new_rows(&self, earlier: &BTreeMap<TableId, Earlier>, id: TableId) -> bool {
         let Some(earlier) = earlier.get(&id).filter(|_| self.follows(id)) else { return false };
         let versions = [earlier.table.as_ref(), self.stored_table(id)];
-        let [before, after] = versions.map(|table| table.map(|table| table.primary_id()));
+        let [before, after] =
+            versions.map(|it| it.map(|table| (table.primary_id(), table.shards())));
         !earlier.was_followed || before != after
     }
 

@@ -1,8 +1,9 @@
 //! Turns the keys that were committed at one timestamp into a [`Transaction`].
 //!
 //! A feed returns them in key order: descriptors, the tables' marks (`sql_catalog_store::store::commit_mark`),
-//! schema notes, logical messages, and then each table's row notes and rows. The commit therefore
-//! knows how to treat a row when it arrives, even if it comes in many batches.
+//! schema notes, logical messages, each table's row notes and rows, and then the rows of distributed
+//! tables by slot. The commit therefore knows how to treat a row when it arrives, even if it comes in
+//! many batches.
 //!
 //! - DECODED-COMMIT-1. The feed covers the tables that were followed just before a commit. If the commit
 //!   makes a table followed, marks it or replaces its primary index, the reader ignores the feed's
@@ -13,7 +14,6 @@
 //! its commit.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_rows::large::{self, Chunks, Loader};
 use sql_rows::notes::{self, CommitNote, MessageNote, Place, Stamp};
 use sql_rows::pages::{Pages, snapshot};
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, Spans, row};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
@@ -93,7 +93,7 @@ impl Commit {
     pub(crate) fn add(&mut self, cx: &mut Decoding, change: &Change) -> SqlResult<()> {
         let key = &change.key;
         if let Some((prefix, table)) = &self.index
-            && key.starts_with(prefix)
+            && row::after_prefix(key, prefix).is_some()
         {
             let table = *table;
             return table.map_or(Ok(()), |id| self.add_version(cx, id, change, false));
@@ -245,17 +245,23 @@ impl Commit {
         let table = cx.engine.database.place(id);
         let env = cx.engine.env.clone();
         let steps = self.steps.of_table(id).cloned().unwrap_or_default();
-        let before = cx.catalog.table_before(&self.earlier, id).map(|it| it.primary_id());
-        let after = cx.catalog.stored_table(id).map(|it| it.primary_id());
-        let used: Vec<IndexId> = before.into_iter().chain(steps.indexes).chain(after).collect();
+        let before = cx.catalog.table_before(&self.earlier, id);
+        let versions = before.into_iter().chain(&steps.versions).chain(cx.catalog.stored_table(id));
         // RESTORE ingests rows before their table exists. Their stamps are those of the source.
-        let restored = used.first().copied().filter(|_| before.is_none());
+        let restored = versions.clone().next().filter(|_| before.is_none());
+        let restored = restored.map(|it| it.primary_id());
+        // The timeline needs the versions in key order, where the slot precedes the index.
+        let mut used = BTreeMap::new();
+        for version in versions {
+            let spans = Spans::of_rows(version).into_iter();
+            used.extend(spans.map(|span| (span.start, (span.end, version.primary_id()))));
+        }
         let mut history = self.history(cx, row::prefix_span(&row::notes_prefix(table)));
         while let Some(page) = history.next_page().await.or_sql()? {
             page.iter().try_for_each(|change| self.add_notes(cx, id, change))?;
         }
-        for index in BTreeSet::from_iter(used) {
-            let span = row::index_span(table, index);
+        for (start, (end, index)) in used {
+            let span = start..end;
             let is_loaded = steps.loaded.contains(&index);
             if (is_loaded || restored == Some(index)) && !env.mutation(Mutant::LoadNotDecoded) {
                 let mut txn = snapshot(&cx.engine.db, self.ts.prev().unwrap_or_default());
@@ -350,7 +356,7 @@ impl Commit {
         let env = &cx.engine.env;
         for (stage, part) in (0..).zip(done.parts).filter(|_| is_sent) {
             let index = part.table.primary_id();
-            let span = row::index_span(part.table.place(), index);
+            let spans = Spans::of_rows(&part.table);
             // The source is built only for a row, because building it may fail.
             let mut number = None;
             let mut add = |to: &mut Transaction, stored: (Option<&[u8]>, Option<&[u8]>)| {
@@ -366,7 +372,7 @@ impl Commit {
                 Reading::AllRows if env.mutation(Mutant::LoadNotDecoded) => {}
                 Reading::AllRows => {
                     let mut txn = snapshot(&cx.engine.db, ts);
-                    let mut pages = Pages::new(span).loading(Loader::new(&part.table, None));
+                    let mut pages = Pages::new(spans).loading(Loader::new(&part.table, None));
                     while let Some(page) = pages.next(&mut txn).await? {
                         for (_, row) in page.iter() {
                             add(&mut self.transaction, (None, Some(row)))?;
@@ -375,7 +381,7 @@ impl Commit {
                     }
                 }
                 Reading::Changes => {
-                    let mut history = self.history(cx, span);
+                    let mut history = self.history(cx, spans);
                     while let Some(page) = history.next_page().await.or_sql()? {
                         for (at, Change { mut old, mut value, .. }) in page.into_iter().enumerate()
                         {
@@ -427,10 +433,11 @@ impl Commit {
         Ok(())
     }
 
-    /// Returns a span's changes in this commit.
-    fn history(&self, cx: &Decoding, span: Range<Bytes>) -> History {
+    /// Returns the changes of some spans in this commit.
+    fn history(&self, cx: &Decoding, spans: impl Into<Spans>) -> History {
         let from = self.ts.prev().unwrap_or_default();
-        let feed = cx.engine.db.subscribe_spans(vec![span], from, FeedOptions::default());
+        let feed =
+            cx.engine.db.subscribe_spans(spans.into().to_vec(), from, FeedOptions::default());
         History::new(feed.with_old_values(), self.ts)
     }
 }

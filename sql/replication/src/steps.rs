@@ -1,8 +1,9 @@
 //! The steps of a commit that change no single row: its schema changes, loads and truncations.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use sql_catalog::descriptor::{Descriptor, IndexId, TableId};
+use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor, TableId};
 use sql_catalog_store::store::commit_mark::Truncation;
 use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_rows::notes::Place;
@@ -12,8 +13,8 @@ use crate::catalog::Catalog;
 /// What the steps have done to one table.
 #[derive(Clone, Default)]
 pub(crate) struct TableSteps {
-    /// The primary index of each replaced descriptor, in order.
-    pub(crate) indexes: Vec<IndexId>,
+    /// The replaced descriptors, in order.
+    pub(crate) versions: Vec<Arc<TableDescriptor>>,
     /// The primary indexes whose earlier rows TRUNCATE has deleted.
     pub(crate) cleared: Vec<IndexId>,
     /// Those that a load has filled.
@@ -50,7 +51,7 @@ impl Steps {
         match note {
             SchemaNote::Replaced(old) => {
                 if let Some(table) = old.relation() {
-                    self.tables.entry(old.id).or_default().indexes.push(table.primary_id());
+                    self.tables.entry(old.id).or_default().versions.push(table.clone());
                 }
                 self.backward.push((place, Step::Replace(old.id, Some(old))));
             }

@@ -49,13 +49,20 @@ pub(crate) struct SortedChange {
 pub(crate) struct Timeline {
     /// Each key is a place, a row's key and a kind of half.
     halves: Sorter,
-    /// For each taken row key, the key of the old half. It is empty for a truncated row.
-    takers: Sorter,
-    has_new_takers: bool,
-    /// The takers of the table whose versions are arriving.
-    open_takers: Option<Merge>,
+    /// For the keys outside the slots, and for those in them. The latter follow the notes of all
+    /// tables.
+    takers: [Takers; 2],
     /// The transactions that have written row notes.
     pub(crate) writers: BTreeSet<Writer>,
+}
+
+/// The notes that take versions (TIMELINE-1).
+struct Takers {
+    /// For each taken row key, the key of the old half. It is empty for a truncated row.
+    new: Sorter,
+    has_new: bool,
+    /// Those of the tables whose versions are arriving.
+    open: Option<Merge>,
 }
 
 fn half(place: Place, key: &[u8], kind: u8) -> Vec<u8> {
@@ -66,9 +73,7 @@ impl Timeline {
     pub(crate) fn new(pool: &Pool) -> Self {
         Timeline {
             halves: Sorter::new(pool),
-            takers: Sorter::new(pool),
-            has_new_takers: false,
-            open_takers: None,
+            takers: [(); 2].map(|()| Takers { new: Sorter::new(pool), has_new: false, open: None }),
             writers: BTreeSet::new(),
         }
     }
@@ -81,7 +86,7 @@ impl Timeline {
     ) -> SqlResult<()> {
         self.writers.insert(writer);
         let prefix = row::table_prefix(table);
-        let whole = |suffix: &Bytes| [&prefix[..], &suffix[..]].concat();
+        let whole = |suffix: &Bytes| row::absolute(&prefix, suffix);
         for RowNote { place, key, is_update, moved_to, own_version } in RowNote::all_in(value)? {
             let key = whole(&key);
             let moved_to = moved_to.as_ref().map(whole);
@@ -106,16 +111,18 @@ impl Timeline {
     }
 
     fn add_taker(&mut self, key: &[u8], old_half: &[u8]) -> SqlResult<()> {
-        self.has_new_takers = true;
-        self.takers.push(key, old_half, 0)
+        let takers = &mut self.takers[usize::from(row::slot_of_key(key).is_some())];
+        takers.has_new = true;
+        takers.new.push(key, old_half, 0)
     }
 
     /// Gives a key's old version to the note that takes it. Returns false if there is none.
     fn is_taken(&mut self, key: &[u8], old: &[u8]) -> SqlResult<bool> {
-        if std::mem::take(&mut self.has_new_takers) {
-            self.open_takers = Some(self.takers.take_sorted()?);
+        let takers = &mut self.takers[usize::from(row::slot_of_key(key).is_some())];
+        if std::mem::take(&mut takers.has_new) {
+            takers.open = Some(takers.new.take_sorted()?);
         }
-        let Some(takers) = &mut self.open_takers else { return Ok(false) };
+        let Some(takers) = &mut takers.open else { return Ok(false) };
         // An unnumbered insert takes a version that does not exist.
         while takers.peek().is_some_and(|taker| taker.key < key) {
             takers.advance()?;
@@ -168,7 +175,7 @@ impl Timeline {
 
     /// Removes the waiting changes, in the order of their places.
     pub(crate) fn take_sorted(&mut self) -> SqlResult<SortedChanges> {
-        self.open_takers = None;
+        self.takers.iter_mut().for_each(|takers| takers.open = None);
         self.halves.take_sorted().map(SortedChanges)
     }
 }

@@ -18,6 +18,7 @@ let mut row = $rows.blank.clone();
 mod activity;
 mod column_statistics;
 mod dependencies;
+mod distribution_labels;
 mod event_triggers;
 mod extensions;
 mod information_schema;

@@ -153,7 +153,10 @@ impl SystemTables<'_> {
             }
             "pg_description" => descriptions(rows, ctx, false),
             "pg_shdescription" => descriptions(rows, ctx, true),
-            "pg_seclabel" | "pg_seclabels" | "pg_shseclabel" => zone_labels(rows, ctx)?,
+            "pg_seclabel" | "pg_seclabels" | "pg_shseclabel" => {
+                zone_labels(rows, ctx)?;
+                super::distribution_labels::rows(rows, ctx)?;
+            }
             "pg_operator" => {
                 self.operators(rows, ctx)?;
                 super::user_operators::rows(rows, ctx)?;

@@ -8,6 +8,7 @@ mod wire;
 
 mod bulk;
 mod carry;
+mod distributed;
 mod model;
 mod numbered;
 mod order;

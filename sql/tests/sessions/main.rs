@@ -29,6 +29,7 @@ mod damage;
 mod database_copies;
 mod deferred_checks;
 mod denials;
+mod distributed_copies;
 mod divided;
 mod enums;
 mod explain;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog_store::{databases, image};
 use sql_parse::BackupTargets;
-use sql_rows::row;
+use sql_rows::{Spans, row};
 use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
 use txn::{Timestamp, zone_config};
@@ -120,7 +120,10 @@ async fn resolve(
             }
             let all = &mut contents.descriptors;
             let chosen = selection::with_parts(all, &ids);
-            ranges.extend(chosen.iter().map(|id| row::table_span(database.place(*id))));
+            for id in &chosen {
+                let slots = all[id].relation().map(|table| table.slots()).unwrap_or_default();
+                ranges.extend(Spans::around_slots(row::table_span(database.place(*id)), &slots));
+            }
             selection::isolate(all, &chosen, &[]);
             let mut needed = selection::with_dependencies(all, &chosen, |_| true)?;
             needed.retain(|id| chosen.contains(id) || all[id].sequence().is_some());

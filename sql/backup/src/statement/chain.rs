@@ -71,7 +71,7 @@ pub(super) async fn find_predecessor(
     } else if old.spans != new.spans && old.cluster_version < new.cluster_version {
         explain("backups hold more since the cluster was upgraded");
     } else if old.spans != new.spans {
-        explain("the names now stand for other objects");
+        explain("the names now stand for other objects, or their rows lie in other shards");
     } else if old.ancestors.len() >= MAX_INCREMENTS || old.chain() < oldest.as_str() {
         explain("the chain has reached its maximum age or length");
     } else {

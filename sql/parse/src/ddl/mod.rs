@@ -13,6 +13,7 @@ mod create_index;
 mod create_table;
 mod database;
 mod distribution;
+mod distribution_label;
 mod do_block;
 mod domain;
 mod drop;
@@ -69,6 +70,8 @@ pub use database::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase,
 };
 pub use distribution::{Distribute, DistributeBy, DistributionChange};
+pub use distribution_label::DISTRIBUTION_PROVIDER;
+pub(crate) use distribution_label::parse_distribution_label;
 pub use do_block::DoBlock;
 pub use domain::{AlterDomain, AlterDomainAction, CreateDomain, DropDomain, VALUE};
 pub use drop::{Drop, DropIndex, DropTable, Truncate};
