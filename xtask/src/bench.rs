@@ -13,6 +13,7 @@ mod rounds;
 mod scaling;
 mod spread;
 mod start;
+mod tenants;
 mod threads;
 mod web;
 mod wire;
@@ -88,7 +89,7 @@ const PROCEDURES: &[Procedure] = &[
     ("web-mix", web::mix),
     ("reflection", reflection::compare),
     ("split-tpcb", scaling::split_tpcb),
-    ("tenants", scaling::tenants),
+    ("tenants", tenants::compare),
     ("capacity", scaling::capacity),
     ("divided-jobs", scaling::divided_jobs),
     ("counts", scaling::counts),

@@ -75,6 +75,31 @@ fn web_sends_every_request_and_its_check_finds_a_partial_block() {
 }
 
 #[test]
+fn tenants_runs_every_variant_and_its_check_finds_a_partial_reply() {
+    let node = Node::temporary();
+    workload(&node, "init tenants --scale 0.01").unwrap();
+    for (variant, table) in [
+        ("plain", "comments"),
+        ("policy", "comments"),
+        ("through", "notes"),
+        ("uuid", "messages"),
+        ("reference", "comments"),
+    ] {
+        let rows = || node.sql(&format!("SELECT count(*) FROM workload_tenants.{table}"));
+        let before: u64 = rows().trim().parse().unwrap();
+        let run = format!("tenants --seconds 1 --clients 2 --rate 4 --variant {variant} --action");
+        let replies = report(&node, &format!("{run} reply"));
+        let replies = replies["target"]["operations"]["reply"]["count"].as_u64().unwrap();
+        assert_eq!(rows(), format!("{}\n", before + replies), "{variant}");
+        let shows = report(&node, &format!("{run} show"));
+        assert!(shows["target"]["operations"]["show"]["count"].as_u64().unwrap() > 0);
+    }
+    node.sql("DELETE FROM workload_tenants.notes WHERE id > 600");
+    let failure = workload(&node, "run tenants --seconds 1 --clients 1").unwrap_err();
+    assert!(failure.contains("counters differ"), "{failure}");
+}
+
+#[test]
 fn a_comparison_fails_when_answers_differ() {
     let node = Node::temporary();
     node.sql("CREATE DATABASE peer");

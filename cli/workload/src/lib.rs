@@ -45,7 +45,7 @@ use tokio::runtime::Runtime;
 
 use connection::{Connection, Server};
 pub use options::Workload;
-use options::{Action, Init, Kind, Run};
+use options::{Action, Init, Kind, Run, Variant};
 
 /// Runs the command. Fails if a statement or a check fails, or if two servers' answers differ.
 pub fn run(runtime: &Runtime, workload: Workload) -> anyhow::Result<ExitCode> {
@@ -88,6 +88,7 @@ async fn load(server: &Server, init: &Init) -> anyhow::Result<()> {
             db.script(&query::sized(include_str!("patterns_schema.sql"), scale)).await?
         }
         Kind::Bulk => db.script(&query::sized(bulk::SCHEMA, scale)).await?,
+        Kind::Tenants => tenants::load(&mut db, scale).await?,
         Kind::Search => search::load(&mut db, scale).await?,
         Kind::Vector => vector::load(&mut db, scale).await?,
         Kind::Catalog => {
@@ -131,7 +132,8 @@ async fn measure(run: &Run) -> anyhow::Result<()> {
     let scale = scales[0];
     ensure!(scales.iter().all(|other| *other == scale), "the servers' scales differ: {scales:?}");
     let queries = match run.target.workload {
-        Kind::Kv | Kind::Ycsb | Kind::Tpcc | Kind::Oltp | Kind::Vector | Kind::Web => None,
+        Kind::Kv | Kind::Ycsb | Kind::Tpcc | Kind::Oltp | Kind::Vector => None,
+        Kind::Web | Kind::Tenants => None,
         Kind::Tpch => Some(tpch::queries(scale)),
         Kind::Orm => Some(query::parse(include_str!("orm_queries.sql"), scale)),
         Kind::Large => Some(query::parse(include_str!("large_queries.sql"), scale)),
@@ -148,6 +150,11 @@ async fn measure(run: &Run) -> anyhow::Result<()> {
     ensure!(
         run.request.is_none() || run.target.workload == Kind::Web,
         "--request needs the workload web"
+    );
+    ensure!(
+        run.action.is_none() && run.variant == Variant::Plain
+            || run.target.workload == Kind::Tenants,
+        "--action and --variant need the workload tenants"
     );
     ensure!(run.beside.is_none() || queries.is_none(), "--beside does not apply to a query suite");
     ensure!(run.rate.is_none() || queries.is_none(), "--rate does not apply to a query suite");

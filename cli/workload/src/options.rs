@@ -53,7 +53,6 @@ pub(crate) enum ScaleWorkload {
     SerialInsert,
     Backup,
     IndexBuild,
-    Tenants,
 }
 
 #[derive(Debug, Args)]
@@ -118,6 +117,8 @@ pub(crate) enum Kind {
     Web,
     /// Prepared statements with optional filters, partitions and triggers; 200,000 posts at scale 1.
     Patterns,
+    /// A help desk's requests for 100 tenants; 10,000 tickets at scale 1.
+    Tenants,
 }
 
 impl Kind {
@@ -167,13 +168,13 @@ pub(crate) struct Init {
 pub(crate) struct Run {
     #[command(flatten)]
     pub target: Target,
-    /// Concurrent connections (kv, ycsb, tpcc, oltp, vector, web).
+    /// Concurrent connections (kv, ycsb, tpcc, oltp, vector, web, tenants).
     #[arg(long, default_value_t = 8, value_parser = value_parser!(u32).range(1..=10_000))]
     pub clients: u32,
-    /// Seconds of load on each server (kv, ycsb, tpcc, oltp, vector, web).
+    /// Seconds of load on each server (kv, ycsb, tpcc, oltp, vector, web, tenants).
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u32).range(1..))]
     pub seconds: u32,
-    /// Start this many operations a second over all clients (kv, ycsb, tpcc, oltp, vector, web).
+    /// Start this many operations a second over all clients (kv, ycsb, tpcc, oltp, vector, web, tenants).
     /// [default: no pauses]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub rate: Option<u32>,
@@ -189,10 +190,16 @@ pub(crate) struct Run {
     /// Send only this request (web). [default: all, equally often]
     #[arg(long)]
     pub request: Option<Request>,
+    /// Send only this request (tenants). [default: both, equally often]
+    #[arg(long)]
+    pub action: Option<TicketAction>,
+    /// What the requests use besides the plain schema (tenants).
+    #[arg(long, default_value = "plain")]
+    pub variant: Variant,
     /// Update this percentage of the accounts each second, in the background (oltp).
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     pub churn: Option<f64>,
-    /// Repeat this in the background on the first server only (kv, ycsb, tpcc, oltp, vector, web).
+    /// Repeat this in the background on the first server only (kv, ycsb, tpcc, oltp, vector, web, tenants).
     #[arg(long, value_name = "SQL")]
     pub beside: Option<String>,
     /// Connections that repeat the statement of --beside.
@@ -205,10 +212,10 @@ pub(crate) struct Run {
     /// Run only these queries (query suites).
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub queries: Vec<String>,
-    /// Cancel statements that run longer than this. [default: 30 for web, otherwise none]
+    /// Cancel statements that run longer than this. [default: 30 for web and tenants, otherwise none]
     #[arg(long, value_name = "SECONDS")]
     statement_timeout: Option<u16>,
-    /// The isolation level. [default: read-committed for web, otherwise each server's own]
+    /// The isolation level. [default: read-committed for web and tenants, otherwise each server's own]
     #[arg(long, value_parser = ["read-committed", "repeatable-read", "serializable"])]
     isolation: Option<String>,
     /// The seed for random parameters.
@@ -226,7 +233,8 @@ impl Run {
         let isolation = self.isolation.as_ref().map(|level| {
             format!("SET default_transaction_isolation = '{}';", level.replace('-', " "))
         });
-        let defaults = (self.target.workload == Kind::Web).then(|| WEB_SETTINGS.to_owned());
+        let is_application = matches!(self.target.workload, Kind::Web | Kind::Tenants);
+        let defaults = is_application.then(|| WEB_SETTINGS.to_owned());
         defaults.into_iter().chain(timeout).chain(isolation).collect()
     }
 }
@@ -295,6 +303,28 @@ pub(crate) enum Request {
     Block,
     /// Add a job, and take the oldest with SKIP LOCKED.
     Queue,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(crate) enum TicketAction {
+    /// Four reads: a user, a ticket, its comments and their authors.
+    Show,
+    /// A block that inserts a comment and updates its ticket.
+    Reply,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(crate) enum Variant {
+    /// Serial keys, and the tenant in every table.
+    Plain,
+    /// Row security selects the tenant, by current_setting.
+    Policy,
+    /// The comments reach their tenant only by foreign keys.
+    Through,
+    /// The comments' key is a random UUID.
+    Uuid,
+    /// Both requests use a small table that all tenants share.
+    Reference,
 }
 
 fn percent(text: &str) -> Result<f64, &'static str> {

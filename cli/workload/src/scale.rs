@@ -13,10 +13,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 use crate::connection::{Connection, Rows, Server};
+use crate::oltp;
 use crate::options::{Kind, Operation, Scale, ScaleWorkload, Target, scaled};
 use crate::processes::Processes;
 use crate::throughput::{Driver, Worker, round};
-use crate::{oltp, tenants};
 
 const CLIENTS_PER_NODE: u32 = 4;
 /// Rows for each node. `tellers` has ten for each branch.
@@ -108,9 +108,6 @@ async fn load(db: &mut Connection, data: Data, options: &Scale) -> anyhow::Resul
     let ranges = options.split;
     let builds_index = options.workloads.iter().any(|it| matches!(it, ScaleWorkload::IndexBuild));
     db.query(&format!("CREATE SCHEMA {}", Kind::Oltp.schema())).await?;
-    if options.workloads.iter().all(|it| matches!(it, ScaleWorkload::Tenants)) {
-        return Ok(());
-    }
     let has_transactions = !options.workloads.iter().all(is_job);
     let mut splits = Vec::new();
     let tables = [
@@ -234,22 +231,14 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
                 client.pace = Some((period * number / (size * CLIENTS_PER_NODE), period));
             }
         }
-        let mut unpaced = None;
         match job {
             Some(_) if options.warm_up == 0 => {}
             Some(_) if size > 1 && costs.is_empty() => {
                 wait_until_idle(&nodes, FIRST_IDLE_INTERVALS).await?;
             }
             Some(_) => wait_until_idle(&nodes, 1).await?,
-            None if driver.is_some() => _ = round(&mut clients, options.warm_up).await?,
-            // Tenants run under full load, whatever `--rate` says, on their leaseholders.
-            None => {
-                tenants::load(&mut db).await?;
-                round(&mut workers_of(tenants::anywhere(&server).await?), options.warm_up).await?;
-                unpaced = Some(workers_of(tenants::at_leaseholders(&server).await?));
-            }
+            None => _ = round(&mut clients, options.warm_up).await?,
         }
-        let workers = unpaced.as_mut().unwrap_or(&mut clients);
         let before = nodes.cpu_seconds()?;
         let start = Instant::now();
         let count = match &job {
@@ -257,7 +246,7 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
                 db.query(statement).await?;
                 scaled(oltp::ROWS, data.scale) as f64
             }
-            None => round(workers, options.seconds).await?.count() as f64,
+            None => round(&mut clients, options.seconds).await?.count() as f64,
         };
         ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
         let rate_per_node = count / start.elapsed().as_secs_f64() / f64::from(size);
@@ -277,13 +266,6 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     Ok(costs)
 }
 
-fn workers_of(clients: Vec<tenants::Client>) -> Vec<Worker> {
-    let worker = |(seed, tenants::Client(db, own))| {
-        Worker::new(Driver::Tenant(own), db, Rng::with_seed(seed))
-    };
-    (0_u64..).zip(clients).map(worker).collect()
-}
-
 /// Returns the transactions of a workload that `--rate` paces.
 fn driver_of(workload: ScaleWorkload, Data { scale, branches }: Data) -> Option<Driver> {
     match workload {
@@ -291,7 +273,7 @@ fn driver_of(workload: ScaleWorkload, Data { scale, branches }: Data) -> Option<
         ScaleWorkload::Update => Some(Driver::Oltp { scale, operation: Operation::Update }),
         ScaleWorkload::Tpcb => Some(Driver::Tpcb { scale, branches }),
         ScaleWorkload::SerialInsert => Some(Driver::SerialInsert),
-        ScaleWorkload::Backup | ScaleWorkload::IndexBuild | ScaleWorkload::Tenants => None,
+        ScaleWorkload::Backup | ScaleWorkload::IndexBuild => None,
     }
 }
 

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use crate::connection::{Connection, Server, is_retryable};
-use crate::options::{Kind, Operation, Request, Run, scaled};
+use crate::options::{Kind, Operation, Request, Run, TicketAction, Variant, scaled};
 use crate::ycsb::Ycsb;
 use crate::{kv, oltp, tenants, tpcc, vector, web};
 
@@ -40,8 +40,11 @@ pub(crate) enum Driver {
         branches: u64,
     },
     SerialInsert,
-    /// TPC-B for one tenant, or for all.
-    Tenant(Option<u32>),
+    Tenants {
+        scale: f64,
+        action: Option<TicketAction>,
+        variant: Variant,
+    },
     Vector,
     Web {
         scale: f64,
@@ -130,7 +133,9 @@ impl Worker {
             Driver::SerialInsert => {
                 db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(|_| "insert")
             }
-            Driver::Tenant(own) => tenants::transaction(db, rng, *own).await.map(|()| "tpcb"),
+            Driver::Tenants { scale, action, variant } => {
+                tenants::run(db, rng, *scale, *action, *variant).await
+            }
             Driver::Web { scale, request } => web::run(db, rng, *scale, *request).await,
             Driver::Vector => vector::search(db, rng).await.map(|()| "search"),
             Driver::Churn { scale, percent } => {
@@ -184,13 +189,15 @@ async fn connect(server: &Server, scale: f64, run: &Run) -> anyhow::Result<Vec<W
         Kind::Tpcc => Driver::Tpcc { scale },
         Kind::Oltp => Driver::Oltp { scale, operation: run.operation },
         Kind::Web => Driver::Web { scale, request: run.request },
+        Kind::Tenants => Driver::Tenants { scale, action: run.action, variant: run.variant },
         Kind::Vector => Driver::Vector,
         _ => Driver::Kv { scale, read_percent: run.read_percent },
     });
     let mut workers = Vec::new();
     let mut rng = Rng::with_seed(run.seed);
     for number in 0..run.clients {
-        let db = server.connect_client(number).await?;
+        let mut db = server.connect_client(number).await?;
+        tenants::enter(&mut db, run.variant).await?;
         let step = run.rate.map(|rate| Duration::from_secs(1) / rate);
         let pace = step.map(|step| (step * number, step * run.clients));
         workers.push(Worker { driver: driver.clone(), db, rng: rng.fork(), pace });
@@ -252,6 +259,12 @@ pub(crate) async fn run(servers: &[Server], scale: f64, run: &Run) -> anyhow::Re
     if run.target.workload == Kind::Web {
         for (label, workers, _) in &mut sides {
             web::check(&mut workers[0].db, scale).await.context(*label)?;
+        }
+    }
+    if run.target.workload == Kind::Tenants {
+        // The clients' role may see only one tenant.
+        for server in servers {
+            tenants::check(&mut server.connect().await?).await.context(server.label)?;
         }
     }
     if run.target.workload == Kind::Vector {

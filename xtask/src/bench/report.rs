@@ -25,7 +25,8 @@ pub(super) fn rate(report: &str) -> Result<f64> {
     Ok(1e3 / geometric_mean(&millis.collect::<Result<Vec<_>>>()?))
 }
 
-/// Returns the rates as `SERVER`, and `OPERATION/p99/SERVER`, `background/SERVER` and `recall/SERVER`.
+/// Returns the rates as `SERVER`, and `OPERATION/count/SERVER`, `OPERATION/p99/SERVER`,
+/// `background/SERVER` and `recall/SERVER`.
 fn mix(report: &str) -> Result<Measurements> {
     let (mut measured, mut server) = (Measurements::default(), "");
     for line in lines(report) {
@@ -36,7 +37,10 @@ fn mix(report: &str) -> Result<Measurements> {
             }
             ["operation", "count", ..] | ["rate", "of", ..] => {}
             [name, value] => measured.read(format!("{name}/{server}"), value)?,
-            [name, .., p99, _] => measured.read(format!("{name}/p99/{server}"), p99)?,
+            [name, count, .., p99, _] => {
+                measured.read(format!("{name}/count/{server}"), count)?;
+                measured.read(format!("{name}/p99/{server}"), p99)?;
+            }
             _ => return Err(format!("cannot read the line {line:?}").into()),
         }
     }

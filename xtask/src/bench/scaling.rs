@@ -59,12 +59,6 @@ pub(super) fn capacity(options: &Options, _: &Path) -> Result<Measurements> {
     run_sizes(options, &format!("--sizes=1,3,6 --rate={rate} --scale={scale}"), 24)
 }
 
-/// Compares the busiest node's CPU time per tenant's transaction under full load, on 6 nodes and 1.
-pub(super) fn tenants(options: &Options, _: &Path) -> Result<Measurements> {
-    println!("\n== tenants: unthrottled clients on their leaseholders");
-    run_sizes(options, "--sizes=1,6 --workloads=tenants", 1)
-}
-
 /// Compares the busiest node's CPU time per row for a backup and an index build, on 6 nodes and 1.
 pub(super) fn divided_jobs(options: &Options, _: &Path) -> Result<Measurements> {
     let scale = options.scaled(2.0);

@@ -13,6 +13,9 @@ use launch::{Node, Role};
 use super::install;
 use super::process::{Result, Service, create_unprivileged_dir, free_port, run, unprivileged};
 
+/// The nodes that create a cluster. Others join it.
+const FOUNDERS: usize = 3;
+
 /// The parameters of a connection to a server on 127.0.0.1.
 #[derive(Clone)]
 pub(crate) struct Login {
@@ -144,6 +147,16 @@ impl Server {
 
     /// Starts three processes of a chosen binary.
     pub(crate) fn cluster_of(binary: &Path, directory: &Path, has_tls: bool) -> Result<Server> {
+        Server::cluster_with(binary, directory, has_tls, &vec![Vec::new(); FOUNDERS])
+    }
+
+    /// Starts a process for each list of flags. There must be at least three.
+    pub(crate) fn cluster_with(
+        binary: &Path,
+        directory: &Path,
+        has_tls: bool,
+        flags: &[Vec<String>],
+    ) -> Result<Server> {
         let (security, password): (&[&str], &[&str]) = match has_tls {
             true => (&["--token-file", "token"], &["--root-password-file", "password"]),
             false => (&["--insecure"], &[]),
@@ -156,18 +169,24 @@ impl Server {
                 "{secret}"
             )?;
         }
-        let sql = [server.root.port, free_port()?, free_port()?];
-        server.other_ports = sql[1..].to_vec();
-        let rpc = [free_port()?, free_port()?, free_port()?];
-        for index in 0..3 {
-            let (name, join) = (format!("node{}", index + 1), rpc.map(address));
+        server.other_ports = flags[1..].iter().map(|_| free_port()).collect::<Result<_>>()?;
+        let rpc: Vec<_> = flags.iter().map(|_| free_port()).collect::<Result<_>>()?;
+        let join = Vec::from_iter(rpc[..FOUNDERS].iter().copied().map(address));
+        for (index, login) in server.logins().into_iter().enumerate() {
+            let name = format!("node{}", index + 1);
             let node = Node::new(server.meridian(binary), Role::Member(&join), Path::new(&name));
-            let node = node.at(address(sql[index]), &join[index]).flags(security).flags(password);
+            let node = node.at(address(login.port), address(rpc[index]));
+            let node = node.flags(security).flags(password).flags(&flags[index]);
             server.add(node, directory.join(name).with_extension("log"))?;
             server.processes[index].wait_for_port(rpc[index])?;
+            if index + 1 == FOUNDERS {
+                let init = ["init", "--rpc-addr", &join[0]];
+                run(
+                    server.meridian(binary).args(init).args(security),
+                    &directory.join("init.log"),
+                )?;
+            }
         }
-        let init = ["init", "--rpc-addr", &address(rpc[0])];
-        run(server.meridian(binary).args(init).args(security), &directory.join("init.log"))?;
         if !has_tls {
             return server.ready();
         }
@@ -253,7 +272,12 @@ impl Server {
 
     /// Returns the CPU time of the processes, and of their children that have exited.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
-        self.processes.iter().map(|process| Ok(process.usage().cpu_seconds()?)).sum()
+        Ok(self.cpu_seconds_of_each()?.into_iter().sum())
+    }
+
+    /// As [`Server::cpu_seconds`], for each process.
+    pub(crate) fn cpu_seconds_of_each(&self) -> Result<Vec<f64>> {
+        self.processes.iter().map(|process| Ok(process.usage().cpu_seconds()?)).collect()
     }
 
     pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {

@@ -381,11 +381,39 @@ pub(super) const TABLES: &[Table] = &[
         name: "tenants",
         bench: "tenants --seconds 20",
         peer: Peer::None,
-        parts: &[Grid(
-            "Capacity under full load",
-            &[Value("6 nodes over 1", "6")],
-            &[("12 tenants, clients on their leaseholders", "tenants/tenants")],
-        )],
+        parts: &[
+            Grid(
+                "Capacity",
+                &[
+                    Value("3 nodes over 1", "3"),
+                    Value("6 over 1", "6"),
+                    Ratio("6 over 3", "6", "3"),
+                ],
+                &[("100 tenants, distributed", "tenants/capacity")],
+            ),
+            Grid(
+                "Per request, on six nodes",
+                &[
+                    Value("Show: round trips", "show/trips"),
+                    Value("Reply: round trips", "reply/trips"),
+                    Value("Reply: Raft entries", "reply/entries"),
+                ],
+                &[
+                    ("One range", "tenants/one-range/plain"),
+                    ("Distributed", "tenants/distributed/plain"),
+                    ("With a policy", "tenants/distributed/policy"),
+                    ("With a `through` table", "tenants/distributed/through"),
+                    ("With a UUID key", "tenants/distributed/uuid"),
+                    ("With a reference table", "tenants/distributed/reference"),
+                ],
+            ),
+            Text(
+                "A request takes {tenants/one-range/plain/both/cpu} µs of the cluster's CPU in one \
+                 range, and {tenants/distributed/plain/both/cpu} µs distributed. The busiest node's \
+                 share is {tenants/one-range/plain/both/share}% and \
+                 {tenants/distributed/plain/both/share}%.",
+            ),
+        ],
     },
     Table {
         section: "capacity-by-cluster-size",
