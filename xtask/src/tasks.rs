@@ -168,7 +168,7 @@ const LONG_TESTS: &[Task] = &[
         BUILD_BOTH,
         "cargo xtask with-server postgres \"$HARNESS\" migrations --postgres CONNINFO --pg-bin \"${PG_BINDIR:-/usr/lib/postgresql/15/bin}\"",
     ]),
-    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [demo] [cluster] [costs]", &[BUILD_BOTH]),
+    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [demo] [cluster] [distributed] [costs]", &[BUILD_BOTH]),
     task("consumers", "Consumers of logical replication (needs Java 17 and pgbench): [NAME...] [--seconds N] [--scale F]", &[BUILD]),
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),

@@ -29,6 +29,8 @@ pub(super) struct Context {
     pub(super) login: Login,
     /// The superuser's login to the same database, which is not measured.
     pub(super) root: Login,
+    /// The words that follow DISTRIBUTE BY, if this run distributes the database.
+    pub(super) tenant: Option<&'static str>,
 }
 
 impl Context {
@@ -43,7 +45,8 @@ impl Context {
         let directory = parent.join(name);
         process::create_unprivileged_dir(&directory)?;
         let log = directory.with_extension("log");
-        let context = Context { installed: installed.to_owned(), directory, log, login, root };
+        let installed = installed.to_owned();
+        let context = Context { installed, directory, log, login, root, tenant: None };
         if sources(name).exists() {
             context.copy(&sources(name).join("."))?;
         }
@@ -104,6 +107,17 @@ impl Context {
             curl.args(["--json", json]);
         }
         self.run(&mut curl).map_err(|error| format!("{request}: {error}").into())
+    }
+
+    /// Distributes the database as its owner, if this run does so. Checks that `table` follows.
+    pub(super) fn distribute(&self, table: &str) -> Result<()> {
+        let Some(tenant) = self.tenant else { return Ok(()) };
+        let owner = Login { port: self.root.port, ..self.login.clone() };
+        owner.sql(&format!("ALTER DATABASE {} DISTRIBUTE BY {tenant}", owner.database))?;
+        let reversal =
+            owner.sql(&format!("EXPLAIN ALTER DATABASE {} DISTRIBUTE NONE", owner.database))?;
+        let line = reversal.lines().find(|line| line.contains(&format!(" public.{table}: ")));
+        expect_count(line.unwrap_or_default(), "its rows move", 1)
     }
 
     /// Checks a query's result.

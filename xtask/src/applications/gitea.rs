@@ -1,8 +1,14 @@
-//! Gitea: a repository with issues, through the REST API.
+//! Gitea: repositories with issues, through the REST API.
 
 use super::context::{Context, expect_count};
 use crate::external::process::{Result, free_port, unprivileged};
 use crate::external::servers::Login;
+
+/// Occurs once for each issue in a response.
+const TITLE: &str = r#""title":"#;
+
+/// Sends a request with a body, and returns the response.
+type Call<'a> = &'a dyn Fn(&str, &str) -> Result<String>;
 
 pub(super) fn run(context: &Context) -> Result<()> {
     let http_port = free_port()?;
@@ -49,18 +55,42 @@ pub(super) fn run(context: &Context) -> Result<()> {
     server.wait_for_port(http_port)?;
 
     let call = |request: &str, json: &str| context.http(http_port, token, request, json);
-    call("POST /api/v1/user/repos", r#"{"name": "demo", "auto_init": true}"#)?;
-    let repo = "/api/v1/repos/owner/demo";
-    call(&format!("POST {repo}/labels"), r#"{"name": "bug", "color": "ff0000"}"#)?;
+    let totals = "SELECT num_issues, num_closed_issues, num_pulls FROM repository";
+    fill(&call, "first")?;
+    expect_open_crashes(&call, "first", 4)?;
+    context.distribute("issue")?;
+    fill(&call, "second")?;
+    expect_open_crashes(&call, "second", 4)?;
+    context.expect_rows(totals, "10|1|1\n10|1|1")?;
+    call("PATCH /api/v1/repos/owner/first/issues/4", r#"{"state": "closed"}"#)?;
+    expect_open_crashes(&call, "first", 3)?;
+    expect_count(&call("GET /api/v1/repos/issues/search?q=crash&state=open", "")?, TITLE, 7)?;
+    call("DELETE /api/v1/repos/owner/second", "")?;
+    context.expect_rows("SELECT count(*) FROM issue", "11")?;
+    context.expect_rows(totals, "10|2|1")
+}
+
+/// Creates a repository with a label, ten issues and a pull request.
+fn fill(call: Call<'_>, name: &str) -> Result<()> {
+    call("POST /api/v1/user/repos", &format!(r#"{{"name": "{name}", "auto_init": true}}"#))?;
+    let repo = format!("/api/v1/repos/owner/{name}");
+    let label = call(&format!("POST {repo}/labels"), r#"{"name": "bug", "color": "ff0000"}"#)?;
+    let id = label.split([':', ',']).nth(1).ok_or("the label has no ID")?;
     call(&format!("POST {repo}/contents/a.txt"), r#"{"content": "YQo=", "new_branch": "topic"}"#)?;
     for number in 1..=10 {
         let title = ["Crash", "Typo"][number % 2];
-        call(&format!("POST {repo}/issues"), &format!(r#"{{"title": "{title}", "labels": [1]}}"#))?;
+        call(
+            &format!("POST {repo}/issues"),
+            &format!(r#"{{"title": "{title}", "labels": [{id}]}}"#),
+        )?;
         call(&format!("POST {repo}/issues/{number}/comments"), r#"{"body": "Confirmed"}"#)?;
     }
     call(&format!("PATCH {repo}/issues/2"), r#"{"state": "closed"}"#)?;
-    call(&format!("POST {repo}/pulls"), r#"{"title": "Fix", "head": "topic", "base": "main"}"#)?;
-    let found = call(&format!("GET {repo}/issues?q=crash&labels=bug&state=open"), "")?;
-    expect_count(&found, r#""title":"#, 4)?;
-    context.expect_rows("SELECT num_issues, num_closed_issues, num_pulls FROM repository", "10|1|1")
+    let pull = r#"{"title": "Fix", "head": "topic", "base": "main"}"#;
+    call(&format!("POST {repo}/pulls"), pull).map(drop)
+}
+
+fn expect_open_crashes(call: Call<'_>, name: &str, expected: usize) -> Result<()> {
+    let search = format!("GET /api/v1/repos/owner/{name}/issues?q=crash&labels=bug&state=open");
+    expect_count(&call(&search, "")?, TITLE, expected)
 }

@@ -6,6 +6,7 @@ mod context;
 mod costs;
 mod gitea;
 mod pgbouncer;
+mod redmine;
 mod restore;
 mod scripted;
 mod synapse;
@@ -31,7 +32,8 @@ struct Application {
 
 #[rustfmt::skip]
 const APPLICATIONS: &[Application] = &[
-    Application { name: "redmine", install: |name| debian(name, "5.0.4", &["ruby-pg"]), run: scripted::redmine },
+    Application { name: "redmine", install: |_| redmine::install(), run: redmine::run },
+    Application { name: "redmine-tests", install: redmine::install_tests, run: redmine::run_tests },
     Application { name: "synapse", install: python, run: synapse::run },
     Application { name: "wagtail", install: python, run: scripted::wagtail },
     Application { name: "gitea", install: |name| conda(name, &["--no-deps", "gitea=1.25.5"]), run: gitea::run },
@@ -44,10 +46,22 @@ const APPLICATIONS: &[Application] = &[
     Application { name: "pgbouncer", install: |name| debian(name, "1.18.0", &[]), run: pgbouncer::run },
 ];
 
+/// The applications that have tenants, each with the words that follow DISTRIBUTE BY. Each serves one
+/// tenant, calls [`Context::distribute`], and then serves that tenant and a new one.
+const TENANTS: [(&str, &str); 4] = [
+    ("redmine", "project_id REFERENCES projects"),
+    ("redmine-tests", "project_id REFERENCES projects"),
+    ("synapse", "room_id REFERENCES rooms"),
+    ("gitea", "repo_id REFERENCES repository WITH (ids = per_tenant)"),
+];
+
 struct Target {
     name: &'static str,
     start: fn(&Path) -> Result<Server>,
 }
+
+/// The target that runs only the applications with [`TENANTS`], and distributes their databases.
+const DISTRIBUTED: &str = "distributed";
 
 /// The control comes first, because later waits are shown relative to it.
 const TARGETS: &[Target] = &[
@@ -55,6 +69,7 @@ const TARGETS: &[Target] = &[
     Target { name: "single", start: Server::meridian_single },
     Target { name: "demo", start: Server::meridian_demo },
     Target { name: "cluster", start: Server::meridian_cluster },
+    Target { name: DISTRIBUTED, start: Server::meridian_demo },
 ];
 
 /// Counts as a target on the command line.
@@ -80,12 +95,20 @@ impl Options {
         let names_target = TARGETS.iter().any(|target| is_named(target.name));
         let mut targets = select(TARGETS, |target| is_named(target.name));
         targets.retain(|_| names_target || !is_named(COSTS));
-        Ok(Options {
-            applications: select(APPLICATIONS, |application| is_named(application.name)),
-            targets,
-            ranks_costs: is_named(COSTS) || !names_target,
-        })
+        let applications = select(APPLICATIONS, |application| is_named(application.name));
+        if applications.iter().all(|application| tenant_of(application).is_none()) {
+            if is_named(DISTRIBUTED) {
+                let names = TENANTS.map(|(name, _)| name).join(", ");
+                return Err(format!("only these applications have tenants: {names}").into());
+            }
+            targets.retain(|target| target.name != DISTRIBUTED);
+        }
+        Ok(Options { applications, targets, ranks_costs: is_named(COSTS) || !names_target })
     }
+}
+
+fn tenant_of(application: &Application) -> Option<&'static str> {
+    TENANTS.iter().find(|(name, _)| *name == application.name).map(|(_, tenant)| *tenant)
 }
 
 fn select<T>(all: &[T], is_named: impl Fn(&T) -> bool) -> Vec<&T> {
@@ -101,6 +124,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     fs::create_dir(&directory)?;
     println!("Packages: {}\nLogs: {}", install::cache().display(), directory.display());
     let mut control: Vec<Option<Duration>> = vec![None; installed.len()];
+    let mut runs = 0;
     let mut failed = 0;
     for target in &options.targets {
         let directory = directory.join(target.name);
@@ -108,9 +132,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let start_postgres = || Server::postgres_with(&directory.join("restored"), &["fsync=off"]);
         let restored = (target.name != "postgres").then(start_postgres).transpose()?;
         for (index, application) in options.applications.iter().enumerate() {
+            let tenant = tenant_of(application).filter(|_| target.name == DISTRIBUTED);
+            if target.name == DISTRIBUTED && tenant.is_none() {
+                continue;
+            }
+            runs += 1;
             let began = Instant::now();
             let outcome = match &installed[index] {
-                Ok(installed) => run_one(application, installed, &server.root, &directory),
+                Ok(installed) => run_one(application, installed, &server.root, &directory, tenant),
                 Err(error) => Err(format!("cannot install: {error}").into()),
             };
             let seconds = began.elapsed().as_secs_f64();
@@ -120,7 +149,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 checked.transpose().map_err(|error| format!("cannot restore its dump: {error}"))?;
                 Ok(profile)
             });
-            print!("{:<10}{:<15}{seconds:>6.1} s  ", target.name, application.name);
+            print!("{:<13}{:<15}{seconds:>6.1} s  ", target.name, application.name);
             match outcome {
                 Ok(None) => println!("ok"),
                 Ok(Some(profile)) => {
@@ -149,16 +178,16 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let directory = directory.join(COSTS).join(application.name);
             let ranking = match installed {
                 Ok(installed) => costs::rank(&directory, &database_of(application), &|root| {
-                    run_one(application, installed, root, &directory).map(drop)
+                    run_one(application, installed, root, &directory, None).map(drop)
                 }),
                 Err(error) => Err(format!("cannot install: {error}").into()),
             };
+            runs += 1;
             failed += usize::from(ranking.is_err());
             let text = ranking.unwrap_or_else(|error| format!("FAILED: {error}"));
-            println!("{COSTS:<10}{}\n{text}", application.name);
+            println!("{COSTS:<13}{}\n{text}", application.name);
         }
     }
-    let runs = (options.targets.len() + usize::from(options.ranks_costs)) * installed.len();
     println!("{} passed, {failed} failed", runs - failed);
     if failed == 0 { Ok(()) } else { Err(format!("see {}", directory.display()).into()) }
 }
@@ -174,6 +203,7 @@ fn run_one(
     installed: &Path,
     root: &Login,
     directory: &Path,
+    tenant: Option<&'static str>,
 ) -> Result<Option<Profile>> {
     let (name, password) = (database_of(application), random_secret()?);
     root.sql(&format!("CREATE ROLE {name} LOGIN PASSWORD '{password}'"))?;
@@ -184,6 +214,7 @@ fn run_one(
     let port = proxy.as_ref().map_or(root.port, |proxy| proxy.port);
     let login = Login { port, user: name, password, ..root.clone() };
     let context = Context::new(application.name, installed, directory, login, root)?;
+    let context = Context { tenant, ..context };
     (application.run)(&context)?;
     fs::remove_dir_all(&context.directory)?;
     let Some(profile) = proxy.map(|proxy| proxy.profile()) else { return Ok(None) };

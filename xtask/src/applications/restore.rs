@@ -19,7 +19,10 @@ pub(super) fn check(source: &Login, postgres: &Server, directory: &Path) -> Resu
     let (name, bin) = (&source.database, postgres_bin()?);
     let dump = directory.join(name).with_extension("sql");
     let log = dump.with_extension("log");
-    run(source.command(bin.join("pg_dump")).arg("--file").arg(&dump), &log)?;
+    run(
+        source.command(bin.join("pg_dump")).args(["--no-security-labels", "--file"]).arg(&dump),
+        &log,
+    )?;
     postgres.root.sql(&format!("CREATE ROLE {name}"))?;
     postgres
         .root

@@ -5,27 +5,6 @@ use std::fs;
 use super::context::{Context, expect_count};
 use crate::external::process::Result;
 
-pub(super) fn redmine(context: &Context) -> Result<()> {
-    context.copy(&context.installed.join("usr/share/redmine/."))?;
-    // Debian links these to system directories.
-    for link in ["Gemfile.lock", "instances", "config/database.yml"] {
-        fs::remove_file(context.directory.join(link))?;
-    }
-    fs::create_dir_all(context.directory.join("instances/default/config"))?;
-    context.write("instances/default/config/database.yml", "production: {adapter: postgresql}")?;
-    context.write("Gemfile.local", "gem 'pg'")?;
-    let mut rake = context.command("ruby");
-    rake.envs([("RAILS_ENV", "production"), ("REDMINE_LANG", "en")]);
-    rake.env("SECRET_KEY_BASE", &context.login.password).env("SCHEMA", "schema.rb");
-    context.run(rake.args(["bin/rake", "db:migrate"]))?;
-    let mut runner = context.command("ruby");
-    runner.env("SECRET_KEY_BASE", &context.login.password);
-    let found =
-        context.run(runner.args(["bin/rails", "runner", "-e", "production", "issues.rb"]))?;
-    expect_count(&found, "found 10, open 16, hours 30.0", 1)?;
-    context.expect_rows("SELECT count(*), max(rgt) FROM issues", "21|42")
-}
-
 pub(super) fn wagtail(context: &Context) -> Result<()> {
     fs::remove_file(context.directory.join("requirements.txt"))?;
     context.run(&mut context.program("wagtail start website ."))?;

@@ -23,6 +23,7 @@ pub(super) fn run(context: &Context) -> Result<()> {
         enable_registration: true
         enable_registration_without_verification: true
         bcrypt_rounds: 4
+        caches: {{sync_response_cache_duration: 0}}
         rc_message: {{per_second: 1000, burst_count: 1000}}"
     );
     context.write("homeserver.yaml", &settings)?;
@@ -46,19 +47,33 @@ pub(super) fn run(context: &Context) -> Result<()> {
         field(&call("", "POST", "register", &account)?, "access_token")
     };
     let (sender, reader) = (register("sender")?, register("reader")?);
-    let room = call(&sender, "POST", "createRoom", r#"{"preset": "public_chat"}"#)?;
-    let room = format!("rooms/{}", field(&room, "room_id")?);
-    call(&reader, "POST", &format!("{room}/join"), "{}")?;
-    for number in 0..20 {
-        let body = ["The ranges are splitting", "Lunch is ready"][number % 2];
-        let message = format!(r#"{{"msgtype": "m.text", "body": "{body}"}}"#);
-        call(&sender, "PUT", &format!("{room}/send/m.room.message/{number}"), &message)?;
-    }
-    expect_count(&call(&reader, "GET", "sync", "")?, "m.text", 10)?;
-    let history = call(&reader, "GET", &format!("{room}/messages?dir=b&limit=50"), "")?;
-    expect_count(&history, "m.text", 20)?;
-    let search = r#"{"search_categories": {"room_events": {"search_term": "split range"}}}"#;
-    expect_count(&call(&reader, "POST", "search", search)?, "ranges are splitting", 10)
+    let converse = |name: &str| {
+        let room = call(&sender, "POST", "createRoom", r#"{"preset": "public_chat"}"#)?;
+        let room = format!("rooms/{}", field(&room, "room_id")?);
+        call(&reader, "POST", &format!("{room}/join"), "{}")?;
+        for number in 0..20 {
+            let body = ["The ranges are splitting", "Lunch is ready"][number % 2];
+            let message = format!(r#"{{"msgtype": "m.text", "body": "{body}"}}"#);
+            call(&sender, "PUT", &format!("{room}/send/m.room.message/{name}{number}"), &message)?;
+        }
+        Result::Ok(room)
+    };
+    let check = |rooms: &[&str]| {
+        expect_count(&call(&reader, "GET", "sync", "")?, "m.text", 10 * rooms.len())?;
+        for room in rooms {
+            let history = call(&reader, "GET", &format!("{room}/messages?dir=b&limit=50"), "")?;
+            expect_count(&history, "m.text", 20)?;
+        }
+        let search = r#"{"search_categories": {"room_events":
+            {"search_term": "split range", "filter": {"limit": 50}}}}"#;
+        let found = call(&reader, "POST", "search", search)?;
+        expect_count(&found, "ranges are splitting", 10 * rooms.len())
+    };
+    let first = converse("first")?;
+    check(&[&first])?;
+    context.distribute("events")?;
+    let second = converse("second")?;
+    check(&[&first, &second])
 }
 
 /// Extracts a string without escapes from a response.

@@ -128,3 +128,23 @@ pub(crate) fn debian(name: &str, version: &str, extra: &[&str]) -> Result<PathBu
         run_installer(apt.arg("--no-install-recommends").args(libraries).args(extra))
     })
 }
+
+/// Downloads a source package from the system's mirror, without changing the system's lists.
+pub(crate) fn debian_source(package: &str, release: &str, directory: &Path) -> Result<()> {
+    let query = ["indextargets", "--format", "$(REPO_URI)", "Label: Debian"];
+    let mirrors = run(Command::new("apt-get").args(query), &directory.join("apt.log"))?;
+    let mirror = mirrors.lines().next().ok_or("apt has no Debian mirror")?;
+    let key = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg]";
+    fs::write(directory.join("sources.list"), format!("deb-src {key} {mirror} {release} main\n"))?;
+    fs::create_dir_all(directory.join("lists/partial"))?;
+    for arguments in [&["update"][..], &["source", "--download-only", package]] {
+        let mut apt = Command::new("apt-get");
+        for (option, name) in
+            [("Etc::SourceList", "sources.list"), ("State::Lists", "lists"), ("Cache", "")]
+        {
+            apt.arg(format!("-oDir::{option}={}", directory.join(name).display()));
+        }
+        run_installer(apt.arg("-oDir::Etc::SourceParts=-").args(arguments).current_dir(directory))?;
+    }
+    Ok(())
+}

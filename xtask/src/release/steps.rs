@@ -116,7 +116,7 @@ pub(super) const STEPS: &[Step] = &[
     step("under-load", Foreground, "pg_dump", &["under-load"]),
     step("every-block", Foreground, "", &["every-block"]),
     step("large-store", Foreground, "", &["large-store"]),
-    step("applications", Foreground, "micromamba npm pgbench", &["applications single cluster"]),
+    step("applications", Foreground, "micromamba npm pgbench", &["applications single cluster distributed"]),
     step("psycopg", Foreground, "unshare ip", &["suites psycopg"]),
     step("asyncpg", Foreground, "unshare ip", &["suites asyncpg"]),
     step("sqlalchemy", Foreground, "unshare ip", &["suites sqlalchemy"]),

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::list::{Source, Suite};
-use crate::external::install::{cached, run_installer};
-use crate::external::process::{Result, run};
+use crate::external::install::{cached, debian_source, run_installer};
+use crate::external::process::Result;
 
 /// Returns the suite's source tree. A variable such as `PSYCOPG_SOURCE` replaces the download.
 pub(super) fn get(suite: &Suite, version: &str, python: &Path) -> Result<PathBuf> {
@@ -24,7 +24,7 @@ pub(super) fn get(suite: &Suite, version: &str, python: &Path) -> Result<PathBuf
                 pip.args(download.split(' ')).arg(format!("{}=={version}", suite.name));
                 run_installer(pip.current_dir(&downloads))?;
             }
-            Source::Debian { package, release } => from_debian(package, release, &downloads)?,
+            Source::Debian { package, release } => debian_source(package, release, &downloads)?,
         }
         let endings = [format!("-{version}.tar."), format!("_{version}.orig.tar.")];
         let archive = fs::read_dir(&downloads)?.flatten().find(|file| {
@@ -37,24 +37,4 @@ pub(super) fn get(suite: &Suite, version: &str, python: &Path) -> Result<PathBuf
     });
     let hint = format!("Set {variable} to use a source tree of {} {version}.", suite.name);
     tree.map_err(|error| format!("{error}\n{hint}").into())
-}
-
-/// Downloads a source package from the system's mirror, without changing the system's lists.
-fn from_debian(package: &str, release: &str, directory: &Path) -> Result<()> {
-    let query = ["indextargets", "--format", "$(REPO_URI)", "Label: Debian"];
-    let mirrors = run(Command::new("apt-get").args(query), &directory.join("apt.log"))?;
-    let mirror = mirrors.lines().next().ok_or("apt has no Debian mirror")?;
-    let key = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg]";
-    fs::write(directory.join("sources.list"), format!("deb-src {key} {mirror} {release} main\n"))?;
-    fs::create_dir_all(directory.join("lists/partial"))?;
-    for arguments in [&["update"][..], &["source", "--download-only", package]] {
-        let mut apt = Command::new("apt-get");
-        for (option, name) in
-            [("Etc::SourceList", "sources.list"), ("State::Lists", "lists"), ("Cache", "")]
-        {
-            apt.arg(format!("-oDir::{option}={}", directory.join(name).display()));
-        }
-        run_installer(apt.arg("-oDir::Etc::SourceParts=-").args(arguments).current_dir(directory))?;
-    }
-    Ok(())
 }

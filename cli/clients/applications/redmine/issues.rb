@@ -1,8 +1,8 @@
-# Files, edits and searches issues through Redmine's models.
-Redmine::DefaultData::Loader.load('en')
+# Files, edits and searches issues through Redmine's models, in a new project.
+Redmine::DefaultData::Loader.load('en') if Redmine::DefaultData::Loader.no_data?
 Setting.notified_events = []
 user = User.current = User.find_by!(admin: true)
-project = Project.create!(name: 'Demo', identifier: 'demo')
+project = Project.create!(name: ARGV[0], identifier: ARGV[0])
 common = { project: project, tracker: project.trackers.first, author: user }
 parent = Issue.create!(subject: 'Release', **common)
 
