@@ -13,7 +13,7 @@ use crate::search_path::{self, Paths};
 use crate::tables::{self, Table};
 use crate::text::{list, quote};
 use crate::trial::{self, Trial};
-use crate::{bodies, fallback, locale, slot, unlogged};
+use crate::{bodies, distribution, fallback, locale, slot, unlogged};
 
 /// The size of a row that a node with the default `--sql-memory` can copy.
 const MAX_ROW_BYTES: usize = 256 << 20;
@@ -71,6 +71,9 @@ pub(crate) async fn run(
     if let (Ok(schema), true) = (schema, is_safe) {
         for statement in &schema.early {
             check_statement(target, statement, &mut findings).await?;
+        }
+        if let Some(column) = &options.distribute_by {
+            distribution::check(target, column, &tables, &mut findings).await?;
         }
         // A migration's own copy tries the rows, and can resume once they are corrected.
         let trial = match options.check && !options.skip_rows {

@@ -6,6 +6,7 @@ use anyhow::{Context, bail, ensure};
 
 use crate::connection::{Connection, Interruption};
 use crate::definitions::Definitions;
+use crate::distribution;
 use crate::dump::{self, Selection};
 use crate::findings::Findings;
 use crate::follow::Follower;
@@ -104,6 +105,7 @@ pub(crate) async fn carry_roles(migration: &mut Migration<'_>) -> anyhow::Result
 pub(crate) async fn create_schema(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     eprintln!("Creating the schema.");
     run_statements(migration, EARLY, EARLY_STATEMENTS).await?;
+    distribution::apply(&mut migration.target, &migration.state).await?;
     migration.state.enter(&mut migration.target, Phase::Copy).await
 }
 
@@ -141,5 +143,7 @@ pub(crate) async fn add_constraints(migration: &mut Migration<'_>) -> anyhow::Re
     // A foreign key could reference the rows of a new partition.
     migration.ensure_same_schema().await?;
     run_statements(migration, LATE, 1).await?;
+    // Only the foreign keys show which table holds the tenants themselves.
+    distribution::apply(&mut migration.target, &migration.state).await?;
     migration.state.enter(&mut migration.target, Phase::Follow).await
 }

@@ -10,7 +10,9 @@ use crate::scope::Excluded;
 use crate::state::{IDENTITIES, Phase, ROLES, SCHEMA, UNDO};
 use crate::tables::{self, Table};
 use crate::text::{print, quote, shown};
-use crate::{fallback, history, large_objects, mismatch, read_only, rows, slot, unlogged};
+use crate::{
+    distribution, fallback, history, large_objects, mismatch, read_only, rows, slot, unlogged,
+};
 
 /// Restores the source, and empties the target.
 pub(crate) async fn abandon(migration: &mut Migration<'_>) -> anyhow::Result<()> {
@@ -61,6 +63,8 @@ pub(crate) async fn abandon(migration: &mut Migration<'_>) -> anyhow::Result<()>
         }
     }
     target.run(&format!("DROP SCHEMA {SCHEMA} CASCADE; COMMIT")).await?;
+    // Any earlier, this would move the rows that are being dropped.
+    distribution::remove(target, state).await?;
     print("Abandoned. The source has no slot of this migration, and the target is empty.");
     Ok(())
 }

@@ -30,6 +30,7 @@ mod as_owner;
 mod batch;
 mod bodies;
 mod definitions;
+mod distribution;
 mod history;
 mod large_objects;
 mod progress;
@@ -200,6 +201,11 @@ async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
                  start again",
                 state.scope.shown()
             );
+            ensure!(
+                options.distribute_by.is_none() || options.distribute_by == state.tenant,
+                "the migration began with another --distribute-by, or without it. To change that, \
+                 run the command with --abandon, and start again"
+            );
             if options.status {
                 return status::show(&mut source, &mut target, &state).await.map(|()| SUCCESS);
             }
@@ -221,7 +227,7 @@ async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
             } else if options.check {
                 return Ok(SUCCESS);
             }
-            State::create(&mut target, &identity, scope).await?;
+            State::create(&mut target, &identity, scope, options.distribute_by.clone()).await?;
         }
     }
     let state = State::claim(&mut target).await?.context("the migration's state is gone")?;

@@ -34,6 +34,9 @@ pub struct Migrate {
     /// Leave out an extension, and the privileges on its objects. Can be repeated.
     #[arg(long, value_name = "PATTERN")]
     pub(crate) exclude_extension: Vec<String>,
+    /// Distribute the target by this tenant column, before the rows are copied.
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) distribute_by: Option<String>,
     /// Copy a table again before resuming. Can be repeated.
     #[arg(
         long,

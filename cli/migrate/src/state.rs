@@ -90,6 +90,8 @@ pub(crate) const SET_ASIDE: Items = Items("set aside");
 pub(crate) const VALIDATIONS: Items = Items("validation");
 /// The entries of the [`Scope`].
 const EXCLUSIONS: Items = Items("exclusion");
+/// The column of `--distribute-by`.
+const TENANT: Items = Items("tenant");
 /// The roles that the migration has created.
 pub(crate) const ROLES: Items = Items("role");
 /// The statements that revert the memberships, settings and privileges that it has made.
@@ -181,6 +183,8 @@ pub(crate) struct State {
     pub position: Lsn,
     pub has_fallback: bool,
     pub scope: Scope,
+    /// The column by which the target is distributed.
+    pub tenant: Option<String>,
 }
 
 fn token() -> String {
@@ -206,11 +210,13 @@ impl State {
         target: &mut Connection,
         source: &str,
         scope: Scope,
+        tenant: Option<String>,
     ) -> anyhow::Result<()> {
         let row = format!("{FORMAT}, '{}', {}, '', 'prepare', 0, '0/0'", token(), literal(source));
         let sql = format!("BEGIN; {TABLES}; INSERT INTO {SCHEMA}.state VALUES ({row}, false)");
         target.run(&sql).await?;
         EXCLUSIONS.write_list(target, scope.0.into_iter().collect()).await?;
+        TENANT.write_list(target, Vec::from_iter(tenant)).await?;
         target.run("COMMIT").await
     }
 
@@ -229,7 +235,8 @@ impl State {
         let position = position.parse()?;
         let has_fallback = has_fallback == "t";
         let scope = Scope(EXCLUSIONS.read_list(target).await?.into_iter().collect());
-        Ok(Some(State { id, source, owner, phase, step, position, has_fallback, scope }))
+        let tenant = TENANT.read_list(target).await?.pop();
+        Ok(Some(State { id, source, owner, phase, step, position, has_fallback, scope, tenant }))
     }
 
     /// Becomes the owner, and returns the state that all earlier attempts have left.

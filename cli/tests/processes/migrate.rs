@@ -1,6 +1,7 @@
 //! `meridian migrate` from a real PostgreSQL.
 
 mod checking;
+mod distributing;
 mod event_triggers;
 mod late_code;
 mod locale;
