@@ -64,6 +64,7 @@ pub mod availability;
 
 pub mod worker;
 
+mod distribution;
 mod preload;
 pub mod sql_client;
 

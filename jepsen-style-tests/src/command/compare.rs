@@ -54,6 +54,9 @@ pub(crate) struct Compare {
     /// while the queries run.
     #[arg(long, conflicts_with = "expressions")]
     pushdown: bool,
+    /// Distribute the tested tables by one of their columns, in databases named distributedN.
+    #[arg(long, conflicts_with_all = ["expressions", "costs", "pushdown", "database"])]
+    distribute: bool,
     /// Compare repeated executions of prepared statements with the general path, across changes of
     /// definitions, privileges, policies and settings.
     #[arg(long, conflicts_with_all = ["postgres", "first", "steer", "set", "pushdown"])]
@@ -105,6 +108,7 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
         is_steered: compare.steer,
         settings: compare.set.clone(),
         has_churn: compare.pushdown,
+        distributes: compare.distribute,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let began = Instant::now();

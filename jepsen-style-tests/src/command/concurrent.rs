@@ -38,6 +38,9 @@ pub(crate) struct Concurrent {
     /// Crash and pause nodes, cut links, skew clocks and move leases meanwhile.
     #[arg(long, conflicts_with = "postgres")]
     faults: bool,
+    /// Distribute the tables by one of their columns.
+    #[arg(long, conflicts_with = "replay")]
+    distribute: bool,
     /// Continue after a finding, and group the findings by kind.
     #[arg(long)]
     keep_going: bool,
@@ -117,9 +120,18 @@ fn replay(args: &Concurrent, tester: &mut Tester, counts: &mut Counts) -> Result
 }
 
 fn search(args: &Concurrent, tester: &mut Tester, counts: &mut Counts) -> Result<usize> {
-    let Concurrent { seed, first, nodes, faults: has_faults, seconds, .. } = *args;
+    let Concurrent {
+        seed, first, nodes, faults: has_faults, seconds, distribute: distributes, ..
+    } = *args;
     let sessions = args.sessions.map(usize::from);
-    let series = Series { seed, nodes, sessions, compares: args.postgres.is_some(), has_faults };
+    let series = Series {
+        seed,
+        nodes,
+        sessions,
+        compares: args.postgres.is_some(),
+        has_faults,
+        distributes,
+    };
     let schedules = args.schedules.unwrap_or(if seconds.is_some() { u64::MAX } else { 1_000 });
     let (began, end) = (Instant::now(), first.saturating_add(schedules));
     let (mut groups, mut examples) = (BTreeMap::<String, Vec<u64>>::new(), Vec::new());

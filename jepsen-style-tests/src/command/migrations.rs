@@ -22,6 +22,10 @@ pub(crate) struct Migrations {
     /// The number of statements in each history.
     #[arg(long, default_value_t = 80)]
     steps: u64,
+    /// Give most tables a column for a tenant. Distribute them by it, and reverse that, during each
+    /// history.
+    #[arg(long)]
+    distribute: bool,
     /// The directory of pg_dump and psql. By default, PATH is searched.
     #[arg(long)]
     pg_bin: Option<PathBuf>,
@@ -56,6 +60,7 @@ pub(crate) fn run(args: &Migrations) -> anyhow::Result<bool> {
         bin: args.pg_bin.clone().unwrap_or_default(),
         prefix,
         steps: args.steps,
+        distributes: args.distribute,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut failed, mut applied, mut restored) = (0, 0, 0);

@@ -37,6 +37,9 @@ pub(crate) struct Sim {
     /// The cluster places its replicas itself, while nodes join, leave and are lost for good.
     #[arg(long)]
     grow: bool,
+    /// Use SQL on a distributed database. Three seeds in four convert it and reverse that under faults.
+    #[arg(long, conflicts_with_all = ["through", "mutants", "drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "single_node", "hot_rows", "replication", "regions"])]
+    distribute: bool,
     /// Enable commit wait and check strict serializability.
     #[arg(long)]
     strict: bool,
@@ -136,6 +139,7 @@ impl Sim {
             mutant: self.mutant,
             through: self.through,
             grows: self.grow,
+            distributes: self.distribute,
             strict: self.strict,
             level: self.isolation,
             parts: self.parts(),
@@ -232,7 +236,8 @@ fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
     }
     println!("{paths}");
     let unreached = paths.unreached();
-    let is_covered = sim.seeds < MIN_BATCH || sim.hot_rows || unreached.is_empty();
+    let is_covered =
+        sim.seeds < MIN_BATCH || sim.hot_rows || sim.distribute || unreached.is_empty();
     if !is_covered {
         println!("NEVER REACHED: {}", unreached.join("; "));
     }
@@ -312,8 +317,11 @@ fn report(outcome: &SeedOutcome, sim: &Sim) {
         let strict = if sim.strict { " --strict" } else { "" };
         let way = match sim.isolation {
             Some(level) => format!("--isolation {}", level.name().replace(' ', "-")),
+            None if sim.distribute => String::new(),
             None => format!("--through {through}"),
         };
+        let way = if sim.distribute { format!("--distribute {way}") } else { way };
+        let way = way.trim_end();
         let (parts, flag) = sim.selection();
         let histories =
             if matches!(parts, Parts::All | Parts::Unobserved) { " --histories DIR" } else { "" };

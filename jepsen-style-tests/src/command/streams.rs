@@ -22,6 +22,9 @@ pub(crate) struct Streams {
     /// The number of transactions in each history.
     #[arg(long, default_value_t = 200)]
     transactions: u64,
+    /// Distribute the tables by one of their columns, and reverse that, during each history.
+    #[arg(long)]
+    distribute: bool,
     /// Use the Meridian at this host:port instead of starting one.
     #[arg(long)]
     address: Option<String>,
@@ -52,6 +55,7 @@ pub(crate) fn run(args: &Streams) -> anyhow::Result<bool> {
         postgres: args.postgres.clone(),
         prefix,
         transactions: args.transactions,
+        distributes: args.distribute,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut failed, mut transactions, mut committed, mut changes) = (0, 0, 0, 0);

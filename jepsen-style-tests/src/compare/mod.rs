@@ -47,6 +47,7 @@ use grammar::{Grammar, Table};
 use oracle::Oracle;
 use pair::{Pair, Statement};
 use plans::Shapes;
+use session::Session;
 use tree::Tree;
 use verdict::{SILENT, Verdict};
 
@@ -79,6 +80,23 @@ pub struct Run {
     pub settings: Vec<String>,
     /// Whether the tested session pushes all scans down, with tiny ranges and concurrent writes.
     pub has_churn: bool,
+    /// Whether the tested tables are distributed by tenant.
+    pub distributes: bool,
+}
+
+impl Run {
+    /// Returns how to connect to the tested tables of this number. Distribution covers a whole database,
+    /// so it gets a new one.
+    async fn open_tested(&self, number: u64) -> anyhow::Result<String> {
+        if !self.distributes {
+            return Ok(self.ours.clone());
+        }
+        let name = format!("distributed{number}");
+        let admin = Session::connect(&self.ours).await?;
+        admin.must(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await?;
+        admin.must(&format!("CREATE DATABASE {name}")).await?;
+        Ok(format!("{} dbname={name}", self.ours))
+    }
 }
 
 /// A statement on which the servers disagree.
@@ -142,7 +160,7 @@ pub struct World {
 impl World {
     /// The world of this number.
     pub fn new(seed: u64, number: u64) -> World {
-        let schema = writes::schema(&SeedRng::stream(seed, "tables", number));
+        let schema = writes::schema(&SeedRng::stream(seed, "tables", number), None);
         let made = schema.made.into_iter().chain(schema.indexes).collect();
         World { tables: schema.tables, made }
     }

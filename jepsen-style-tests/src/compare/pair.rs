@@ -8,7 +8,7 @@ use super::grammar::{Grammar, Table};
 use super::oracle::{self, Oracle, PARTED_BY};
 use super::rules;
 use super::session::{Response, Session};
-use super::tree::Tree;
+use super::tree::{Tree, Type};
 use super::verdict::{Verdict, compare};
 use super::writes::{self, Schema};
 use crate::rng::SeedRng;
@@ -27,6 +27,8 @@ const STAYS: u64 = 25;
 const ROWS: std::ops::RangeInclusive<usize> = 4..=200;
 /// The skip reason for [`is_tied_in_error`].
 const TIED: &str = "min or max beside WITH TIES";
+/// The types of the column by which tables are distributed.
+const TENANT_TYPES: [Type; 5] = [Type::Int, Type::Big, Type::Small, Type::Text, Type::Uuid];
 
 /// Detects a PostgreSQL 15 bug: its LIMIT subquery for min or max inherits the query's WITH TIES.
 fn is_tied_in_error(text: &str, theirs: &Response) -> bool {
@@ -85,7 +87,7 @@ impl Statement {
 impl Pair {
     /// Connects to both. Pairs of different numbers have tables of their own.
     pub(super) async fn connect(run: &Run, number: u64) -> anyhow::Result<Pair> {
-        let ours = Session::connect(&run.ours).await?;
+        let ours = Session::connect(&run.open_tested(number).await?).await?;
         for setting in &run.settings {
             let (name, value) = setting
                 .split_once('=')
@@ -105,7 +107,9 @@ impl Pair {
 
     /// New tables for both.
     pub(super) async fn world(&mut self, run: &Run, number: u64) -> anyhow::Result<()> {
-        let schema = writes::schema(&SeedRng::stream(run.seed, "tables", number));
+        let rng = SeedRng::stream(run.seed, "distribution", number);
+        let tenant = run.distributes.then(|| *rng.pick(&TENANT_TYPES));
+        let schema = writes::schema(&SeedRng::stream(run.seed, "tables", number), tenant);
         let Schema { tables, made, indexes } = schema;
         for (side, name) in [(&self.ours, &self.names[0]), (&self.theirs, &self.names[1])] {
             let fresh = format!(
@@ -123,6 +127,13 @@ impl Pair {
         }
         if let Some(churn) = &self.churn {
             churn.prepare(&self.names[0]).await?;
+        }
+        if run.distributes {
+            // `c1` is nullable, updated and in no key. The others are a foreign, a unique and the primary key.
+            let column = *rng.pick(&["c1", "c1", "c1", "r", "u", "id"]);
+            let exists = tables.iter().flat_map(|it| &it.columns).any(|it| it.name == column);
+            let column = if exists { column } else { "c1" };
+            self.ours.distribute(&rng, column).await?;
         }
         self.tables = tables;
         Ok(())

@@ -158,10 +158,11 @@ struct Sessions<'a> {
 /// # Errors
 /// When the server is unreachable or rejects the tables or a change.
 pub async fn run(run: &Run, on_difference: &mut dyn FnMut(&Difference)) -> anyhow::Result<Outcome> {
+    let url = run.open_tested(0).await?;
     let mut all = Sessions {
-        tested: Session::connect(&run.ours).await?,
-        reference: Session::connect(&run.ours).await?,
-        other: Session::connect(&run.ours).await?,
+        tested: Session::connect(&url).await?,
+        reference: Session::connect(&url).await?,
+        other: Session::connect(&url).await?,
         prepared: BTreeMap::new(),
         applied: Vec::new(),
         rng: SeedRng::stream(run.seed, "prepared", 0),
@@ -170,6 +171,10 @@ pub async fn run(run: &Run, on_difference: &mut dyn FnMut(&Difference)) -> anyho
         on_difference,
     };
     all.other.must(SCHEMA).await?;
+    if run.distributes {
+        let rng = SeedRng::stream(run.seed, "distribution", 0);
+        all.other.distribute(&rng, rng.pick::<&str>(&["g", "k"])).await?;
+    }
     all.other.rows("SET statement_timeout = 0").await?;
     all.both("SET statement_timeout = 0; SET search_path = prepared; SET app.hidden = 0").await?;
     all.reference.rows("SET debug_plan_without = direct_operators").await?;

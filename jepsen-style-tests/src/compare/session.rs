@@ -12,6 +12,9 @@ use tokio_postgres::config::Host;
 use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, Config, NoTls, Row, SimpleQueryMessage, Statement};
 
+use crate::distribution;
+use crate::rng::SeedRng;
+
 /// Client-side timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The `statement_timeout`. A statement that hits it is not compared.
@@ -193,6 +196,16 @@ impl Session {
             _ => None,
         });
         Ok(rows.collect())
+    }
+
+    /// Distributes the session's database by a column, and checks that this has an effect.
+    pub(super) async fn distribute(&self, rng: &SeedRng, column: &str) -> anyhow::Result<()> {
+        let database = self.rows("SELECT current_database()").await?.concat().concat();
+        self.must(&distribution::by(rng, &database, column)).await?;
+        let reversal = self.rows(&format!("EXPLAIN {}", distribution::none(&database))).await?;
+        let moves = reversal.concat().concat().contains("its rows move");
+        anyhow::ensure!(moves, "no table is distributed by {column}");
+        Ok(())
     }
 
     /// Like [`Session::submit`], but must succeed and has no statement timeout. Call it outside a

@@ -28,13 +28,14 @@ pub(super) struct Schema {
     pub(super) indexes: Vec<String>,
 }
 
-/// Generates a schema. Tables can reference the previous table and have a generated column.
-pub(super) fn schema(rng: &SeedRng) -> Schema {
+/// Generates a schema. Tables can reference the previous table and have a generated column. If there
+/// is a type of tenants, the column `c1` has it in all tables.
+pub(super) fn schema(rng: &SeedRng, tenant: Option<Type>) -> Schema {
     let mut schema =
         Schema { tables: Vec::new(), made: TYPES.map(str::to_owned).into(), indexes: Vec::new() };
     let mut known: Vec<u64> = Vec::new();
     for number in 1..=TABLES {
-        known = table(rng, number, &known, &mut schema);
+        known = table(rng, number, tenant, &known, &mut schema);
     }
     if rng.percent(60) {
         let of = rng.pick(&schema.tables).clone();
@@ -47,12 +48,18 @@ pub(super) fn schema(rng: &SeedRng) -> Schema {
 }
 
 /// Adds a table that may reference the keys in `known`, and returns its own keys.
-fn table(rng: &SeedRng, number: usize, known: &[u64], schema: &mut Schema) -> Vec<u64> {
+fn table(
+    rng: &SeedRng,
+    number: usize,
+    tenant: Option<Type>,
+    known: &[u64],
+    schema: &mut Schema,
+) -> Vec<u64> {
     let name = format!("t{number}");
     let mut columns = vec![Column::new("id".into(), Type::Int)];
     let mut defined = vec!["id integer PRIMARY KEY".to_owned()];
     for at in 1..=rng.between(3, 7) {
-        let of = *rng.pick(&Type::ALL);
+        let of = tenant.filter(|_| at == 1).unwrap_or(*rng.pick(&Type::ALL));
         columns.push(Column::new(format!("c{at}"), of));
         let more = match rng.below(20) {
             0..=2 => format!(" DEFAULT {}", rng.pick(rules::literals(of))),

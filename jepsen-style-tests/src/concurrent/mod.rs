@@ -54,6 +54,8 @@ pub struct Series {
     pub compares: bool,
     /// The clusters suffer faults.
     pub has_faults: bool,
+    /// The tables are distributed by tenant.
+    pub distributes: bool,
 }
 
 impl Series {
@@ -64,7 +66,11 @@ impl Series {
         let nodes = self.nodes.unwrap_or(if is_single { 1 } else { 3 });
         let rng = SeedRng::stream(self.seed, "layout", round);
         let layout = Layout::generate(&rng, nodes, self.has_faults);
-        let schema = Schema::generate(&SeedRng::stream(self.seed, "schema", round), self.compares);
+        let mut schema =
+            Schema::generate(&SeedRng::stream(self.seed, "schema", round), self.compares);
+        if self.distributes {
+            schema.distribute(&SeedRng::stream(self.seed, "distribution", round));
+        }
         let rng = SeedRng::stream(self.seed, "schedule", number);
         let mode = match rng.percent(75) && self.compares {
             _ if self.has_faults => Mode::Faults,

@@ -12,6 +12,7 @@
 //! | `n` | A counter |
 
 use super::script::{Columns, DRAWS, Definition, ROLE, Rule};
+use crate::distribution;
 use crate::rng::SeedRng;
 
 /// The initial rows of each table.
@@ -79,6 +80,12 @@ impl Schema {
             schema.add_draws(rng);
         }
         schema
+    }
+
+    /// Distributes the tables. Nearly every update changes `n`, and referential actions change `ref`.
+    pub(super) fn distribute(&mut self, rng: &SeedRng) {
+        let column = *rng.pick(&["grp", "grp", "n", "n", "ref", "u", "id"]);
+        self.tune(distribution::by(rng, "defaultdb", column));
     }
 
     /// Makes each update draw a sequence value under its row's lock, and count the row's earlier

@@ -431,7 +431,14 @@ fn a_session_behind_a_cycle_is_not_part_of_it() {
 
 #[test]
 fn generated_scripts_survive_their_text_form() {
-    let series = Series { seed: 1, nodes: None, sessions: None, compares: true, has_faults: false };
+    let series = Series {
+        seed: 1,
+        nodes: None,
+        sessions: None,
+        compares: true,
+        has_faults: false,
+        distributes: false,
+    };
     for script in (0..300).map(|round| series.script(round * ROUND)) {
         let text = script.annotated(|_| vec!["a note".into()]);
         assert_eq!(text.parse::<Script>().unwrap(), script);

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::{long_txns, partitions, settings, table_rewrite};
 use crate::activity::spawn_client;
+use crate::distribution;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
@@ -46,6 +47,29 @@ const GATE: Duration = Duration::from_secs(60);
 const MAX_CANCELS: u32 = 20;
 /// Percentage of changes that the client cancels.
 const CANCEL_PERCENT: u64 = 15;
+/// The columns by which a seed distributes its tables. Transactions update `v` and `balance`.
+const TENANTS: [&str; 6] = ["v", "v", "balance", "branch", "k", "id"];
+
+/// Distributes the loaded tables, before the faults begin. Returns the statement.
+pub(crate) async fn distribute(cluster: &Rc<Cluster>, seed: u64) -> String {
+    let rng = SeedRng::stream(seed, "distribution", 0);
+    let statement = distribution::by(&rng, "defaultdb", rng.pick::<&str>(&TENANTS));
+    succeed(cluster, &SqlClient::new("schema".into(), cluster.clone(), rng), &statement, &[]).await;
+    statement
+}
+
+/// In three seeds of four, starts a client that reverses and repeats the `statement` of [`distribute`].
+pub(crate) fn convert(
+    cluster: &Rc<Cluster>,
+    seed: u64,
+    statement: String,
+    times: [Instant; 2],
+) -> Option<JoinHandle<()>> {
+    let rng = SeedRng::stream(seed, "distribution", 1);
+    let changes = vec![distribution::none("defaultdb"), statement];
+    let converting = change_schema(cluster.clone(), rng, changes, (PAUSE, &[]), times);
+    (!seed.is_multiple_of(4)).then(|| spawn_client("schema", converting))
+}
 
 /// Starts the schema changers and the clients of their tables, which run until `end`.
 pub(crate) fn disturb(

@@ -147,6 +147,8 @@ pub struct SeedOptions {
     pub faults: Option<Vec<FaultKind>>,
     /// The cluster places its replicas itself: see [`growth`].
     pub grows: bool,
+    /// Use SQL on a database that is distributed by tenant: see [`changer::distribute`].
+    pub distributes: bool,
     /// Enable commit wait and check strict serializability.
     pub strict: bool,
     /// Use SQL at this level and check its model. The change feed workload also runs; clients that
@@ -163,7 +165,11 @@ pub struct SeedOptions {
 
 impl SeedOptions {
     fn is_plain(&self) -> bool {
-        self.workloads.is_none() && self.mutant.is_none() && self.level.is_none() && !self.grows
+        self.workloads.is_none()
+            && self.mutant.is_none()
+            && self.level.is_none()
+            && !self.grows
+            && !self.distributes
     }
 
     /// True if the seed simulates hours. Explicit workloads and mutant searches skip them.
@@ -175,8 +181,10 @@ impl SeedOptions {
     }
 
     fn has_drills(&self) -> bool {
-        let is_whole =
-            self.workloads.is_none() && self.faults.is_none() && self.duration == DURATION;
+        let is_whole = !self.distributes
+            && self.workloads.is_none()
+            && self.faults.is_none()
+            && self.duration == DURATION;
         matches!(
             self.parts,
             Parts::Drills
@@ -215,8 +223,8 @@ impl SeedOptions {
 
     /// How its clients speak to the database.
     pub fn through(&self) -> ClientInterface {
-        self.level
-            .map(|_| ClientInterface::Sql)
+        (self.level.is_some() || self.distributes)
+            .then_some(ClientInterface::Sql)
             .or(self.through)
             .unwrap_or(ClientInterface::of_seed(self.seed))
     }
@@ -234,6 +242,7 @@ impl Default for SeedOptions {
             workloads: None,
             faults: None,
             grows: false,
+            distributes: false,
             strict: false,
             level: None,
             parts: Parts::All,
@@ -386,10 +395,11 @@ async fn run_part(
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
     let selection = options.parts.drills();
-    let version = match selection != Selection::All || options.parts.is_scenario() {
-        true => kv::version::ClusterVersion::NEWEST,
-        false => settings::first_version(seed, is_drills),
-    };
+    let version =
+        match selection != Selection::All || options.parts.is_scenario() || options.distributes {
+            true => kv::version::ClusterVersion::NEWEST,
+            false => settings::first_version(seed, is_drills),
+        };
     let cluster =
         Cluster::start_observed(seed, options.mutant, sink.clone(), growth, attached, version)
             .await;
@@ -506,6 +516,11 @@ async fn run_workloads(
         }
     }
 
+    let mut distribution = None;
+    if options.distributes {
+        distribution = Some(Box::pin(changer::distribute(&cluster, seed)).await);
+    }
+
     let load_start = start.elapsed();
     let end = load_start + options.duration;
     let limits = Limits { max_offset: MAX_OFFSET, ..Limits::new(options.duration) };
@@ -543,6 +558,10 @@ async fn run_workloads(
         let calm = start + load_start + limits.calm_from();
         tasks.extend(changer::disturb(&cluster, seed, calm, start + end));
         tasks.extend(sweeps.start(seed, start + end));
+    }
+    if let Some(statement) = distribution {
+        let calm = start + load_start + limits.calm_from();
+        tasks.extend(changer::convert(&cluster, seed, statement, [calm, start + end]));
     }
     let library = mixes_levels.then(|| Library::new(&cluster));
     if let Some(library) = &library {

@@ -14,14 +14,16 @@ fn pg_dump(bin: &Path, url: &str) -> Command {
     command
 }
 
-/// Returns the lines of a schema dump, without comments and psql's random `\restrict` keys.
+/// Returns the lines of a schema dump, without comments, psql's random `\restrict` keys, and the
+/// distribution that only Meridian has.
 pub(super) fn schema(bin: &Path, url: &str) -> anyhow::Result<Vec<String>> {
     let output = pg_dump(bin, url).arg("--schema-only").output().context("cannot run pg_dump")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout)?;
     let is_sql =
         |line: &&str| !(line.is_empty() || line.starts_with("--") || line.starts_with('\\'));
-    Ok(text.lines().filter(is_sql).map(str::to_owned).collect())
+    let is_common = |line: &&str| !line.starts_with("SECURITY LABEL FOR meridian_distribution ");
+    Ok(text.lines().filter(is_sql).filter(is_common).map(str::to_owned).collect())
 }
 
 /// Runs `pg_dump | psql`, and fails at the first error.

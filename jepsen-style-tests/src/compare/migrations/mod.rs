@@ -12,6 +12,7 @@ mod types;
 use std::path::PathBuf;
 
 use super::session::{Response, Session};
+use crate::distribution::Conversions;
 use crate::rng::SeedRng;
 use schema::Schema;
 use statements::Generator;
@@ -37,6 +38,8 @@ pub struct Setup {
     pub prefix: String,
     /// The number of statements generated for each history.
     pub steps: u64,
+    /// Whether Meridian's database is distributed by tenant for most of them.
+    pub distributes: bool,
 }
 
 /// The result of one history.
@@ -168,15 +171,25 @@ async fn compare(
     let mut outcome =
         Outcome { script: vec![statements::PRELUDE.to_owned()], ..Outcome::default() };
     pair.execute(statements::PRELUDE).await?;
+    let has_tenants = setup.distributes;
+    let mut conversions = has_tenants.then(|| Conversions::new(seed, history));
     for step in 0..setup.steps {
+        if let Some(text) = conversions.as_mut().and_then(|it| it.next(&[statements::TENANT])) {
+            let converted = pair.ours.rows(&text).await;
+            outcome.difference = converted.err().map(|error| format!("{text}: {error:#}"));
+            outcome.script.push(text);
+            if outcome.difference.is_some() {
+                return Ok(outcome);
+            }
+        }
         if rng.percent(30) {
             let settings = statements::settings(&rng);
             pair.execute(&settings).await?;
             outcome.script.push(settings);
         }
         let schema = Schema::read(&pair.theirs).await?;
-        pair.step(&Generator { rng: &rng, schema: &schema, step }.statement(), &mut outcome)
-            .await?;
+        let generator = Generator { rng: &rng, schema: &schema, step, has_tenants };
+        pair.step(&generator.statement(), &mut outcome).await?;
         if outcome.difference.is_some() {
             return Ok(outcome);
         }

@@ -12,6 +12,9 @@ CREATE FUNCTION public.score(bigint) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELE
 CREATE FUNCTION app.score(numeric) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT ($1 % 4)::int';
 CREATE FUNCTION public.skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'";
 
+/// The column by which tables are distributed. Statements change it like any other.
+pub(super) const TENANT: &str = "tenant";
+
 const TABLES: &[&str] = &["r", "p"];
 
 /// Returns statements that change the session's settings.
@@ -32,6 +35,8 @@ pub(super) struct Generator<'a> {
     pub(super) schema: &'a Schema,
     /// The statement's number, which makes new names unique.
     pub(super) step: u64,
+    /// Most new tables get the column [`TENANT`].
+    pub(super) has_tenants: bool,
 }
 
 impl Generator<'_> {
@@ -174,7 +179,11 @@ impl Generator<'_> {
                     2 => " WITH (fillfactor = 80)".to_owned(),
                     _ => String::new(),
                 };
-                format!("(id {id}, {columns}){storage}")
+                let tenant = match self.has_tenants && self.rng.percent(80) {
+                    true => format!(", {TENANT} int"),
+                    false => String::new(),
+                };
+                format!("(id {id}{tenant}, {columns}){storage}")
             }
         };
         Some(format!("CREATE TABLE {} {body}", self.new_name("t")))
@@ -192,7 +201,10 @@ impl Generator<'_> {
         let table = self.name(TABLES, "")?;
         let (mut names, mut values) = (vec!["id"], vec!["n"]);
         for column in self.columns(table) {
-            if let Some(value) = self.constant(&column.ty).filter(|_| self.rng.percent(50)) {
+            if column.name == TENANT && column.ty == "int4" {
+                names.push(TENANT);
+                values.push("nullif(n % 7, 3)");
+            } else if let Some(value) = self.constant(&column.ty).filter(|_| self.rng.percent(50)) {
                 names.push(&column.name);
                 values.push(value);
             }
@@ -261,6 +273,7 @@ impl Generator<'_> {
                 self.rng.pick(&["UNIQUE", "PRIMARY KEY"]),
                 self.maybe(50, &format!(" INCLUDE ({name})"))
             ),
+            25 if self.has_tenants && self.rng.percent(50) => format!("ADD {TENANT} int DEFAULT 2"),
             25 => format!("ADD {} int REFERENCES {}", self.new_name("f"), self.name(&["r"], "")?),
             26 => format!("DROP CONSTRAINT {}{}", constraint()?, self.maybe(50, " CASCADE")),
             27 => format!("VALIDATE CONSTRAINT {}", constraint()?),

@@ -13,6 +13,7 @@ mod lines;
 mod statements;
 
 use super::session::{Response, Session};
+use crate::distribution::Conversions;
 use crate::rng::SeedRng;
 use lines::{Line, Renderer};
 use statements::{Generator, Table};
@@ -39,6 +40,8 @@ pub struct Setup {
     pub prefix: String,
     /// The number of transactions in each history.
     pub transactions: u64,
+    /// Whether Meridian's database is distributed by tenant for most of them.
+    pub distributes: bool,
 }
 
 /// The result of one history.
@@ -85,7 +88,8 @@ pub async fn run(setup: &Setup, seed: u64) -> anyhow::Result<Outcome> {
     let [ours, theirs] = connect(setup, Some(&name)).await?;
     let rng = SeedRng::stream(seed, "streams", 0);
     let mut history = History { ours, theirs, rng, tables: None, outcome: Outcome::default() };
-    let result = history.run(setup.transactions, &name).await;
+    let conversions = setup.distributes.then(|| Conversions::new(seed, &name));
+    let result = history.run(setup.transactions, &name, conversions).await;
     for admin in &admins {
         admin.rows(&format!("DROP DATABASE {name} WITH (FORCE)")).await?;
     }
@@ -93,7 +97,12 @@ pub async fn run(setup: &Setup, seed: u64) -> anyhow::Result<Outcome> {
 }
 
 impl History {
-    async fn run(&mut self, transactions: u64, name: &str) -> anyhow::Result<()> {
+    async fn run(
+        &mut self,
+        transactions: u64,
+        name: &str,
+        mut conversions: Option<Conversions>,
+    ) -> anyhow::Result<()> {
         self.both(statements::SCHEMA).await?;
         for (number, (plugin, _)) in STREAMS.iter().enumerate() {
             let slot = format!("'{name}_{number}', '{plugin}'");
@@ -103,6 +112,12 @@ impl History {
         self.ours.rows(&settings).await?;
         self.outcome.script.push(settings);
         while self.outcome.transactions < transactions && self.outcome.difference.is_none() {
+            if let Some(text) = conversions.as_mut().and_then(|it| it.next(statements::TENANTS)) {
+                self.outcome.difference =
+                    self.ours.rows(&text).await.err().map(|it| format!("{text}: {it:#}"));
+                self.outcome.script.push(text);
+                continue;
+            }
             self.transaction().await?;
             self.outcome.transactions += 1;
         }

@@ -34,6 +34,9 @@ pub(super) const SCHEMA: &str = "
     CREATE PUBLICATION everything FOR ALL TABLES;
     CREATE PUBLICATION chosen FOR TABLE ta, parent WHERE (id % 2 = 0), parted WITH (publish_via_partition_root)";
 
+/// The columns by which the tables are distributed. `v` is nullable, updated and mostly in no key.
+pub(super) const TENANTS: &[&str] = &["v", "v", "v", "u", "id"];
+
 const FIXED: [&str; 6] = ["keyed", "parent", "child", "parted", "docs", "watched"];
 const KEYS: u64 = 12;
 
