@@ -706,8 +706,10 @@ pub trait SplitKeyPolicy: Send + Sync {
     /// The greatest legal boundary at or before `key`, so that no row is divided. Pure.
     fn boundary(&self, key: &[u8]) -> Bytes;
     /// The keys of the database that `key` belongs to, which stay together if they can. A
-    /// colocation group counts as a database of its own. Pure.
+    /// shard counts as a database of its own. Pure.
     fn database(&self, key: &[u8]) -> Option<Range<Bytes>>;
+    /// Like [`SplitKeyPolicy::database`], with all of its shards.
+    fn whole_database(&self, key: &[u8]) -> Option<Range<Bytes>>;
     /// Identifies the table that `key` belongs to, whose ranges placement spreads. Pure.
     fn table(&self, key: &[u8]) -> Option<u64>;
 }
@@ -822,6 +824,11 @@ pub trait Routing<P: Protocol>: Send + Sync {
     /// Returns the zone configuration of a key, as far as this node knows it.
     fn zone_config(&self, _key: &[u8]) -> Arc<ResolvedZoneConfig> {
         self.default_zone_config()
+    }
+
+    /// See [`ZoneConfigMap::is_everywhere`].
+    fn is_everywhere(&self, _key: &[u8]) -> bool {
+        false
     }
 
     /// Returns the lowest closed timestamp of the local replicas, or `None` if there are none.

@@ -875,6 +875,10 @@ impl<P: Protocol> Routing<P> for Router<P> {
         zones.map_or_else(|| self.default_zone_config(), |zones| zones.of(key).clone())
     }
 
+    fn is_everywhere(&self, key: &[u8]) -> bool {
+        self.0.shared.zone_configs().is_some_and(|zones| zones.is_everywhere(key))
+    }
+
     fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>> {
         let router = self.clone();
         Box::pin(async move {

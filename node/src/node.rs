@@ -51,6 +51,10 @@ impl SplitKeyPolicy for EveryKey {
         sql::row::colocated_span(key)
     }
 
+    fn whole_database(&self, key: &[u8]) -> Option<std::ops::Range<Bytes>> {
+        sql::row::database_span_of_key(key)
+    }
+
     fn table(&self, key: &[u8]) -> Option<u64> {
         let table = sql::row::table_of_key(key)?;
         // The groups of a database spread like the ranges of one table.

@@ -22,7 +22,7 @@ use kv::api::Ranges;
 use kv::env::Env;
 pub use kv::node_status::Condition;
 pub use kv::placement::survival::{MAX_REGIONS, RegionConfig, SurvivalGoal};
-pub use kv::placement::zone_config::{MAX_ZONE_CONFIGS, ParseConstraintError};
+pub use kv::placement::zone_config::{MAX_ZONE_CONFIGS, ParseConstraintError, ShardKeys};
 pub use kv::placement::{
     Constraint, ConstraintGroup, ConstraintGroups, Locality, ResolvedZoneConfig, ZoneConfig,
     ZoneConfigMap,

@@ -20,6 +20,8 @@
 //!
 //! kv knows nothing of tables. Higher layers define the spans and store the configurations.
 
+mod spread;
+
 use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
@@ -28,6 +30,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use self::spread::ShardKeys;
+use self::spread::Spread;
 use super::locality::Locality;
 use super::survival::RegionConfig;
 use crate::range::bootstrap::DATA_PREFIX;
@@ -155,12 +159,24 @@ pub struct ZoneConfig {
     /// The home region, among the regions of an enclosing span (PLACEMENT-ZONE-CONFIG-4).
     #[prost(string, optional, tag = "9")]
     pub home: Option<String>,
+    /// The shards that make up the span (SPREAD-1).
+    #[prost(message, optional, tag = "10")]
+    pub shards: Option<ShardKeys>,
+    /// Every allowed node should have a replica, and serve reads from it.
+    #[prost(bool, tag = "11")]
+    pub is_everywhere: bool,
 }
 
 impl ZoneConfig {
-    /// Returns the explicit fields, without the regions and the home.
+    /// Returns the explicit fields, without those that follow from other statements.
     pub fn explicit(&self) -> ZoneConfig {
-        ZoneConfig { regions: None, home: None, ..self.clone() }
+        ZoneConfig::default().with_explicit(self.clone())
+    }
+
+    /// Replaces the explicit fields with those of `other`.
+    pub fn with_explicit(self, other: ZoneConfig) -> ZoneConfig {
+        let ZoneConfig { regions, home, shards, is_everywhere, .. } = self;
+        ZoneConfig { regions, home, shards, is_everywhere, ..other }
     }
 }
 
@@ -358,8 +374,7 @@ impl From<&ResolvedZoneConfig> for ZoneConfig {
             voters: terms.voters.map(|voters| voters as u32),
             voter_constraints: (!terms.voter_constraints.is_empty())
                 .then(|| ConstraintGroups { all: terms.voter_constraints.clone() }),
-            regions: None,
-            home: None,
+            ..ZoneConfig::default()
         }
     }
 }
@@ -370,6 +385,7 @@ pub struct ZoneConfigMap {
     base: Arc<ResolvedZoneConfig>,
     /// Start keys and configurations of contiguous spans that cover all keys.
     parts: Vec<(Bytes, Arc<ResolvedZoneConfig>)>,
+    spread: Spread,
 }
 
 impl Default for ZoneConfigMap {
@@ -422,7 +438,7 @@ impl ZoneConfigMap {
                 all.push((start, terms));
             }
         }
-        ZoneConfigMap { base, parts: all }
+        ZoneConfigMap { base, parts: all, spread: Spread::default() }
     }
 
     /// Returns the default configuration.
@@ -441,15 +457,28 @@ impl ZoneConfigMap {
         self.parts.iter().map(|(_, terms)| terms.votes()).min().unwrap_or(0)
     }
 
-    /// Returns true if the configuration varies by key.
+    /// Returns true if any span has a [`ZoneConfigMap::border`].
     pub fn has_borders(&self) -> bool {
-        self.parts.len() > 1
+        self.parts.len() > 1 || !self.spread.cuts.is_empty()
     }
 
-    /// Returns the first configuration boundary strictly inside the span (PLACEMENT-ZONE-CONFIG-2).
+    /// Returns the first key strictly inside the span at which the configuration changes
+    /// (PLACEMENT-ZONE-CONFIG-2) or shards part (SPREAD-1).
     pub fn border(&self, start: &[u8], end: &[u8]) -> Option<&Bytes> {
         let behind = self.parts.partition_point(|(border, _)| border <= start);
-        self.parts.get(behind).map(|(border, _)| border).filter(|border| *border < end)
+        let change = self.parts.get(behind).map(|(border, _)| border);
+        let cuts = &self.spread.cuts;
+        let cut = cuts.get(cuts.partition_point(|cut| cut <= start));
+        change.into_iter().chain(cut).min().filter(|border| *border < end)
+    }
+
+    /// Returns all [`ZoneConfigMap::border`]s of a span, in ascending order.
+    pub(crate) fn borders<'m>(
+        &'m self,
+        start: &[u8],
+        end: &'m [u8],
+    ) -> impl Iterator<Item = &'m Bytes> + use<'m> {
+        std::iter::successors(self.border(start, end), move |last| self.border(last, end))
     }
 
     /// Returns the longest GC TTL in the span, with `default_age` as the default

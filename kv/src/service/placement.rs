@@ -206,12 +206,20 @@ impl<P: Protocol> Service<P> {
     ) -> Vec<RangeView<'r>> {
         let now = env.clock.monotonic();
         let mut views: Vec<RangeView<'r>> = self.node_reports.with_stats(directory, |stats| {
-            let view = |range| RangeView {
-                range,
-                terms: rules.of(&range.start),
-                stats: stats.of(range.id(), now),
-                table: self.policy.table(&range.start),
-                stays_with_neighbours: false,
+            let view = |range: &'r RangeDescriptor| {
+                let mut stats = stats.of(range.id(), now);
+                if rules.ignores_clients(&range.start, env.regions.are_several()) {
+                    stats.rates.foreign = stats.rates.requests;
+                }
+                // No table has such a number (SPREAD-1).
+                let shards = rules.shards_at(&range.start).map(|number| u64::MAX - number as u64);
+                RangeView {
+                    range,
+                    terms: rules.of(&range.start),
+                    stats,
+                    table: shards.or_else(|| self.policy.table(&range.start)),
+                    stays_with_neighbours: false,
+                }
             };
             directory.from(&[]).map(view).collect()
         });

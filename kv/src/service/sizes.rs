@@ -148,7 +148,11 @@ impl<P: Protocol> Service<P> {
         cuts.retain(|key| *key > bounds.start);
         let mut key = match cuts.first().filter(|_| limits.keeps_database && size > limits.segment)
         {
-            Some(middle) => self.database_edge(&*view, bounds, middle).map_err(broken)?,
+            Some(middle) => {
+                // On a single node, a boundary between shards would only make commits dearer.
+                let parts_shards = size > limits.range || shared.member_localities().len() > 1;
+                self.database_edge(&*view, bounds, middle, parts_shards).map_err(broken)?
+            }
             None => None,
         };
         if key.is_none() && size > limits.range {
@@ -183,8 +187,13 @@ impl<P: Protocol> Service<P> {
         view: &dyn EngineSnapshot,
         range: &RangeDescriptor,
         key: &[u8],
+        parts_shards: bool,
     ) -> Result<Option<Bytes>, EngineError> {
-        let Some(own) = self.policy.database(key) else { return Ok(None) };
+        let database = |key: &[u8]| match parts_shards {
+            true => self.policy.database(key),
+            false => self.policy.whole_database(key),
+        };
+        let Some(own) = database(key) else { return Ok(None) };
         let first_in = |start: &Bytes, end: &Bytes| {
             let span = (start < end).then(|| keys::engine_span(Space::Data, start, end));
             span.and_then(|span| view.scan(span).next()).transpose()
@@ -194,7 +203,7 @@ impl<P: Protocol> Service<P> {
         }
         let Some((next, _)) = first_in(&own.end, &range.end)? else { return Ok(None) };
         // The empty keys in between stay on the left, with the database that they belong to.
-        let next = keys::decode_engine_key(&next).and_then(|(key, _)| self.policy.database(&key));
+        let next = keys::decode_engine_key(&next).and_then(|(key, _)| database(&key));
         Ok(Some(next.map_or(own.end, |span| span.start)))
     }
 }

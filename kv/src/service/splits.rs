@@ -83,6 +83,7 @@ impl<P: Protocol> Service<P> {
         loop {
             env.clock.pace(config.split_interval).await;
             self.check_loads(&env, &config, &mut busy).await;
+            shared.renew_zone_configs();
             let changed = looks.take(&shared);
             let bordered = self.store.bordered_ranges(&changed);
             // Recheck these ranges regardless of the outcome.

@@ -10,10 +10,12 @@
 //!   `placement::leases`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
+use crate::placement::ZoneConfigMap;
 use crate::store::StoreConfig;
 use crate::store::handle::StoreHandle;
 use crate::store::shared::TopRequester;
@@ -61,7 +63,10 @@ pub(crate) async fn follow_loop(env: Env, handle: StoreHandle, config: StoreConf
             let rank = |node| shared.rank(&published.descriptor, node);
             let is_liked = || rank(favourite.node) <= rank(env.node_id);
             let is_busy = shared.draining.load(Ordering::SeqCst) || shared.is_streaming(range);
-            if !moves || is_busy || !is_liked() {
+            let is_balanced = |rules: Arc<ZoneConfigMap>| {
+                rules.ignores_clients(&published.descriptor.start, env.regions.are_several())
+            };
+            if !moves || is_busy || !is_liked() || shared.zone_configs().is_some_and(is_balanced) {
                 continue;
             }
             seen.remove(&range);

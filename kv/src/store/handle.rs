@@ -251,8 +251,10 @@ impl StoreHandle {
         let Some(rules) = self.shared.zone_configs().filter(|rules| rules.has_borders()) else {
             return Vec::new();
         };
+        // Each side of the middle one splits in the next round.
         let border = |Published { descriptor: range, .. }: &Published| {
-            Some((range.id(), rules.border(&range.start, &range.end)?.clone()))
+            let all: Vec<&Bytes> = rules.borders(&range.start, &range.end).collect();
+            Some((range.id(), Bytes::clone(all.get(all.len() / 2)?)))
         };
         self.held_with_keys(among).filter_map(border).collect()
     }

@@ -41,7 +41,7 @@ use crate::placement::{Locality, ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
 use crate::range::bootstrap::{META_RANGE, StoreIdent};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
-use crate::range::nodes::{NodeDescriptor, Nodes};
+use crate::range::nodes::{MembershipStatus, NodeDescriptor, Nodes};
 use crate::range::state::RangeState;
 use crate::store::backpressure::Credits;
 use crate::store::gathering::Gathering;
@@ -292,11 +292,32 @@ impl Shared {
 
     /// Replaces all zone configurations.
     pub(crate) fn reload_zone_configs(&self, rules: Vec<(Range<Bytes>, ZoneConfig)>) {
+        let members = self.member_localities();
         let mut shown = self.rules.write().expect("lock poisoned");
-        shown.1 = Some(Arc::new(ZoneConfigMap::new(shown.0.clone(), rules)));
+        shown.1 = Some(Arc::new(ZoneConfigMap::among(shown.0.clone(), rules, members)));
         drop(shown);
         // Any range's configuration may have changed.
         self.table_mut().note_all_changed();
+    }
+
+    /// Resolves the zone configurations again if they depend on members that have changed.
+    pub(crate) fn renew_zone_configs(&self) {
+        let Some(old) = self.zone_configs() else { return };
+        let Some(new) = old.renewed(|| self.member_localities()) else { return };
+        let mut shown = self.rules.write().expect("lock poisoned");
+        // A reload may have brought newer rules meanwhile.
+        if shown.1.as_ref().is_some_and(|now| Arc::ptr_eq(now, &old)) {
+            shown.1 = Some(Arc::new(new));
+        }
+        drop(shown);
+        self.table_mut().note_all_changed();
+    }
+
+    /// Returns the locality of each node that is not leaving the cluster.
+    pub(crate) fn member_localities(&self) -> Vec<Locality> {
+        let nodes = self.nodes();
+        let members = nodes.iter().filter(|it| it.membership_status() == MembershipStatus::Member);
+        members.map(|node| Locality::known(&node.locality)).collect()
     }
 
     /// Ranks a node by the range's lease preferences. Zero is best.

@@ -1,7 +1,7 @@
 //! The data of the Databases page and of a table's page. It has names and sizes, but no keys.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,7 +12,6 @@ use futures::FutureExt;
 use prost::Message;
 use serde_json::{Value, json};
 use sql::catalog::descriptor::{ColumnId, IndexDescriptor};
-use sql::row::table_span;
 use sql::session::overview::{TableInfo, TableList, list_tables};
 
 use super::Console;
@@ -42,17 +41,24 @@ struct Usage {
     nodes: BTreeMap<u64, Share>,
 }
 
-/// Divides the nodes' reports among the tables with these key prefixes, which are sorted.
-fn usage(prefixes: &[&[u8]], reports: &[(u64, TablesReport)]) -> Vec<Usage> {
+/// Divides the nodes' reports among the tables with these key prefixes, which are sorted. `placed` has
+/// the tables' spans in ascending order, each with its table's position.
+fn usage(
+    prefixes: &[&[u8]],
+    placed: &[(Range<Bytes>, usize)],
+    reports: &[(u64, TablesReport)],
+) -> Vec<Usage> {
     let mut all = vec![Usage::default(); prefixes.len()];
     for (node, report) in reports {
         for span in &report.spans {
             let start = span.start.as_slice();
             let end = span.end.as_slice();
-            let first = prefixes.partition_point(|it| *it < start && !start.starts_with(it));
-            let inside = first..prefixes.partition_point(|it| *it < end).max(first);
+            let from = &placed[placed.partition_point(|(own, _)| own.end <= start)..];
+            let inside = from.iter().take_while(|(own, _)| own.start < end);
+            let inside: BTreeSet<usize> = inside.map(|(_, at)| *at).collect();
             let is_shared = inside.len() > 1;
-            for table in &mut all[inside] {
+            for at in inside {
+                let table = &mut all[at];
                 table.ranges += span.ranges;
                 table.is_shared |= is_shared;
                 if let Some(holder) = span.leaseholder {
@@ -81,8 +87,8 @@ fn id_of(info: &TableInfo) -> String {
     })
 }
 
-fn span_of(info: &TableInfo) -> Range<Bytes> {
-    table_span(info.table.place())
+fn size_of_table(info: &TableInfo, sizes: &Sizes) -> Option<u64> {
+    info.spans().iter().map(|span| sizes.of(span)).sum()
 }
 
 /// Returns the last known sizes of the listed tables and databases.
@@ -90,7 +96,8 @@ async fn sizes(console: &Console, list: &TableList) -> Arc<Sizes> {
     let node = &console.monitor.node;
     let known = console.sizes.last().unwrap_or_default();
     let databases = list.databases.iter().map(|(_, span)| span.clone());
-    let spans = [list.tables.iter().map(span_of).collect(), Vec::from_iter(databases)];
+    let spans =
+        [list.tables.iter().flat_map(TableInfo::spans).collect(), Vec::from_iter(databases)];
     // A new table need not wait for the next refresh.
     let is_complete = spans.iter().flatten().all(|span| known.of(span).is_some());
     let max_age = if is_complete { SIZES_MAX_AGE } else { SIZES_MAX_AGE / 3 };
@@ -102,7 +109,7 @@ fn row(info: &TableInfo, usage: &Usage, sizes: &Sizes) -> Value {
     let busiest = usage.nodes.iter().max_by(|a, b| a.1.rate.total_cmp(&b.1.rate));
     let busiest = busiest.filter(|_| usage.rate > 0.0);
     let is_sequence = info.table.sequence().is_some();
-    let bytes = sizes.of(&span_of(info));
+    let bytes = size_of_table(info, sizes);
     // The statistics omit the first few rows of a table, and zero would be wrong.
     let has_count = !is_sequence && (info.rows > 0 || bytes == Some(0));
     json!({
@@ -173,8 +180,13 @@ pub(super) async fn tables(console: &Console, only: Option<&str>, filter: &str) 
     let list = list.value.unwrap_or_default();
     let sizes = &sizes(console, &list).await;
     let prefixes: Vec<&[u8]> = list.tables.iter().map(|info| info.prefix.as_slice()).collect();
+    let mut placed = Vec::new();
+    for (at, info) in list.tables.iter().enumerate() {
+        placed.extend(info.placed_spans().into_iter().map(|span| (span, at)));
+    }
+    placed.sort_by(|a, b| a.0.start.cmp(&b.0.start));
     let mut all: Vec<(&TableInfo, Usage)> =
-        list.tables.iter().zip(usage(&prefixes, &reports)).collect();
+        list.tables.iter().zip(usage(&prefixes, &placed, &reports)).collect();
     if let Some(id) = only {
         let found = all.iter().find(|(info, _)| id_of(info) == id);
         data["table"] = found.map_or(Value::Null, |(info, usage)| details(info, usage, sizes));
@@ -198,7 +210,7 @@ pub(super) async fn tables(console: &Console, only: Option<&str>, filter: &str) 
     all.sort_by_cached_key(|(info, usage)| {
         // Rates are not negative, so their bits have their order.
         let matches = info.name().to_lowercase().contains(filter);
-        Reverse((matches, usage.rate.to_bits(), sizes.of(&span_of(info))))
+        Reverse((matches, usage.rate.to_bits(), size_of_table(info, sizes)))
     });
     data["total"] = all.len().into();
     data["tables"] =
@@ -228,7 +240,9 @@ mod tests {
         };
         let second =
             TablesReport { spans: vec![span(b"b5", b"b9", 2, 4)], rates: vec![rate(b"b", 1.0)] };
-        let all = usage(&[b"a", b"b", b"c"], &[(1, first), (2, second)]);
+        let placed =
+            [(b"a", 0), (b"b", 1), (b"c", 2)].map(|(it, at)| (sql::row::prefix_span(it), at));
+        let all = usage(&[b"a", b"b", b"c"], &placed, &[(1, first), (2, second)]);
         let totals: Vec<_> = all.iter().map(|it| (it.ranges, it.is_shared)).collect();
         assert_eq!(totals, [(1, true), (6, true), (0, false)]);
         assert_eq!(all[1].nodes[&1], Share { leases: 2, replicas: 6, rate: 3.0 });

@@ -2,7 +2,7 @@
 
 use kv::store::stats::RangeStats;
 use prost::Message;
-use sql::row::{table_of_key, table_prefix};
+use sql::row::{slot_of_key, table_of_key, table_prefix};
 
 use super::history::{HEAT_SECONDS, HeatColumn};
 
@@ -55,7 +55,9 @@ pub(super) fn report(ranges: &[RangeStats], heat: &[HeatColumn]) -> TablesReport
         let leaseholder = range.leaseholder.map(|node| node.0);
         let continues = spans.last().is_some_and(|last| {
             let table = table_of_key(&last.start);
-            table.is_some() && table == table_of_key(end) && last.leaseholder == leaseholder
+            table.is_some()
+                && (table, slot_of_key(&last.start)) == (table_of_key(end), slot_of_key(end))
+                && last.leaseholder == leaseholder
         });
         if !continues {
             spans.push(SpanUsage { start: start.to_vec(), leaseholder, ..SpanUsage::default() });

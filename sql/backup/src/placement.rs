@@ -328,9 +328,12 @@ impl Placement {
             }
             for table in selection::relations(&contents.descriptors) {
                 schedules::sync_ttl(txn, table, now).await?;
-                if table.locality().region().is_some() {
+                if table.locality().region().is_some() || table.is_everywhere() {
                     regions::write_home(txn, table).await?;
                 }
+            }
+            if let Some(found) = contents.descriptors.values().find_map(Descriptor::distribution) {
+                sql_catalog_store::shards::write(txn, database.id, Some(found)).await?;
             }
             for (place, comment) in comments {
                 comments::put(txn, SHARED, *place, Some(comment.clone()))?;

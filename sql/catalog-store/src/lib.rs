@@ -50,6 +50,7 @@ pub mod migration_requests;
 pub mod regions;
 pub mod sequence;
 pub mod sequence_queue;
+pub mod shards;
 
 pub mod nearby;
 pub mod scope;

@@ -131,7 +131,7 @@ pub fn check_goal(
     all.find_map(|home| config.obstacle(home, nodes)).map_or(Ok(()), |text| Err(invalid(text)))
 }
 
-async fn edit(
+pub(crate) async fn edit(
     txn: &mut TxnHandle,
     span: Range<Bytes>,
     change: impl FnOnce(&mut ZoneConfig),
@@ -142,17 +142,14 @@ async fn edit(
     if new == old { Ok(()) } else { zone::store(txn, span, new).await }
 }
 
-/// Replaces the parameters of a zone configuration, and keeps its regions and home.
+/// Replaces the parameters of a zone configuration, and keeps its other fields.
 #[txn::boxed]
 pub async fn write_explicit(
     txn: &mut TxnHandle,
     span: Range<Bytes>,
     explicit: ZoneConfig,
 ) -> SqlResult<()> {
-    let replace = |rule: &mut ZoneConfig| {
-        *rule = ZoneConfig { regions: rule.regions.take(), home: rule.home.take(), ..explicit };
-    };
-    edit(txn, span, replace).await
+    edit(txn, span, |rule| *rule = std::mem::take(rule).with_explicit(explicit)).await
 }
 
 /// Sets or removes a database's regions.
@@ -174,12 +171,14 @@ pub async fn write(
     edit(txn, row::prefix_span(&row::database_prefix(database)), |rule| rule.regions = config).await
 }
 
-/// Gives a table's keys the home region that its descriptor names.
+/// Gives a table's keys the home region that its descriptor names, or the replicas of a reference table.
 #[txn::boxed]
 pub async fn write_home(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<()> {
     // A partitioned table has no rows, and needs no range of its own.
     let home = table.locality().region().filter(|_| !table.is_partitioned()).map(str::to_owned);
-    edit(txn, row::table_span(table.place()), |rule| rule.home = home).await
+    let is_everywhere = table.is_everywhere() && !table.is_partitioned();
+    let place = |rule: &mut ZoneConfig| (rule.home, rule.is_everywhere) = (home, is_everywhere);
+    edit(txn, row::table_span(table.place()), place).await
 }
 
 /// Returns true if the system ranges already have these regions and survive as much.

@@ -81,7 +81,9 @@ mod nested;
 
 pub use access::login::set_initial_root_password;
 pub use dispatch::{changes_schemas, run, runs_alone};
-pub use distribution::database::{explain as explain_distribution, misplaced_tables};
+pub use distribution::database::{
+    explain as explain_distribution, misplaced_tables, reference_changes,
+};
 pub use first_step::{has_first_step, run_first_step};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
 pub use jobs::divided_scan::help_build;

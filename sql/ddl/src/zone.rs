@@ -46,11 +46,8 @@ impl Run for ConfigureZone {
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         cx.current_role.check_superuser("configure zones")?;
         let zone = resolve(cx, &self.of).await?;
-        if self.parameters.is_some() && zone.table.as_ref().is_some_and(|it| it.shards().is_some())
-        {
-            return Err(SqlError::unsupported("a zone configuration for a distributed table").hint(
-                "Configure its database or a tenant, or use ALTER TABLE ... SET DISTRIBUTION SHARED.",
-            ));
+        if let Some(table) = zone.table.as_ref().filter(|_| self.parameters.is_some()) {
+            check_not_spread(cx, table).await?;
         }
         let before = config_at(cx, &zone.span.start).await?.unwrap_or_default();
         let mut rule = before.clone();
@@ -114,6 +111,23 @@ impl Run for ConfigureZone {
         let unmet = unmet(cx, &terms).await;
         let notices = unmet.map(|unmet| notice(format!("cannot be had for now: {unmet}")));
         Ok(("CONFIGURE ZONE".into(), warning.into_iter().chain(notices).collect()))
+    }
+}
+
+/// Fails with 0A000 if a table or one of its partitions has rows in the shards.
+async fn check_not_spread(cx: &mut CatalogEditor<'_>, table: &Table) -> SqlResult<()> {
+    let mut is_spread = table.shards().is_some();
+    if table.is_partitioned() {
+        for id in Catalog::of(cx).tables_below(table.id).await? {
+            let below = Catalog::of(cx).table_by_id(id).await?;
+            is_spread |= below.is_some_and(|below| below.shards().is_some());
+        }
+    }
+    match is_spread {
+        false => Ok(()),
+        true => Err(SqlError::unsupported("a zone configuration for a distributed table").hint(
+            "Configure its database or a tenant, or use ALTER TABLE ... SET DISTRIBUTION SHARED.",
+        )),
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use prost::Message;
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_exec::access::{Access, AccessKey};
 use sql_records::jobs::progress::Tallies;
 use sql_records::slots::Slot;
@@ -171,6 +171,18 @@ impl Monitor {
         let history_of = Some(query_id);
         let all = self.gather(Request { history_of, ..Request::default() }).await;
         Gathered::new(all.statements.into_values().collect(), &all.missing)
+    }
+
+    /// Returns for each table how often it was read, and how many of its rows were updated or deleted.
+    #[txn::boxed]
+    pub async fn reads_and_changes(&self, tables: &[QualifiedTableId]) -> Vec<(u64, u64)> {
+        let all = self.gather(Request { counters: true, ..Request::default() }).await;
+        let of = |table: &QualifiedTableId| {
+            let key = |index| (table.database.0, table.id.0, index);
+            let total = all.total(key(0)..=key(u32::MAX), |_| true);
+            (total.get(Counter::Scans), total.get(Counter::Updated) + total.get(Counter::Deleted))
+        };
+        tables.iter().map(of).collect()
     }
 
     /// Sends a request to the nodes that it concerns, and combines the answers that arrive in time.

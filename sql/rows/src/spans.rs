@@ -63,6 +63,12 @@ impl Spans {
         self.0.get(at).is_some_and(|span| span.start <= key)
     }
 
+    /// True if one of the spans has a key from `start` up to `end`.
+    pub fn overlap(&self, start: &[u8], end: &[u8]) -> bool {
+        let at = self.0.partition_point(|span| span.end <= start);
+        self.0.get(at).is_some_and(|span| span.start < end)
+    }
+
     /// Removes the keys below `key`.
     pub fn skip_to(&mut self, key: &Bytes) {
         self.0.drain(..self.0.partition_point(|span| span.end <= key));

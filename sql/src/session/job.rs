@@ -11,6 +11,7 @@
 //!   makes the other party lose. Retrying cannot break a cycle through those locks (JOBS-5).
 
 mod distribution;
+mod distribution_placement;
 mod help;
 mod restored_keys;
 pub(super) mod scheduled;

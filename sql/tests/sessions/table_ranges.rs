@@ -1,6 +1,8 @@
 //! `meridian_table_ranges`.
 
 use bytes::Bytes;
+use sql::catalog::descriptor::database::DatabaseId;
+use sql::catalog::descriptor::distribution::Slot;
 use sql::session::Session;
 use txn_testing::LocalCluster;
 
@@ -167,4 +169,22 @@ async fn the_argument_names_a_table_as_a_query_would() {
         let query = format!("select * from meridian_table_ranges({argument})");
         assert_eq!(state(&mut client, &query).await, code, "{argument}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distributed_table_has_a_part_for_each_range() {
+    let node = engine(&LocalCluster::new());
+    let mut client = session(&node);
+    let setup = "create table t (id int primary key, tenant int);
+        insert into t select g, nullif(g % 40, 0) from generate_series(1, 400) g";
+    ok(&mut client, setup).await;
+    ok(&mut client, "alter database defaultdb distribute by tenant with (shards = 8)").await;
+    for shard in [0, 2, 4, 6] {
+        let start = sql::row::slot_prefix(DatabaseId::FIRST, Slot::first_of(shard));
+        node.db.split(start.into()).await.unwrap();
+    }
+    let shown = rows(&mut client, "show ranges from table t").await;
+    assert!(shown.len() == 4 && shown[1].contains("shard 2"), "{shown:?}");
+    let parts = sizes(&mut client, "insert into t values (0, null), (1000, 3)").await;
+    assert!(parts.len() == 4 && parts.iter().all(|rows| (70..130).contains(rows)), "{parts:?}");
 }

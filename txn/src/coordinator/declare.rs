@@ -45,9 +45,9 @@ pub enum Expect {
     LocalReads,
     /// A plan of the running statement may read in other regions.
     RemoteReads,
-    /// This span is rarely written. On a node with a region, the nearest replica serves its plain reads
-    /// and refreshes under a read lease, which each write must revoke. Always name a span by the same
-    /// bounds.
+    /// This span is rarely written. On a node with a region, or if the span has replicas everywhere, the
+    /// nearest replica serves its plain reads and refreshes under a read lease, which each write must
+    /// revoke. Always name a span by the same bounds.
     RareWrites(Range<Bytes>),
     /// The transaction may not write some of the rows that it has locked for that (`announcements`).
     UnwrittenRows,
@@ -79,7 +79,9 @@ impl TxnHandle {
             Expect::MoreStatements => self.locks.are_protected |= !self.locks.are_synchronous,
             Expect::LocalReads => _ = self.certainty.reads_locally.get_or_insert(true),
             Expect::RemoteReads => self.certainty.reads_locally = Some(false),
-            Expect::RareWrites(_) if self.sender.env.regions.own().is_none() => {}
+            Expect::RareWrites(span)
+                if self.sender.env.regions.own().is_none()
+                    && !self.sender.routing().is_everywhere(&span.start) => {}
             Expect::RareWrites(span) => {
                 self.state.leased.insert(bound(span.start), bound(span.end))
             }

@@ -1,4 +1,5 @@
-//! Read leases: current reads of a rarely written span, on replicas in other regions.
+//! Read leases: current reads of a rarely written span, on replicas in other regions. If the span
+//! has replicas everywhere, those in the same region serve it too.
 //!
 //! The range's leaseholder is the *grantor* ([`grants`]), and such a replica is a *holder*
 //! ([`held`]). A lease has a span, a log index and an expiry. It exists only in memory.
@@ -66,9 +67,8 @@ pub(super) fn view(
         return Ok(None);
     }
     let (env, Some(replicas)) = (&server.env, server.ranges.replicas()) else { return Ok(None) };
-    // Beside the grantor, a lease would save little, and be one more for writers to wait for.
     let replica = replicas.state(range).filter(|replica| {
-        env.regions.is_remote(replica.lease_holder)
+        is_worth_holding(server, replica.lease_holder, span.0)
             && replica.descriptor.contains_span(span.0, span.1)
     });
     let spans = spans_covering(&request.leased_spans, &request.requests);
@@ -99,6 +99,14 @@ pub(super) fn view(
     replicas.view(range, span, index, oldest)
 }
 
+/// Beside the grantor, a lease saves little, and is one more for writers to wait for. It pays there only
+/// if the span's zone configuration asks for it.
+fn is_worth_holding(server: &ServerState, grantor: NodeId, key: &[u8]) -> bool {
+    server.env.regions.is_remote(grantor)
+        || grantor != server.env.node_id
+            && server.ranges.zone_configs().is_some_and(|rules| rules.is_everywhere(key))
+}
+
 /// Requests the leases in use, with one call to each grantor per round, until none is left.
 async fn renew(own: Weak<ServerState>, env: Env) {
     while own.upgrade().and_then(|server| request_round(&server)).is_some() {
@@ -112,7 +120,7 @@ fn request_round(server: &Arc<ServerState>) -> Option<()> {
     let mut calls: BTreeMap<NodeId, Vec<ReadLease>> = BTreeMap::new();
     let round = server.held.next_round(env, |range, span| {
         let replica = replicas.state(range).filter(|replica| {
-            env.regions.is_remote(replica.lease_holder)
+            is_worth_holding(server, replica.lease_holder, &span.start)
                 && replica.descriptor.contains_span(&span.start, &span.end)
         });
         let Some(replica) = replica else { return false };

@@ -22,6 +22,7 @@ mod regions;
 mod restore;
 mod round_trips;
 mod scale;
+mod shards;
 mod sick_nodes;
 mod unsynced;
 mod upgrade;

@@ -100,6 +100,7 @@ pub(super) fn decode_distribution(stored: StoredDistribution) -> SqlResult<Distr
         tenants: stored.tenants_schema.zip(stored.tenants_table),
         shards,
         ids: if stored.has_ids_per_tenant { Ids::PerTenant } else { Ids::Ordered },
+        zoned: Default::default(),
         isolated: isolated.collect::<SqlResult<_>>()?,
     })
 }

@@ -46,7 +46,9 @@ fn has_operator_order(descriptor: &Descriptor) -> bool {
 fn is_distributed(descriptor: &Descriptor) -> bool {
     let has_shards =
         |table: &Arc<TableDescriptor>| table.maintained().any(|it| it.shards.is_some());
-    descriptor.distribution().is_some() || descriptor.relation().is_some_and(has_shards)
+    // The previous binary would lock the keys of a reference table (CONSTRAINTS-5).
+    descriptor.distribution().is_some()
+        || descriptor.relation().is_some_and(|table| has_shards(table) || table.is_everywhere())
 }
 
 fn is_newer_extension(descriptor: &Descriptor) -> bool {

@@ -20,6 +20,7 @@
 //!   so a conversion can stop between any two tables.
 //! - DISTRIBUTION-4. A locator directly follows its primary index in the descriptor.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ use sql_values::types::{Form, SqlType};
 use super::locality::TableLocality;
 use super::ttl::parameter;
 use super::{
-    ColumnId, Descriptor, IndexDescriptor, IndexId, ObjectDefinition, RelationKind, TableDescriptor,
+    ColumnId, Descriptor, IndexDescriptor, IndexId, ObjectDefinition, RelationKind,
+    TableDescriptor, TableId,
 };
 
 /// The first slot of a shard has its ordinary tenants, and each of the others one isolated tenant.
@@ -139,6 +141,8 @@ pub struct Distribution {
     pub ids: Ids,
     /// The isolated tenants, as text, and their slots.
     pub isolated: Vec<(String, Slot)>,
+    /// The tables with a zone configuration. It is not stored: whoever classifies tables reads it first.
+    pub zoned: BTreeSet<TableId>,
 }
 
 /// The kind that a statement has chosen for a table. Other tables are classified by their columns.
@@ -150,6 +154,8 @@ pub enum Choice<'t> {
     Through(&'t str),
     /// Outside the shards, and readable on every node.
     Reference,
+    /// Likewise, because a conversion has found the table small and rarely written.
+    AutomaticReference,
     /// Outside the shards.
     Shared,
 }
@@ -160,6 +166,7 @@ impl<'t> Choice<'t> {
         match value.split_once(' ') {
             Some(("tenant", column)) => Some(Choice::Tenant(Some(column))),
             Some(("through", column)) => Some(Choice::Through(column)),
+            Some(("reference", "automatic")) => Some(Choice::AutomaticReference),
             None if value == "tenant" => Some(Choice::Tenant(None)),
             None if value == "reference" => Some(Choice::Reference),
             None if value == "shared" => Some(Choice::Shared),
@@ -176,6 +183,7 @@ impl fmt::Display for Choice<'_> {
             Choice::Tenant(Some(column)) => write!(f, "tenant {column}"),
             Choice::Through(column) => write!(f, "through {column}"),
             Choice::Reference => f.write_str("reference"),
+            Choice::AutomaticReference => f.write_str("reference automatic"),
             Choice::Shared => f.write_str("shared"),
         }
     }
@@ -193,6 +201,11 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// True if the rows lie in the shards.
+    pub fn is_spread(self) -> bool {
+        !matches!(self, Kind::Reference | Kind::Shared)
+    }
+
     /// The name that users see.
     pub fn name(self) -> &'static str {
         match self {
@@ -202,6 +215,9 @@ impl Kind {
         }
     }
 }
+
+/// The kind and the reason of a table with [`Choice::AutomaticReference`].
+pub const AUTOMATIC_REFERENCE: (Kind, &str) = (Kind::Reference, "it is small and rarely written");
 
 /// True if values of a type can be tenants. Tables with any two integer types then agree on the slots.
 pub fn is_tenant_type(ty: SqlType) -> bool {
@@ -218,10 +234,16 @@ impl Distribution {
             Some(Choice::Shared) => return (Kind::Shared, "SET DISTRIBUTION"),
             Some(Choice::Reference) => return (Kind::Reference, "SET DISTRIBUTION"),
             Some(Choice::Tenant(Some(column))) => named(column),
-            Some(Choice::Tenant(None) | Choice::Through(_)) | None => None,
+            Some(Choice::Tenant(None) | Choice::Through(_) | Choice::AutomaticReference) | None => {
+                None
+            }
         };
         if table.kind != RelationKind::Table || table.is_temporary() {
             return (Kind::Shared, "it is no lasting table");
+        }
+        let parent = table.family.parents.iter().filter(|_| table.family.is_partition);
+        if parent.chain([&table.id]).any(|id| self.zoned.contains(id)) {
+            return (Kind::Shared, "it has a zone configuration");
         }
         let with_id = |id: ColumnId| Some(&table.columns[table.position(id)?]);
         let key = table.primary_key().filter(|_| self.tenants.iter().any(is_tenants));
@@ -234,6 +256,7 @@ impl Distribution {
             (table.tenant().and_then(with_id), "it is distributed by this column"),
         ];
         match found.into_iter().find_map(|(column, reason)| Some((column?, reason))) {
+            None if table.choice() == Some(Choice::AutomaticReference) => AUTOMATIC_REFERENCE,
             None => (Kind::Shared, "it has no tenant column"),
             Some((column, _)) if !is_tenant_type(column.ty) || column.is_computed_on_read => {
                 (Kind::Shared, "its tenant column is no stored integer, text or UUID")
@@ -320,6 +343,18 @@ impl TableDescriptor {
     /// index repeats in its locator.
     pub fn shown_index<'t>(&'t self, index: &'t IndexDescriptor) -> &'t IndexDescriptor {
         self.locator_of(index).unwrap_or(index)
+    }
+
+    /// True if the table should have a replica on every node.
+    pub fn is_everywhere(&self) -> bool {
+        matches!(self.choice(), Some(Choice::Reference | Choice::AutomaticReference))
+            && self.shards().is_none()
+    }
+
+    /// True if replicas serve the table under read leases, and references to it take no locks.
+    pub fn is_reference(&self) -> bool {
+        !self.options.is_empty()
+            && (self.locality() == TableLocality::Global || self.is_everywhere())
     }
 
     /// Returns the kind that a statement has chosen for the table.

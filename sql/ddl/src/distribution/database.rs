@@ -4,21 +4,24 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::distribution::{
-    self, DEFAULT_SHARDS, Distribution, Ids, Kind, MAX_SHARDS, is_tenant_type,
+    self, AUTOMATIC_REFERENCE, DEFAULT_SHARDS, Distribution, Ids, Kind, MAX_SHARDS, is_tenant_type,
 };
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, RelationKind, TableId};
+use sql_catalog_store::shards;
 use sql_catalog_store::store::descriptors_of;
 use sql_exec::sink::Notice;
 use sql_parse::{Distribute, DistributeBy};
 use sql_rows::row;
 use sql_statement::context::editor::CatalogEditor;
+use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use txn::db::{TxnHandle, TxnOptions};
 
 use super::layout::relaid;
+use super::references;
 use super::table::{of_database, start_job};
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
@@ -51,7 +54,7 @@ impl Run for Distribute {
 }
 
 /// Returns a database's distribution, and its tables that can have rows.
-async fn read(
+pub(super) async fn read(
     txn: &mut TxnHandle,
     database: DatabaseId,
 ) -> SqlResult<(Option<Distribution>, Vec<Table>)> {
@@ -59,7 +62,9 @@ async fn read(
     let tables = all.iter().filter_map(Descriptor::relation).filter(|table| {
         table.kind == RelationKind::Table && !table.is_temporary() && !table.is_partitioned()
     });
-    Ok((all.iter().find_map(Descriptor::distribution).cloned(), tables.cloned().collect()))
+    let tables = tables.cloned().collect();
+    let found = all.iter().find_map(Descriptor::distribution).cloned();
+    Ok((shards::with_zones(txn, database, found).await?, tables))
 }
 
 /// Returns the tables whose rows do not lie where they should, in the order of their conversion.
@@ -67,6 +72,17 @@ async fn read(
 pub async fn misplaced_tables(txn: &mut TxnHandle, database: DatabaseId) -> SqlResult<Vec<Table>> {
     let (distribution, tables) = read(txn, database).await?;
     moving(distribution.as_ref(), &tables)
+}
+
+/// Returns the actions of ALTER TABLE that make or undo the automatic choice of reference tables.
+#[txn::boxed]
+pub async fn reference_changes(
+    engine: &SqlEngine,
+    database: DatabaseId,
+) -> SqlResult<Vec<(Table, &'static str)>> {
+    let mut txn = Box::new(engine.db.begin(TxnOptions::default()));
+    let (distribution, tables) = read(&mut txn, database).await?;
+    references::changes(engine, distribution, tables).await
 }
 
 fn moving(distribution: Option<&Distribution>, tables: &[Table]) -> SqlResult<Vec<Table>> {
@@ -96,6 +112,7 @@ pub(crate) async fn write(
         Some(found) => Some(cx.follow_object_change(found.id).await?),
         None => None,
     };
+    shards::write(&mut cx.open.txn, cx.session.engine.database, wanted.as_ref()).await?;
     match (old, wanted.map(ObjectDefinition::Distribution)) {
         (Some(old), Some(new)) => Catalog::of(cx).update(&old, old.with_definition(new)),
         (Some(old), None) => Catalog::of(cx).drop_object(&old),
@@ -131,7 +148,9 @@ async fn resolve(
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
             .hint("Use DISTRIBUTE NONE first."));
     }
+    let zoned = shards::zoned_tables(&mut beside, database.id).await?;
     let mut wanted = old.unwrap_or_else(|| Distribution {
+        zoned,
         column: by.column.clone(),
         tenants: None,
         shards: DEFAULT_SHARDS,
@@ -242,8 +261,13 @@ pub async fn explain(cx: &mut CatalogEditor<'_>, change: &Distribute) -> SqlResu
         }
         None => "Gather all tables".to_owned(),
     }];
+    let references = match &wanted {
+        Some(wanted) => references::candidates(cx.session.engine, wanted, &tables).await?,
+        None => Vec::new(),
+    };
     for table in &tables {
         let (kind, reason) = match &wanted {
+            Some(_) if references.iter().any(|it| it.id == table.id) => AUTOMATIC_REFERENCE,
             Some(wanted) => wanted.classify(table),
             None => (Kind::Shared, "DISTRIBUTE NONE"),
         };

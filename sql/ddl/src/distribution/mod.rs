@@ -6,4 +6,5 @@
 
 pub(crate) mod database;
 pub(crate) mod layout;
+mod references;
 pub(crate) mod table;

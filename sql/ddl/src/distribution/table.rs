@@ -5,6 +5,7 @@ use sql_catalog::descriptor::distribution::{
 };
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor, TableId};
+use sql_catalog_store::shards;
 use sql_parse::DistributionChange;
 use sql_records::jobs::{self, Job, Task};
 use sql_rows::OrSql;
@@ -20,7 +21,8 @@ use crate::{ingestion, rows};
 /// Returns how the current database should be distributed.
 pub(crate) async fn of_database(catalog: &mut Catalog<'_>) -> SqlResult<Option<Distribution>> {
     let found = catalog.descriptor(NO_SCHEMA, distribution::NAME).await?;
-    Ok(found.and_then(|found| found.distribution().cloned()))
+    let found = found.and_then(|found| found.distribution().cloned());
+    shards::with_zones(catalog.txn, catalog.store.database(), found).await
 }
 
 /// Like [`relaid`], by the current database's distribution.
@@ -48,6 +50,9 @@ pub(crate) async fn place_new(
         && let Some(parent) = catalog.table_by_id(parent).await?
     {
         store(table, parent.choice());
+    }
+    if table.is_everywhere() {
+        catalog.store.note_new_home(table.id);
     }
     if let Some((new, _)) = plan(catalog, table).await? {
         *table = new;
@@ -164,6 +169,7 @@ pub(crate) async fn alter(
             return Err(SqlError::unsupported("SET DISTRIBUTION THROUGH"));
         }
         DistributionChange::Reference => Some(Choice::Reference),
+        DistributionChange::AutomaticReference => Some(Choice::AutomaticReference),
         DistributionChange::Shared => Some(Choice::Shared),
         DistributionChange::Default => None,
         DistributionChange::Apply => old.choice(),
@@ -175,6 +181,7 @@ pub(crate) async fn alter(
     for id in tables.into_iter().filter(|_| *change != DistributionChange::Apply) {
         let table = cx.begin_change(id).await?;
         Catalog::of(cx).edit(&table, |table| store(table, choice))?;
+        cx.open.catalog.note_new_home(id);
     }
     match old.is_partitioned() {
         true => start_job(cx, format!("distribute the partitions of {}", old.name)).await,

@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::locality::TableLocality;
 use sql_plan::{Node, Plan};
 use sql_rows::row;
 use sql_values::stack::grow_stack;
@@ -21,7 +20,7 @@ impl ReferenceTables {
 
     fn collect(&mut self, node: &Node) {
         if let Node::Scan(scan) = node
-            && scan.table.locality() == TableLocality::Global
+            && scan.table.is_reference()
         {
             self.0.push(row::table_span(scan.table.place()));
         }

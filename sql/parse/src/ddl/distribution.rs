@@ -55,6 +55,8 @@ pub enum DistributionChange {
     Through(String),
     /// SET DISTRIBUTION REFERENCE.
     Reference,
+    /// SET DISTRIBUTION REFERENCE AUTOMATIC, which a conversion runs and DISTRIBUTE NONE undoes.
+    AutomaticReference,
     /// SET DISTRIBUTION SHARED.
     Shared,
     /// SET DISTRIBUTION DEFAULT.
@@ -79,6 +81,8 @@ impl DistributionChange {
             DistributionChange::Tenant((!cursor.at_end()).then(|| column(cursor)).transpose()?)
         } else if cursor.eat("through") {
             DistributionChange::Through(column(cursor)?)
+        } else if cursor.eat("reference automatic") {
+            DistributionChange::AutomaticReference
         } else if cursor.eat("reference") {
             DistributionChange::Reference
         } else if cursor.eat("shared") {

@@ -58,6 +58,16 @@ pub fn slot_prefix(database: DatabaseId, slot: Slot) -> Vec<u8> {
     in_slot(&database_prefix(database), Some(slot))
 }
 
+/// Returns the keys of a slot. They end where those of the next begin.
+pub fn slot_span(database: DatabaseId, slot: Slot) -> Range<Bytes> {
+    slot_prefix(database, slot).into()..slot_prefix(database, Slot(slot.0 + 1)).into()
+}
+
+/// Returns all keys of the database that a key belongs to, if any.
+pub fn database_span_of_key(key: &[u8]) -> Option<Range<Bytes>> {
+    Some(super::prefix_span(key.get(..database_length(key)?)?))
+}
+
 /// Returns the slot that a key lies in, if any.
 pub fn slot_of_key(key: &[u8]) -> Option<Slot> {
     let mut digits = key[position(key)? + 1..].iter();

@@ -11,14 +11,14 @@ use sql_catalog_store::store::descriptors_of;
 use sql_catalog_store::{databases, schedules, statistics};
 use sql_records::jobs;
 pub use sql_records::jobs::{Job, Status};
-use sql_rows::row;
+use sql_rows::{Spans, row};
 pub use sql_statement::context::monitoring::{check_may_signal, signal_request};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use txn::db::{Db, TxnOptions};
 
 pub use super::jobs::{JobInfo, list_jobs};
-use super::ranges::within;
+use super::ranges::{shard_name, within};
 
 /// The most schedules that are described. Each needs further reads.
 const MAX_SCHEDULES: usize = 200;
@@ -140,6 +140,7 @@ impl KeyNames {
     }
 
     fn find(&self, key: &[u8]) -> Option<(&Vec<u8>, &NamedTable)> {
+        let key = row::without_slot(key);
         self.0.range(..=key.to_vec()).next_back().filter(|(prefix, _)| key.starts_with(prefix))
     }
 
@@ -154,13 +155,23 @@ impl KeyNames {
 
     /// Formats a key within its table, as in `t_pkey (10, x)`.
     pub fn position(&self, key: &[u8]) -> Option<String> {
-        self.find(key).and_then(|(_, (_, table))| within(table, key))
+        let inner = self.find(key).and_then(|(_, (_, it))| within(it, &row::without_slot(key)));
+        match (shard_name(key), inner) {
+            (Some(shard), Some(inner)) => Some(format!("{shard}: {inner}")),
+            (shard, inner) => shard.or(inner),
+        }
     }
 
     /// Names the tables with keys in a half-open span.
     pub fn tables_in(&self, start: &[u8], end: &[u8]) -> Vec<String> {
-        let first = self.find(start).map_or_else(|| start.to_vec(), |(prefix, _)| prefix.clone());
-        let inside = self.0.range(first..).take_while(|(prefix, _)| prefix.as_slice() < end);
+        // The slots follow all tables of their database.
+        let is_in_slot = row::slot_of_key(start).is_some();
+        let first = match row::database_span_of_key(start).filter(|_| is_in_slot) {
+            Some(database) => database.start.to_vec(),
+            None => self.find(start).map_or_else(|| start.to_vec(), |(prefix, _)| prefix.clone()),
+        };
+        let near = self.0.range(first..).take_while(|(prefix, _)| prefix.as_slice() < end);
+        let inside = near.filter(|(_, (_, table))| placed_spans(table).overlap(start, end));
         inside.map(|(_, (database, table))| qualified(database, table)).collect()
     }
 }
@@ -206,7 +217,26 @@ pub async fn list_tables(db: &Db) -> SqlResult<TableList> {
     Ok(TableList { databases, tables: tables.collect() })
 }
 
+/// Returns the keys whose ranges count as a table's.
+fn placed_spans(table: &TableDescriptor) -> Spans {
+    let span = row::table_span(table.place());
+    match table.shards() {
+        Some(_) => Spans::in_slots(&span, &table.slots()),
+        None => span.into(),
+    }
+}
+
 impl TableInfo {
+    /// Returns all keys of the table.
+    pub fn spans(&self) -> Vec<Range<Bytes>> {
+        Spans::of_table(&self.table).into_iter().collect()
+    }
+
+    /// Returns the ascending spans whose ranges count as the table's.
+    pub fn placed_spans(&self) -> Vec<Range<Bytes>> {
+        placed_spans(&self.table).into_iter().collect()
+    }
+
     /// Returns the name by which the console shows the table.
     pub fn name(&self) -> String {
         qualified(&self.database, &self.table)

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use sql_catalog::descriptor::distribution::SLOTS_PER_SHARD;
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableDescriptor};
 use sql_catalog_store::store::descriptors_of;
 use sql_ddl::zone;
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowRanges, ZoneTarget};
 use sql_plan::OutputColumn;
-use sql_rows::row;
+use sql_rows::{Spans, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TextFormat};
+use txn::db::RangeInfo;
 
 use super::{Run, Tag, number, output};
 use crate::session::Session;
@@ -34,13 +36,25 @@ impl Run for ShowRanges {
         let zone = zone::resolve(&mut cx.editor(), self.of.as_ref().unwrap_or(&database)).await?;
         // The meta range, which precedes the system range, is not listed.
         let start = zone.span.start.clone().max(bytes::Bytes::from_static(&[row::SYSTEM_PREFIX]));
-        let ranges = cx
-            .session
-            .engine
-            .db
-            .ranges(start..zone.span.end.clone())
-            .await
-            .map_err(sql_rows::from_txn)?;
+        let mut spans = vec![start..zone.span.end.clone()];
+        if let Some(table) = zone.table.as_ref().filter(|table| table.shards().is_some()) {
+            let is_inside = |index: &&IndexDescriptor| {
+                zone.span.contains(&row::index_span(table.place(), index.id).start)
+            };
+            let indexes = table.maintained().filter(is_inside);
+            spans = indexes.flat_map(|index| Spans::of_index(table, index.id)).collect();
+            spans.sort_by(|a, b| a.start.cmp(&b.start));
+        }
+        let mut ranges: Vec<RangeInfo> = Vec::new();
+        for span in &spans {
+            let start = ranges.last().map_or(&span.start, |last| (&span.start).max(&last.end));
+            let rest = start.clone()..span.end.clone();
+            ranges.extend(cx.session.engine.db.ranges(rest).await.map_err(sql_rows::from_txn)?);
+        }
+        let ends = spans.first().zip(spans.last());
+        let cover = ends.map(|(first, last)| first.start.clone()..last.end.clone());
+        let is_spread = zone.table.as_ref().is_some_and(|table| table.shards().is_some());
+        let cover = cover.filter(|_| is_spread).unwrap_or_else(|| zone.span.clone());
         let mut all = Vec::new();
         if zone.table.is_none() {
             for database in sql_ddl::all_databases(&mut cx.editor()).await? {
@@ -60,7 +74,7 @@ impl Run for ShowRanges {
         for range in ranges {
             // Show boundaries outside the span as NULL.
             let text = |key: &[u8]| {
-                let is_within = zone.span.start[..] < *key && *key < zone.span.end[..];
+                let is_within = cover.start[..] < *key && *key < cover.end[..];
                 if is_within { Datum::text(tables.boundary(key)) } else { Datum::Null }
             };
             sink.row(&[
@@ -96,8 +110,15 @@ impl<'t> Tables<'t> {
         self.0.insert(row::table_prefix(table.place()), table);
     }
 
-    /// Formats a boundary as `t`, `t_pkey (10, x)` or `t (end)`. It need not be a row's key.
+    /// Formats a boundary as `t`, `t_pkey (10, x)` or `t (end)`, after its shard if it has one. It
+    /// need not be a row's key.
     fn boundary(&self, key: &[u8]) -> String {
+        if let Some(shard) = shard_name(key) {
+            return match row::table_of_key(key) {
+                Some(_) => format!("{shard}: {}", self.boundary(&row::without_slot(key))),
+                None => shard,
+            };
+        }
         let named = || {
             let (prefix, table) = self.0.range(..=key.to_vec()).next_back()?;
             match key.strip_prefix(&prefix[..]) {
@@ -112,6 +133,15 @@ impl<'t> Tables<'t> {
         // Other boundaries belong to dropped tables.
         named().unwrap_or_else(|| key.escape_ascii().to_string())
     }
+}
+
+/// Names the slot that a key lies in, if any.
+pub(super) fn shard_name(key: &[u8]) -> Option<String> {
+    let slot = row::slot_of_key(key)?;
+    Some(match slot.0 % SLOTS_PER_SHARD {
+        0 => format!("shard {}", slot.shard()),
+        own => format!("shard {}.{own}", slot.shard()),
+    })
 }
 
 /// Formats a boundary inside a table.

@@ -134,9 +134,10 @@ async fn problems(
     let rules = txn::zone_config::list(&mut cx.open.txn, Bytes::new()..Bytes::from_static(&[0xff]))
         .await
         .or_sql()?;
-    let rules = ZoneConfigMap::new(db.default_zone_config(), rules);
     let is_live = |node: &NodeInfo| matches!(node.condition, Condition::Live | Condition::Draining);
     let nodes = db.nodes().await.or_sql()?;
+    let members = nodes.iter().filter(|node| node.stays()).map(NodeInfo::place).collect();
+    let rules = ZoneConfigMap::among(db.default_zone_config(), rules, members);
     let live: BTreeMap<u64, Locality> =
         nodes.into_iter().filter(is_live).map(|node| (node.id, node.place())).collect();
     let mut counts = BTreeMap::new();

@@ -10,6 +10,7 @@ use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
 
+use super::distribution_placement::{await_zones, choose_references};
 use super::record_alone;
 use super::statements::execute;
 use crate::session::SqlEngine;
@@ -30,12 +31,27 @@ pub(super) async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()>
         let mut txn = Box::new(engine.db.begin(TxnOptions::default()));
         sql_ddl::misplaced_tables(&mut txn, DatabaseId(job.database)).await
     };
-    let Some(table) = misplaced().await?.into_iter().next() else {
-        job.set_status(Status::Succeeded);
-        return record_alone(engine, &job).await;
-    };
     let settings = [("lock_timeout", LOCK_TIMEOUT), ("search_path", MAINTENANCE_PATH)];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let Some(table) = misplaced().await?.into_iter().next() else {
+        // The statements about one tenant or table leave the other tables alone.
+        let chosen = match job.description.starts_with("ALTER DATABASE") {
+            true => choose_references(engine, &job, &settings).await,
+            false => Ok(()),
+        };
+        match chosen {
+            Err(error) if may_pass(&error) || is_about_definition(&error) => {
+                engine.env.clock.sleep(PAUSE).await;
+                return Err(error);
+            }
+            Err(error) => job.fail(&error),
+            Ok(()) => job.set_status(Status::Succeeded),
+        }
+        return record_alone(engine, &job).await;
+    };
+    if job.progress.rows == 0 {
+        await_zones(engine, DatabaseId(job.database)).await?;
+    }
     let text = format!("ALTER TABLE ONLY {} REDISTRIBUTE", quoted(&table));
     let outcome = execute(engine, &job, &settings, &text).await;
     // Another statement may have renamed or dropped the table, or changed the distribution.

@@ -38,7 +38,6 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
-use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::{
     ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
 };
@@ -177,7 +176,7 @@ struct Link {
 impl Link {
     /// Returns false if references take no lock on their keys (CONSTRAINTS-5).
     fn uses_locks(&self) -> bool {
-        self.referred.table.locality() != TableLocality::Global
+        !self.referred.table.is_reference()
     }
 }
 

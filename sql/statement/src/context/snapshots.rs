@@ -1,7 +1,6 @@
 //! Chooses the snapshot at which a statement reads its tables (`coordinator::snapshot` and
 //! `coordinator::certainty` of `txn`).
 
-use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog_store::store::TxnCatalog;
 use sql_exec::Execution;
@@ -153,7 +152,7 @@ fn is_full_scan(node: &Node) -> bool {
 
 /// True if other sessions seldom or never write the table.
 fn is_quiet(table: &TableDescriptor) -> bool {
-    table.is_temporary() || matches!(table.locality(), TableLocality::Global)
+    table.is_temporary() || table.is_reference()
 }
 
 /// True if a run may skip partitions that the parameters do not rule out. It reads the local ones
@@ -174,7 +173,7 @@ impl OpenTxn {
         let mut objects = accessed.filter_map(|(id, _)| catalog.known_by_id(*id));
         let are_local = objects.all(|object| match object.relation() {
             Some(table) if table.is_stored() && !table.is_partitioned() => {
-                matches!(table.locality(), TableLocality::Global)
+                table.is_reference()
                     || own.as_deref() == Some(regions.home(table.locality().region()))
             }
             // A function may read any table.

@@ -64,7 +64,8 @@ impl<'t> KeyColumns<'t> {
                 || table.key_type(primary?, at, column.ty) != column.ty;
             (has_order && is_comparable(column)).then_some(column)
         };
-        let key = primary.into_iter().flat_map(|index| &index.key);
+        // A tenant that distribution has added to the key may be NULL.
+        let key = primary.into_iter().flat_map(|index| index.identity());
         KeyColumns { table, columns: key.enumerate().map_while(column).collect() }
     }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
-use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog_store::level::Level;
 use sql_catalog_store::store::TableUse;
 use sql_exec::access::{Access, AccessKey};
@@ -91,7 +90,7 @@ pub(in crate::context) async fn lock(
 
 fn is_locked_by_key(engine: &SqlEngine, parent: &TableDescriptor) -> bool {
     !parent.is_partitioned()
-        && parent.locality() != TableLocality::Global
+        && !parent.is_reference()
         && !engine.env.mutation(Mutant::ReferredKeyUnlocked)
 }
 

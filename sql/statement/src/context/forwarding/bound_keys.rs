@@ -9,7 +9,6 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::distribution::{Shards, Slot};
 use sql_catalog::descriptor::family::KeyRestriction;
-use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_catalog::function::{Body, Volatility};
 use sql_exec::route;
@@ -165,8 +164,7 @@ impl<'a> BoundKeys<'a> {
     fn add(&mut self, node: &Node) {
         match node {
             // Any replica serves a plain read of a reference table.
-            Node::Scan(scan)
-                if scan.table.locality() == TableLocality::Global && !scan.is_locking() => {}
+            Node::Scan(scan) if scan.table.is_reference() && !scan.is_locking() => {}
             Node::Scan(scan) => self.add_scan(scan),
             Node::Append(append) if let Some(inputs) = self.chosen(append) => {
                 return grow_stack(|| inputs.into_iter().for_each(|input| self.add(input)));

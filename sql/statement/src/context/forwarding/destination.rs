@@ -6,7 +6,6 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::locality::TableLocality;
 use sql_plan::node::Insert;
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::{Spans, row};
@@ -176,8 +175,7 @@ impl Uses {
     fn add(&mut self, node: &Node) {
         match node {
             // Any replica serves a plain read of a reference table.
-            Node::Scan(scan)
-                if scan.table.locality() == TableLocality::Global && !scan.is_locking() => {}
+            Node::Scan(scan) if scan.table.is_reference() && !scan.is_locking() => {}
             Node::Scan(scan) => {
                 let table = &scan.table;
                 let has_rows = scan.index == table.primary_id() || scan.is_index_only();

@@ -8,7 +8,6 @@
 use std::collections::BTreeSet;
 
 use futures::future::{join, join_all};
-use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{Descriptor, RelationKind, TableId};
@@ -112,7 +111,7 @@ fn contact_ranges(
     let engine = cx.session.engine;
     for table in tables.iter().filter_map(|id| snapshot.get(*id)?.relation()) {
         if table.kind == RelationKind::Table && !table.is_partitioned() {
-            let is_global = table.locality() == TableLocality::Global;
+            let is_global = table.is_reference();
             nearby::contact(&engine.db, &engine.env, row::table_span(table.place()), is_global);
         }
     }
