@@ -11,7 +11,7 @@ interface Api {
     /** The nodes that were asked, with their round trips to each node. */
     probes: { id: number; to: Record<number, number | null> | null }[];
   };
-  databases: Gathered & Catalog & { databases: DatabaseRow[]; tables: TableRow[] };
+  databases: Gathered & Catalog & { databases: DatabaseRow[]; tables: TableRow[] } & Tenants;
   table: Catalog & { missing: number[]; table: TableDetails | null };
   ranges: Gathered & { ranges: RangeRow[]; heat: Heat; problem: string | null };
   statement: { histories: StatementHistory[]; missing: number[] };
@@ -103,6 +103,23 @@ interface DatabaseRow {
   tables: number;
   bytes: number | null;
   rate: number;
+}
+
+/** Only superusers get these. */
+interface Tenants {
+  tenants?: TenantRow[] | null;
+}
+
+interface TenantRow {
+  database: string;
+  tenant: string | null;
+  shard: number;
+  isolated: boolean;
+  node: number;
+  bytes: number;
+  statements: number;
+  /** Seconds. */
+  cpu: number;
 }
 
 interface TableRow {

@@ -16,6 +16,7 @@ mod scrape;
 mod signal;
 mod sizes;
 mod tables;
+mod tenants;
 mod tokens;
 
 use std::net::IpAddr;
@@ -82,6 +83,7 @@ pub(crate) struct Console {
     names: Cached<KeyNames>,
     tables: Cached<TableList>,
     sizes: Cached<sizes::Sizes>,
+    tenants: Cached<Value>,
     jobs: Cached<Vec<JobInfo>>,
     schedules: Cached<Vec<ScheduleInfo>>,
     login_permits: Arc<Semaphore>,
@@ -98,6 +100,7 @@ impl Console {
             names: Cached::default(),
             tables: Cached::default(),
             sizes: Cached::default(),
+            tenants: Cached::default(),
             jobs: Cached::default(),
             schedules: Cached::default(),
             login_permits: Arc::new(Semaphore::new(CONCURRENT_LOGINS)),
@@ -301,7 +304,13 @@ async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String,
         }
         "/api/overview" => cluster::overview(&console, &viewer).await,
         "/api/latency" => Box::pin(cluster::latency(&console, chosen_node(&console, &uri)?)).await,
-        "/api/databases" => Box::pin(tables::tables(&console, None, &filter)).await,
+        "/api/databases" => {
+            let mut data = Box::pin(tables::tables(&console, None, &filter)).await;
+            if viewer.authority.is_superuser {
+                data["tenants"] = Box::pin(tenants::busiest(&console)).await;
+            }
+            data
+        }
         "/api/table" => {
             let id = parameter(&uri, "id").ok_or((StatusCode::BAD_REQUEST, "expected ?id=ID"))?;
             Box::pin(tables::tables(&console, Some(id), "")).await

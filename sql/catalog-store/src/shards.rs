@@ -29,13 +29,14 @@ fn keys_of(database: DatabaseId, distribution: &Distribution) -> ShardKeys {
 }
 
 /// Makes placement follow a database's distribution. A tenant that is no longer isolated loses its zone
-/// configuration.
+/// configuration. Returns whether one did.
 #[txn::boxed]
 pub async fn write(
     txn: &mut TxnHandle,
     database: DatabaseId,
     distribution: Option<&Distribution>,
-) -> SqlResult<()> {
+) -> SqlResult<bool> {
+    let mut has_removed = false;
     let all = span(database);
     let shards = distribution.map(|it| keys_of(database, it));
     let isolated = distribution.map_or(&[][..], |it| &it.isolated);
@@ -43,9 +44,10 @@ pub async fn write(
         let slot = row::slot_of_key(&span.start);
         if span.start != all.start && !isolated.iter().any(|it| Some(it.1) == slot) {
             zone_config::set(txn, span, None).await.or_sql()?;
+            has_removed = true;
         }
     }
-    regions::edit(txn, all, |rule| rule.shards = shards).await
+    regions::edit(txn, all, |rule| rule.shards = shards).await.map(|()| has_removed)
 }
 
 /// Returns the tables that have a zone configuration, or an index with one.

@@ -8,6 +8,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::system::ZONE_LABEL;
 use sql_catalog_store::comments::{self, Comment, PG_CLASS, PG_DATABASE};
@@ -40,6 +42,24 @@ pub struct Zone {
     pub table: Option<Table>,
 }
 
+impl Zone {
+    /// Returns the zone of an isolated tenant.
+    pub fn of_tenant(database: DatabaseId, tenant: &str, slot: Slot) -> Zone {
+        Zone {
+            name: tenant_name(tenant),
+            span: row::slot_span(database, slot),
+            around: vec![Bytes::new(), row::database_prefix(database).into()],
+            object: None,
+            table: None,
+        }
+    }
+}
+
+/// Names a tenant as ALTER does.
+pub(crate) fn tenant_name(tenant: &str) -> String {
+    format!("TENANT '{}'", tenant.replace('\'', "''"))
+}
+
 impl Run for ConfigureZone {
     const NAME: &str = "ALTER ... CONFIGURE ZONE";
 
@@ -49,69 +69,78 @@ impl Run for ConfigureZone {
         if let Some(table) = zone.table.as_ref().filter(|_| self.parameters.is_some()) {
             check_not_spread(cx, table).await?;
         }
-        let before = config_at(cx, &zone.span.start).await?.unwrap_or_default();
-        let mut rule = before.clone();
-        if self.replaces {
-            rule = ZoneConfig { regions: rule.regions, home: rule.home, ..ZoneConfig::default() };
-        }
-        for (name, value) in self.parameters.iter().flatten() {
-            let known = PARAMETERS.iter().find(|known| known.name == name);
-            let known = known.ok_or_else(|| {
-                let names: Vec<&str> = PARAMETERS.iter().map(|known| known.name).collect();
-                invalid(format!("unrecognized zone configuration parameter \"{name}\""))
-                    .hint(format!("There are {}.", names.join(", ")))
-            })?;
-            let value = match value {
-                ZoneValue::Is(text) => Some(text.as_str()),
-                ZoneValue::OfParent => None,
-            };
-            (known.set)(&mut rule, value)?;
-        }
-        let whole = zone.table.as_ref().zip(zone.object.map(|(_, oid)| oid));
-        if let Some((table, oid)) = whole {
-            let above = rule_of_parent(&mut Catalog::of(cx), table, oid).await?;
-            rule = following(&rule, &ZoneConfig::default(), &above);
-        }
-        let terms = inherited_config(cx, &zone).await?.with(&rule);
-        check_voters(&terms)?;
-        let demanded: u32 = terms.constraints.iter().map(|demand| demand.replicas).sum();
-        if demanded as usize > terms.replicas {
-            let text = format!(
-                "constraints ask for {demanded} replicas, and num_replicas is {}",
-                terms.replicas
-            );
+        Box::pin(configure(cx, self, zone)).await
+    }
+}
+
+/// Changes the configuration of a zone. The caller has checked the right to do so.
+pub(crate) async fn configure(
+    cx: &mut CatalogEditor<'_>,
+    change: &ConfigureZone,
+    zone: Zone,
+) -> SqlResult<Done> {
+    let before = config_at(cx, &zone.span.start).await?.unwrap_or_default();
+    let mut rule = before.clone();
+    if change.replaces {
+        rule = ZoneConfig { regions: rule.regions, home: rule.home, ..ZoneConfig::default() };
+    }
+    for (name, value) in change.parameters.iter().flatten() {
+        let known = PARAMETERS.iter().find(|known| known.name == name);
+        let known = known.ok_or_else(|| {
+            let names: Vec<&str> = PARAMETERS.iter().map(|known| known.name).collect();
+            invalid(format!("unrecognized zone configuration parameter \"{name}\""))
+                .hint(format!("There are {}.", names.join(", ")))
+        })?;
+        let value = match value {
+            ZoneValue::Is(text) => Some(text.as_str()),
+            ZoneValue::OfParent => None,
+        };
+        (known.set)(&mut rule, value)?;
+    }
+    let whole = zone.table.as_ref().zip(zone.object.map(|(_, oid)| oid));
+    if let Some((table, oid)) = whole {
+        let above = rule_of_parent(&mut Catalog::of(cx), table, oid).await?;
+        rule = following(&rule, &ZoneConfig::default(), &above);
+    }
+    let terms = inherited_config(cx, &zone).await?.with(&rule);
+    check_voters(&terms)?;
+    let demanded: u32 = terms.constraints.iter().map(|demand| demand.replicas).sum();
+    if demanded as usize > terms.replicas {
+        let text = format!(
+            "constraints ask for {demanded} replicas, and num_replicas is {}",
+            terms.replicas
+        );
+        return Err(invalid(text));
+    }
+    if rule.voter_constraints.is_some() {
+        let demanded: u32 = terms.voter_constraints.iter().map(|demand| demand.replicas).sum();
+        let voters = terms.votes();
+        if demanded as usize > voters {
+            let text =
+                format!("voter_constraints ask for {demanded} voters, and there are {voters}");
             return Err(invalid(text));
         }
-        if rule.voter_constraints.is_some() {
-            let demanded: u32 = terms.voter_constraints.iter().map(|demand| demand.replicas).sum();
-            let voters = terms.votes();
-            if demanded as usize > voters {
-                let text =
-                    format!("voter_constraints ask for {demanded} voters, and there are {voters}");
-                return Err(invalid(text));
-            }
-        }
-        if let Some(object) = zone.object {
-            publish(&mut Catalog::of(cx), object, &rule)?;
-        }
-        let overrides = terms.regions.is_some()
-            && (!terms.is_derived || rule.replicas.or(rule.voters).is_some());
-        let warning = overrides.then(|| {
-            let text = "the zone configuration overrides the placement of the database's regions";
-            SqlError::new(SqlState::WARNING, text).hint("Check the result with SHOW SURVIVAL GOAL.")
-        });
-        if let Some((table, oid)) = whole.filter(|(table, _)| table.is_partitioned()) {
-            // The schema lock keeps a concurrent statement from adding a partition with the old rule.
-            let outer = cx.open.catalog.set_change_level(Level::Privileges);
-            let table = cx.begin_change(table.id).await?;
-            cx.open.catalog.set_change_level(outer);
-            pass_down(&mut Catalog::of(cx), &table, oid, [&before, &rule]).await?;
-        }
-        regions::write_explicit(&mut cx.open.txn, zone.span.clone(), rule).await?;
-        let unmet = unmet(cx, &terms).await;
-        let notices = unmet.map(|unmet| notice(format!("cannot be had for now: {unmet}")));
-        Ok(("CONFIGURE ZONE".into(), warning.into_iter().chain(notices).collect()))
     }
+    if let Some(object) = zone.object {
+        publish(&mut Catalog::of(cx), object, &rule)?;
+    }
+    let overrides =
+        terms.regions.is_some() && (!terms.is_derived || rule.replicas.or(rule.voters).is_some());
+    let warning = overrides.then(|| {
+        let text = "the zone configuration overrides the placement of the database's regions";
+        SqlError::new(SqlState::WARNING, text).hint("Check the result with SHOW SURVIVAL GOAL.")
+    });
+    if let Some((table, oid)) = whole.filter(|(table, _)| table.is_partitioned()) {
+        // The schema lock keeps a concurrent statement from adding a partition with the old rule.
+        let outer = cx.open.catalog.set_change_level(Level::Privileges);
+        let table = cx.begin_change(table.id).await?;
+        cx.open.catalog.set_change_level(outer);
+        pass_down(&mut Catalog::of(cx), &table, oid, [&before, &rule]).await?;
+    }
+    regions::write_explicit(&mut cx.open.txn, zone.span.clone(), rule).await?;
+    let unmet = unmet(cx, &terms).await;
+    let notices = unmet.map(|unmet| notice(format!("cannot be had for now: {unmet}")));
+    Ok(("CONFIGURE ZONE".into(), warning.into_iter().chain(notices).collect()))
 }
 
 /// Fails with 0A000 if a table or one of its partitions has rows in the shards.

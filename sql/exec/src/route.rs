@@ -2,6 +2,7 @@
 //!
 //! - ROUTE-1. A scan omits a slot only if no row there can satisfy its conditions.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -13,15 +14,16 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
 /// The encoded tenant of the row that a session has used last, or nothing. It is only a guess for the next.
-pub struct LastTenant(Option<Mutex<Vec<u8>>>);
+/// The flag says that a row was used since [`LastTenant::take_used`].
+pub struct LastTenant(Option<Mutex<Vec<u8>>>, AtomicBool);
 
 /// For work without a session. It never has a tenant.
-pub(crate) static NO_TENANT: LastTenant = LastTenant(None);
+pub(crate) static NO_TENANT: LastTenant = LastTenant(None, AtomicBool::new(false));
 
 impl LastTenant {
     /// Creates the state of a new session.
     pub fn of_session() -> Self {
-        LastTenant(Some(Mutex::default()))
+        LastTenant(Some(Mutex::default()), AtomicBool::new(false))
     }
 
     fn lock(&self) -> Option<MutexGuard<'_, Vec<u8>>> {
@@ -31,6 +33,15 @@ impl LastTenant {
     /// Returns the tenant, which is empty if there is none.
     pub fn get(&self) -> Vec<u8> {
         self.lock().map(|tenant| tenant.clone()).unwrap_or_default()
+    }
+
+    /// Returns the tenant if one of its rows was used since the last call.
+    #[inline]
+    pub fn take_used(&self) -> Option<Vec<u8>> {
+        self.1.load(Ordering::Relaxed).then(|| {
+            self.1.store(false, Ordering::Relaxed);
+            self.get()
+        })
     }
 
     /// Replaces the tenant.
@@ -53,6 +64,7 @@ impl LastTenant {
             && let Ok(tenant) = row::tenant_of_entry(table, index, entry)
         {
             self.set(tenant);
+            self.1.store(true, Ordering::Relaxed);
         }
     }
 

@@ -16,10 +16,14 @@ mod locks;
 mod metrics;
 mod plan_outline;
 mod statements;
+mod tenant_use;
 
 mod snapshot;
 
 mod monitor;
+
+mod tenant_meter;
+mod tenants;
 
 mod recorder;
 
@@ -32,6 +36,8 @@ pub use monitor::{Gathered, Monitor};
 pub use recorder::Recorder;
 pub use snapshot::{Command, Request, SessionInfo, Signal, Snapshot};
 pub use statements::{StatementFilter, StatementInfo};
+pub use tenant_meter::WorkTimer;
+pub use tenants::TenantInfo;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

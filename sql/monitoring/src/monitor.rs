@@ -24,6 +24,7 @@ use crate::locks::LockEntry;
 use crate::metrics::SqlMetrics;
 use crate::snapshot::{Command, CounterRow, NodeAnswer, Request, SessionInfo, Snapshot};
 use crate::statements::{StatementInfo, StatementTable};
+use crate::tenant_use::{MAX_TENANTS, TenantUses};
 
 const REPORT: &str = "sql.monitor";
 /// How long a view waits for a node.
@@ -42,6 +43,7 @@ const SHARDS: usize = 16;
 pub(crate) struct Shard {
     pub(crate) metrics: SqlMetrics,
     pub(crate) counters: CounterMap,
+    pub(crate) tenants: TenantUses,
 }
 
 /// A list from all nodes that answered.
@@ -261,6 +263,15 @@ impl Monitor {
         if request.counters {
             answer.counters = self.counter_rows();
         }
+        if let Some(database) = request.tenants_of {
+            let of = Some(database).filter(|it| *it != Request::ALL_DATABASES);
+            let mut all = TenantUses::default();
+            for shard in &self.shards {
+                let own = lock(shard).tenants.busiest(of, MAX_TENANTS);
+                own.for_each(|used| all.add(used));
+            }
+            answer.tenants = all.busiest(of, MAX_TENANTS).collect();
+        }
         answer
     }
 
@@ -298,7 +309,8 @@ impl Monitor {
             }
             Some(Command::ResetCounters(database)) => {
                 for shard in &self.shards {
-                    let counters = &mut lock(shard).counters;
+                    let Shard { counters, tenants, .. } = &mut *lock(shard);
+                    tenants.0.retain(|key, _| key.0 != database);
                     counters.0.retain(|key, _| key.0 != database);
                     counters
                         .of((database, 0, 0))

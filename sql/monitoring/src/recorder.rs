@@ -7,6 +7,7 @@ use std::time::Duration;
 use sql_auth::{normalize, redact};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_exec::route::LastTenant;
 use sql_parse::{IsolationLevel, Parsed, Statement};
 use sql_plan::Plan;
 use sql_values::error::{RetryReason, SqlError, SqlState};
@@ -17,6 +18,7 @@ use crate::lock;
 use crate::metrics::{StatementKind, error_class};
 use crate::monitor::{Monitor, Shard};
 use crate::statements::{Entry, MAX_QUERY_BYTES, StatementInfo};
+use crate::tenant_meter::{TenantMeter, WorkTimer};
 
 /// The most statement entries that a session refers to.
 const MAX_CACHED: usize = 256;
@@ -71,6 +73,7 @@ pub struct Recorder {
     arrival: Trips,
     /// The entry of a pipeline's last statement, which counts the round trips of its commit.
     last_entry: Weak<Entry>,
+    tenants: TenantMeter,
 }
 
 impl Recorder {
@@ -100,6 +103,7 @@ impl Recorder {
             counted: Trips::default(),
             arrival: Trips::default(),
             last_entry: Weak::new(),
+            tenants: TenantMeter::default(),
         }
     }
 
@@ -147,6 +151,20 @@ impl Recorder {
     /// Returns the meter under which the session's requests must run.
     pub fn meter(&self) -> Meter {
         if self.counts_round_trips() { self.meter.clone() } else { Meter::OFF }
+    }
+
+    /// Returns the timer under which the session's requests must run.
+    pub fn timer(&self) -> WorkTimer {
+        self.tenants.timer.clone()
+    }
+
+    /// Counts the last statement for its tenant. Call it before each statement, and after each request.
+    #[inline]
+    pub fn count_tenant(&mut self, last: &LastTenant) {
+        if self.pid != 0 {
+            let used = last.take_used().map(|tenant| (self.identity.database_id, tenant));
+            self.tenants.count((&self.monitor, self.pid), used, self.transaction_started.is_some());
+        }
     }
 
     /// Counts the trip that has brought the next messages from the session's gateway. It belongs to the

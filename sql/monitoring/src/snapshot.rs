@@ -9,6 +9,7 @@ use crate::activity::{Activity, SenderInfo};
 use crate::counters::{CounterKey, Counters};
 use crate::locks::{LockEntry, drop_abandoned_waits, link_table_waits};
 use crate::statements::{StatementFilter, StatementInfo};
+use crate::tenant_use::{TenantUse, TenantUses};
 
 /// Selects the parts of a [`Snapshot`], and optionally carries a command.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -40,6 +41,14 @@ pub struct Request {
     /// List the work on jobs since their checkpoints.
     #[prost(bool, tag = "21")]
     pub jobs: bool,
+    /// List the busiest tenants of the database with this OID, or of [`Request::ALL_DATABASES`].
+    #[prost(uint32, optional, tag = "22")]
+    pub tenants_of: Option<u32>,
+}
+
+impl Request {
+    /// The OID of no database.
+    pub const ALL_DATABASES: u32 = 0;
 }
 
 /// An action on a node.
@@ -204,6 +213,8 @@ pub(crate) struct NodeAnswer {
     /// With locks: the microseconds for which each active session has run its statement.
     #[prost(btree_map = "int32, uint64", tag = "9")]
     pub(crate) statement_ages: BTreeMap<i32, u64>,
+    #[prost(message, repeated, tag = "10")]
+    pub(crate) tenants: Vec<TenantUse>,
 }
 
 /// The combined answers to a [`Request`]. Nodes answer at slightly different times.
@@ -227,6 +238,7 @@ pub struct Snapshot {
     pub missing: Vec<(u64, ReportError)>,
     /// The nodes' work on jobs.
     pub tallies: Vec<JobTally>,
+    pub(crate) tenant_uses: TenantUses,
     counters: BTreeMap<CounterKey, Counters>,
     statement_ages: BTreeMap<i32, u64>,
 }
@@ -255,6 +267,7 @@ impl Snapshot {
         for CounterRow { database, table, index, values } in answer.counters {
             self.counters.entry((database, table, index)).or_default().merge(&values);
         }
+        answer.tenants.into_iter().for_each(|used| self.tenant_uses.add(used));
         self.evictions += answer.evictions;
         self.statements_reset_at = self.statements_reset_at.max(answer.statements_reset_at);
         self.has_signalled |= answer.has_signalled;

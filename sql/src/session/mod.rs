@@ -338,6 +338,7 @@ impl Session {
         self.running.started = self.resources.start_time(self.engine.now());
         self.running.awaits_unlock = false;
         self.resources.advisory.release_notices();
+        self.recorder.count_tenant(&self.resources.tenant);
         let present = self.settings.present();
         let query_id =
             self.recorder.begin(parsed, present.tracks_statements, present.log_min_duration);
@@ -357,6 +358,7 @@ impl Session {
         self.running.lost_time = Duration::ZERO;
         self.release_types();
         self.resources.advisory.release_notices();
+        self.recorder.count_tenant(&self.resources.tenant);
         let Some(entry) = &self.client.activity else { return };
         let state = match self.status() {
             TxnStatus::Idle => ActivityState::Idle,
@@ -437,6 +439,7 @@ impl Session {
         payer::SessionPayer {
             types,
             round_trips: self.recorder.meter(),
+            work: self.recorder.timer(),
             interrupt: self.interrupt.clone(),
         }
     }

@@ -37,6 +37,7 @@ mod session_objects;
 mod statements;
 mod statistics;
 mod statistics_objects;
+mod tenants;
 mod text_search;
 mod user_casts;
 mod user_operators;
@@ -366,6 +367,8 @@ impl SystemTables<'_> {
             "information_schema" => information_schema::rows(&mut rows, ctx)?,
             _ if table.name == "pg_stat_ssl" => security::tls_sessions(self, &mut rows)?,
             _ if table.name == "pg_hba_file_rules" => security::hba_rules(self, &mut rows)?,
+            _ if table.name == "meridian_distribution" => tenants::distribution(self, &mut rows),
+            _ if table.name == "meridian_tenants" => tenants::rows(self, &mut rows),
             _ if table.name == "pg_locks" => locks::rows(self, &mut rows),
             _ if table.name == "pg_replication_slots" => replication::slots(self, &mut rows, ctx),
             _ if table.name == "pg_stats" => column_statistics::rows(self, &mut rows, ctx)?,

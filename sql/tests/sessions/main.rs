@@ -93,6 +93,7 @@ mod survival_goals;
 mod table_ranges;
 mod templates;
 mod temporary;
+mod tenant_placement;
 mod transaction_ids;
 mod transcript;
 mod transitions;

@@ -150,3 +150,22 @@ async fn every_node_reads_a_reference_table_without_a_round_trip() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_with_a_zone_lies_there_when_the_statement_returns() {
+    in_the_world(async {
+        let (cluster, mut client) = Box::pin(distributed(Growth::in_regions())).await;
+        query(&mut client, "ALTER TENANT 8 CONFIGURE ZONE USING constraints = '[+region=eu]'")
+            .await;
+        let tenants = "SELECT shard, node FROM meridian_tenants WHERE isolated AND bytes > 0";
+        let tenant = query(&mut client, tenants).await.remove(0);
+        let ranges = query(&mut client, "SHOW RANGES FROM TABLE tickets").await;
+        let own = ranges.iter().find(|range| range[0] == format!("shard {}.15", tenant[0]));
+        assert_eq!(own.map(|range| nodes(&range[5])), Some(vec![4, 5, 6]), "{ranges:?}");
+        assert!(["4", "5", "6"].contains(&tenant[1].as_str()), "{tenant:?}");
+        let count = "SELECT count(*) FROM tickets WHERE account = 8";
+        assert_eq!(query(&mut client, count).await, [["4"]]);
+        stop(cluster).await;
+    })
+    .await;
+}

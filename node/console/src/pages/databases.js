@@ -1,6 +1,6 @@
 import { get } from '../api.js';
 import { el, patch } from '../dom.js';
-import { bytes, compact, estimated, nodeName, percent } from '../format.js';
+import { bytes, compact, estimated, latency, nodeName, percent } from '../format.js';
 import { Table, numeric } from '../table.js';
 import { notice, omissions } from '../widgets.js';
 
@@ -60,9 +60,35 @@ const TABLES = {
   ],
 };
 
+/** @type {TableOptions<TenantRow>} */
+const TENANTS = {
+  title: 'Busiest tenants',
+  empty: 'No tenant has been used.',
+  key: (row) => JSON.stringify([row.database, row.tenant]),
+  columns: [
+    {
+      title: 'Tenant',
+      kind: 'main',
+      value: (row) => row.tenant,
+      cell: (row) => [
+        el('code', '', row.tenant ?? 'NULL'),
+        row.isolated && el('small', '', 'isolated'),
+      ],
+    },
+    { title: 'Database', value: (row) => row.database },
+    numeric('Statements', (row) => row.statements, compact),
+    numeric('CPU time', (row) => row.cpu, latency),
+    numeric('Shard', (row) => row.shard),
+    numeric('Size of the shard or isolated tenant', (row) => row.bytes, size),
+    numeric('Node', (row) => row.node, nodeName),
+  ],
+};
+
 /** @returns {View} */
 export function databases() {
   const [notices, all] = [el('div', 'stack'), new Table(DATABASES)];
+  const tenants = new Table(TENANTS);
+  tenants.element.hidden = true;
   // The next poll reports a failure.
   const tables = new Table({ ...TABLES, onFilter: () => refresh().catch(() => {}) });
 
@@ -73,8 +99,11 @@ export function databases() {
     patch(notices, omissions(data, data.tables.length), catalogNotice(data.problem));
     data.databases.sort((a, b) => b.rate - a.rate || b.tables - a.tables);
     all.update(data.loaded ? data.databases : null, data.problem);
+    tenants.element.hidden = !data.tenants?.length;
+    tenants.update(data.tenants ?? []);
     tables.update(data.loaded ? data.tables : null, data.problem);
   }
 
-  return { content: [notices, all.element, tables.element], interval: 5000, refresh };
+  const content = [notices, all.element, tenants.element, tables.element];
+  return { content, interval: 5000, refresh };
 }

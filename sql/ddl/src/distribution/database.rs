@@ -112,7 +112,9 @@ pub(crate) async fn write(
         Some(found) => Some(cx.follow_object_change(found.id).await?),
         None => None,
     };
-    shards::write(&mut cx.open.txn, cx.session.engine.database, wanted.as_ref()).await?;
+    if shards::write(&mut cx.open.txn, cx.session.engine.database, wanted.as_ref()).await? {
+        cx.current_role.check_superuser("remove the zone configuration of a tenant")?;
+    }
     match (old, wanted.map(ObjectDefinition::Distribution)) {
         (Some(old), Some(new)) => Catalog::of(cx).update(&old, old.with_definition(new)),
         (Some(old), None) => Catalog::of(cx).drop_object(&old),

@@ -4,6 +4,7 @@
 //! ALTER TABLE, which moves its rows like any other change of a primary key. Conversion, reversal and the
 //! isolation of a tenant are thus one procedure, which can stop and resume between any two tables.
 
+mod alter_tenant;
 pub(crate) mod database;
 pub(crate) mod layout;
 mod references;

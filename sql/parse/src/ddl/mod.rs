@@ -4,6 +4,7 @@
 mod action;
 mod aggregate;
 mod alter_table;
+mod alter_tenant;
 mod buckets;
 mod cast;
 mod collation;
@@ -57,6 +58,7 @@ use sqlparser::tokenizer::TokenWithSpan;
 pub use action::{AlterAction, DetachMode};
 pub use aggregate::CreateAggregate;
 pub use alter_table::AlterTable;
+pub use alter_tenant::{AlterTenant, AlterTenantAction};
 pub use cast::{CastMethodSpec, CastTypes, CreateCast, DropCast};
 pub use collation::{AlterCollation, CreateCollation, DropCollation, no_collation, not_collatable};
 pub use column::{
@@ -182,6 +184,7 @@ macro_rules! changes {
             DropSearchObject: "drop";
             CreateDatabase: "create";
             Distribute: "alter";
+            AlterTenant: "alter";
             AlterRegions: "alter";
             AlterDatabaseSettings: "alter";
             AlterDatabase: "alter";

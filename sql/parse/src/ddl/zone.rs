@@ -69,11 +69,16 @@ impl ConfigureZone {
         if !cursor.eat("configure zone") {
             return Ok(None);
         }
+        Self::parse_rest(cursor, of).map(Some)
+    }
+
+    /// Parses what follows CONFIGURE ZONE.
+    pub(super) fn parse_rest(cursor: &mut Cursor<'_>, of: ZoneTarget) -> SqlResult<Self> {
         if cursor.eat("discard") {
-            return Ok(Some(ConfigureZone { of, parameters: None, replaces: true }));
+            return Ok(ConfigureZone { of, parameters: None, replaces: true });
         }
         cursor.expect("using")?;
-        Ok(Some(ConfigureZone { of, parameters: Some(Self::parameters(cursor)?), replaces: false }))
+        Ok(ConfigureZone { of, parameters: Some(Self::parameters(cursor)?), replaces: false })
     }
 
     /// Parses `SECURITY LABEL FOR meridian_zone ON ... IS '...'`, which `pg_dump` writes.

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::distribution;
+use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog_store::zone::PARAMETERS;
 use sql_ddl::zone;
 use sql_exec::sink::ResultSink;
@@ -83,6 +85,13 @@ async fn zone_names(cx: &mut StatementContext<'_>) -> SqlResult<BTreeMap<Bytes, 
         names.insert(row::database_prefix(database.id).into(), name);
     }
     cx.open.catalog.browse(&mut cx.open.txn).await?;
+    let found = cx.open.catalog.descriptor(&mut cx.open.txn, NO_SCHEMA, distribution::NAME).await?;
+    for (tenant, slot) in
+        found.iter().filter_map(|it| it.distribution()).flat_map(|it| &it.isolated)
+    {
+        let zone = zone::Zone::of_tenant(cx.session.engine.database, tenant, *slot);
+        names.insert(zone.span.start, zone.name);
+    }
     for table in cx.open.catalog.known().filter_map(|object| object.relation()) {
         names.insert(row::table_span(table.place()).start, format!("TABLE {}", quoted(table)));
         for index in table.maintained() {

@@ -28,6 +28,7 @@ pub mod snapshots;
 pub mod spare;
 pub mod statistics;
 pub mod system_tables;
+pub mod tenant_views;
 pub mod transaction;
 pub mod transaction_id;
 pub(crate) mod triggers;

@@ -22,6 +22,7 @@ use sql_values::types::Datum;
 use txn::db::LockInfo;
 
 use super::privileges::history::readable_states;
+use super::tenant_views::{self, TenantViews};
 use super::transaction::OpenTxn;
 use super::{SessionContext, monitoring, statistics};
 
@@ -50,6 +51,8 @@ pub struct SystemData<'a> {
     pub session: Option<Arc<SessionObjects>>,
     /// The cluster's activity, if the statement reads a monitoring view.
     pub cluster: Option<Arc<Snapshot>>,
+    /// The tables and tenants of a distributed database, if the statement reads them.
+    pub tenants: TenantViews,
     /// The current role's privileges; `None` for a superuser.
     pub bound: Option<Arc<Authority>>,
     /// The schemas' OIDs, which the first scan collects.
@@ -103,6 +106,10 @@ pub(super) async fn load<'a>(
         true => slots::list(&engine.db).await?,
         false => Vec::new(),
     };
+    let tenants = match tenant_views::are_read(plan) {
+        true => Box::pin(tenant_views::load(session, plan, bound.as_deref())).await?,
+        false => TenantViews::default(),
+    };
     let rows = session.system_rows;
     let session = open.shown.clone();
     let schemas = OnceLock::new();
@@ -115,6 +122,7 @@ pub(super) async fn load<'a>(
         slots,
         session,
         cluster,
+        tenants,
         bound,
         schemas,
         authority,
