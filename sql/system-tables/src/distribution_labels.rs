@@ -5,6 +5,7 @@ use sql_catalog::descriptor::distribution::{Choice, Distribution, Ids};
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_catalog::function::EvalContext;
+use sql_catalog::system::ZONE_LABEL;
 use sql_catalog_store::comments::PG_DATABASE;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
@@ -14,7 +15,7 @@ use super::{Builder, oids, text, user_objects};
 
 /// Returns what follows DISTRIBUTE. Isolation suits one cluster's load, and is left out.
 fn of_database(
-    Distribution { column, tenants, shards, ids, isolated: _ }: &Distribution,
+    Distribution { column, tenants, shards, ids, isolated: _, zoned: _ }: &Distribution,
 ) -> String {
     let references = tenants.as_ref().map_or_else(String::new, |(schema, name)| {
         format!(" REFERENCES {}.{}", quoted_identifier(schema), quoted_identifier(name))
@@ -31,6 +32,7 @@ fn of_table(table: &TableDescriptor, distribution: Option<&Distribution>) -> Opt
     let by = |kind: &str, column: &str| format!("{kind} ({})", quoted_identifier(column));
     Some(match table.choice() {
         Some(Choice::Reference) => "REFERENCE".to_owned(),
+        Some(Choice::AutomaticReference) => "REFERENCE AUTOMATIC".to_owned(),
         Some(Choice::Shared) => "SHARED".to_owned(),
         Some(Choice::Through(column)) => by("THROUGH", column),
         // A dump adds primary keys after the rows, and knows no earlier name of a column.
@@ -70,7 +72,13 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
         return Ok(());
     }
     for table in user_objects(ctx)?.iter().filter_map(Descriptor::relation) {
-        let Some(label) = of_table(table, distribution) else { continue };
+        // A dump sets zone configurations after CREATE TABLE, which would have distributed the table.
+        let mut parts = table.indexes.iter().map(|index| index.oid).chain([table.id.0]);
+        let is_zoned = distribution.is_some()
+            && !table.is_everywhere()
+            && parts.any(|oid| ctx.catalog.comment(oid, ZONE_LABEL).is_some());
+        let shared = is_zoned.then(|| "SHARED".to_owned());
+        let Some(label) = shared.or_else(|| of_table(table, distribution)) else { continue };
         let mut values = common(oids::PG_CLASS, table.id.0, "table", label);
         values.push(("objnamespace", rows.schema_of(table)));
         values.push(("objname", text(table.name.as_str())));

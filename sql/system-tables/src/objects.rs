@@ -154,8 +154,9 @@ impl SystemTables<'_> {
             "pg_description" => descriptions(rows, ctx, false),
             "pg_shdescription" => descriptions(rows, ctx, true),
             "pg_seclabel" | "pg_seclabels" | "pg_shseclabel" => {
-                zone_labels(rows, ctx)?;
+                // A table must be shared before it accepts a zone configuration.
                 super::distribution_labels::rows(rows, ctx)?;
+                zone_labels(rows, ctx)?;
             }
             "pg_operator" => {
                 self.operators(rows, ctx)?;

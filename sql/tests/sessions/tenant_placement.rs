@@ -120,6 +120,8 @@ async fn zones_keep_tables_shared_and_only_quiet_tables_become_references() {
         "users: shared, it has no tenant column",
     ];
     assert_eq!(rows(&mut admin, KINDS).await, expected);
+    let labels = "select objname, label from pg_seclabels where objtype = 'table' order by 1";
+    assert_eq!(rows(&mut admin, labels).await, ["audits,SHARED", "plans,REFERENCE AUTOMATIC"]);
     assert_eq!(state(&mut client, "update tickets set plan = 2").await, "23503");
     ok(&mut client, "update tickets set plan = 1").await;
     assert_eq!(state(&mut client, "delete from plans").await, "23503");
