@@ -22,6 +22,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "reads the scripts from the tree")]
 
+#[path = "logic/distributed.rs"]
+mod distributed;
 #[path = "logic/privileges.rs"]
 mod privileges;
 
@@ -305,7 +307,7 @@ fn records(text: &str) -> Vec<Record> {
     records
 }
 
-fn run_script(path: &Path) -> Vec<String> {
+fn run_script(path: &Path, records: fn(&str) -> Vec<Record>) -> Vec<String> {
     let text = std::fs::read_to_string(path).expect("a script");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -344,15 +346,15 @@ const BASIC: [&str; 8] =
 
 #[test]
 fn basic_scripts_give_their_recorded_results() {
-    run_scripts(|name| BASIC.contains(&name));
+    run_scripts(|name| BASIC.contains(&name), records);
 }
 
 #[test]
 fn scripts_give_their_recorded_results() {
-    run_scripts(|name| !BASIC.contains(&name));
+    run_scripts(|name| !BASIC.contains(&name), records);
 }
 
-fn run_scripts(is_wanted: impl Fn(&str) -> bool) {
+fn run_scripts(is_wanted: impl Fn(&str) -> bool, records: fn(&str) -> Vec<Record>) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/logic");
     // `SCRIPTS` overrides the directory, and `ONLY` filters by file name.
     let folder = std::env::var("SCRIPTS").map_or(folder, std::path::PathBuf::from);
@@ -367,6 +369,6 @@ fn run_scripts(is_wanted: impl Fn(&str) -> bool) {
             && path.file_stem().is_some_and(|name| is_wanted(&name.to_string_lossy()))
     };
     let chosen = paths.iter().filter(named);
-    let failures: Vec<_> = chosen.flat_map(|path| run_script(path)).collect();
+    let failures: Vec<_> = chosen.flat_map(|path| run_script(path, records)).collect();
     assert!(failures.is_empty(), "{} failures\n{}", failures.len(), failures.join("\n"));
 }

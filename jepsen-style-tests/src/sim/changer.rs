@@ -61,13 +61,14 @@ pub(crate) async fn distribute(cluster: &Rc<Cluster>, seed: u64) -> String {
 /// In three seeds of four, starts a client that reverses and repeats the `statement` of [`distribute`].
 pub(crate) fn convert(
     cluster: &Rc<Cluster>,
+    seed: u64,
     statement: String,
     times: [Instant; 2],
 ) -> Option<JoinHandle<()>> {
-    let rng = SeedRng::stream(cluster.seed, "distribution", 1);
+    let rng = SeedRng::stream(seed, "distribution", 1);
     let changes = vec![distribution::none("defaultdb"), statement];
     let converting = change_schema(cluster.clone(), rng, changes, (PAUSE, &[]), times);
-    (!cluster.seed.is_multiple_of(4)).then(|| spawn_client("schema", converting))
+    (!seed.is_multiple_of(4)).then(|| spawn_client("schema", converting))
 }
 
 /// Starts the schema changers and the clients of their tables, which run until `end`.

@@ -554,12 +554,15 @@ async fn run_workloads(
         tasks.extend(follower.start(seed, start + end));
     }
     let sweeps = mixes_levels.then(|| BulkDeletes::new(&cluster));
-    let calm = start + load_start + limits.calm_from();
     if let Some(sweeps) = &sweeps {
+        let calm = start + load_start + limits.calm_from();
         tasks.extend(changer::disturb(&cluster, seed, calm, start + end));
         tasks.extend(sweeps.start(seed, start + end));
     }
-    tasks.extend(distribution.and_then(|it| changer::convert(&cluster, it, [calm, start + end])));
+    if let Some(statement) = distribution {
+        let calm = start + load_start + limits.calm_from();
+        tasks.extend(changer::convert(&cluster, seed, statement, [calm, start + end]));
+    }
     let library = mixes_levels.then(|| Library::new(&cluster));
     if let Some(library) = &library {
         tasks.extend(library.start(seed, start + end));

@@ -83,6 +83,11 @@ pub struct Lease {
 }
 
 impl Lease {
+    /// The descriptor, which is current while the lease lasts.
+    pub fn descriptor(&self) -> &Descriptor {
+        &self.table
+    }
+
     /// Takes the use away from all clones, so that dropping the result ends it.
     pub(crate) fn into_sole(self) -> Lease {
         Lease { usage: self.usage.into_sole(), ..self }

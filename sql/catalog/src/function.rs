@@ -331,6 +331,17 @@ pub enum SequenceRequest {
     State(u32),
 }
 
+/// A request for the primary key of a new row in a distributed table.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TenantId {
+    /// The OID of a sequence, or a UUID to adapt.
+    pub source: Datum,
+    /// The row's tenant.
+    pub tenant: Datum,
+    /// The table.
+    pub table: u32,
+}
+
 /// An advisory lock key. Different variants never conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AdvisoryKey {
@@ -440,6 +451,8 @@ pub struct UserFunctionCall {
 pub enum ExecutorRequest {
     /// A sequence operation.
     Sequence(SequenceRequest),
+    /// Generates a primary key whose entry lies with its row.
+    TenantId(Box<TenantId>),
     /// An advisory lock operation.
     Advisory(AdvisoryRequest),
     /// Sleeps for this many microseconds.

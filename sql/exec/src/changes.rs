@@ -35,6 +35,12 @@ pub enum Side {
     Referring,
     /// A row has a key that a deferrable unique constraint or an exclusion constraint must check.
     Unique,
+    /// A row of a distributed table has a new reference or tenant, which are its key here (STRAYS-1).
+    Placed,
+    /// A referenced row has changed its tenant. This names no constraint, and the row's own table.
+    Moved,
+    /// A write has skipped a foreign key. This names no constraint, and the referenced table (STRAYS-2).
+    Unchecked,
 }
 
 /// A constraint affected by a write.
@@ -634,6 +640,48 @@ impl ChangeLog {
         Ok(())
     }
 
+    /// Records what may part a row of a distributed table from its parents or children.
+    fn note_strays(
+        &self,
+        table: &TableDescriptor,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+    ) -> SqlResult<()> {
+        let Some(tenant) = table.tenant() else { return Ok(()) };
+        let is_kept = |columns: &[ColumnId]| {
+            old.zip(new).is_some_and(|(old, new)| keeps(table, old, new, columns))
+        };
+        let note = |(side, oid, of), row: &[Datum], columns: &[ColumnId]| {
+            let change = KeyChange { old: None, new: Some(key_of(table, row, columns)) };
+            self.note(AffectedConstraint { side, oid, table: of }, (table, columns), change)
+        };
+        if let Some(locator) = table.plain_locator().filter(|_| !table.references.is_empty())
+            && old.is_some()
+            && let identity = locator.key[0].0
+            && !is_kept(&[identity, tenant])
+        {
+            let is_checked = table.references.iter().all(|key| self.enforces(table, key.oid));
+            match new {
+                _ if !is_checked => note((Side::Unchecked, 0, table.id), &[], &[])?,
+                Some(new) if !is_kept(&[tenant]) => {
+                    note((Side::Moved, 0, table.id), new, &[identity])?;
+                }
+                _ => {}
+            }
+        }
+        for key in &table.foreign_keys {
+            let Some((column, new)) = table.column_of_route(key).zip(new) else { continue };
+            let is_null =
+                table.position(column).and_then(|at| new.get(at)).is_none_or(Datum::is_null);
+            match self.enforces(table, key.oid) {
+                _ if is_null || is_kept(&[column, tenant]) => {}
+                true => note((Side::Placed, key.oid, table.id), new, &[column, tenant])?,
+                false => note((Side::Unchecked, 0, key.target), &[], &[])?,
+            }
+        }
+        Ok(())
+    }
+
     /// Records a write. `old` is `None` for an insert, and `new` is `None` for a delete.
     pub(crate) fn written(
         &self,
@@ -655,6 +703,9 @@ impl ChangeLog {
             let Some(before) = old.map(|row| key_of(row, &reference.columns)) else { break };
             let after = new.map(|row| key_of(row, &reference.columns));
             self.note_referenced((table, reference), before, after)?;
+        }
+        if table.shards().is_some() {
+            self.note_strays(table, old, new)?;
         }
         let Some(new) = new else { return Ok(()) };
         let note_new = |side, oid, columns: &[ColumnId], counts: &dyn Fn(&[Datum]) -> bool| {

@@ -9,7 +9,7 @@ use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{
     AdvisoryRequest, EvalContext, LargeObjectRequest, LogicalMessage, SequenceRequest,
-    SettingChange, UserFunctionCall,
+    SettingChange, TenantId, UserFunctionCall,
 };
 use sql_plan::Node;
 use sql_rows::Row;
@@ -24,6 +24,7 @@ use txn::db::TxnHandle;
 use crate::batch::Batch;
 use crate::batch_policy::BatchPolicy;
 use crate::bulk::Load;
+use crate::by_parent::Routes;
 use crate::changes::{ChangeLog, TriggerCall};
 use crate::column_uses::ColumnUses;
 use crate::lineage::Selection;
@@ -80,6 +81,15 @@ pub trait Sequences: Send + Sync {
         txn: &'f mut TxnHandle,
         request: SequenceRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>>;
+
+    /// Generates a primary key whose entry lies with its row.
+    fn tenant_id<'f>(
+        &'f self,
+        _: &'f mut TxnHandle,
+        _: TenantId,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async { Err(SqlError::internal("sequences are not available in this context")) })
+    }
 
     /// Announces `nextval` calls that follow unless the statement fails.
     fn announce(&self, _id: TableId, _calls: u64) {}
@@ -273,6 +283,8 @@ pub struct ExecContext<'a> {
     pub encoder: Encoder<'a>,
     /// The session's guess for the tenant of a row.
     pub tenant: &'a LastTenant,
+    /// The foreign keys that lead a scan to its slots.
+    pub routes: Option<&'a dyn Routes>,
     /// True on the first attempt of a single-statement transaction that will be retried after a
     /// serialization failure. Its constraint checks and referential actions inherit this.
     pub may_repeat: bool,
@@ -299,6 +311,7 @@ impl<'a> ExecContext<'a> {
             changes,
             encoder: Encoder(None),
             tenant: &NO_TENANT,
+            routes: None,
             may_repeat: false,
             may_restart: false,
             may_restart_caller: false,

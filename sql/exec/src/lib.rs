@@ -59,6 +59,7 @@ pub mod profile;
 
 pub mod access;
 mod authorized;
+pub mod by_parent;
 pub mod changes;
 mod column_uses;
 pub mod route;

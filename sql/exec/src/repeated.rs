@@ -47,7 +47,7 @@ fn may_observe(part: &Expr) -> bool {
         Expr::Subquery { .. } | Expr::Checked { rule: Some(_), .. } => true,
         Expr::Call { function, .. } => match (&function.body, &*function.name) {
             (Body::UserFunction(_), _) => true,
-            (_, "nextval" | "uuidv7" | "gen_random_uuid") => false,
+            (_, "nextval" | "tenant_uuid" | "uuidv7" | "gen_random_uuid") => false,
             (Body::Request(_), _) => true,
             _ => function.volatility == Volatility::Volatile,
         },

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use sql_catalog::descriptor::distribution::{Shards, Slot};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{KeyRange, node};
-use sql_rows::row;
+use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
+use txn::db::TxnHandle;
 
 /// The encoded tenant of the row that a session has used last, or nothing. It is only a guess for the next.
 /// The flag says that a row was used since [`LastTenant::take_used`].
@@ -66,6 +67,20 @@ impl LastTenant {
             self.set(tenant);
             self.1.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// Returns the value of a locator's entry and its row, if a plain read on this node finds that
+    /// under this tenant (LOCATE-2).
+    pub(crate) fn guess(
+        &self,
+        table: &TableDescriptor,
+        entry: &[u8],
+        txn: &mut TxnHandle,
+    ) -> SqlResult<Option<(Bytes, Bytes)>> {
+        let Some((value, key)) = self.locate(table, entry) else { return Ok(None) };
+        let Some(row) = txn.try_read(&key).or_sql()?.flatten() else { return Ok(None) };
+        self.1.store(true, Ordering::Relaxed);
+        Ok(Some((value, row)))
     }
 
     /// Returns [`row::located_at`] this tenant.

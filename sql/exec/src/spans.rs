@@ -7,12 +7,14 @@ use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::family::KeyRestriction;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, IndexSpan, KeyRange, KeyValues, node};
-use sql_rows::row;
+use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::{Datum, Form, SqlType};
+use txn::db::{Access, SpanEnd, TxnHandle};
 use txn::mvcc::Order;
 
+use crate::by_parent::{self, Reader, Routes};
 use crate::context::Run;
 use crate::route;
 
@@ -121,6 +123,16 @@ pub(crate) async fn keys(
     index: &IndexDescriptor,
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Keys>> {
+    keys_by(scan, index, run.ctx.routes, run).await
+}
+
+/// Like [`keys`]. Without `routes`, the result also holds for rows that have changed since the snapshot.
+pub(crate) async fn keys_by(
+    scan: &node::Scan,
+    index: &IndexDescriptor,
+    routes: Option<&dyn Routes>,
+    run: &mut Run<'_>,
+) -> SqlResult<Vec<Keys>> {
     let table = &*scan.table;
     let spans = scan.spans.as_slice();
     if let Some(key) = simple_point_key(table, index, spans, run.ctx.params)
@@ -141,7 +153,7 @@ pub(crate) async fn keys(
         Some(proof) => run.eval(proof, &[]).await.is_ok_and(|value| value == Datum::Bool(true)),
         None => false,
     };
-    let slots = match &scan.tenants[..] {
+    let mut slots = match &scan.tenants[..] {
         [] => None,
         // The filter reports an error, if it meets a row.
         tenants => match self::ranges(tenants, &route::key(table)?, run).await {
@@ -149,8 +161,49 @@ pub(crate) async fn keys(
             Err(_) => None,
         },
     };
+    if let Some(routes) = routes.filter(|_| slots.is_none() && table.shards().is_some()) {
+        let guides = (routes, run.ctx.tenant);
+        let reader = &mut ParentReader { may_wait: run.outer.is_empty(), txn: run.txn };
+        slots = Box::pin(by_parent::slots((&scan.table, index), &ranges, guides, reader)).await?;
+    }
     let route = (first_bucket_only, slots.as_deref());
     encode_all((table, index), ranges, route, run.ctx.eval.interrupt)
+}
+
+/// Reads the parents of an operator's scan.
+struct ParentReader<'t> {
+    txn: &'t mut TxnHandle,
+    /// A scan for each outer row shares its requests with the others, and must not add its own.
+    may_wait: bool,
+}
+
+impl Reader for ParentReader<'_> {
+    type Error = SqlError;
+
+    fn txn(&mut self) -> &mut TxnHandle {
+        self.txn
+    }
+
+    async fn values(&mut self, keys: &[Bytes]) -> SqlResult<Option<Vec<Option<Bytes>>>> {
+        match self.may_wait {
+            true => self.txn.read_many(keys, Access::Plain).await.or_sql().map(Some),
+            false => self.txn.try_read(keys).or_sql(),
+        }
+    }
+
+    async fn are_empty(&mut self, spans: &[Range<Bytes>]) -> SqlResult<Option<bool>> {
+        if self.may_wait {
+            let pages = self.txn.scan_spans(spans, 1).await.or_sql()?;
+            return Ok(Some(pages.iter().all(|(rows, rest)| rows.is_empty() && rest.is_none())));
+        }
+        for span in spans {
+            match self.txn.try_read(SpanEnd { span, order: Order::Ascending, limit: 1 }).or_sql()? {
+                Some((rows, None)) if rows.is_empty() => {}
+                page => return Ok(page.map(|_| false)),
+            }
+        }
+        Ok(Some(true))
+    }
 }
 
 /// Returns the union of ranges as disjoint keys in index order. With `first_bucket_only`, a partial

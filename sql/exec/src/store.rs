@@ -9,8 +9,9 @@ use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_rows::row::{self, EntryBuffer};
+use sql_rows::strays::are_alike;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::Datum;
 
 /// Encodes the keys and entries of writes, in buffers that a session keeps for all its statements.
 #[derive(Clone, Copy)]
@@ -59,15 +60,16 @@ impl Encoder<'_> {
 }
 
 /// Returns the key of the row that `values` of a foreign key reference, if that is known without a
-/// read or a cast.
+/// read or a cast. If the parent has a locator, it is the key that the row has under an encoded `tenant`.
 pub fn parent_key<'v>(
     encoder: Encoder<'_>,
     table: &TableDescriptor,
     key: &ForeignKeyDescriptor,
-    parent: &TableDescriptor,
+    (parent, tenant): (&TableDescriptor, &[u8]),
     mut values: impl Iterator<Item = &'v Datum>,
 ) -> Option<Bytes> {
-    let primary = parent.primary().filter(|index| index.oid == key.target_index)?;
+    let locator = parent.locator().filter(|_| !tenant.is_empty());
+    let primary = locator.or(parent.primary()).filter(|index| index.oid == key.target_index)?;
     if !primary.key.iter().all(|(id, _)| key.target_columns.contains(id)) {
         return None;
     }
@@ -77,12 +79,16 @@ pub fn parent_key<'v>(
     for (own, target) in key.columns.iter().zip(&key.target_columns) {
         let from = table.position(*own)?;
         let to = parent.position(*target)?;
-        let types = [table.columns[from].ty.base(), parent.columns[to].ty.base()];
-        let is_alike = types[0] == types[1]
-            || types.iter().all(|ty| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8));
+        let is_alike = are_alike(table.columns[from].ty.base(), parent.columns[to].ty.base());
         referenced[to] = values.next().filter(|value| is_alike && !value.is_null())?.clone();
     }
-    encoder.key(parent, primary, &referenced).ok()
+    if locator.is_none() {
+        return encoder.key(parent, primary, &referenced).ok();
+    }
+    let value = |(id, _): &(ColumnId, bool)| referenced.get(parent.position(*id)?).cloned();
+    let identity: SmallVec<[Datum; 2]> = primary.key.iter().map(value).collect::<Option<_>>()?;
+    let entry = row::point_key(parent, primary, &identity).ok()?;
+    Some(row::located_at(parent, &entry, tenant)?.1)
 }
 
 /// Converts a plan's row lock to the transaction layer's type.

@@ -9,8 +9,10 @@ mod spans;
 pub mod large;
 pub mod pages;
 
+pub mod beside;
 pub mod notes;
 pub mod recorder;
+pub mod strays;
 
 pub use errors::{OrSql, from_txn, of_table};
 pub use row::Row;

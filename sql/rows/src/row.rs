@@ -453,7 +453,7 @@ pub fn key_of_suffix(table: &TableDescriptor, suffix: [&[u8]; 2]) -> SqlResult<B
 }
 
 /// Strips the index prefix, the slot and the bucket from a key.
-fn columns_in<'k>(
+pub(crate) fn columns_in<'k>(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     key: &'k [u8],

@@ -27,6 +27,7 @@ use txn::db::{Db, SpillFile, SpillStorage};
 use txn::zone_config::RegionConfig;
 
 use crate::admission::{Admission, SessionScheduler};
+use crate::certificates::Certificates;
 use crate::limits::SessionLimits;
 use crate::node_blocks::NodeBlocks;
 use crate::notify::Hub;
@@ -134,6 +135,7 @@ pub struct SqlEngine {
     pub(crate) sequence_call: Arc<txn::leaseholder_call::LeaseholderCall>,
     pub(crate) sequence_reserves: Arc<Reserves>,
     pub(crate) node_blocks: Arc<NodeBlocks>,
+    pub(crate) certificates: Arc<Certificates>,
 }
 
 impl SqlEngine {
@@ -183,6 +185,7 @@ impl SqlEngine {
             sequence_queues: Arc::default(),
             sequence_reserves,
             node_blocks: Arc::default(),
+            certificates: Arc::default(),
         };
         Arc::new(SqlEngine { started: engine.now(), ..engine })
     }

@@ -36,6 +36,7 @@ mod sequence_call;
 mod sequence_reserve;
 
 mod call_state;
+mod certificates;
 pub mod engine;
 
 mod block_upkeep;

@@ -30,6 +30,8 @@ mod database_copies;
 mod deferred_checks;
 mod denials;
 mod distributed_copies;
+mod distributed_ids;
+mod distributed_reads;
 mod divided;
 mod enums;
 mod explain;

@@ -134,6 +134,20 @@ impl ScanStream {
         Some(&self.scan.span.start).filter(|start| **start < self.scan.span.end)
     }
 
+    /// Begins to read the first range in the background, for a caller that will need all of the span.
+    #[kv::boxed]
+    pub async fn start(&mut self, txn: &mut TxnHandle) -> Result<(), TxnError> {
+        if !self.prepare(txn)? {
+            return Ok(());
+        }
+        self.window = self.window.max(1);
+        self.scan.max_chunks = self.scan.max_chunks.max(GROWTH * GROWTH);
+        let reading = self.reading.insert(Reading::new(txn, self.scan.clone()));
+        // `next` meets the error again.
+        let _ = reading.request_ranges(self.window).await;
+        txn.settle(Ok(()))
+    }
+
     /// Returns the next output, or `None` if the stream has stopped (SCAN-STREAM-3). `limit` is the
     /// number of matching rows that the caller still wants. The output may have more.
     #[kv::boxed]
@@ -142,6 +156,15 @@ impl ScanStream {
         txn: &mut TxnHandle,
         limit: Option<u64>,
     ) -> Result<Option<Output>, TxnError> {
+        if !self.prepare(txn)? {
+            return Ok(None);
+        }
+        let output = self.advance(txn, limit).await;
+        txn.settle(output)
+    }
+
+    /// Selects the snapshot and returns true, unless the stream must stop.
+    fn prepare(&self, txn: &mut TxnHandle) -> Result<bool, TxnError> {
         txn.ensure_open()?;
         txn.ensure_no_span_deletion()?;
         txn.set_visible_sequence(txn.policy.own_writes.until);
@@ -151,11 +174,10 @@ impl ScanStream {
         if txn.may_have_sent(start, Bound::Excluded(end))
             || txn.flushed && !txn.state.meta.ignored.is_empty()
         {
-            return Ok(None);
+            return Ok(false);
         }
         txn.select_snapshot();
-        let output = self.advance(txn, limit).await;
-        txn.settle(output)
+        Ok(true)
     }
 
     async fn advance(
@@ -270,6 +292,21 @@ impl Reading {
         }
     }
 
+    /// Starts tasks for the next ranges or segments, until there are `window`.
+    async fn request_ranges(&mut self, window: usize) -> Result<(), SendError> {
+        let requester = &mut self.requester;
+        while self.ranges.len() < window && !requester.is_done() {
+            let span = &requester.scan.span;
+            let range = requester.sender.lookup(&span.start, requester.op_deadline()).await?;
+            self.nodes.extend(range.replicas.iter().map(|replica| replica.node_id));
+            let segment = self.segment_ends.iter().find(|end| **end > span.start);
+            let end = segment.unwrap_or(&span.end).min(&range.end).min(&span.end).clone();
+            self.ranges.push_back(RangeTask::spawn(requester.clone(), end.clone()));
+            requester.scan.span.start = end;
+        }
+        Ok(())
+    }
+
     /// Returns the reply that begins at `position`, or `None` if the stream stops there.
     async fn receive(&mut self, position: &Bytes, window: usize) -> Option<Reply> {
         let requester = &mut self.requester;
@@ -283,19 +320,8 @@ impl Reading {
             self.ranges.pop_front();
         }
         self.divide_long_range(position).await;
-        let requester = &mut self.requester;
-        while self.ranges.len() < window && !requester.is_done() {
-            let span = &requester.scan.span;
-            let end = match requester.sender.lookup(&span.start, requester.op_deadline()).await {
-                Ok(range) => {
-                    self.nodes.extend(range.replicas.iter().map(|replica| replica.node_id));
-                    let segment = self.segment_ends.iter().find(|end| **end > span.start);
-                    segment.unwrap_or(&span.end).min(&range.end).min(&span.end).clone()
-                }
-                Err(error) => return Some(Err(error)),
-            };
-            self.ranges.push_back(RangeTask::spawn(requester.clone(), end.clone()));
-            requester.scan.span.start = end;
+        if let Err(error) = self.request_ranges(window).await {
+            return Some(Err(error));
         }
         let replies = &mut self.ranges.front_mut()?.replies;
         let _wait = Background::Scans.wait();

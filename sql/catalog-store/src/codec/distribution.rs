@@ -25,6 +25,8 @@ pub(super) struct StoredShards {
     count: u32,
     #[prost(message, repeated, tag = "3")]
     isolated: Vec<Isolated>,
+    #[prost(bool, tag = "4")]
+    has_ids_per_tenant: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -48,6 +50,10 @@ fn decode_count(count: u32) -> SqlResult<u16> {
     count.ok_or_else(|| corrupted("an invalid number of shards"))
 }
 
+fn decode_ids(is_per_tenant: bool) -> Ids {
+    if is_per_tenant { Ids::PerTenant } else { Ids::Ordered }
+}
+
 fn decode_isolated(stored: Isolated, count: u16) -> SqlResult<(Vec<u8>, Slot)> {
     let slot = u16::try_from(stored.slot).ok().filter(|slot| *slot < count * SLOTS_PER_SHARD);
     Ok((stored.tenant, Slot(slot.ok_or_else(|| corrupted("an invalid slot"))?)))
@@ -58,6 +64,7 @@ pub(super) fn encode_shards(shards: &Shards) -> StoredShards {
     StoredShards {
         tenant: shards.tenant as u32,
         count: shards.count.into(),
+        has_ids_per_tenant: shards.ids == Ids::PerTenant,
         isolated: isolated.map(|(tenant, slot)| Isolated { tenant, slot: slot.0.into() }).collect(),
     }
 }
@@ -70,7 +77,8 @@ pub(super) fn decode_shards(stored: StoredShards, columns: usize) -> SqlResult<S
     }
     let count = decode_count(stored.count)?;
     let isolated = stored.isolated.into_iter().map(|it| decode_isolated(it, count));
-    Ok(Shards { tenant, count, isolated: isolated.collect::<SqlResult<_>>()? })
+    let ids = decode_ids(stored.has_ids_per_tenant);
+    Ok(Shards { tenant, count, ids, isolated: isolated.collect::<SqlResult<_>>()? })
 }
 
 pub(super) fn encode_distribution(distribution: &Distribution) -> StoredDistribution {
@@ -99,7 +107,7 @@ pub(super) fn decode_distribution(stored: StoredDistribution) -> SqlResult<Distr
         column: stored.column,
         tenants: stored.tenants_schema.zip(stored.tenants_table),
         shards,
-        ids: if stored.has_ids_per_tenant { Ids::PerTenant } else { Ids::Ordered },
+        ids: decode_ids(stored.has_ids_per_tenant),
         zoned: Default::default(),
         isolated: isolated.collect::<SqlResult<_>>()?,
     })

@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 use sql_values::types::{Form, SqlType};
 
+use super::foreign_key::ForeignKeyDescriptor;
 use super::locality::TableLocality;
 use super::ttl::parameter;
 use super::{
@@ -78,9 +79,16 @@ pub struct Shards {
     pub count: u16,
     /// The isolated tenants, as that key encodes them, and their slots.
     pub isolated: Vec<(Vec<u8>, Slot)>,
+    /// How the keys of new rows are generated. Unlike the other fields, it places no entry.
+    pub ids: Ids,
 }
 
 impl Shards {
+    /// True if both place all entries in the same slots.
+    pub fn places_as(&self, other: &Shards) -> bool {
+        (self.tenant, self.count, &self.isolated) == (other.tenant, other.count, &other.isolated)
+    }
+
     /// Returns the slots that may have entries, in ascending order.
     pub fn slots(&self) -> Vec<Slot> {
         let isolated = self.isolated.iter().map(|(_, slot)| *slot);
@@ -339,6 +347,18 @@ impl TableDescriptor {
         self.locator_of(self.primary()?)
     }
 
+    /// Returns the locator, if its key is one column and its side span is free for `sql_rows::beside`.
+    #[inline]
+    pub fn plain_locator(&self) -> Option<&IndexDescriptor> {
+        self.locator().filter(|locator| locator.key.len() == 1 && !locator.stores_include)
+    }
+
+    /// Returns the column of a foreign key that may lead to the table's tenant (`sql_rows::strays`).
+    pub fn column_of_route(&self, key: &ForeignKeyDescriptor) -> Option<ColumnId> {
+        let [column] = key.columns[..] else { return None };
+        (self.tenant()? != column).then_some(column)
+    }
+
     /// Returns the index that users know in place of this one. A key that repeats in a hidden primary
     /// index repeats in its locator.
     pub fn shown_index<'t>(&'t self, index: &'t IndexDescriptor) -> &'t IndexDescriptor {
@@ -369,7 +389,7 @@ mod tests {
 
     #[test]
     fn isolation_moves_only_the_numbers_of_the_new_slot() {
-        let before = Shards { tenant: 0, count: 6, isolated: Vec::new() };
+        let before = Shards { tenant: 0, count: 6, isolated: Vec::new(), ids: Ids::Ordered };
         let after = Shards { isolated: vec![(b"tenant".to_vec(), Slot(35))], ..before.clone() };
         let moved: Vec<u64> = (0..before.period())
             .filter(|it| before.of_number(*it) != after.of_number(*it))

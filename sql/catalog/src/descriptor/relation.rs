@@ -244,8 +244,10 @@ impl TableDescriptor {
 
     /// Returns the ID of an index and, if that may hold keys, the ID of its side span.
     pub fn span_ids(&self, id: IndexId) -> impl Iterator<Item = IndexId> + use<> {
-        let has_side =
-            self.maintained().any(|it| it.id == id && (it.stores_include || self.holds_rows(it)));
+        let has_side = self.maintained().any(|it| {
+            it.id == id && (it.stores_include || self.holds_rows(it))
+                || self.locator_of(it).is_some_and(|locator| locator.id == id)
+        });
         [id].into_iter().chain(has_side.then(|| id.side()))
     }
 

@@ -84,7 +84,12 @@ async fn lock(cx: &mut CatalogEditor<'_>) -> SqlResult<Distribution> {
 
 /// Returns a tenant's canonical text and its shard, by the first distributed table that can hold it.
 fn resolve(distribution: &Distribution, tables: &[Table], text: &str) -> SqlResult<(String, u16)> {
-    let shards = Shards { tenant: 0, count: distribution.shards, isolated: Vec::new() };
+    let shards = Shards {
+        tenant: 0,
+        count: distribution.shards,
+        isolated: Vec::new(),
+        ids: distribution.ids,
+    };
     let mut refusal = None;
     for table in tables {
         let Some(at) = table.tenant().and_then(|id| table.position(id)) else { continue };

@@ -20,7 +20,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use txn::db::{TxnHandle, TxnOptions};
 
-use super::layout::relaid;
+use super::layout::{keeps_rows, relaid};
 use super::references;
 use super::table::{of_database, start_job};
 use crate::catalog::Catalog;
@@ -274,7 +274,8 @@ pub async fn explain(cx: &mut CatalogEditor<'_>, change: &Distribute) -> SqlResu
             None => (Kind::Shared, "DISTRIBUTE NONE"),
         };
         let new = relaid(table, wanted.as_ref(), 0)?.map(|(new, _)| new);
-        let work = if new.is_some() { "; its rows move" } else { "" };
+        let moves = new.as_ref().is_some_and(|new| !keeps_rows(table, new));
+        let work = if moves { "; its rows move" } else { "" };
         let name = [&table.schema, &table.name].map(|it| quoted_identifier(it)).join(".");
         lines.push(format!("  {name}: {} ({reason}){work}", kind.name()));
         let table = new.as_ref().unwrap_or(table);

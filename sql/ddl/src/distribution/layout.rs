@@ -69,7 +69,8 @@ pub(crate) fn relaid(
     let mut new = table.clone();
     let (_, locator) = gather(&mut new);
     if let Some((distribution, column)) = wanted {
-        let shards = Shards { tenant: 0, count: distribution.shards, isolated: Vec::new() };
+        let Distribution { shards: count, ids, .. } = distribution;
+        let shards = Shards { tenant: 0, count: *count, isolated: Vec::new(), ids: *ids };
         spread(&mut new, (column, shards), spare);
         let mut isolated = Vec::new();
         for (tenant, slot) in &distribution.isolated {
@@ -82,7 +83,18 @@ pub(crate) fn relaid(
         Arc::make_mut(shards.ok_or_else(|| SqlError::internal("no shards"))?).isolated = isolated;
     }
     let is_same = (new.tenant(), new.shards()) == (table.tenant(), table.shards());
-    Ok((!is_same).then_some((new, locator)))
+    if is_same || !keeps_rows(table, &new) {
+        return Ok((!is_same).then_some((new, locator)));
+    }
+    let mut same_indexes = table.clone();
+    same_indexes.indexes[0].shards = new.shards().cloned();
+    Ok(Some((same_indexes, None)))
+}
+
+/// True if two descriptors of a distributed table place its rows alike.
+pub(crate) fn keeps_rows(old: &TableDescriptor, new: &TableDescriptor) -> bool {
+    old.tenant() == new.tenant()
+        && old.shards().zip(new.shards()).is_some_and(|(old, new)| old.places_as(new))
 }
 
 /// Converts a tenant's text to a value of a distributed table's tenant column, if it is one.

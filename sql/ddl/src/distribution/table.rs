@@ -12,7 +12,7 @@ use sql_rows::OrSql;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::layout::{gather, relaid, spread};
+use super::layout::{gather, keeps_rows, relaid, spread};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column;
@@ -95,6 +95,7 @@ async fn move_rows(
 async fn apply(cx: &mut DataEditor<'_>, id: TableId) -> SqlResult<()> {
     let old = cx.follow_change(id).await?;
     match plan(&mut Catalog::of(cx), &old).await? {
+        Some((new, _)) if keeps_rows(&old, &new) => Catalog::of(cx).update(&old, new),
         Some(new) => Box::pin(move_rows(cx, &old, new)).await,
         None => Ok(()),
     }
@@ -106,7 +107,8 @@ pub(crate) async fn follow(cx: &mut DataEditor<'_>, before: &Table) -> SqlResult
     let now = cx.open.catalog.known_by_id(before.id).and_then(|it| it.relation()).cloned();
     let Some(now) = now.filter(|now| !now.is_temporary()) else { return Ok(()) };
     let names = |table: &Table| Vec::from_iter(table.columns.iter().map(|it| it.name.clone()));
-    if (names(&now), now.locality()) == (names(before), before.locality()) {
+    let key = |table: &Table| table.primary_key().map(|index| index.oid);
+    if (names(&now), now.locality(), key(&now)) == (names(before), before.locality(), key(before)) {
         return Ok(());
     }
     let Some(distribution) = of_database(&mut Catalog::of(cx)).await? else { return Ok(()) };
@@ -117,7 +119,8 @@ pub(crate) async fn follow(cx: &mut DataEditor<'_>, before: &Table) -> SqlResult
     }
 }
 
-/// Gathers the rows of a table whose tenant column is about to be dropped. Returns its descriptor.
+/// Gathers the rows of a table whose tenant column is about to be dropped, or to get a type that no
+/// tenant can have. Returns its descriptor.
 pub(crate) async fn before_drop(
     cx: &mut DataEditor<'_>,
     old: Table,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{Site, guarded};
+use sql_catalog::descriptor::distribution::is_tenant_type;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_catalog::function::{Body, Volatility};
 use sql_catalog_store::links;
@@ -120,7 +121,12 @@ pub(super) async fn set_types(
         conversions.push(Conversion { name, ty, using, is_generation: false });
     }
     for id in [old.id].into_iter().chain(Catalog::of(cx).tables_below(old.id).await?) {
-        let table = cx.begin_change(id).await?;
+        let mut table = cx.begin_change(id).await?;
+        for it in conversions.iter().filter(|it| !is_tenant_type(it.ty)) {
+            if let Ok(changed) = column(&table, it.name).map(|column| column.id) {
+                table = crate::distribution::table::before_drop(cx, table, changed).await?;
+            }
+        }
         convert_table(cx, &table, &conversions).await?;
         if id != old.id {
             Box::pin(nested_rows::follow(cx, &table)).await?;

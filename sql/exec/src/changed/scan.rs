@@ -87,7 +87,7 @@ async fn follows(
 async fn is_in_spans(scan: &node::Scan, row: &Row, run: &mut Run<'_>) -> SqlResult<bool> {
     let index = index_of(scan)?;
     let key = store::entry_key(&scan.table, index, row)?;
-    Ok(spans::keys(scan, index, run).await?.iter().any(|keys| match keys {
+    Ok(spans::keys_by(scan, index, None, run).await?.iter().any(|keys| match keys {
         Keys::Point(point) => *point == key,
         Keys::Span(start, end) => *start <= key && key < *end,
         Keys::Buckets(spans, _) => spans.iter().any(|span| span.contains(&key)),

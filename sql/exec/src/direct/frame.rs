@@ -15,6 +15,7 @@ use super::compile::{MAX_SCANS, Note, Query};
 use super::fetch::Fetches;
 use super::rows::RowList;
 use crate::access::{Access, AccessKey};
+use crate::by_parent::Routes;
 use crate::context::ExecContext;
 use crate::eval::{self, Evaluator, unconditional_subqueries};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
@@ -36,6 +37,8 @@ pub struct Inputs<'a> {
     pub interrupt: &'a Interrupt,
     /// The session's guess for the tenant of a row.
     pub tenant: &'a LastTenant,
+    /// The foreign keys that lead a scan to its slots.
+    pub routes: Option<&'a dyn Routes>,
     /// The context of functions. A query that only copies and compares values needs none.
     pub context: Option<&'a ExecContext<'a>>,
 }

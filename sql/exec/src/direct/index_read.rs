@@ -3,18 +3,20 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::{IndexSpan, KeyBound, KeyRange, KeyValues, Node, node};
 use sql_rows::{OrSql, of_table, row};
 use sql_values::types::{Datum, SqlType, Zone};
-use txn::db::{PageRead, SpanEnd, SpanPage};
+use txn::db::{PageRead, SpanEnd, SpanPage, TxnHandle};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use super::compile::Note;
 use super::frame::{Demand, Frame, Sink, Step, Stop, Waits};
 use super::rows::RowList;
-use crate::read::{FIRST_LOOKUPS, ResolvedScan, locate};
+use crate::by_parent::{self, Reader};
+use crate::read::{FIRST_LOOKUPS, ResolvedScan};
 use crate::spans::{self, Keys};
 use crate::{route, store};
 
@@ -36,6 +38,35 @@ pub(super) struct IndexRead<'p> {
     resolved: &'p ResolvedScan,
     /// Its number for [`Frame::counts_of`].
     number: usize,
+}
+
+/// Reads the parents of a program's scan. It stops the pass instead of waiting.
+struct ParentReader<'r, 'a> {
+    scan: &'r IndexRead<'r>,
+    frame: &'r mut Frame<'a>,
+}
+
+impl Reader for ParentReader<'_, '_> {
+    type Error = Stop;
+
+    fn txn(&mut self) -> &mut TxnHandle {
+        self.frame.txn
+    }
+
+    async fn values(&mut self, keys: &[Bytes]) -> Step<Option<Vec<Option<Bytes>>>> {
+        self.scan.get_all(keys, self.frame).map(Some)
+    }
+
+    async fn are_empty(&mut self, spans: &[Range<Bytes>]) -> Step<Option<bool>> {
+        let mut waits = Waits::reading(true);
+        for span in spans {
+            let page = waits.pass(self.scan.page(span.clone(), 1, self.frame))?;
+            if page.is_some_and(|(rows, rest)| !rows.is_empty() || rest.is_some()) {
+                return Ok(Some(false));
+            }
+        }
+        waits.end(Some(true))
+    }
 }
 
 impl<'p> IndexRead<'p> {
@@ -151,6 +182,14 @@ impl<'p> IndexRead<'p> {
             let tenants = Self::ranges(&self.scan.tenants, &route::key(table)?, frame)?;
             slots = route::slots_of(table, &tenants).map_err(Stop::of_call)?;
         }
+        if let Some(routes) =
+            frame.inputs.routes.filter(|_| slots.is_none() && table.shards().is_some())
+        {
+            let guides = (routes, frame.inputs.tenant);
+            let reader = &mut ParentReader { scan: self, frame };
+            let found = by_parent::slots((&self.scan.table, self.index), &ranges, guides, reader);
+            slots = found.now_or_never().ok_or(Stop::Many)??;
+        }
         let keys = spans::encode_all(
             (&self.scan.table, self.index),
             ranges,
@@ -217,7 +256,7 @@ impl<'p> IndexRead<'p> {
         if !route::is_located(self.scan) {
             return Ok(None);
         }
-        let found = locate::guess(&self.scan.table, key, frame.inputs.tenant, frame.txn)?;
+        let found = frame.inputs.tenant.guess(&self.scan.table, key, frame.txn)?;
         let has_rows = self.resolved.has_pointers;
         Ok(found.map(|(value, row)| (value.clone(), if has_rows { row } else { value })))
     }

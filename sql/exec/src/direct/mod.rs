@@ -160,6 +160,7 @@ impl Program {
             params: ctx.params,
             interrupt: ctx.eval.interrupt,
             tenant: ctx.tenant,
+            routes: ctx.routes,
             context: Some(ctx),
         };
         let mut fetches = Fetches::default();

@@ -242,6 +242,7 @@ impl Part {
             params: ctx.params,
             interrupt: ctx.eval.interrupt,
             tenant: ctx.tenant,
+            routes: ctx.routes,
             context: Some(ctx),
         };
         let mut frame = Frame::new(&self.query, node, run.txn, inputs, fetches);

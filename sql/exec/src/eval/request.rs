@@ -169,6 +169,10 @@ impl Run<'_> {
                 let txn = &mut *self.txn.with((OwnWrites::ALL, At::Transaction));
                 self.ctx.sequences.ask(txn, request).await
             }
+            ExecutorRequest::TenantId(request) => {
+                let txn = &mut *self.txn.with((OwnWrites::ALL, At::Transaction));
+                self.ctx.sequences.tenant_id(txn, *request).await
+            }
             ExecutorRequest::Setting(change) => {
                 self.ctx.routines.set_config(self.txn, *change).await
             }

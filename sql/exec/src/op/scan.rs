@@ -9,7 +9,8 @@
 //! - OP-SCAN-3. A reverse scan reads spans from last to first, each from its end, so it can stop
 //!   early too.
 //! - OP-SCAN-4. The buckets of a hash-sharded index are merged, so its entries arrive in column
-//!   order, unless the consumer ignores the order.
+//!   order, unless the consumer ignores the order. So are the slots of a distributed table. If
+//!   nothing relies on their order, that holds only for the first [`MERGED_ROWS`].
 //! - OP-SCAN-5. Between pages, a long scan may leave part of a span to [`crate::pushdown`]. A locking
 //!   scan gets only candidates from there, which a [`Matcher`] locks like any others.
 //! - OP-SCAN-6. An index search replaces the span of a table scan with the keys of its candidates.
@@ -17,12 +18,12 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::{WaitPolicy, node};
-use sql_rows::of_table;
+use sql_rows::{OrSql, of_table};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use txn::db::{Isolation, has_read_ahead};
 use txn::mvcc::Order;
-use txn::rows::Rows;
+use txn::rows::{Rows, RowsBuilder};
 
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
@@ -39,6 +40,8 @@ const FIRST_PAGE: usize = 16;
 const FIRST_PAGE_OF_RANGE: usize = 128;
 /// More spans than this are read in batches, which rules out pushdown.
 const MAX_SEPARATE_SPANS: usize = 4;
+/// Programs often expect a short result without ORDER BY in the order of its keys, as one range gives it.
+const MERGED_ROWS: usize = 1_024;
 /// Maximum number of entries per page.
 const LAST_PAGE: usize = 4 * MAX_ROWS;
 
@@ -72,6 +75,10 @@ struct ScanState {
     /// All keys have become `candidates`.
     has_short_spans: bool,
     is_locking: bool,
+    /// The spans may be read together, in any order.
+    is_unordered: bool,
+    /// The entries that a merge must still yield, before its order no longer matters.
+    merged_left: Option<usize>,
     /// Scan in descending key order.
     reverse: bool,
     page: usize,
@@ -188,7 +195,10 @@ impl Scan {
                     keys.clear();
                 }
                 // A merge cannot be pushed down. A limit, however, selects rows by their order.
-                if self.is_unordered && limit.is_none() && !node.is_locking() {
+                let may_unmerge = limit.is_none() && !node.is_locking();
+                let has_slots = table.shards().is_some();
+                let merges_slots = has_slots && matches!(keys.first(), Some(Keys::Buckets(..)));
+                if self.is_unordered && may_unmerge {
                     keys = without_merges(keys);
                 }
                 if !reverse {
@@ -200,30 +210,8 @@ impl Scan {
                 let reads_to_limit = filter.is_none()
                     && limit
                         .is_some_and(|rows| rows.saturating_sub(self.skip) <= run.shared.demand);
-                // Every row read is locked, so do not read past the limit.
-                let page = match how {
-                    _ if candidates.is_some() && read::has_small_rows(table) => FIRST_PAGE_OF_RANGE,
-                    _ if candidates.is_some() => 2 * FIRST_PAGE,
-                    ReadMode::Locked(_) => {
-                        usize::try_from(left).unwrap_or(usize::MAX).clamp(1, FIRST_PAGE)
-                    }
-                    ReadMode::Plain if wanted < 4 && !run.shared.is_paused => 4 * wanted as usize,
-                    ReadMode::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
-                    // One request serves a typical page of results.
-                    ReadMode::Plain if reads_to_limit => 2 * FIRST_PAGE,
-                    // The same for a limit that is a parameter.
-                    ReadMode::Plain
-                        if filter.is_none() && run.shared.demand <= 2 * FIRST_PAGE as u64 =>
-                    {
-                        FIRST_PAGE.max(run.shared.demand as usize)
-                    }
-                    ReadMode::Looking(_) if wanted == u64::MAX && is_range_of_small_rows(node) => {
-                        FIRST_PAGE_OF_RANGE
-                    }
-                    // Other consumers of a queue may have locked its first rows.
-                    ReadMode::Looking(_) if wanted == 1 => FIRST_PAGE / 2,
-                    ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
-                };
+                let shape = (candidates.is_some(), merges_slots, reads_to_limit);
+                let page = first_page(node, (left, wanted), shape, run);
                 // Secondary entries are small, so one request can read all that the limit needs.
                 let (page, fetch) = match how {
                     ReadMode::Plain if !may_push_down && reads_to_limit => (MAX_ROWS, page),
@@ -238,6 +226,8 @@ impl Scan {
                     has_short_spans: candidates.is_some(),
                     candidates,
                     is_locking: node.is_locking(),
+                    is_unordered: self.is_unordered && may_unmerge && has_slots,
+                    merged_left: (node.is_unordered && may_unmerge).then_some(MERGED_ROWS),
                     reverse: *reverse,
                     page,
                     fetch,
@@ -332,6 +322,37 @@ impl Scan {
             }
         }
         Ok(None)
+    }
+}
+
+/// Returns the size of a scan's first page. It may yield `left` rows, of which it probably needs `wanted`.
+fn first_page(
+    node: &node::Scan,
+    (left, wanted): (u64, u64),
+    (has_candidates, merges_slots, reads_to_limit): (bool, bool, bool),
+    run: &Run<'_>,
+) -> usize {
+    let node::Scan { table, filter, .. } = node;
+    // Every row read is locked, so do not read past the limit.
+    match ReadMode::of(node, run) {
+        _ if has_candidates && read::has_small_rows(table) => FIRST_PAGE_OF_RANGE,
+        _ if has_candidates => 2 * FIRST_PAGE,
+        ReadMode::Locked(_) => usize::try_from(left).unwrap_or(usize::MAX).clamp(1, FIRST_PAGE),
+        ReadMode::Plain if wanted < 4 && !run.shared.is_paused => 4 * wanted as usize,
+        ReadMode::Plain if merges_slots && wanted == u64::MAX => 2 * FIRST_PAGE_OF_RANGE,
+        ReadMode::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
+        // One request serves a typical page of results.
+        ReadMode::Plain if reads_to_limit => 2 * FIRST_PAGE,
+        // The same for a limit that is a parameter.
+        ReadMode::Plain if filter.is_none() && run.shared.demand <= 2 * FIRST_PAGE as u64 => {
+            FIRST_PAGE.max(run.shared.demand as usize)
+        }
+        ReadMode::Looking(_) if wanted == u64::MAX && is_range_of_small_rows(node) => {
+            FIRST_PAGE_OF_RANGE
+        }
+        // Other consumers of a queue may have locked its first rows.
+        ReadMode::Looking(_) if wanted == 1 => FIRST_PAGE / 2,
+        ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
     }
 }
 
@@ -453,8 +474,21 @@ impl ScanState {
             self.page = (page * 2).min(LAST_PAGE);
             return Ok(read.map(|(entries, _)| entries));
         }
+        if let Some(merge) = self.merge.take_if(|_| self.merged_left == Some(0)) {
+            let (rows, spans) = merge.into_parts();
+            self.keys.extend(spans.into_iter().rev().map(|span| Keys::Span(span.start, span.end)));
+            self.is_unordered = true;
+            return Ok(Some(rows));
+        }
+        if self.is_unordered
+            && how == ReadMode::Plain
+            && matches!(self.keys[..], [.., Keys::Span(..), Keys::Span(..)])
+        {
+            return Box::pin(self.page_of_all(page, run)).await.map(Some);
+        }
         if let Some(merge) = &mut self.merge {
             let rows = Box::pin(merge.page(page, how, run)).await?;
+            self.merged_left = self.merged_left.map(|left| left.saturating_sub(rows.len()));
             self.page = next_count(self.page, &rows, LAST_PAGE);
             if rows.len() < page {
                 self.merge = None;
@@ -486,6 +520,29 @@ impl ScanState {
         self.page = next_count(self.page, &rows, LAST_PAGE);
         self.keys.extend(rest.map(|rest| Keys::Span(rest.start, rest.end)));
         Ok(Some(rows))
+    }
+
+    /// Reads the starts of the next spans in one round trip.
+    async fn page_of_all(&mut self, page: usize, run: &mut Run<'_>) -> SqlResult<Rows> {
+        run.step().await?;
+        let mut spans = Vec::new();
+        while spans.len() < LAST_PAGE / FIRST_PAGE
+            && let Some(Keys::Span(start, end)) =
+                self.keys.pop_if(|it| matches!(it, Keys::Span(..)))
+        {
+            spans.push(start..end);
+        }
+        let share = run.txn.gateway().config().page_rows((page / spans.len()).max(FIRST_PAGE));
+        let mut rows = RowsBuilder::default();
+        let mut rests = Vec::new();
+        for (entries, rest) in run.txn.scan_spans(&spans, share).await.or_sql()? {
+            rows.append(entries);
+            rests.extend(rest.filter(|rest| !rest.is_empty()));
+        }
+        self.keys.extend(rests.into_iter().rev().map(|rest| Keys::Span(rest.start, rest.end)));
+        let rows = rows.finish();
+        self.page = next_count(page.max(rows.len()), &rows, LAST_PAGE);
+        Ok(rows)
     }
 
     /// Fetches the rows of the next entries that have been read.

@@ -4,6 +4,9 @@
 //! chunk. It returns to ordinary pages wherever the stream stops, for longer each time that pushing
 //! down achieves nothing.
 //!
+//! A scan of a distributed table has a span in each slot. It starts the streams of the next ones early, so
+//! that their nodes work at once.
+//!
 //! A locking scan pushes down only the search for its rows. It then reads and locks them by their keys,
 //! which pays only while few rows match.
 
@@ -32,6 +35,8 @@ const TINY_CHUNK_ROWS: u32 = 5;
 const SHORT_SCAN_DIVISOR: u32 = 10;
 /// A stream reads ahead once its consumer has taken this many outputs.
 const READ_AHEAD_AFTER: usize = 2;
+/// The number of later spans whose streams run. Each buffers as much as one range that is read ahead.
+const SPANS_AHEAD: usize = 16;
 
 /// A locking scan reads ordinary pages if more than one of this many rows matches.
 const SPARSE_ROWS: usize = 8;
@@ -57,6 +62,9 @@ pub(crate) struct PushedScan {
     reduction: Option<Reduction>,
     compiled: Option<Compiled>,
     stream: Option<Box<Stream>>,
+    /// The streams of the following spans, and their memory.
+    ahead: VecDeque<ScanStream>,
+    held_ahead: Option<Reservation>,
     /// Received rows.
     rows: VecDeque<Batch>,
     /// Received partial aggregates.
@@ -80,7 +88,12 @@ impl PushedScan {
         reduction: Option<Reduction>,
         run: &Run<'_>,
     ) -> Option<PushedScan> {
-        let is_possible = keys.iter().any(|keys| matches!(keys, Keys::Span(..)))
+        let has_spans = |keys: &Keys| match keys {
+            Keys::Point(_) => false,
+            Keys::Span(..) => true,
+            Keys::Buckets(..) => scan.is_unordered,
+        };
+        let is_possible = keys.iter().any(has_spans)
             && !scan.reverse
             && !run.shared.pace.has_effects()
             && (scan.table.holds_rows(scan.table.index(scan.index)?) || scan.is_index_only());
@@ -102,6 +115,8 @@ impl PushedScan {
             reduction,
             compiled: None,
             stream: None,
+            ahead: VecDeque::new(),
+            held_ahead: None,
             rows: VecDeque::new(),
             partials: Vec::new(),
         })
@@ -192,6 +207,7 @@ impl PushedScan {
         let compiled = compile(scan, Some(&split), stages, &self.omissions, None, &evaluator)?;
         self.compiled = Some(compiled);
         self.stream = None;
+        self.ahead.clear();
         self.wait_rows = 0;
         Some(split)
     }
@@ -233,13 +249,37 @@ impl PushedScan {
                 None => Step::Rows(rows),
             });
         }
-        let Some(Keys::Span(start, end)) = keys.last_mut() else { return Ok(Step::Page) };
+        let Some((Keys::Span(start, end), later)) = keys.split_last_mut() else {
+            return Ok(Step::Page);
+        };
         let pool = run.ctx.eval.memory;
+        let open = |start: &Bytes, end: &Bytes| {
+            ScanStream::new((start.clone(), end.clone()), compiled.program.clone(), self.chunk_rows)
+        };
+        let is_new = self.stream.is_none();
         let stream = self.stream.get_or_insert_with(|| {
-            let span = (start.clone(), end.clone());
-            let results = ScanStream::new(span, compiled.program.clone(), self.chunk_rows);
+            let results = self.ahead.pop_front_if(|next| next.resume_key() == Some(start));
+            // Ordinary pages have moved the spans on.
+            if results.is_none() {
+                self.ahead.clear();
+            }
+            let results = results.unwrap_or_else(|| open(start, end));
             Box::new(Stream { results, outputs: 0, held: pool.reserve() })
         });
+        if is_new && scan.table.shards().is_some() && scan.limit.is_none() && !later.is_empty() {
+            if self.held_ahead.is_none() && !pool.must_spill(pool.spill_allowance() + 1) {
+                run.ctx.eval.interrupt.begin_long_work().await?;
+                let mut held = pool.reserve();
+                self.held_ahead = held.grow(ScanStream::READ_AHEAD_BYTES).ok().map(|()| held);
+            }
+            let most = if self.held_ahead.is_some() { SPANS_AHEAD } else { 0 };
+            for keys in later.iter().rev().take(most).skip(self.ahead.len()) {
+                let Keys::Span(start, end) = keys else { break };
+                let mut next = open(start, end);
+                next.start(run.txn).await.or_sql()?;
+                self.ahead.push_back(next);
+            }
+        }
         let is_long = stream.outputs == READ_AHEAD_AFTER && scan.limit.is_none();
         if is_long {
             run.ctx.eval.interrupt.begin_long_work().await?;

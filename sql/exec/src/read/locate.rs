@@ -1,7 +1,7 @@
 //! Finds the rows of a distributed table by their declared primary key.
 //!
 //! The locator's entry names a row's tenant, but often lies on another node. A session usually stays with
-//! one tenant for several statements, so a lookup first tries the row's key under the [`LastTenant`].
+//! one tenant for several statements, so a lookup first tries the row's key under the [`crate::route::LastTenant`].
 //!
 //! - LOCATE-1. A row under that key proves the entry's value, and whoever changes the entry also writes
 //!   that key. Reading or locking the row therefore protects the lookup as reading the entry would.
@@ -11,27 +11,15 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
-use txn::db::{Access, TxnHandle};
+use txn::db::Access;
 use txn::rows::Rows;
 
 use super::{ReadMode, points};
 use crate::context::Run;
-use crate::route::LastTenant;
 use crate::{changed, store};
 
 /// A lookup of more keys is seldom about one tenant.
 const MAX_GUESSES: usize = 256;
-
-/// Returns the value of a locator's entry and its row, if a plain read finds that under the last tenant.
-pub(crate) fn guess(
-    table: &TableDescriptor,
-    entry: &[u8],
-    tenant: &LastTenant,
-    txn: &mut TxnHandle,
-) -> SqlResult<Option<(Bytes, Bytes)>> {
-    let Some((value, key)) = tenant.locate(table, entry) else { return Ok(None) };
-    Ok(txn.try_read(&key).or_sql()?.flatten().map(|row| (value, row)))
-}
 
 /// Reads keys of a table's locator, and returns the entries that exist, in the order of `keys`. The caller
 /// then reads their rows `how` it has said, unless that is a plain read.
@@ -47,7 +35,7 @@ pub(crate) async fn entries(
         _ if keys.len() > MAX_GUESSES => {}
         ReadMode::Plain => {
             for (key, value) in keys.iter().zip(&mut values) {
-                *value = guess(table, key, tenant, run.txn)?.map(|(value, _)| value);
+                *value = tenant.guess(table, key, run.txn)?.map(|(value, _)| value);
             }
         }
         // A plain read would fail the transaction if it then waited for the row's lock.

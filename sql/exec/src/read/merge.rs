@@ -2,7 +2,8 @@
 //! distributed one, in column order. This module calls both buckets.
 //!
 //! Each bucket is asked for twice its share of a page. The hash spreads entries evenly, so most
-//! buckets need one request per page, and about two pages are buffered at most.
+//! buckets need one request per page. A slot may have long runs of the order, so one that runs out
+//! is asked for twice as much the next time.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -47,6 +48,8 @@ struct Bucket {
     read: VecDeque<Row>,
     /// The unread part of the span.
     rest: Option<Range<Bytes>>,
+    /// The least number of entries to ask for when it runs out.
+    wanted: usize,
 }
 
 /// Buckets that are being read.
@@ -59,7 +62,7 @@ pub(crate) struct Merge {
 
 impl Merge {
     pub(crate) fn new(spans: Vec<Range<Bytes>>, columns: usize, reverse: bool) -> Merge {
-        let bucket = |span| Bucket { read: VecDeque::new(), rest: Some(span) };
+        let bucket = |span| Bucket { read: VecDeque::new(), rest: Some(span), wanted: 0 };
         Merge { buckets: spans.into_iter().map(bucket).collect(), columns, reverse }
     }
 
@@ -75,14 +78,14 @@ impl Merge {
             let share = count.min(2 * count.div_ceil(self.buckets.len()));
             // The merge needs a buffered entry from every bucket that is not exhausted.
             if how == ReadMode::Plain {
-                self.fill_together(share, run).await?;
+                self.fill_together(share, count, run).await?;
             }
             for bucket in &mut self.buckets {
                 while bucket.read.is_empty()
                     && let Some(span) = bucket.rest.take()
                 {
                     let (rows, rest) = page_of(span, self.reverse, share, how, run).await?;
-                    *bucket = Bucket { read: rows.to_vec().into(), rest };
+                    *bucket = Bucket { read: rows.to_vec().into(), rest, wanted: 0 };
                 }
             }
             self.buckets.retain(|bucket| !bucket.read.is_empty());
@@ -93,15 +96,25 @@ impl Merge {
     }
 
     /// If a bucket has run out, reads on in all that have less than half a `share`, in one round trip.
-    async fn fill_together(&mut self, share: usize, run: &mut Run<'_>) -> SqlResult<()> {
+    async fn fill_together(
+        &mut self,
+        share: usize,
+        most: usize,
+        run: &mut Run<'_>,
+    ) -> SqlResult<()> {
         let reverse = self.reverse;
         while self.buckets.iter().any(|bucket| bucket.read.is_empty() && bucket.rest.is_some()) {
             run.step().await?;
             let low = self.buckets.iter_mut().filter(|it| it.read.len() <= share / 2);
             let mut low: Vec<&mut Bucket> = low.filter(|it| it.rest.is_some()).collect();
-            let read =
-                |Range { start, end }| PageRead::Span { start, end, reverse, limit: share as u32 };
-            let reads: Vec<_> = low.iter().filter_map(|it| it.rest.clone()).map(read).collect();
+            let read = |bucket: &mut &mut Bucket| {
+                let Range { start, end } = bucket.rest.clone()?;
+                let limit =
+                    if bucket.read.is_empty() { bucket.wanted.clamp(share, most) } else { share };
+                bucket.wanted = 2 * limit;
+                Some(PageRead::Span { start, end, reverse, limit: limit as u32 })
+            };
+            let reads: Vec<_> = low.iter_mut().filter_map(read).collect();
             for (bucket, page) in low.iter_mut().zip(run.txn.read_pages(&reads).await.or_sql()?) {
                 if let Some((rows, rest)) = page {
                     bucket.read.extend(rows.to_vec());
@@ -110,6 +123,13 @@ impl Merge {
             }
         }
         Ok(())
+    }
+
+    /// Ends the merge. Returns its buffered entries and its unread spans.
+    pub(crate) fn into_parts(self) -> (Rows, Vec<Range<Bytes>>) {
+        let entries = self.buckets.iter().flat_map(|bucket| &bucket.read);
+        let entries = entries.map(|row| (&row.key, row.value.clone())).collect();
+        (entries, self.buckets.into_iter().filter_map(|bucket| bucket.rest).collect())
     }
 
     fn take_next(&mut self) -> Option<Row> {

@@ -85,11 +85,14 @@ fn locks_of(run: &Run<'_>, table: &TableDescriptor, row: &[Datum]) -> Vec<(Bytes
     let mut wanted: Vec<_> = table.maintained().filter_map(key).map(|key| (key, WRITE)).collect();
     wanted.retain(|(key, _)| run.shared.pending.known(key).is_none());
     let changes = run.ctx.changes;
+    let tenant = table.tenant().and_then(|id| row.get(table.position(id)?));
+    let tenant =
+        tenant.and_then(|it| sql_rows::row::encode_tenant(table, it).ok()).unwrap_or_default();
     for key in table.foreign_keys.iter().filter(|key| changes.enforces(table, key.oid)) {
         let is_known = |oid: u32| oid == key.oid || Some(oid) == key.parent;
         if let Some((_, parent)) = changes.parents.iter().find(|(oid, _)| is_known(*oid)) {
             let values = key.columns.iter().map_while(|id| row.get(table.position(*id)?));
-            let referenced = store::parent_key(encoder, table, key, parent, values);
+            let referenced = store::parent_key(encoder, table, key, (parent, &tenant), values);
             wanted.extend(referenced.map(|key| (key, KEY_SHARE)));
         }
     }

@@ -119,7 +119,12 @@ impl Run<'_> {
             let mut entry = self.ctx.encoder.entry(table, index, &row, xmin)?;
             // Arbiter indexes were checked above.
             let is_arbiter = on_conflict.is_some() && arbiter.is_none_or(|id| id == index.id);
-            let is_open = entry.exclusive && !is_arbiter && !store::is_located(table, index);
+            // Only its claim shows that the transaction has deleted a key before (MOVES-6).
+            let is_open = entry.exclusive
+                && match store::is_located(table, index) {
+                    true => txn::db::written::may_have_deleted(self.txn, &entry.key, &entry.key),
+                    false => !is_arbiter,
+                };
             let claimed = UniqueKey { table, index, key: entry.key };
             if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                 return Err(self.duplicate(table, index, &row));

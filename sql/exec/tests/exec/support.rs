@@ -283,6 +283,7 @@ pub(crate) fn scan(index: IndexId, spans: Vec<IndexSpan>) -> Node {
         implies_predicate: None,
         reverse: false,
         tenants: Vec::new(),
+        is_unordered: false,
     })
 }
 

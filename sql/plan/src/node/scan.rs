@@ -44,6 +44,8 @@ pub struct Scan {
     /// For a distributed table: conditions on the tenant column, of which each wanted row satisfies one.
     /// They only select the slots to read, so the spans or the filter repeat them.
     pub tenants: Vec<IndexSpan>,
+    /// For a distributed table: nothing relies on the order of the rows, so its slots need no merge.
+    pub is_unordered: bool,
 }
 
 shape! {
@@ -79,6 +81,7 @@ impl Scan {
             search: None,
             implies_predicate: None,
             tenants: Vec::new(),
+            is_unordered: false,
             reverse: false,
         }
     }

@@ -20,7 +20,7 @@ use super::system_column::add_upsert_xmax;
 use super::target::{Target, Write};
 use super::trigger::WriteEvents;
 use super::with::pop_with;
-use super::{Binder, set_returning};
+use super::{Binder, set_returning, tenant_id};
 
 impl Binder<'_> {
     /// Binds an INSERT.
@@ -58,6 +58,7 @@ impl Binder<'_> {
                 None => self.insert_query(table, &targets, query)?,
             },
         };
+        let input = tenant_id::in_input(table, input);
         pop_with(&mut self.subplans, before);
         let item = target.written_item(&insert.target);
         let on_conflict =

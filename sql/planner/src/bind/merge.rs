@@ -218,6 +218,7 @@ impl Binder<'_> {
                 self.require_written(table, Privileges::INSERT, &columns.written(values.len()));
                 let mut full = self.default_values(table)?;
                 self.insert_row(table, &columns, values, &mut full)?;
+                super::tenant_id::in_row(table, &mut full);
                 Ok(MergeAction::Insert(full))
             }
         }

@@ -81,6 +81,7 @@ mod system_column;
 mod table;
 mod table_ranges;
 mod target;
+mod tenant_id;
 mod trigger;
 mod type_name;
 mod udf;

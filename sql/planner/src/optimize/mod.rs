@@ -114,6 +114,7 @@ fn apply_rules(
     facts.options = steering::applicable(plan, environment);
     note_partitions(plan);
     with::inline(plan);
+    let is_unsorted = route::is_unsorted(plan);
     facts.writes = plan.writes;
     facts.has_volatile_cte =
         plan.ctes.iter().any(|cte| !cte.is_modification() && !with::is_free(cte));
@@ -140,6 +141,10 @@ fn apply_rules(
     computed::ask_about_arguments(plan, facts);
     plan.ctes.iter_mut().chain([&mut plan.root]).for_each(covering::read_copies);
     plan.ctes.iter_mut().chain([&mut plan.root]).for_each(|root| route::scans(root, facts));
+    plan.ctes
+        .iter_mut()
+        .chain([&mut plan.root])
+        .for_each(|root| route::free_order(root, is_unsorted));
     plan.unread = unread::columns(plan);
     plan.options.depends_on_tolerance = facts.depends_on_tolerance.get();
     Ok(())

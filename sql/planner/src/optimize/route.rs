@@ -1,8 +1,9 @@
-//! Tells each scan of a distributed table which tenants its filter allows.
+//! Tells each scan of a distributed table which tenants its filter allows, and whether its order matters.
 //!
 //! This follows all other rules, so that no rule needs to know that the filter has a copy.
 
-use sql_plan::{Expr, IndexSpan, Node, node};
+use sql_plan::node::{JoinMethod, SortMethod};
+use sql_plan::{Expr, IndexSpan, Node, Plan, node};
 use sql_values::stack::grow_stack;
 
 use super::constraint::KeyColumn;
@@ -17,6 +18,30 @@ pub(super) fn scans(node: &mut Node, facts: &Facts<'_>) {
     });
     if let Node::Scan(scan) = node {
         scan.tenants = tenants(scan, facts).unwrap_or_default();
+    }
+}
+
+/// True if a plan that no rule has changed yet asks for no order anywhere.
+pub(super) fn is_unsorted(plan: &Plan) -> bool {
+    let sorts = |node: &Node| matches!(node, Node::Sort(_) | Node::Window(_));
+    !plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&sorts))
+}
+
+/// Marks the scans whose order cannot matter. `is_free` says that the node's own order cannot.
+pub(super) fn free_order(node: &mut Node, is_free: bool) {
+    let are_inputs_free = match node {
+        Node::Scan(scan) => {
+            scan.is_unordered = is_free && scan.table.shards().is_some();
+            return;
+        }
+        Node::Sort(sort) => sort.method == SortMethod::Whole,
+        Node::Join(join) => is_free && !matches!(join.method, JoinMethod::Merge { .. }),
+        Node::Project(_) | Node::Filter(_) | Node::Append(_) | Node::Insert(_) => is_free,
+        // An aggregate decides for itself when it starts.
+        _ => false,
+    };
+    for (input, _) in node.inputs_mut() {
+        grow_stack(|| free_order(input, are_inputs_free));
     }
 }
 

@@ -32,6 +32,7 @@ pub(super) mod parents;
 pub(super) mod queue;
 mod removals;
 mod stale;
+mod strays;
 mod unique;
 
 use std::sync::Arc;
@@ -324,6 +325,9 @@ impl StatementContext<'_> {
     /// Enforces or defers one constraint. Only the checks that need queries are boxed.
     async fn look_at(&mut self, queued: &Arc<ConstraintChanges>) -> SqlResult<()> {
         let AffectedConstraint { side, oid, table } = queued.concern;
+        if matches!(side, Side::Moved | Side::Unchecked) {
+            return Box::pin(self.mark_parents(queued)).await;
+        }
         let table = match self.table_at_once(table, Level::Writes) {
             None => self.open.catalog.table_of_constraint(&mut self.open.txn, table).await?,
             leased => leased,
@@ -341,10 +345,16 @@ impl StatementContext<'_> {
         if side == Side::Referenced {
             return Box::pin(self.check_removals(sides, queued)).await;
         }
+        if side == Side::Placed && !sql_rows::strays::is_route(&table, key, &target) {
+            return Ok(());
+        }
         if self.open.constraints.is_deferred(oid, key.deferral) {
             self.hold_deferred(queued)?;
             self.open.constraints.later.push(queued.clone());
             return Ok(());
+        }
+        if side == Side::Placed {
+            return Box::pin(self.mark_strays(sides, queued)).await;
         }
         let mut checked = CheckedKeys::default();
         let mut block = 0;
@@ -575,9 +585,11 @@ impl StatementContext<'_> {
                 }
             }
             for key in keys {
-                if !self.has(&link.referring, &types, key, is_held).await?
-                    || !at_any_rate && self.has(&link.referred, &types, key, is_held).await?
-                {
+                if !self.has(&link.referring, &types, key, is_held).await? {
+                    continue;
+                }
+                if !at_any_rate && self.has(&link.referred, &types, key, is_held).await? {
+                    Box::pin(self.mark_reinserted(link, key)).await?;
                     continue;
                 }
                 self.await_removal(&link.referring, &types, key, "limit 1 for key share").await?;

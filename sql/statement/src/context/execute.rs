@@ -33,6 +33,7 @@ use super::planning::descriptors;
 use super::privileges::requirements;
 use super::roles::exemption::Exemption;
 use super::roles::restricted;
+use super::routes::StatementRoutes;
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
 use super::session_view::{SessionView, next_time};
@@ -54,6 +55,8 @@ impl StatementContext<'_> {
             self.open.catalog.load(&mut self.open.txn, plan.looks_up).await?;
         }
         self.check_leases().await?;
+        self.open.constraints.is_writing =
+            plan.writes && plan.ctes.iter().chain([&plan.root]).any(writes_itself);
         let mut done = match self.execute_plan(params, plan, mode).await {
             Err(error) => Err(Box::pin(self.redact(error)).await),
             done => done,
@@ -259,6 +262,7 @@ impl StatementContext<'_> {
                 || self.calls.triggers > 0 && OuterReads::are_cheap_to_refresh(&open.txn));
         let is_own = source != SnapshotSource::Omitted && !self.calls.is_nested() && !is_copy;
         let may_restart = is_own && (open.alone || open.can_repeat_statement());
+        let is_only_read = open.alone && !plan.writes;
         let (txn, notes, outer) = open.lend();
         let rights = tables.bound.clone().map(|bound| (bound, plan));
         let sequences = StatementSequences::new(session, &outer, rights);
@@ -301,6 +305,7 @@ impl StatementContext<'_> {
         };
         let clock = || next_time(&last_time, session.resources.clock_time(engine.now()));
         let random = || engine.env.rng.next_u64();
+        let routes = StatementRoutes { engine, outer: Some(&outer), is_only_read };
         let context = ExecContext {
             eval: state.eval(&view, &clock, &random, &memory),
             params,
@@ -311,6 +316,8 @@ impl StatementContext<'_> {
             changes: &changes,
             encoder: session.resources.encoder(),
             tenant: &session.resources.tenant,
+            // A check of a foreign key precedes the marks that it may need.
+            routes: (self.exemption != Exemption::NamedTables).then_some(&routes),
             may_repeat,
             may_restart,
             may_restart_caller,

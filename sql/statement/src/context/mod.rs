@@ -19,6 +19,7 @@ mod planning;
 pub mod prepared;
 pub mod privileges;
 pub mod roles;
+mod routes;
 pub mod routines;
 pub mod sequences;
 mod session_view;

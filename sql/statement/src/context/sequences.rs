@@ -32,6 +32,7 @@
 //! must therefore wait for nothing but its sequence.
 
 mod moved;
+mod per_tenant;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,11 +40,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::{Block, SequenceState};
 use sql_catalog::descriptor::{Descriptor, TableId};
-use sql_catalog::function::SequenceRequest;
+use sql_catalog::function::{SequenceRequest, TenantId};
 use sql_catalog_store::sequence::{self, Place, Stored, not_a_sequence};
 use sql_catalog_store::store::TxnCatalog;
 use sql_exec::Sequences;
@@ -193,6 +195,8 @@ pub(crate) struct StatementSequences<'a> {
     /// Privilege context; `None` for a superuser.
     bound: Option<Bound<'a>>,
     taken: Mutex<BTreeMap<TableId, Taken>>,
+    /// The unused values of each slot (`per_tenant`), and how many the statement has drawn there.
+    in_slots: Mutex<BTreeMap<(TableId, Slot), (Block, u64)>>,
     /// The announced `nextval` calls that have not run yet.
     announced: Mutex<BTreeMap<TableId, u64>>,
     /// The objects that the statement's functions have changed, which `catalog` does not show yet.
@@ -227,6 +231,7 @@ impl<'a> StatementSequences<'a> {
             has_voided_blocks: AtomicBool::new(false),
             bound,
             taken: Mutex::default(),
+            in_slots: Mutex::default(),
             announced: Mutex::default(),
             changed_by_calls: Mutex::default(),
         }
@@ -648,6 +653,7 @@ impl<'a> StatementSequences<'a> {
             if self.step(txn, request, set).await? && self.engine.regions().is_some() {
                 self.has_voided_blocks.store(true, Ordering::Relaxed);
             }
+            Box::pin(self.void_slots(txn, request)).await?;
             self.session.known().ahead.retain(|it| it.0 != request.id);
         }
         self.engine.node_blocks.note_reset();
@@ -752,6 +758,14 @@ impl Sequences for StatementSequences<'_> {
             };
             Ok(Datum::Int8(value))
         })
+    }
+
+    fn tenant_id<'f>(
+        &'f self,
+        txn: &'f mut TxnHandle,
+        request: TenantId,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(self.generate(txn, request))
     }
 
     fn announce(&self, id: TableId, calls: u64) {

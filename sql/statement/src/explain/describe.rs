@@ -32,6 +32,7 @@ pub(super) fn describe(
         estimates,
         profile,
         verbose: options.verbose,
+        shows_network: options.network,
         qualifies: relations > 1,
         exprs: ExprPrinter::new(),
         aliases: BTreeMap::new(),
@@ -53,6 +54,7 @@ struct Describer<'p> {
     estimates: &'p Estimates,
     profile: &'p Profile,
     verbose: bool,
+    shows_network: bool,
     /// Column names need their relation's name.
     qualifies: bool,
     exprs: ExprPrinter<'p>,
@@ -263,6 +265,8 @@ impl<'p> Describer<'p> {
         let key: Vec<_> = index.iter().flat_map(|index| &index.key).map(|(id, _)| *id).collect();
         let key = column_names(table, &key, self.verbose.then_some(&alias));
         let mut step = step.text("Index Cond", self.exprs.spans(&scan.spans, &key));
+        let shards = sql_exec::by_parent::describe(scan).filter(|_| self.shows_network);
+        step = step.text("Shards", shards.map(str::to_owned));
         if let Some(search) = &scan.search {
             let others = scan.searched_indexes().skip(1).map(|it| quoted_identifier(&it.name));
             step = step.text("Other Indexes", others.reduce(|a, b| format!("{a}, {b}")));

@@ -33,8 +33,10 @@ impl<'n> Source<'n> {
         run: &mut Run<'_>,
     ) -> SqlResult<Self> {
         // The calls that can be split give the same result for rows in any order.
-        let is_sharded =
-            |scan: &node::Scan| scan.table.index(scan.index).is_some_and(|index| index.buckets > 0);
+        let is_sharded = |scan: &node::Scan| {
+            scan.table.shards().is_some()
+                || scan.table.index(scan.index).is_some_and(|index| index.buckets > 0)
+        };
         if probed_scan(&node.input).is_some_and(is_sharded)
             && !run.shared.pace.has_effects()
             && SplitAggregate::of(node, &Evaluator::new(run.ctx, &run.outer)).is_some()

@@ -21,7 +21,8 @@ use crate::engine::SqlEngine;
 
 /// More keys share the cost of a query, which also charges their rows to the statement's memory.
 const MAX_KEYS: usize = 32;
-const KEY_SHARE: RowLock = RowLock { strength: LockStrength::KeyShare, ..RowLock::UPDATE };
+pub(super) const KEY_SHARE: RowLock =
+    RowLock { strength: LockStrength::KeyShare, ..RowLock::UPDATE };
 
 /// Returns true after protecting the rows that all `references` name (CONSTRAINTS-2). Otherwise a
 /// query must decide, as it does for a locked row unless the check `waits`.
@@ -40,8 +41,10 @@ pub(in crate::context) async fn lock(
         return Ok(false);
     }
     let encoder = cx.session.resources.encoder();
-    let keys =
-        references.iter().map(|values| parent_key(encoder, table, key, parent, values.iter()));
+    // The children have just been written, and usually lie with their parents.
+    let tenant = parent.locator().map(|_| cx.session.resources.tenant.get()).unwrap_or_default();
+    let key_of = |values: &&Key| parent_key(encoder, table, key, (parent, &tenant), values.iter());
+    let keys = references.iter().map(key_of);
     let Some(mut keys) = keys.collect::<Option<SmallVec<[_; 2]>>>() else { return Ok(false) };
     keys.sort_unstable();
     keys.dedup();

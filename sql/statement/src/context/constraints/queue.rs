@@ -28,6 +28,10 @@ pub struct Constraints {
     each: BTreeMap<u32, bool>,
     /// In a function: the caller has deferred checks, which the function cannot run.
     pub(crate) caller_has_deferred: bool,
+    /// The latest statement writes rows, which have no marks until its checks have run (STRAYS-1).
+    pub(crate) is_writing: bool,
+    /// In a function: the caller may have written such rows.
+    caller_is_writing: bool,
     /// The table of a running COPY whose rows cannot be queried yet (`loads`).
     pub(crate) loading: Option<TableId>,
     /// The rank of the next constraint that is queued.
@@ -152,6 +156,7 @@ impl Constraints {
             all: self.all,
             each: self.each.clone(),
             caller_has_deferred,
+            caller_is_writing: self.is_writing || !self.has_marked_strays(),
             next_rank: self.next_rank,
             triggers: self.triggers.fork(),
             ..Constraints::default()
@@ -203,6 +208,11 @@ impl Constraints {
 
     pub(crate) fn restore_modes(&mut self, modes: (Option<bool>, BTreeMap<u32, bool>)) {
         (self.all, self.each) = modes;
+    }
+
+    /// True if each stray that a statement can see has its mark. It does not see its own writes.
+    pub(crate) fn has_marked_strays(&self) -> bool {
+        !self.caller_is_writing && self.now.is_empty() && self.later.is_empty()
     }
 
     /// Counts the deferred checks and triggers.

@@ -40,7 +40,9 @@ enum OwnRows {
 
 /// Returns the stored keys of rows, given their `ctid`s.
 fn row_keys(table: &TableDescriptor, rows: &[Row]) -> Option<Vec<Bytes>> {
-    let primary = table.primary()?;
+    // The `ctid` of a distributed table's row may lack its tenant.
+    let primary =
+        table.primary().filter(|primary| primary.identity().len() == primary.key.len())?;
     let columns = Vec::from_iter(primary.key.iter().filter_map(|(id, _)| table.position(*id)));
     let types: Vec<SqlType> = columns.iter().map(|at| table.columns[*at].ty.base()).collect();
     let key = |row: &Row| row::point_key(table, primary, &tid::key_of(row.first()?, &types)?).ok();

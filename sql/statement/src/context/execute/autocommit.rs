@@ -23,6 +23,7 @@ use crate::boxed::pin_in_place;
 use crate::context::footprint::variants;
 use crate::context::privileges::epoch::CheckEpoch;
 use crate::context::privileges::{epoch, requirements, row_security};
+use crate::context::routes::StatementRoutes;
 use crate::context::transaction::{OpenTxn, of_txn};
 use crate::context::{SessionContext, StatementContext};
 
@@ -154,7 +155,10 @@ impl LoneQuery {
             let txn = &mut *txn.with((At::Snapshot, &mut snapshot));
             match query.calls_functions() {
                 true => pin_in_place(|| self.call(session, blank, txn, query, params)).await?,
-                false => short::run_plainly(session, txn, query, (params, None)).await?,
+                false => {
+                    let routes = StatementRoutes { engine, outer: None, is_only_read: true };
+                    short::run_plainly(session, txn, query, (params, None, Some(&routes))).await?
+                }
             }
         };
         if rows.is_none() || !self.catalog.confirm(txn.reads().newest_ts) {
@@ -198,8 +202,10 @@ impl LoneQuery {
         // Only monitoring functions read the role's privileges. They wait, so no program calls one.
         let bound = None;
         let raised = &mut Vec::new();
-        let caller = Caller { outer, notes, bound, trigger_depth: 0, raised };
-        let rows = short::run_in_context(session, txn, query, (params, None), caller).await;
+        let caller = Caller { outer: &outer, notes, bound, trigger_depth: 0, raised };
+        let routes = StatementRoutes { engine: session.engine, outer: None, is_only_read: true };
+        let rows =
+            short::run_in_context(session, txn, query, (params, None, Some(&routes)), caller).await;
         open.catalog.hide_epoch();
         blank.0 = Some(open);
         rows

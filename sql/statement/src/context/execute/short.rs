@@ -3,6 +3,7 @@
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::roles::Authority;
+use sql_exec::by_parent::Routes;
 use sql_exec::changes::ChangeLog;
 use sql_exec::{ExecContext, Inputs, MAX_SHORT_BYTES, RowList, ShortQuery};
 use sql_plan::Plan;
@@ -13,6 +14,8 @@ use sql_values::types::Datum;
 use txn::db::{At, TxnHandle};
 
 use crate::boxed::pin_in_place;
+use crate::context::roles::exemption::Exemption;
+use crate::context::routes::StatementRoutes;
 use crate::context::session_view::SessionView;
 use crate::context::snapshots::{self, SnapshotSource};
 use crate::context::transaction::Outer;
@@ -21,7 +24,7 @@ use crate::notify::NotifyActions;
 
 /// What built-in functions see of the statement that calls them.
 pub(in crate::context) struct Caller<'a> {
-    pub(in crate::context) outer: Outer<'a>,
+    pub(in crate::context) outer: &'a Outer<'a>,
     pub(in crate::context) notes: &'a mut NotifyActions,
     /// The current role's privileges; `None` for a superuser.
     pub(in crate::context) bound: Option<&'a Authority>,
@@ -65,11 +68,15 @@ pub(in crate::context) async fn run(
     let rows = {
         let session = &cx.session;
         let trigger_depth = cx.calls.triggers;
+        // See `run_operators`.
+        let may_route = cx.exemption != Exemption::NamedTables;
+        let is_only_read = cx.open.alone;
         let (txn, notes, outer) = cx.open.lend();
+        let routes = StatementRoutes { engine: session.engine, outer: Some(&outer), is_only_read };
         let txn = &mut *txn.with((At::Snapshot, snapshot.as_mut()));
-        let inputs = (params, wanted);
+        let inputs = (params, wanted, may_route.then_some(&routes as &dyn Routes));
         if query.calls_functions() {
-            let caller = Caller { outer, notes, bound, trigger_depth, raised };
+            let caller = Caller { outer: &outer, notes, bound, trigger_depth, raised };
             pin_in_place(|| run_in_context(session, txn, query, inputs, caller)).await?
         } else {
             run_plainly(session, txn, query, inputs).await?
@@ -98,14 +105,16 @@ pub(super) async fn run_plainly(
     session: &SessionContext<'_>,
     txn: &mut TxnHandle,
     query: ShortQuery<'_>,
-    (params, wanted): (&[Datum], Option<usize>),
+    (params, wanted, routes): (&[Datum], Option<usize>, Option<&dyn Routes>),
 ) -> SqlResult<Option<RowList>> {
     let engine = session.engine;
     let pid = session.connection_id;
     let interrupt = session.interrupt;
     let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
     let tenant = &session.resources.tenant;
-    query.run(txn, Inputs { params, interrupt, tenant, context: None }, wanted, &count).await
+    query
+        .run(txn, Inputs { params, interrupt, tenant, routes, context: None }, wanted, &count)
+        .await
 }
 
 /// Runs a query that calls built-in functions. None of them is volatile, so it needs no sequences,
@@ -114,7 +123,7 @@ pub(super) async fn run_in_context(
     session: &SessionContext<'_>,
     txn: &mut TxnHandle,
     query: ShortQuery<'_>,
-    (params, wanted): (&[Datum], Option<usize>),
+    (params, wanted, routes): (&[Datum], Option<usize>, Option<&dyn Routes>),
     Caller { outer, notes, bound, trigger_depth, raised }: Caller<'_>,
 ) -> SqlResult<Option<RowList>> {
     let engine = session.engine;
@@ -124,7 +133,7 @@ pub(super) async fn run_in_context(
     let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present));
     let state = SessionView {
         session,
-        outer: &outer,
+        outer,
         bound,
         trigger_depth,
         notices: Mutex::default(),
@@ -137,7 +146,8 @@ pub(super) async fn run_in_context(
     let changes = ChangeLog::new(&memory);
     let context = ExecContext { params, ..ExecContext::without_session(eval, &changes) };
     let tenant = &session.resources.tenant;
-    let inputs = Inputs { params, interrupt: session.interrupt, tenant, context: Some(&context) };
+    let inputs =
+        Inputs { params, interrupt: session.interrupt, tenant, routes, context: Some(&context) };
     let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
     let rows = query.run(txn, inputs, wanted, &count).await;
     raised.append(&mut state.notices.lock().unwrap_or_else(PoisonError::into_inner));

@@ -11,7 +11,7 @@ use sql_catalog::descriptor::distribution::{Shards, Slot};
 use sql_catalog::descriptor::family::KeyRestriction;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_catalog::function::{Body, Volatility};
-use sql_exec::route;
+use sql_exec::{by_parent, route};
 use sql_plan::node::{Append, Insert, Scan, Values};
 use sql_plan::{Effects, Expr, IndexSpan, KeyRange, Node, Plan};
 use sql_rows::{Spans, row};
@@ -246,8 +246,12 @@ impl<'a> BoundKeys<'a> {
         if let Some(slots) = tenants.and_then(|all| route::slots_of(table, &all).ok()?) {
             return Some(slots);
         }
-        let is_point = |span: &IndexSpan| span.prefix.len() == index.key.len();
-        if route::is_located(scan) && !scan.spans.is_empty() && scan.spans.iter().all(is_point) {
+        let has_parent = by_parent::keys_of(table, index).next().is_some();
+        let names_row = |span: &IndexSpan| match has_parent {
+            true => !span.prefix.is_empty(),
+            false => route::is_located(scan) && span.prefix.len() == index.key.len(),
+        };
+        if !scan.spans.is_empty() && scan.spans.iter().all(names_row) {
             // A key that comes from another table's row leads to that row's tenant, whichever it is.
             if ranges.is_none() && scan.spans.iter().flat_map(IndexSpan::exprs).any(refers_out) {
                 return Some(Vec::new());
