@@ -1,6 +1,7 @@
 //! Errors and notices that several modules report.
 
 use sql_values::error::{SqlError, SqlState};
+use txn::ingest::IngestError;
 
 pub(crate) fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text.into())
@@ -34,4 +35,13 @@ pub(crate) fn damaged(path: &str, problem: &str) -> SqlError {
 
 pub(crate) fn missing(path: &str) -> SqlError {
     damaged(path, "is missing")
+}
+
+pub(crate) fn ingest_error(error: IngestError) -> SqlError {
+    match error {
+        IngestError::Txn(error) => sql_rows::from_txn(error),
+        IngestError::Duplicate { .. } => {
+            SqlError::new(SqlState::DATA_CORRUPTED, "two restored rows have the same key")
+        }
+    }
 }

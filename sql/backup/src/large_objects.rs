@@ -40,13 +40,13 @@ const CURSOR: u8 = 0;
 type Object = (u32, Header);
 
 /// Records the roles that each database's large objects name, and checks that its target has no
-/// large objects. A restore of single tables includes none.
+/// large objects. A restore of single tables includes none, nor does the copy of a tenant.
 pub(crate) async fn prepare(
     txn: &mut TxnHandle,
     source: &Source<'_>,
     plan: &mut RestorePlan,
 ) -> SqlResult<()> {
-    if !plan.tables.is_empty() {
+    if !plan.tables.is_empty() || plan.tenant().is_some() {
         return Ok(());
     }
     for database in &mut plan.databases {

@@ -25,6 +25,8 @@ mod repository;
 mod secrets;
 mod source;
 
+mod row_scan;
+
 mod rewrite;
 
 mod selection;
@@ -53,6 +55,8 @@ mod kept_rights;
 mod maintenance;
 mod migration;
 mod rekey;
+mod tenant_export;
+
 mod restore_rows;
 
 mod backup;

@@ -156,6 +156,9 @@ impl Placement {
                     table.layout.stale = stale_columns(table).iter().map(|it| it.id).collect();
                 }
             }
+            if plan.tenant().is_some() {
+                selection::forget_other_tenants(&mut contents);
+            }
             contents.check_names(&existing).map_err(|error| {
                 error.hint("Drop it, or restore under another name or into another database.")
             })?;

@@ -121,7 +121,9 @@ impl<'t> Rekeyer<'t> {
             let change = RowChange::new(placement.rewriter_of(old.database), old, new);
             for index in old.indexes.iter().filter(|index| !change.affects(index)) {
                 if old.holds_rows(index) || !env.mutation(Mutant::RestoreSkipsIndexes) {
-                    for id in old.span_ids(index.id) {
+                    // What else lies beside an index holds old IDs, and is made again when needed.
+                    let has_values = old.holds_rows(index) || old.has_copies(index);
+                    for id in old.span_ids(index.id).filter(|id| *id == index.id || has_values) {
                         let source = row::index_span(old.place(), id);
                         let target = row::index_prefix(new.place(), id);
                         mappings.push(Mapping {

@@ -17,13 +17,13 @@ use sql_records::jobs;
 use sql_records::jobs::Job;
 use sql_records::jobs::progress::{Counter, Total};
 use sql_rows::{OrSql, Spans, row};
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::{Condition, TxnOptions};
-use txn::ingest::{Existing, IngestError, IngestOptions};
+use txn::ingest::{Existing, IngestOptions};
 use txn::rows::Rows;
 
-use crate::large_objects;
+use crate::errors::ingest_error;
 use crate::later_rights::{self, Restrictions};
 use crate::migration::check_format;
 use crate::placement::{Placement, read_image};
@@ -33,6 +33,7 @@ use crate::retries::Retries;
 use crate::source::Source;
 use crate::spans::{self, Span};
 use crate::state::{JobState, RestorePlan, with_total};
+use crate::{large_objects, tenant_export};
 
 /// The files of a backup that a round covers. The job saves its progress between rounds.
 const FILES_PER_NODE: usize = 128;
@@ -57,15 +58,6 @@ pub(crate) async fn restricted_image(
     let mut image = read_image(source, plan).await?;
     let restrictions = Box::pin(later_rights::apply(source, &mut image, plan)).await?;
     Ok((image, restrictions))
-}
-
-fn ingest_error(error: IngestError) -> SqlError {
-    match error {
-        IngestError::Txn(error) => sql_rows::from_txn(error),
-        IngestError::Duplicate { .. } => {
-            SqlError::new(SqlState::DATA_CORRUPTED, "two restored rows have the same key")
-        }
-    }
 }
 
 struct Loader<'a> {
@@ -248,6 +240,10 @@ pub(crate) async fn transfer(
     let source_ts = txn.read_ts();
     let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
     check_format(plan, &placement)?;
+    if let Some(tenant) = plan.tenant() {
+        return Box::pin(tenant_export::load(state, (&source, source_ts), &placement, tenant))
+            .await;
+    }
     let team = Team::new(&engine.db, &engine.env);
     let large_part = u64::MAX;
     let job = state.job.clone();

@@ -1,10 +1,14 @@
 //! Decides which objects belong to a backup or a restore, and cuts their ties to the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use sql_catalog::descriptor::layout::MARK;
 use sql_catalog::descriptor::unscoped::FeatureFlag;
-use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    Descriptor, ObjectDefinition, RelationKind, TableDescriptor, TableId,
+};
+use sql_catalog::system::LARGE_OBJECT_COMMENT;
 use sql_catalog_store::image::Contents;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::cut_bytes;
@@ -175,6 +179,25 @@ pub(crate) fn with_dependencies(
     found
         .extend(all.values().filter(|it| feature_flags.contains(it.name.as_str())).map(|it| it.id));
     Ok(found)
+}
+
+/// Removes what a database's catalog tells of tenants whose rows are not copied.
+pub(crate) fn forget_other_tenants(contents: &mut Contents) {
+    contents.forget_statistics();
+    contents.comments.retain(|(_, column), _| *column != LARGE_OBJECT_COMMENT);
+    for object in contents.descriptors.values_mut() {
+        if let Some(ObjectDefinition::Distribution(distribution)) = object.definition_mut() {
+            distribution.isolated.clear();
+        }
+        let Some(table) = object.relation_mut() else { continue };
+        if let RelationKind::MaterializedView(view) = &mut table.kind {
+            view.populated = false;
+        }
+        for shards in table.indexes.iter_mut().filter_map(|index| index.shards.as_mut()) {
+            Arc::make_mut(shards).isolated.clear();
+        }
+        table.renew_collation_version();
+    }
 }
 
 /// Renames a table and its parts, so that they can exist beside the originals.

@@ -131,6 +131,11 @@ impl RestorePlan {
         (self.history_until != 0).then(|| Timestamp::from_raw(self.history_until))
     }
 
+    /// Returns [`CopyOptions::tenant`].
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        self.copy.as_ref()?.tenant.as_deref()
+    }
+
     /// Returns whether the source is this cluster, and not a backup.
     pub(crate) fn reads_cluster(&self) -> bool {
         self.copy.is_some() || self.history_end().is_some()
@@ -203,6 +208,9 @@ pub(crate) struct CopyOptions {
     pub(crate) allows_connections: bool,
     #[prost(bool, tag = "3")]
     pub(crate) is_template: bool,
+    /// The only tenant to copy (`tenant_export`).
+    #[prost(string, optional, tag = "4")]
+    pub(crate) tenant: Option<String>,
 }
 
 /// The location with its credentials, and the derived key. The passphrase is never stored.

@@ -316,6 +316,11 @@ impl Contents {
         image.contents(database)
     }
 
+    /// Removes the statistics, which hold sampled values.
+    pub fn forget_statistics(&mut self) {
+        self.attachments.retain(|attachment| attachment.kind == STATE);
+    }
+
     /// Fails with 42P07 if one of these objects has the name of another, or of an existing one.
     pub fn check_names(&self, existing: &Contents) -> SqlResult<()> {
         let mut taken: BTreeMap<_, _> = existing.descriptors.values().flat_map(names_of).collect();

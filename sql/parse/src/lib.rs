@@ -165,6 +165,9 @@ fn statement(
         return Ok(Statement::Ddl(Ddl::CreateTableAs(into)));
     }
     match word.as_str() {
+        "delete" if cursor.is_at(1, "tenant") => {
+            utility::parse(&mut cursor, &word)?.ok_or_else(|| cursor.error())
+        }
         "select" | "with" | "values" | "insert" | "update" | "delete" | "merge" => {
             Ok(Statement::Query(Box::new(query::parse(source, tokens, end)?)))
         }

@@ -217,7 +217,8 @@ pub(super) fn constants(tokens: &mut Vec<TokenWithSpan>) {
         [Keyword::DATABASE, Keyword::ROLE, Keyword::USER, Keyword::GROUP, Keyword::EXTENSION];
     let has_options =
         first == Some(Keyword::CREATE) && objects.iter().any(|word| is(tokens.get(1), *word));
-    if has_options {
+    let names_tenant = first == Some(Keyword::DELETE) && !is(tokens.get(1), Keyword::FROM);
+    if has_options || names_tenant {
         return;
     }
     // Other statements may have such options too, but none is named like a geometric type, or like a

@@ -244,8 +244,7 @@ impl Catalog {
     pub(crate) fn has_new_rows(&self, earlier: &BTreeMap<TableId, Earlier>, id: TableId) -> bool {
         let Some(earlier) = earlier.get(&id).filter(|_| self.follows(id)) else { return false };
         let versions = [earlier.table.as_ref(), self.stored_table(id)];
-        let [before, after] =
-            versions.map(|it| it.map(|table| (table.primary_id(), table.shards())));
+        let [before, after] = versions.map(|it| it.map(|table| Spans::of_rows(table)));
         !earlier.was_followed || before != after
     }
 

@@ -45,7 +45,7 @@ pub(super) async fn find_time(session: &mut Session, parsed: &Parsed) -> SqlResu
     match &parsed.statement {
         // These statements handle the clause themselves.
         Statement::Control(Control::Begin(_) | Control::SetTransaction(_)) => return Ok(()),
-        Statement::Control(Control::BackupCommand(_)) => return Ok(()),
+        Statement::Control(Control::BackupCommand(_) | Control::RestoreTenant(_)) => return Ok(()),
         Statement::Ddl(Ddl::CreateDatabase(create)) if create.template().is_some() => return Ok(()),
         Statement::Control(_) | Statement::Ddl(_) => {
             return Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"));

@@ -126,7 +126,8 @@ impl SessionAudit {
             _ if !self.log.log.is_enabled() => return Ok(()),
             Statement::Ddl(Ddl::DoBlock(_)) => return Ok(()),
             Statement::Ddl(ddl) => kind_of(ddl),
-            Statement::Control(Control::BackupCommand(_)) => "backup",
+            Statement::Control(Control::BackupCommand(_) | Control::RestoreTenant(_)) => "backup",
+            Statement::Control(Control::DeleteTenant(_)) => "ddl",
             Statement::Control(Control::SetClusterSetting(_)) => "setting",
             Statement::Control(
                 Control::Savepoint(_) | Control::Release(_) | Control::RollbackTo(_),

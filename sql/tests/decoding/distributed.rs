@@ -1,5 +1,7 @@
 //! The stream of a database that is distributed by tenant.
 
+use std::time::Duration;
+
 use super::support::World;
 
 const TABLES: &str = "create table a (id int primary key, tenant int, v text)
@@ -61,4 +63,19 @@ async fn unnumbered_changes_and_loads_arrive_from_every_shard() {
     let mut changes = world.changes_of("create table c as select id, tenant from a").await;
     changes.sort();
     assert_eq!(changes, Vec::from_iter((1..10).map(|id| format!("I c N({id}|{id})"))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_statements_about_one_tenant_send_their_rows() {
+    let mut world = World::new(&format!("{TABLES}\n{DISTRIBUTE}")).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let time = world.ok("select now()").await.remove(0);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(
+        world.changes_of("delete tenant 8").await,
+        ["D b K(8|<null>|<null>)", "D a K(8|<null>|<null>)"]
+    );
+    world.changes_of("insert into a values (8, 8, 'other'), (80, 8, 'new')").await;
+    let changes = world.changes_of(&format!("restore tenant 8 as of system time '{time}'")).await;
+    assert_eq!(changes, ["D a K(80|<null>|<null>)", "U a N(8|8|a)", "I b N(8|8|b)"]);
 }

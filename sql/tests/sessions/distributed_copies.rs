@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use sql::catalog::descriptor::database::DatabaseId;
+use sql::catalog::descriptor::distribution::Slot;
 use sql::object_store::MemoryStore;
 use sql::row;
 use sql::session::{Session, SqlEngine};
+use sql_catalog_store::image;
+use sql_catalog_store::salvage::SalvagedCatalog;
 use txn::db::TxnOptions;
 
 use super::backups::{kinds, mark_time, new_cluster};
@@ -222,4 +225,21 @@ async fn security_labels_carry_the_distribution() {
     ok(loaded, &format!("{label} table accounts is null")).await;
     ok(loaded, &format!("{label} database loaded is null")).await;
     assert_eq!(rows(loaded, LABELS).await, ["audits,SHARED"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_names_the_tables_of_a_lost_shard() {
+    let (engine, mut app) = app_in(&MemoryStore::default()).await;
+    ok(&mut app, DISTRIBUTE).await;
+    let id = database_id(&mut app).await;
+    let span = image::descriptor_span(id);
+    let mut txn = engine.db.begin(TxnOptions::default());
+    let mut catalog = SalvagedCatalog::default();
+    for record in txn.scan(span.start, span.end, 100).await.expect("scans") {
+        catalog.add(&record.key, Some(&record.value), &[], 0).expect("decodes");
+    }
+    let lost = row::prefix_span(&row::slot_prefix(id, Slot::first_of(2)));
+    let names = ["accounts", "tickets", "audits"];
+    let names = names.map(|name| format!("public.{name} (database OID {})", id.0));
+    assert_eq!(catalog.tables_in(&lost), names);
 }

@@ -63,6 +63,7 @@ mod notifications;
 mod object_changes;
 mod object_numbers;
 mod object_oids;
+mod one_tenant;
 mod overloads;
 mod parameters;
 mod parsing_timeouts;

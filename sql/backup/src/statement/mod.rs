@@ -5,6 +5,7 @@ mod chain;
 mod choice;
 mod failure;
 mod restore;
+mod tenant;
 mod undo;
 mod undo_rights;
 
@@ -29,6 +30,7 @@ use crate::state::{Access, JobState, Plan};
 use crate::{location, maintenance};
 pub use failure::record_failure;
 pub use restore::start_copy;
+pub use tenant::restore_tenant;
 pub use undo::{Undo, list as list_dropped};
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.

@@ -7,6 +7,8 @@ use sql_catalog_store::image;
 use sql_parse::BackupTargets;
 use sql_rows::row;
 use sql_statement::context::StatementContext;
+use sql_statement::context::tenant_rows::TenantTable;
+use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use txn::Timestamp;
@@ -15,20 +17,21 @@ use txn::version::{FINALIZE_COMMAND, Gate};
 
 use super::choice::choose;
 use super::{Execution, Work, create_job, database_of};
+use crate::encryption::Cipher;
 use crate::errors::{invalid, refused};
-use crate::manifest::{Scope, TableName};
+use crate::manifest::{Header, Scope, TableName};
 use crate::restore::{Preview, prepare};
 use crate::selection::{self, MAX_NAME_BYTES};
 use crate::source::{Source, snapshot_time};
 use crate::state::{Access, CopyOptions, DatabasePlan, Plan, RestorePlan};
 
 /// Creates the job that copies `template` to the database `new`, which the caller has checked.
-/// Returns the notices.
+/// With a `tenant`, it copies only that one. Returns the notices.
 #[txn::boxed]
 pub async fn start_copy(
     cx: &mut StatementContext<'_>,
     new: Database,
-    template: &Database,
+    (template, tenant): (&Database, Option<&str>),
     as_of: Option<Timestamp>,
 ) -> SqlResult<Vec<SqlError>> {
     let engine = cx.session.engine;
@@ -53,26 +56,35 @@ pub async fn start_copy(
             is_new: true,
             ..DatabasePlan::default()
         }],
-        copy: Some(CopyOptions { owner, allows_connections, is_template }),
+        copy: Some(CopyOptions {
+            owner,
+            allows_connections,
+            is_template,
+            tenant: tenant.map(str::to_owned),
+        }),
         // A copy of the present behaves as its template does. One of the past is a restore.
         resumes_schedules: as_of.is_none(),
         skips_recomputation: true,
         ..RestorePlan::default()
     };
     let preview = Box::pin(prepare(cx, &source, &mut plan)).await?;
+    if let Some(tenant) = tenant {
+        TenantTable::all_in(preview.restored.values(), tenant)?;
+    }
     let plan = Plan { restore: Some(plan), ..Plan::default() };
     create_job(cx, ("CREATE DATABASE", subject), plan, Access::default(), false).await?;
     Ok(preview.notices)
 }
 
-pub(super) async fn start(
-    cx: &mut StatementContext<'_>,
-    execution: &mut Execution<'_>,
+/// Chooses and checks the backup that a statement in the database `current` reads.
+pub(super) async fn open<'e>(
+    engine: &'e SqlEngine,
+    execution: &Execution<'_>,
+    current: &str,
     as_of: Option<Timestamp>,
-) -> SqlResult<()> {
-    let engine = cx.session.engine;
+) -> SqlResult<(Source<'e>, Header, Cipher)> {
     let command = execution.command;
-    let (manifest, at) = choose(execution, &database_of(cx, &[])?, as_of).await?;
+    let (manifest, at) = choose(execution, current, as_of).await?;
     let cipher = manifest.unlock(&engine.env, command.option("encryption_passphrase"))?;
     let header = manifest.header;
     let repository = execution.repository.clone();
@@ -84,7 +96,19 @@ pub(super) async fn start(
         .hint(format!("Upgrade all nodes and run `{FINALIZE_COMMAND}`.")));
     }
     repository.check_chain(&header.id).await?;
-    let source = Source::backup(engine, repository, cipher, &header.id, at).await?;
+    Ok((Source::backup(engine, repository, cipher, &header.id, at).await?, header, cipher))
+}
+
+pub(super) async fn start(
+    cx: &mut StatementContext<'_>,
+    execution: &mut Execution<'_>,
+    as_of: Option<Timestamp>,
+) -> SqlResult<()> {
+    let command = execution.command;
+    let current = database_of(cx, &[])?;
+    let (source, header, cipher) =
+        Box::pin(open(cx.session.engine, execution, &current, as_of)).await?;
+    let at = source.at;
     let (mut plan, scope) = Box::pin(resolve(cx, execution, &source, &header.scope)).await?;
     let mut preview = Box::pin(prepare(cx, &source, &mut plan)).await?;
     Box::pin(preview.check_rows(&source, &mut plan)).await?;

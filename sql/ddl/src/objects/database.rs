@@ -73,6 +73,8 @@ async fn prepare(cx: &mut CatalogEditor<'_>, create: &CreateDatabase) -> SqlResu
             ("tablespace", Some(name)) if name != "pg_default" => {
                 return Err(undefined_object(format!("tablespace \"{name}\" does not exist")));
             }
+            ("tenant", Some(_)) if create.template().is_some() => {}
+            ("tenant", _) => return Err(syntax_error("TENANT needs a value and a TEMPLATE")),
             ("oid", Some(_)) => {
                 return Err(SqlError::unsupported("a database with a given OID"));
             }
@@ -128,7 +130,7 @@ pub async fn prepare_copy(
         return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
     };
     // IS_TEMPLATE shares the present contents, not what the owner has deleted.
-    if !template.is_template || is_historical {
+    if !template.is_template || is_historical || create.tenant().is_some() {
         rights::check_owns_database(cx, &template).await.map_err(|error| {
             match error.state == SqlState::INSUFFICIENT_PRIVILEGE {
                 true => denied(format!("permission denied to copy database \"{name}\"")),

@@ -146,7 +146,7 @@ impl BackupCommand {
             _ => cursor.string().ok_or_else(|| cursor.error())?,
         });
         let as_of = cursor.source.source_map.as_of();
-        let options = parse_options(cursor, action)?;
+        let options = parse_options(cursor, action.name(), action.options())?;
         if as_of.is_some() && !matches!(word, "backup" | "restore") {
             return Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"));
         }
@@ -170,11 +170,11 @@ fn parse_targets(cursor: &mut Cursor<'_>) -> SqlResult<BackupTargets> {
     })
 }
 
-fn parse_options(
+pub(super) fn parse_options(
     cursor: &mut Cursor<'_>,
-    action: BackupAction,
+    statement: &str,
+    known: &[&'static str],
 ) -> SqlResult<BTreeMap<&'static str, String>> {
-    let known = action.options();
     let mut options = BTreeMap::new();
     if known.is_empty() || !cursor.eat("with") {
         return Ok(options);
@@ -185,7 +185,7 @@ fn parse_options(
         let error = |text: String| SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position);
         // The unknown word is not quoted, because it could be part of a passphrase.
         let name = known.iter().copied().find(|name| cursor.eat(name)).ok_or_else(|| {
-            error(format!("unrecognized option of {}", action.name()))
+            error(format!("unrecognized option of {statement}"))
                 .hint(format!("The options are {}.", known.join(", ")))
         })?;
         let value = if FLAGS.contains(&name) {

@@ -11,6 +11,7 @@ mod ranges;
 mod regions;
 mod schedules;
 mod settings;
+mod tenant;
 mod transaction;
 mod zone;
 
@@ -27,6 +28,7 @@ pub use regions::*;
 pub use schedules::*;
 pub(crate) use settings::set_value;
 pub use settings::{Reset, Set, SetValue, Show};
+pub use tenant::*;
 pub use transaction::*;
 pub use zone::*;
 
@@ -50,6 +52,8 @@ macro_rules! controls {
             Release: "release";
             SetClusterSetting: "set" | "reset" | "alter";
             Set: "set";
+            DeleteTenant: "delete";
+            RestoreTenant: "restore";
             BackupCommand: "backup" | "restore" | "show" | "verify" | "expire";
             ShowRanges: "show";
             ShowClusterSettings: "show";

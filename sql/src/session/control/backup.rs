@@ -109,7 +109,7 @@ pub(in crate::session) async fn copy_database(
     let as_of = as_of::evaluate(session, as_of).await?;
     let mut cx = session.statement_context()?;
     let (new, template) = sql_ddl::prepare_copy(&mut cx.editor(), create, as_of.is_some()).await?;
-    let notices = start_copy(&mut cx, new, &template, as_of).await?;
+    let notices = start_copy(&mut cx, new, (&template, create.tenant()), as_of).await?;
     notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
     Box::pin(session.commit(sink)).await?;
     Ok(NAME.to_owned())

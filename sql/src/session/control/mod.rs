@@ -14,6 +14,7 @@ mod ranges;
 mod regions;
 mod schedules;
 mod settings;
+mod tenant;
 mod transaction;
 mod zone;
 

@@ -34,6 +34,7 @@ mod removals;
 mod stale;
 mod strays;
 mod unique;
+mod without_actions;
 
 use std::sync::Arc;
 

@@ -30,6 +30,7 @@ pub mod spare;
 pub mod statistics;
 pub mod system_tables;
 pub mod tenant_views;
+pub mod tenant_rows;
 pub mod transaction;
 pub mod transaction_id;
 pub(crate) mod triggers;
