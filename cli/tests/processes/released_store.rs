@@ -57,7 +57,9 @@ impl Release {
 
     /// The release's output of a script. That of `write` ends with a second run of `read`.
     pub(crate) fn output(&self, script: &str) -> String {
-        std::fs::read_to_string(self.path(script, "out")).unwrap()
+        let output = std::fs::read_to_string(self.path(script, "out")).unwrap();
+        // A table loses this parameter, so that its dump loads.
+        output.replace("{colocate=tenants}\n", "\n")
     }
 }
 

@@ -22,7 +22,7 @@ use sql_catalog_store::comments::{self, Comment, Place, SHARED};
 use sql_catalog_store::image::{self, Contents, Image};
 use sql_catalog_store::store::TxnCatalog;
 use sql_catalog_store::zone::PARAMETERS;
-use sql_catalog_store::{colocation, databases, regions, schedules};
+use sql_catalog_store::{databases, regions, schedules};
 use sql_parse::{ConfigureZone, RegionClauses, ZoneTarget, ZoneValue};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -318,17 +318,11 @@ impl Placement {
 
     /// Writes everything except the roles and the regions of databases.
     pub(crate) async fn publish(&self, txn: &mut TxnHandle, now: i64) -> SqlResult<()> {
-        for PlacedDatabase { database, source, is_new, contents, comments, .. } in &self.databases {
+        for PlacedDatabase { database, is_new, contents, comments, .. } in &self.databases {
             if *is_new {
                 databases::put(txn, database)?;
             }
             contents.write(txn, database.id).await?;
-            let tables: Vec<_> = selection::relations(&contents.descriptors).collect();
-            if self.rewriter.keeps_ids {
-                colocation::inherit(txn, *source, database.id, tables).await?;
-            } else {
-                colocation::adopt(txn, database.id, tables).await?;
-            }
             for table in selection::relations(&contents.descriptors) {
                 schedules::sync_ttl(txn, table, now).await?;
                 if table.locality().region().is_some() || table.is_everywhere() {

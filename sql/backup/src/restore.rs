@@ -88,6 +88,7 @@ pub(crate) async fn prepare(
     let existing_roles = roles.roles.len();
     // A node of release 0.3.0 may take the job over, and reads this too.
     plan.has_version_4 = true;
+    plan.dissolves_groups = true;
     if let Some(role) = cx.current_role.bound.as_ref().filter(|_| plan.copy.is_some()) {
         // Row-level TTL runs as the table's owner, and would find functions in the copy's `public`,
         // which belongs to the copier.
@@ -145,6 +146,7 @@ pub(crate) async fn prepare(
     for (source, objects, mut rewriter) in placement.into_numberings() {
         let at = plan.databases.iter().position(|it| Some(DatabaseId(it.source)) == source);
         let old = Vec::from_iter(rewriter.seen.iter().copied().filter(|_| !plan.keeps_ids()));
+        migration::check_numbering(&cx.session.engine.env, &old)?;
         let count = Numbering { old: &old, first: 0, detached: &[] }.count();
         // Only single tables are restored among existing objects.
         let first = match plan.databases.first().filter(|_| !plan.tables.is_empty()) {
@@ -236,14 +238,11 @@ pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
     for database in &plan.databases {
         let target = DatabaseId(database.target);
         let start_of = |id| row::table_span(target.place(TableId(id))).start;
+        let ids = plan.numbering_of(database).new_ids();
         let spans = match database.is_new {
-            true => vec![row::prefix_span(&row::database_prefix(target))],
-            false => {
-                let ids = plan.numbering_of(database).ranges();
-                let slots = database.slots();
-                let spans = ids.map(|ids| start_of(ids.start)..start_of(ids.end));
-                spans.flat_map(|span| Spans::around_slots(span, &slots)).collect()
-            }
+            true => row::prefix_span(&row::database_prefix(target)).into(),
+            false if ids.is_empty() => Spans::default(),
+            false => Spans::around_slots(start_of(ids.start)..start_of(ids.end), &database.slots()),
         };
         for span in spans {
             state.engine.db.clear_span(span).await.or_sql()?;

@@ -123,6 +123,9 @@ pub(crate) struct RestorePlan {
     pub(crate) skips_recomputation: bool,
     #[prost(uint32, repeated, tag = "254")]
     pub(crate) detached: Vec<u32>,
+    /// False in a plan of release 0.3.0, which numbers the tables of colocation groups apart.
+    #[prost(bool, tag = "255")]
+    pub(crate) dissolves_groups: bool,
 }
 
 impl RestorePlan {

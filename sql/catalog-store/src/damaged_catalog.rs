@@ -8,7 +8,6 @@
 //!   table would otherwise show a lost one's rows, and a new role would get a lost one's privileges.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::colocation::REGION;
@@ -18,7 +17,7 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Object, ObjectKind, RelationKind, TableId};
 use sql_catalog::system::PUBLIC;
 use sql_records::keys;
-use sql_rows::row::{self, prefix_span};
+use sql_rows::row;
 use sql_values::error::SqlResult;
 
 use crate::codec::{self, NextId};
@@ -175,9 +174,6 @@ impl Work<'_> {
         }
         self.add_schemas(database, &descriptors)?;
         self.repair_links(database, &descriptors);
-        // A counter may be outdated. Its group continues in a new block without it (GROUP-IDS-1).
-        let Range { start, end } = prefix_span(&keys::next_in_group(database, ""));
-        self.remains.within((start, end)).for_each(|(key, _)| self.write(key.clone(), None));
         Ok(())
     }
 

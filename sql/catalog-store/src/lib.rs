@@ -40,7 +40,6 @@ pub mod table_lock;
 pub mod zone;
 
 mod absent_overloads;
-pub mod colocation;
 pub mod comments;
 pub mod databases;
 mod ids;

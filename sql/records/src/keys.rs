@@ -40,7 +40,7 @@
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
 //! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c`, `w` of other databases |
-//! | `e` + database id + `i` + name | next ID of a colocation group (`colocation`) |
+//! | `e` + database id + `i` + name | unused; release 0.3.0 kept the next ID of a colocation group there |
 //!
 //! IDs are big-endian, so scans return them in order. A cluster id is a table id, which in a copy of a
 //! database follows `ff ff ff ff` and the database id.
@@ -367,11 +367,6 @@ pub fn schema_in(key: &[u8]) -> Option<String> {
 /// The counter of ids.
 pub fn next_id() -> Bytes {
     key(b'i', &[])
-}
-
-/// The next ID of a colocation group. It is dropped with its database's catalog.
-pub fn next_in_group(database: DatabaseId, group: &str) -> Bytes {
-    key(b'e', &[&database.0.to_be_bytes(), b"i", group.as_bytes()])
 }
 
 /// A table's schema lock.

@@ -17,7 +17,6 @@ mod calls;
 mod catalog;
 mod clocks;
 mod cluster_settings;
-mod colocation;
 mod columns;
 mod commit_times;
 mod copy;

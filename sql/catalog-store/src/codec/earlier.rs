@@ -17,8 +17,12 @@ pub(super) fn renewed(text: &str, is_bound: bool) -> Option<String> {
     words.changed()
 }
 
-/// Rewrites a descriptor's definitions and its stored values of `search_path`.
+/// Rewrites a descriptor's definitions and its stored values of `search_path`. Removes the storage
+/// parameter `colocate`, with which a dump would not load.
 pub(super) fn renew(descriptor: &mut Descriptor) -> SqlResult<()> {
+    if let Some(table) = descriptor.relation_mut() {
+        table.options.retain(|(name, _)| name != "colocate");
+    }
     let is_bound = descriptor.format != Format::Unbound;
     let all = descriptor.definitions().into_iter();
     let new = Vec::from_iter(all.filter_map(|(site, text)| Some((site, renewed(text, is_bound)?))));

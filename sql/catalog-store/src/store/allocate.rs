@@ -1,37 +1,17 @@
 //! Allocates the IDs of a database's objects, and the OIDs of their subobjects.
 
 use sql_catalog::descriptor::Descriptor;
-use sql_catalog::descriptor::colocation::{blocks_at, reserved_for};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::subobject::{self, Subobject};
 use sql_records::keys;
 use sql_rows::OrSql;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::SqlResult;
 use txn::db::TxnHandle;
 
 use super::{TxnCatalog, Used};
 use crate::{codec, comments, ids};
 
 impl TxnCatalog {
-    /// Allocates the ID of a table in a colocation group. Also returns whether the group was full, and
-    /// continues in a new block.
-    #[txn::boxed]
-    pub async fn allocate_in_group(&self, group: &str) -> SqlResult<(u32, bool)> {
-        let db = self.leases.db();
-        let database = self.database();
-        let mut fresh = None;
-        loop {
-            if let Some(taken) = crate::colocation::take(db, database, group, fresh).await? {
-                return Ok(taken);
-            }
-            let block = blocks_at(self.allocate(reserved_for(1)).await?, 1).ok_or_else(|| {
-                let text = "no more object ids for colocation groups";
-                SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
-            })?;
-            fresh = Some(block.start);
-        }
-    }
-
     /// Allocates the ID of a new database (IDS-4).
     #[txn::boxed]
     pub async fn allocate_database(&self) -> SqlResult<DatabaseId> {

@@ -1,15 +1,11 @@
-//! Colocation groups: tables that stay in one range, such as a tenant's partitions.
+//! The IDs of the tables that release 0.3.0 has created in colocation groups.
 //!
-//! Keys sort by table ID, so a group is an aligned block of IDs. The blocks lie in a region of their
-//! own, so that a node recognizes a group from a key alone.
+//! They are ordinary tables, and no new object gets such an ID.
 //!
-//! - COLOCATION-1. A block is a run of reserved, unused ordinary IDs, moved up to [`REGION`]. No ID is
-//!   thus given out twice.
+//! - COLOCATION-1. Such an ID is a reserved, unused ordinary ID, moved up to [`REGION`].
 
 use std::ops::Range;
 
-/// The storage parameter that names a table's group.
-pub const PARAMETER: &str = "colocate";
 /// The IDs of one group.
 pub const BLOCK: u32 = 256;
 /// The IDs of all groups. Higher IDs have no row type.
@@ -19,16 +15,4 @@ pub const REGION: Range<u32> = 7 << 26..1 << 29;
 pub fn block_of(id: u32) -> Option<Range<u32>> {
     let start = id - id % BLOCK;
     REGION.contains(&id).then(|| start..start + BLOCK)
-}
-
-/// Returns how many ordinary IDs to reserve for consecutive blocks.
-pub fn reserved_for(blocks: u32) -> u32 {
-    if blocks == 0 { 0 } else { (blocks + 1) * BLOCK }
-}
-
-/// Returns the IDs of the blocks whose reservation begins at `first`, unless the region is used up.
-pub fn blocks_at(first: u32, blocks: u32) -> Option<Range<u32>> {
-    let start = first.checked_next_multiple_of(BLOCK)?.checked_add(REGION.start)?;
-    let end = start.checked_add(blocks * BLOCK)?;
-    (end <= REGION.end).then_some(start..end)
 }

@@ -644,7 +644,7 @@ async fn set_options(
     change_options(&mut table.options, options, is_reset);
     match options.iter().any(|(name, _)| locality::is_parameter(name)) {
         true => Box::pin(locality::apply(cx, table)).await,
-        false => Ok(super::colocation::altered(options)),
+        false => Ok(None),
     }
 }
 

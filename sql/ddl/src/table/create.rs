@@ -9,9 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::generated::{self, check_spec};
 use super::inherit::{self, Inherited};
-use super::{
-    colocation, column_type, constraint, exclusion, foreign_key, like, locality, partition, ttl,
-};
+use super::{column_type, constraint, exclusion, foreign_key, like, locality, partition, ttl};
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
 use crate::checks::partition::check_same_persistence;
@@ -62,15 +60,10 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
         inherited = inherited.below(&parent, columns);
         check_same_persistence(&table, &parent, "create")?;
         locality::inherit(&mut table, &parent);
-        colocation::inherit(&mut table, &parent, &bound);
         partition = Some((parent.id, bound));
         sources.push(parent);
     }
     let Inherited { parents, mut columns, mut constraints, only, checks, mut notices } = inherited;
-    if create.partition_by.is_none() {
-        notices.extend(Box::pin(colocation::join(cx, &mut table)).await?);
-    }
-    let id = table.id;
     if table.options.iter().any(|(name, _)| locality::is_parameter(name)) {
         notices.extend(Box::pin(locality::apply(cx, &mut table)).await?);
     }

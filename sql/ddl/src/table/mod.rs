@@ -3,7 +3,6 @@
 mod action_order;
 mod alter_constraint;
 pub(crate) mod alter_table;
-mod colocation;
 mod column_tuning;
 mod column_type;
 mod constraint;

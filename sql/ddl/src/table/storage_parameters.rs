@@ -142,11 +142,12 @@ fn find_in(known: &[(&str, Values)], name: &str) -> Option<Values> {
 
 /// Checks parameters of a table or materialized view.
 pub(super) fn check_table(parameters: &[(String, String)], is_partitioned: bool) -> SqlResult<()> {
-    let is_own = |name: &str| {
-        is_reserved(name)
-            || super::locality::is_parameter(name)
-            || super::colocation::is_parameter(name)
-    };
+    if parameters.iter().any(|(name, _)| name == "colocate") {
+        return Err(invalid_value("unrecognized parameter \"colocate\"").hint(
+            "Remove it, and keep each tenant's rows together with ALTER DATABASE ... DISTRIBUTE BY.",
+        ));
+    }
+    let is_own = |name: &str| is_reserved(name) || super::locality::is_parameter(name);
     check(parameters, is_own, |name| match name.strip_prefix("toast.") {
         Some(name) => find_in(VACUUM, name),
         None if is_partitioned => None,
