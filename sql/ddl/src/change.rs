@@ -89,7 +89,7 @@ pub(crate) async fn check_expressions(
 
 /// Returns the dry run in progress for `table`, if any.
 pub(crate) fn dry_run(open: &mut OpenTxn, table: TableId) -> Option<&mut DryRun> {
-    open.dry_run.as_deref_mut().filter(|dry_run| dry_run.table == table)
+    open.dry_run.get_mut(&table)
 }
 
 /// A table's present descriptor, which a change builds upon.

@@ -49,7 +49,7 @@ pub(crate) async fn bind_new(
     let is_evaluated = matches!(usage, Usage::Check(table) | Usage::Generated(table, _) | Usage::Index(table)
         if cx.open.catalog.known_by_id(table.id).is_some());
     cx.check_definition(&bound.required_privileges, is_evaluated).await?;
-    if let Some(dry_run) = &mut cx.open.dry_run {
+    if let Some(dry_run) = cx.open.dry_run.values_mut().next() {
         // A job runs the statement again at its end, when the clock gives another constant.
         dry_run.is_beyond_jobs |= bound.read_clock;
     }

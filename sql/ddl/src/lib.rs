@@ -85,7 +85,8 @@ pub use distribution::database::{
     explain as explain_distribution, misplaced_tables, reference_changes,
 };
 pub use first_step::{has_first_step, run_first_step};
-pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
+pub use jobs::backfill::{validate_batch, write_batch};
+pub use jobs::completion::{complete_job, revert_job};
 pub use jobs::divided_scan::help_build;
 pub use jobs::expire::expire_batch;
 pub use jobs::rebuild::Rebuild;

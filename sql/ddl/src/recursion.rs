@@ -3,9 +3,10 @@
 //! DDL is recursive: dropping a column alters the table's children, and altering a table drops its
 //! parts. These traits let a module call a step that a later module implements.
 
-use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::{IndexId, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
+use sql_records::jobs::parts::Part;
 use sql_values::error::SqlResult;
 
 use crate::change::Table;
@@ -70,6 +71,14 @@ pub(crate) trait Propagate {
         parent: TableId,
         child: TableId,
         notices: &mut Vec<Notice>,
+    ) -> SqlResult<()>;
+
+    /// Gives partitions the parts of an index that a job is about to build, and lists them.
+    async fn propagate_building_below(
+        &mut self,
+        id: TableId,
+        index: IndexId,
+        parts: &mut Vec<Part>,
     ) -> SqlResult<()>;
 
     /// Gives partitions only the foreign keys and triggers of the table above. An index that was

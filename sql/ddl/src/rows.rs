@@ -28,7 +28,7 @@ pub(crate) use crate::computed::generated_value;
 use crate::errors::{about, shown_key};
 
 /// Maximum rows indexed without a job.
-const FEW: usize = 100;
+pub(crate) const FEW: usize = 100;
 /// The oid of `uuidv7`.
 const ROW_ID: u32 = 15_520;
 /// Entries read at a time.

@@ -243,7 +243,7 @@ pub(crate) async fn inherit(
     child: TableId,
 ) -> SqlResult<()> {
     let Some(child) = catalog.table_by_id(child).await? else { return Ok(()) };
-    let parts = child.indexes.iter().filter_map(|index| index.parent);
+    let parts = child.maintained().filter_map(|index| index.parent);
     for oid in [parent.id.0].into_iter().chain(parts).collect::<Vec<_>>() {
         let none = ZoneConfig::default();
         let rule = rule_of(catalog, parent, oid).await?;

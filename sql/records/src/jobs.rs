@@ -17,6 +17,7 @@
 //! - JOBS-5. Whoever waits for an advisory lock of the session that awaits a job also waits for the
 //!   job. Each runner therefore reports its waits as that session's.
 
+pub mod parts;
 pub mod progress;
 
 use std::collections::BTreeSet;
@@ -287,6 +288,9 @@ pub struct Job {
     /// (JOBS-5).
     #[prost(message, optional, tag = "370")]
     pub awaited_by: Option<TxnMeta>,
+    /// The work on each table, if the job's own is partitioned.
+    #[prost(message, repeated, tag = "18")]
+    pub parts: Vec<parts::Part>,
 }
 
 /// A job's checkpoint, committed with its work (JOBS-3).
@@ -373,6 +377,9 @@ impl Job {
             }
             _ => progress,
         };
+        if self.progress.is_through {
+            self.end_part();
+        }
     }
 
     /// Returns whether the job has reached a final status.

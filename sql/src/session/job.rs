@@ -430,7 +430,8 @@ impl Runner {
             self.keeps = Some(keeps);
             cx.open.txn.look_back(as_of).or_sql()?;
             cx.open.catalog.set_historical();
-            job.progress = sql_ddl::validate_batch(&mut cx.editor(), &job, self.batch_rows).await?;
+            let progress = sql_ddl::validate_batch(&mut cx.editor(), &job, self.batch_rows).await?;
+            job.advance(progress);
             self.session.roll_back(&mut Collected::default())?;
             return record_alone(&engine, &job).await;
         }

@@ -6,10 +6,8 @@ use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, Table
 use sql_parse::ColumnSpec;
 use sql_values::error::SqlResult;
 
-/// The record of one dry run.
+/// The record of a dry run for one table.
 pub struct DryRun {
-    /// The table that is being altered.
-    pub table: TableId,
     /// Column assignments, in statement order.
     pub values: Vec<Value>,
     /// Names of the checks to validate.
@@ -53,9 +51,14 @@ pub fn shadow_column_name(at: usize) -> String {
 
 impl DryRun {
     /// Starts a dry run. `prepared` lists the shadow columns that are already backfilled.
-    pub fn new(table: TableId, prepared: Vec<ColumnDescriptor>) -> Self {
+    pub fn new(prepared: Vec<ColumnDescriptor>) -> Self {
         let (values, checks, foreign_keys) = Default::default();
-        DryRun { table, values, checks, foreign_keys, is_beyond_jobs: false, prepared }
+        DryRun { values, checks, foreign_keys, is_beyond_jobs: false, prepared }
+    }
+
+    /// Returns whether the statement has converted an existing column so far.
+    pub fn converts(&self) -> bool {
+        self.values.iter().any(|value| !matches!(value.origin, Origin::Constant | Origin::New(_)))
     }
 
     /// Returns a column's assignments with their indexes, last first.

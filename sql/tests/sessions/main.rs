@@ -67,6 +67,7 @@ mod overloads;
 mod parameters;
 mod parsing_timeouts;
 mod partition_changes;
+mod partition_jobs;
 mod partition_locks;
 mod passwords;
 mod procedural;

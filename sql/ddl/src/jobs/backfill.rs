@@ -1,4 +1,4 @@
-//! Online backfill and validation, and the descriptor change that ends each job.
+//! Online backfill and validation in batches. `completion` has the last step.
 //!
 //! ```text
 //!  statement: lock, version n + 1   index `building` or constraint NOT VALID; writers obey it
@@ -28,11 +28,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::layout::{MARK, Transition};
-use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, TableDescriptor,
-};
-use sql_catalog_store::level::Level;
-use sql_catalog_store::staging::change_log_of;
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_exec::store;
 use sql_plan::Expr;
 use sql_records::jobs::progress::Phase;
@@ -45,17 +41,15 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::{Access, Condition, RowLock, TxnHandle, TxnOptions, WaitPolicy, Writers};
 
-use super::transition;
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::columns::column;
 use crate::computed::computed;
 use crate::rows::{self, contains_null, duplicated, violated};
-use crate::table::{foreign_key, index, recompute};
+use crate::table::foreign_key;
 use crate::{index_values, ingestion};
 
 /// Returns the error for a job whose target was dropped.
-fn gone(job: &Job) -> SqlError {
+pub(super) fn gone(job: &Job) -> SqlError {
     let text = match job.task {
         Some(Task::Index(_)) => "the index was dropped while it was being built",
         Some(Task::Recompute(_)) => "the table was dropped",
@@ -64,6 +58,14 @@ fn gone(job: &Job) -> SqlError {
         _ => "the constraint was dropped while it was being validated",
     };
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+}
+
+/// Passes a partition that was dropped. Fails if the job's own table was.
+fn skip(job: &Job) -> SqlResult<Progress> {
+    match job.parts.is_empty() {
+        true => Err(gone(job)),
+        false => Ok(Progress { is_through: true, ..job.progress.clone() }),
+    }
 }
 
 /// Reads up to `count` further rows and returns them with the new checkpoint.
@@ -88,7 +90,7 @@ async fn next_rows(
 }
 
 pub(super) async fn table_of_job(catalog: &mut Catalog<'_>, job: &Job) -> SqlResult<Option<Table>> {
-    catalog.table_by_id(job.place().id).await
+    catalog.table_by_id(job.current_table()).await
 }
 
 /// Locks and reads rows for an index, without waiting for those that others have locked
@@ -114,7 +116,7 @@ pub async fn write_batch(
     count: usize,
     waits: bool,
 ) -> SqlResult<Progress> {
-    let table = table_of_job(&mut Catalog::of(cx), job).await?.ok_or_else(|| gone(job))?;
+    let Some(table) = table_of_job(&mut Catalog::of(cx), job).await? else { return skip(job) };
     // The job's table version is committed at this read timestamp, so scan no earlier (BACKFILL-6).
     cx.session.engine.env.clock.reach(cx.open.txn.read_ts()).await;
     // Scan in a separate transaction, so concurrent inserts into the span do not conflict.
@@ -289,7 +291,7 @@ pub async fn validate_batch(
     job: &Job,
     count: usize,
 ) -> SqlResult<Progress> {
-    let table = table_of_job(&mut Catalog::of(cx), job).await?.ok_or_else(|| gone(job))?;
+    let Some(table) = table_of_job(&mut Catalog::of(cx), job).await? else { return skip(job) };
     if job.progress.next.is_none()
         && let Some(constraint) = constraint_of(job, &table)
         && ingestion::is_worthwhile(cx, &table).await?
@@ -334,113 +336,8 @@ pub async fn validate_batch(
     Ok(progress)
 }
 
-/// Acquires the schema lock of the job's table. Returns `None` if the table was dropped.
-async fn change_for(cx: &mut CatalogEditor<'_>, job: &Job) -> SqlResult<Option<Table>> {
-    let id = job.place().id;
-    let mut locked = Ok(());
-    if cx.open.catalog.change_level() == Level::Writes {
-        locked = crate::level::lock_one_when_unused(cx, id).await;
-    }
-    let table = match locked {
-        Ok(()) => cx.follow_change(id).await,
-        Err(error) => Err(error),
-    };
-    match table {
-        Err(error) if error.state == SqlState::UNDEFINED_TABLE => Ok(None),
-        table => table.map(Some),
-    }
-}
-
-/// Finishes a job by publishing its index, validated constraint or new schema.
-#[txn::boxed]
-pub async fn complete_job(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
-    publish_result(cx, job).await?;
-    drop_change_log(&mut Catalog::of(cx), job).await
-}
-
-/// Drops the job's change log, if it has one (`rebuild`).
-async fn drop_change_log(catalog: &mut Catalog<'_>, job: &Job) -> SqlResult<()> {
-    let log = change_log_of(job.id);
-    // A job with a log has locked its table by now.
-    let known = catalog.store.known_by_id(job.place().id).and_then(Descriptor::relation).cloned();
-    let Some(old) = known.filter(|old| old.layout.change_logs.contains(&log)) else {
-        return Ok(());
-    };
-    let mut table = (*old).clone();
-    table.layout.change_logs.retain(|other| *other != log);
-    catalog.drop_index(&old, log)?;
-    catalog.store.update(catalog.txn, &old, table)
-}
-
-async fn publish_result(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
-    let only_validates = !job.adds
-        && matches!(job.task, Some(Task::ForeignKey(_) | Task::Check(_)))
-        && not_null_of(job).is_none();
-    if only_validates {
-        cx.open.catalog.set_change_level(Level::Privileges);
-    } else if matches!(job.task, Some(Task::ForeignKey(_) | Task::Index(_) | Task::Check(_)))
-        && not_null_of(job).is_none()
-    {
-        cx.open.catalog.set_change_level(Level::Writes);
-    }
-    let old = change_for(cx, job).await?.ok_or_else(|| gone(job))?;
-    if let Some(Task::Transition(left)) = &job.task {
-        return Box::pin(transition::complete_transition(cx, &old, &left.text)).await;
-    }
-    if let Some(Task::Recompute(work)) = &job.task {
-        return Box::pin(recompute::recompute(cx, &old, &work.columns)).await;
-    }
-    let mut table = (*old).clone();
-    match (building_of(job, &old), constraint_of(job, &old)) {
-        (Some(at), _) => table.indexes.push(table.building.remove(at)),
-        (_, Some(Constraint::Check(at))) => match not_null_of(job) {
-            Some(name) => {
-                table.checks.remove(at);
-                let at = old.position(column(&old, name)?.id).unwrap_or_default();
-                table.columns[at].not_null = true;
-            }
-            None => table.checks[at].validated = true,
-        },
-        (_, Some(Constraint::ForeignKey(at))) => table.foreign_keys[at].validated = true,
-        (None, None) => return Err(gone(job)),
-    }
-    Catalog::of(cx).update(&old, table)
-}
-
-/// Undoes any remaining effects of the job's statement.
-#[txn::boxed]
-pub async fn revert_job(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
-    undo_statement(cx, job).await?;
-    drop_change_log(&mut Catalog::of(cx), job).await
-}
-
-async fn undo_statement(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
-    if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
-        return Ok(());
-    }
-    let Some(old) = change_for(cx, job).await? else { return Ok(()) };
-    if let Some(Task::Column(_) | Task::Transition(_)) = job.task {
-        return transition::revert_transition(cx, &old).await;
-    }
-    match (building_of(job, &old), constraint_of(job, &old)) {
-        (Some(at), _) => index::remove_index(cx, &old, old.building[at].id).await,
-        (_, Some(Constraint::Check(at))) => {
-            let mut table = (*old).clone();
-            table.checks.remove(at);
-            let is_pending =
-                |it: &&mut ColumnDescriptor| !it.not_null && not_null_of(job) == Some(&*it.name);
-            table.columns.iter_mut().filter(is_pending).for_each(|it| it.not_null_name = None);
-            Catalog::of(cx).update(&old, table)
-        }
-        (_, Some(Constraint::ForeignKey(at))) => {
-            foreign_key::remove_foreign_key(cx, old.id, old.foreign_keys[at].oid, |_| false).await
-        }
-        (None, None) => Ok(()),
-    }
-}
-
 /// A constraint's kind and position in the descriptor.
-enum Constraint {
+pub(super) enum Constraint {
     Check(usize),
     ForeignKey(usize),
 }
@@ -458,14 +355,14 @@ pub(super) fn shadow_columns(transition: &Transition) -> impl Iterator<Item = Co
 }
 
 /// Returns the column whose NOT NULL the job's check enforces.
-fn not_null_of(job: &Job) -> Option<&str> {
+pub(super) fn not_null_of(job: &Job) -> Option<&str> {
     match &job.task {
         Some(Task::Check(NamedCheck { not_null, .. })) => not_null.as_deref(),
         _ => None,
     }
 }
 
-fn constraint_of(job: &Job, table: &TableDescriptor) -> Option<Constraint> {
+pub(super) fn constraint_of(job: &Job, table: &TableDescriptor) -> Option<Constraint> {
     match job.task.as_ref()? {
         Task::Check(named) => {
             let mut checks = table.checks.iter();

@@ -46,8 +46,8 @@ use txn::db::{Access, Condition, Flush, TxnHandle, TxnOptions};
 use txn::feed::FeedOptions;
 use txn::{Mutant, Timestamp};
 
-use super::backfill;
 use super::divided_scan::DividedScan;
+use super::{backfill, completion};
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::{definition, index_values, ingestion, level, rows};
@@ -78,23 +78,32 @@ struct Recipe {
     replaced: Vec<IndexId>,
     /// The hidden columns to compute.
     computed: Vec<ColumnId>,
+    /// The mark of the staged rows (TRANSITION-3), if they become visible before their transition ends.
+    mark: Option<i64>,
 }
 
 impl Recipe {
     /// Returns `None` if the job must work in batches.
     fn of(job: &Job, table: &TableDescriptor) -> Option<Recipe> {
         if let Some(transition) = backfill::transition_of(job, table) {
-            let mut replaced = Vec::from_iter((!transition.moves_rows).then(|| table.primary_id()));
+            // A transition that continues after the build needs the marks in the present rows.
+            let continues = !job.parts.is_empty();
+            let rewrites = continues || !transition.moves_rows;
+            let mut replaced = Vec::from_iter(rewrites.then(|| table.primary_id()));
             replaced.extend(table.building.iter().map(|index| index.id));
             let computed = backfill::shadow_columns(transition).collect();
-            return Some(Recipe { replaced, computed });
+            return Some(Recipe {
+                replaced,
+                computed,
+                mark: transition.mark.filter(|_| continues),
+            });
         }
         let index = &table.building[backfill::building_of(job, table)?];
         // Another build may be reading the rows, or may overwrite their amendments.
         if table.building.len() > 1 && !index_values::left_to_job(table, index).is_empty() {
             return None;
         }
-        Some(Recipe { replaced: vec![index.id], computed: Vec::new() })
+        Some(Recipe { replaced: vec![index.id], computed: Vec::new(), mark: None })
     }
 }
 
@@ -133,6 +142,10 @@ impl Rebuild {
                     self.attempts -= 1;
                 }
                 done => done?,
+            }
+            if job.progress.is_through {
+                *self = Rebuild::default();
+                job.advance(job.progress.clone());
             }
             return Ok(true);
         }
@@ -301,6 +314,7 @@ impl Build {
         let table = &self.table;
         let interrupt = cx.session.interrupt;
         let is_plain = self.recipe.computed.is_empty()
+            && self.recipe.mark.is_none()
             && table.layout.transition.as_ref().is_none_or(|next| next.checks.is_empty());
         let mut txn = pages::snapshot(&cx.session.engine.db, self.snapshot.read_ts());
         let columns = Arc::new(KeyColumns::new(
@@ -462,8 +476,12 @@ impl Build {
         if let (Some(Task::Index(id)), Some(staged)) = (&mut job.task, self.staging.staged.last()) {
             *id = staged.0;
         }
-        backfill::complete_job(cx, job).await?;
         job.progress.is_through = true;
+        if !job.parts.is_empty() {
+            // Writers maintain the published indexes until the job ends (JOB-PARTS-2).
+            return completion::drop_change_log(&mut Catalog::of(cx), job);
+        }
+        completion::complete_job(cx, job).await?;
         job.set_status(Status::Succeeded);
         Ok(())
     }
@@ -519,8 +537,8 @@ async fn convert(
     let mut rows =
         crate::computed::computed(cx, table, &recipe.computed, &rows).await?.unwrap_or(rows);
     if let Some(transition) = &table.layout.transition {
-        // The rows become visible only when the transition ends, so they need no mark.
-        rows.iter_mut().filter_map(|row| row.last_mut()).for_each(|mark| *mark = Datum::Null);
+        let mark = recipe.mark.map_or(Datum::Null, Datum::Int8);
+        rows.iter_mut().filter_map(|row| row.last_mut()).for_each(|last| *last = mark.clone());
         backfill::check_next_form(cx, table, transition, &rows).await?;
     }
     Ok(rows)

@@ -55,13 +55,16 @@ struct Planner<'p> {
     lacks_values: bool,
 }
 
+/// The time zone and the time in which shadow columns are computed.
+pub(super) type Clock<'c> = (&'c str, Option<i64>);
+
 /// Plans the migration from `before` to `after`. No row may have `mark` yet.
 pub(super) fn plan(
     before: &TableDescriptor,
     after: &TableDescriptor,
     notes: &DryRun,
     mark: i64,
-    (time_zone, time): (&str, Option<i64>),
+    (time_zone, time): Clock<'_>,
 ) -> SqlResult<Strategy> {
     // Such a column has no stored values for a job to convert or to validate.
     let [had, mut has] =

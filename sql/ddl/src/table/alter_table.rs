@@ -95,10 +95,15 @@ impl Run<WithRows> for AlterTable {
         Box::pin(detach::lock_when_unused(cx, &found, self)).await?;
         let old = cx.begin_change(found.id).await?;
         online::check_no_validation(cx, old.id).await?;
-        cx.open.alone &= old.family.children.is_empty();
+        if let ([AlterAction::ValidateConstraint(name)], false) = (&self.actions[..], self.only)
+            && Box::pin(super::partition_jobs::validate(cx, &old, name)).await?
+        {
+            return Ok((tag, Vec::new()));
+        }
         if let Some(notices) = Box::pin(cx.alter_by_transition(&old, self)).await? {
             return Ok((tag, notices));
         }
+        cx.open.alone &= old.family.children.is_empty();
         Ok((tag, take_actions(cx, &old, self).await?))
     }
 
@@ -416,7 +421,10 @@ impl Alter for DataEditor<'_> {
         change::check_expressions(self, &table).await?;
         // A domain may have a default, or refuse NULL.
         let is_domain = matches!(spec.ty.uncollated(), SqlType::Domain(_))
-            && rows::has_more_rows_than(&mut self.open.txn, old, 0).await?;
+            && !old.is_partitioned()
+            // A job runs the statement twice, and a partition may get its first row in between.
+            && (change::dry_run(self.open, old.id).is_some()
+                || rows::has_more_rows_than(&mut self.open.txn, old, 0).await?);
         let constant = match () {
             () if spec.is_virtual => Some(Datum::Null),
             () if spec.computed.is_some() => None,
@@ -441,11 +449,15 @@ impl Alter for DataEditor<'_> {
             .or_else(|| default_of_domain(column.ty))
             .filter(|_| column.generated.is_none());
         let column = ColumnDescriptor { default, ..column.clone() };
+        let stays_null = spec.not_null && constant == Some(Datum::Null) && !spec.is_virtual;
+        if stays_null
+            && change::dry_run(self.open, old.id).is_some()
+            && rows::has_more_rows_than(&mut self.open.txn, old, 0).await?
+        {
+            // It takes no job to find that.
+            return Err(contains_null(old, &spec.name));
+        }
         if let Some(dry_run) = change::dry_run(self.open, old.id) {
-            if spec.not_null && constant == Some(Datum::Null) && !spec.is_virtual {
-                // The table is known to have rows, so fail without a job.
-                return Err(contains_null(old, &spec.name));
-            }
             let text = column.generated.as_deref().or(column.default.as_deref()).unwrap_or("NULL");
             let origin = match constant {
                 Some(_) => Origin::Constant,

@@ -139,7 +139,7 @@ pub(super) async fn detach(
     table.family.is_partition = false;
     table.columns.iter_mut().for_each(|column| column.inherited = false);
     table.checks.iter_mut().for_each(|check| check.inherited = false);
-    table.indexes.iter_mut().for_each(|index| index.parent = None);
+    table.indexes.iter_mut().chain(&mut table.building).for_each(|index| index.parent = None);
     Catalog::of(cx).update(&old, table)?;
     trigger::detach_triggers(cx, child.id).await?;
     propagate::detach_foreign_keys(cx, child.id).await?;

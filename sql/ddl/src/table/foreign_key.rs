@@ -87,8 +87,7 @@ pub(super) async fn add_foreign_key(
     check_types(&name, (&old, &columns), (&target, &target_columns))?;
     let set_columns = set_columns(&old, &columns, &spec.set_columns)?;
     let target_id = target.id;
-    let is_left =
-        !constraint.not_valid && !is_new && is_validated_by_a_job(cx, &old, &target).await?;
+    let is_left = !constraint.not_valid && !is_new && online::needs_job(cx, &old).await?;
     let key = ForeignKeyDescriptor {
         oid: Catalog::of(cx).allocate(1).await?,
         name,
@@ -114,7 +113,14 @@ pub(super) async fn add_foreign_key(
         let table = cx.follow_change(old.id).await?;
         check_foreign_key(cx, &table, &key).await?;
     }
-    // The referenced rows live in partitions, which also need the back-reference.
+    enter_references_below(cx, target_id).await
+}
+
+/// Gives a referenced table's back-references to its partitions, where the rows live.
+pub(crate) async fn enter_references_below(
+    cx: &mut DataEditor<'_>,
+    target_id: TableId,
+) -> SqlResult<()> {
     if !begin_change_of_target(cx, target_id).await?.is_partitioned() {
         return Ok(());
     }
@@ -165,16 +171,6 @@ pub(crate) async fn enter_reference(
     Catalog::of(cx).update(&old, target)
 }
 
-/// Returns whether to validate in a job. Excludes partitioned tables, whose per-partition keys
-/// would all have to track it.
-async fn is_validated_by_a_job(
-    cx: &mut CatalogEditor<'_>,
-    table: &Table,
-    target: &Table,
-) -> SqlResult<bool> {
-    Ok(!table.is_partitioned() && !target.is_partitioned() && online::needs_job(cx, table).await?)
-}
-
 /// Fails with 23503 if a row references a missing key.
 pub(crate) async fn check_foreign_key(
     cx: &mut DataEditor<'_>,
@@ -187,7 +183,9 @@ pub(crate) async fn check_foreign_key(
     for side in [table.id, target.id] {
         if let Some(dry_run) = change::dry_run(cx.open, side) {
             dry_run.foreign_keys.push((table.id, key.oid));
-            dry_run.is_beyond_jobs |= table.is_partitioned() || target.is_partitioned();
+            // A job cannot follow converted values through the copies of a key in partitions.
+            let has_copies = table.is_partitioned() || target.is_partitioned();
+            dry_run.is_beyond_jobs |= has_copies && dry_run.converts();
             return Ok(());
         }
     }
@@ -318,10 +316,7 @@ async fn validate(cx: &mut DataEditor<'_>, old: &Table, name: &str) -> SqlResult
         if key.validated {
             return Ok(());
         }
-        let target = Catalog::of(cx).table_by_id(key.target).await?;
-        if let Some(target) = target
-            && is_validated_by_a_job(cx, old, &target).await?
-        {
+        if online::needs_job(cx, old).await? {
             return online::create_job(cx, old, name, Task::ForeignKey(key.oid), false)
                 .await
                 .map(drop);

@@ -16,7 +16,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::key::global_key;
-use super::{column_type, constraint, index_method, online, storage_parameters};
+use super::{column_type, constraint, index_method, online, partition_jobs, storage_parameters};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
 use crate::columns::{MAX_KEY, column, of_column, separate_hidden_ids};
@@ -87,13 +87,6 @@ pub(super) async fn create_index(cx: &mut DataEditor<'_>, create: &CreateIndex) 
         Some(found) if found.object_kind() == ObjectKind::MaterializedView => found,
         _ => cx.stored_table(&create.table).await?,
     };
-    if create.concurrently && found.is_partitioned() {
-        let text =
-            format!("cannot create index on partitioned table \"{}\" concurrently", found.name);
-        return Err(not_supported(text).hint(
-"Create the index ON ONLY the table, build it concurrently on each partition, and attach those.",
-));
-    }
     if let Some(name) = &create.name
         && Catalog::of(cx).is_named(&found.schema, name).await?
     {
@@ -105,7 +98,12 @@ pub(super) async fn create_index(cx: &mut DataEditor<'_>, create: &CreateIndex) 
     }
     if create.concurrently {
         cx.current_role.check_owns(&found)?;
-        level::lock_one_when_unused(cx, found.id).await?;
+        let mut ids = vec![found.id];
+        if found.is_partitioned() && !create.only {
+            ids.extend(Catalog::of(cx).tables_below(found.id).await?);
+        }
+        let level = cx.open.catalog.change_level();
+        Box::pin(level::lock_when_unused(cx, &ids, level)).await?;
     }
     create_on(cx, found.id, create, Default::default()).await?;
     Ok((tag(), Vec::new()))
@@ -116,11 +114,81 @@ pub(super) async fn create_on(
     cx: &mut DataEditor<'_>,
     table: TableId,
     create: &CreateIndex,
-    (exclusion, deferral): (Vec<ExclusionOperator>, Deferral),
+    constraint: (Vec<ExclusionOperator>, Deferral),
 ) -> SqlResult<()> {
+    let (old, mut table, index) = define(cx, table, create, constraint, false).await?;
+    if old.is_partitioned() && !create.only {
+        let is_possible = !index.is_checked_late() && !global_key::is_global(&old, &index);
+        if is_possible && partition_jobs::tables_of_job(cx, &old).await?.is_some() {
+            table.building.push(index.clone());
+            Catalog::of(cx).update(&old, table)?;
+            return Box::pin(build_in_parts(cx, old.id, &index)).await;
+        }
+        if create.concurrently && !(is_possible && partition_jobs::are_available(cx)) {
+            let name = &old.name;
+            let text = format!("cannot create index on partitioned table \"{name}\" concurrently");
+            return Err(not_supported(text).detail(
+                "That needs a finalized upgrade, and the partition key in a unique index.",
+            ));
+        }
+    }
+    cx.open.alone &= !old.is_partitioned();
+    add_index(cx, &old, table, index).await?;
+    zone::apply_index_options(cx, old.id).await?;
+    if old.is_partitioned() && !create.only {
+        cx.propagate_below(old.id, &mut Vec::new()).await?;
+    }
+    Ok(())
+}
+
+/// Creates the job that builds a partitioned table's new index in each partition.
+async fn build_in_parts(
+    cx: &mut DataEditor<'_>,
+    root: TableId,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    zone::apply_index_options(cx, root).await?;
+    let mut parts = Vec::new();
+    cx.propagate_building_below(root, index.id, &mut parts).await?;
+    let filled = parts.iter().filter(|part| !part.is_through).map(|part| TableId(part.table));
+    let filled: Vec<TableId> = filled.collect();
+    let root = cx.begin_change(root).await?;
+    let work = (Task::Index(index.id.0), parts);
+    let job = online::create_job_with_parts(cx, &root, &index.name, work, true).await?;
+    for id in filled {
+        let old = cx.begin_change(id).await?;
+        let mut table = (*old).clone();
+        online::offer_ingestion(cx, &mut table, job).await?;
+        Catalog::of(cx).update(&old, table)?;
+    }
+    Ok(())
+}
+
+/// Gives a partition its part of the index with the OID `whole`, which a job is about to build.
+pub(super) async fn begin_part(
+    cx: &mut DataEditor<'_>,
+    partition: TableId,
+    create: &CreateIndex,
+    whole: u32,
+) -> SqlResult<IndexId> {
+    let (old, mut table, index) = define(cx, partition, create, Default::default(), true).await?;
+    let id = index.id;
+    table.building.push(IndexDescriptor { parent: Some(whole), ..index });
+    Catalog::of(cx).update(&old, table).map(|()| id)
+}
+
+/// Returns a table's descriptor, the next one without the new index, and that index. If it
+/// `is_part` of a job, no row is touched.
+async fn define(
+    cx: &mut DataEditor<'_>,
+    table: TableId,
+    create: &CreateIndex,
+    (exclusion, deferral): (Vec<ExclusionOperator>, Deferral),
+    is_part: bool,
+) -> SqlResult<(Table, TableDescriptor, IndexDescriptor)> {
     let method = index_method::named(create.method.as_deref())?;
     let constraint = !exclusion.is_empty();
-    let (old, key) = key_of_parts(cx, table, create, !constraint).await?;
+    let (old, key) = key_of_parts(cx, table, create, !constraint, is_part).await?;
     let mut table = (*old).clone();
     let include = create.include.iter().map(|name| Ok(column(&old, name)?.id));
     let include = include.collect::<SqlResult<Vec<_>>>()?;
@@ -178,13 +246,7 @@ pub(super) async fn create_on(
     if unique {
         global_key::check_new(&mut Catalog::of(cx), &table, &index, create.only).await?;
     }
-    cx.open.alone &= !old.is_partitioned();
-    add_index(cx, &old, table, index).await?;
-    zone::apply_index_options(cx, old.id).await?;
-    if old.is_partitioned() && !create.only {
-        cx.propagate_below(old.id, &mut Vec::new()).await?;
-    }
-    Ok(())
+    Ok((old, table, index))
 }
 
 /// Builds a new index's key. Expressions and the predicate become hidden generated columns,
@@ -194,6 +256,7 @@ async fn key_of_parts(
     table: TableId,
     create: &CreateIndex,
     may_use_job: bool,
+    is_part: bool,
 ) -> SqlResult<(Table, Vec<(ColumnId, bool)>)> {
     let old = cx.begin_change(table).await?;
     let mut table = (*old).clone();
@@ -260,7 +323,7 @@ async fn key_of_parts(
         }
     })?;
     let has_job = may_use_job && online::needs_job(cx, &old).await?;
-    if !has_job || Box::pin(index_values::precede_job(cx, &old)).await? {
+    if !is_part && (!has_job || Box::pin(index_values::precede_job(cx, &old)).await?) {
         let mut values = rows::values_of_rows(&old, &table)?;
         for (at, column) in table.columns.iter().enumerate().skip(old.columns.len()) {
             let text = column.generated.as_deref().unwrap_or_default();
@@ -383,7 +446,7 @@ async fn drop_indexes(cx: &mut DataEditor<'_>, drop: &Drop) -> SqlResult<Done> {
         }
         if let Some(whole) = index.parent {
             let parents = Catalog::of(cx).parents(&old).await?;
-            let mut all = parents.iter().flat_map(|parent| &parent.indexes);
+            let mut all = parents.iter().flat_map(|parent| parent.maintained());
             let whole = all.find(|index| index.oid == whole).map_or("", |index| &index.name);
             let text =
                 format!("cannot drop index {} because index {whole} requires it", index.name);
@@ -405,8 +468,8 @@ pub(crate) async fn remove_index(
     // Drop the partitions' child indexes too.
     let oid = old.maintained().find(|index| index.id == id).map(|index| index.oid);
     for child in old.family.children.iter().filter(|_| old.is_partitioned()) {
-        let below = cx.begin_change(child.table).await?;
-        let part = below.indexes.iter().find(|part| part.parent == oid && oid.is_some());
+        let below = cx.follow_change(child.table).await?;
+        let part = below.maintained().find(|part| part.parent == oid && oid.is_some());
         if let Some(part) = part.map(|part| part.id) {
             Box::pin(remove_index(cx, &below, part)).await?;
         }

@@ -184,7 +184,16 @@ pub(super) async fn index_like(
 ) -> SqlResult<()> {
     let table = Catalog::of(cx).table_by_id(id).await?;
     let table = table.ok_or_else(|| SqlError::internal("new table not found"))?;
-    // Recreate the index from its SQL definition, under a generated name.
+    let create = statement_like(&table, source, index)?;
+    index::create_on(cx, id, &create, (index.exclusion.clone(), index.deferral)).await
+}
+
+/// Returns the statement that creates a like index on `table`, under a generated name.
+pub(super) fn statement_like(
+    table: &TableDescriptor,
+    source: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<sql_parse::CreateIndex> {
     let mut there = TableDescriptor { family: Family::default(), ..source.clone() };
     there.schema.clone_from(&table.schema);
     there.name.clone_from(&table.name);
@@ -198,7 +207,7 @@ pub(super) async fn index_like(
             for text in parts.chain(&mut create.predicate) {
                 *text = sql_parse::as_copied(text);
             }
-            index::create_on(cx, id, &create, (index.exclusion.clone(), index.deferral)).await
+            Ok(create)
         }
         _ => Err(SqlError::internal("expected CREATE INDEX")),
     }

@@ -23,6 +23,7 @@ mod locality;
 mod not_null_names;
 pub(crate) mod online;
 mod partition;
+pub(crate) mod partition_jobs;
 pub(crate) mod policy;
 pub(crate) mod propagate;
 pub(crate) mod recompute;

@@ -2,6 +2,7 @@
 
 use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
 use sql_catalog_store::staging::change_log_of;
+use sql_records::jobs::parts::Part;
 use sql_records::jobs::{self, Job, NamedCheck, Task};
 use sql_rows::OrSql;
 use sql_statement::context::editor::CatalogEditor;
@@ -39,6 +40,17 @@ pub(crate) async fn create_job(
     task: Task,
     adds: bool,
 ) -> SqlResult<u32> {
+    create_job_with_parts(cx, table, name, (task, Vec::new()), adds).await
+}
+
+/// Like [`create_job`]. With parts, `task` only describes the job.
+pub(crate) async fn create_job_with_parts(
+    cx: &mut CatalogEditor<'_>,
+    table: &TableDescriptor,
+    name: &str,
+    (task, parts): (Task, Vec<Part>),
+    adds: bool,
+) -> SqlResult<u32> {
     let is_unique = table.building.iter().any(|index| index.name == name && index.unique);
     let [schema, of, name] =
         [table.schema.as_str(), table.name.as_str(), name].map(quoted_identifier);
@@ -52,7 +64,7 @@ pub(crate) async fn create_job(
         _ if adds => format!("ALTER TABLE {schema}.{of} ADD CONSTRAINT {name}"),
         _ => format!("ALTER TABLE {schema}.{of} VALIDATE CONSTRAINT {name}"),
     };
-    let job = Job {
+    let mut job = Job {
         id: Catalog::of(cx).allocate(1).await?,
         database: cx.session.engine.database.0,
         table: table.id.0,
@@ -70,6 +82,9 @@ pub(crate) async fn create_job(
         awaited_by: cx.session.resources.advisory.owner(),
         ..Job::default()
     };
+    if !parts.is_empty() {
+        job.divide(parts);
+    }
     cx.open.jobs.push((job.key(), true));
     jobs::put(&mut cx.open.txn, &job).or_sql()?;
     Ok(job.id)
@@ -88,7 +103,7 @@ pub(crate) async fn offer_ingestion(
 }
 
 /// Fails with 55006 during a validation or transition, which needs a stable table definition.
-pub(super) async fn check_no_validation(
+pub(crate) async fn check_no_validation(
     cx: &mut CatalogEditor<'_>,
     table: TableId,
 ) -> SqlResult<()> {

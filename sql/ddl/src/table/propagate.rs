@@ -6,10 +6,12 @@
 //!   where the rows live.
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_catalog_store::level::Level;
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, Name};
+use sql_records::jobs::Task;
+use sql_records::jobs::parts::Part;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -17,9 +19,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::counterpart::{is_like, there};
 use super::key::global_key;
 use super::like::{self, key_of};
-use super::{alter_constraint, foreign_key, inherit, trigger, violation};
+use super::{alter_constraint, foreign_key, index, inherit, partition_jobs, trigger, violation};
 use crate::catalog::Catalog;
-use crate::change::Table;
+use crate::change::{self, Table};
 use crate::columns::column_name;
 use crate::errors::{
     about, check_conflict, duplicate_constraint, invalid_object, invalid_table, notice, shown_key,
@@ -55,6 +57,30 @@ impl Propagate for DataEditor<'_> {
             trigger::propagate_triggers(self, &above, child).await?;
         }
         Box::pin(self.propagate_below(child, notices)).await
+    }
+
+    async fn propagate_building_below(
+        &mut self,
+        id: TableId,
+        index: IndexId,
+        parts: &mut Vec<Part>,
+    ) -> SqlResult<()> {
+        let above = self.begin_change(id).await?;
+        parts.push(partition_jobs::part_of(self, &above, Task::Index(index.0)).await?);
+        let whole = above.building.iter().find(|building| building.id == index);
+        let whole = whole.ok_or_else(|| SqlError::internal("no index is being built"))?;
+        for child in &above.family.children {
+            let below = self.begin_change(child.table).await?;
+            // The job's last step adopts such an index.
+            if free_part(&above, whole, &below).is_some() {
+                continue;
+            }
+            let create = like::statement_like(&below, &above, whole)?;
+            let part = Box::pin(index::begin_part(self, below.id, &create, whole.oid)).await?;
+            Box::pin(zone::inherit(&mut Catalog::of(self), &above, below.id)).await?;
+            Box::pin(self.propagate_building_below(below.id, part, parts)).await?;
+        }
+        Ok(())
     }
 
     async fn propagate_write_rules_below(&mut self, id: TableId) -> SqlResult<()> {
@@ -127,6 +153,12 @@ async fn propagate_checks(
     Ok(())
 }
 
+/// Returns a partition's index that could become a part of `whole`.
+fn free_part(above: &Table, whole: &IndexDescriptor, below: &Table) -> Option<IndexId> {
+    let mut free = below.indexes.iter().filter(|part| part.parent.is_none());
+    free.find(|part| is_like(above, whole, below, part)).map(|part| part.id)
+}
+
 /// Gives a partition its parent's indexes, adopting matching ones.
 async fn propagate_indexes(cx: &mut DataEditor<'_>, above: &Table, id: TableId) -> SqlResult<()> {
     for whole in above.indexes.iter().filter(|index| !index.name.is_empty()) {
@@ -134,12 +166,7 @@ async fn propagate_indexes(cx: &mut DataEditor<'_>, above: &Table, id: TableId) 
         if below.indexes.iter().any(|part| part.parent == Some(whole.oid)) {
             continue;
         }
-        let fits = |table: &Table| {
-            let free = table.indexes.iter().filter(|part| part.parent.is_none());
-            let mut fitting = free.filter(|part| is_like(above, whole, table, part));
-            fitting.next().map(|part| part.id)
-        };
-        if fits(&below).is_none() {
+        if free_part(above, whole, &below).is_none() {
             match whole.constraint {
                 true => {
                     alter_constraint::alter_add_constraint(cx, &below, &key_of(above, whole))
@@ -149,7 +176,8 @@ async fn propagate_indexes(cx: &mut DataEditor<'_>, above: &Table, id: TableId) 
             }
         }
         let now = cx.begin_change(id).await?;
-        let part = fits(&now).ok_or_else(|| SqlError::internal("no matching index"))?;
+        let part = free_part(above, whole, &now);
+        let part = part.ok_or_else(|| SqlError::internal("no matching index"))?;
         let mut table = (*now).clone();
         if let Some(index) = table.indexes.iter_mut().find(|index| index.id == part) {
             index.parent = Some(whole.oid);
@@ -197,7 +225,9 @@ async fn propagate_foreign_keys(
         if part.validated {
             let now = cx.begin_change(id).await?;
             // A removal of a key would not see the partition's rows, and so fail this commit.
-            if cx.first_row("1", &format!("only {}", quoted(&now))).await?.is_some() {
+            if change::dry_run(cx.open, id).is_none()
+                && cx.first_row("1", &format!("only {}", quoted(&now))).await?.is_some()
+            {
                 Box::pin(foreign_key::exclude_writers(cx, part.target)).await?;
             }
             foreign_key::check_foreign_key(cx, &now, &part).await?;

@@ -83,7 +83,11 @@ pub struct JobTally {
 type Position = (u32, Option<u64>, u64);
 
 fn position_of(job: &Job) -> Position {
-    (job.id, job.runner, job.progress.rows)
+    (job.id, job.runner, recorded_rows(job))
+}
+
+fn recorded_rows(job: &Job) -> u64 {
+    job.progress.rows + job.parts.iter().map(|part| part.rows).sum::<u64>()
 }
 
 impl JobTally {
@@ -199,7 +203,7 @@ impl Measure {
                 *most = (part.rows, part.bytes).max(*most);
             }
         }
-        let rows = job.progress.rows + parts.values().map(|(rows, _)| rows).sum::<u64>();
+        let rows = recorded_rows(job) + parts.values().map(|(rows, _)| rows).sum::<u64>();
         let bytes = job.progress.bytes + parts.values().map(|(_, bytes)| bytes).sum::<u64>();
         let total = match job.status() {
             Status::Succeeded => Some(Total::Rows(rows)),

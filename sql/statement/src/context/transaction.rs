@@ -10,7 +10,7 @@
 //!   restarts within the transaction and keeps its locks. Earlier statements' reads are not
 //!   validated.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::MaybeUninit;
 use std::pin::pin;
 use std::sync::Arc;
@@ -166,8 +166,8 @@ pub struct OpenTxn {
     pub alone: bool,
     /// That statement's text if it is a schema change, which a job may rerun.
     pub change: Option<String>,
-    /// Set during an ALTER TABLE dry run.
-    pub dry_run: Option<Box<DryRun>>,
+    /// The tables of an ALTER TABLE dry run, while it lasts.
+    pub dry_run: BTreeMap<TableId, DryRun>,
     /// Jobs to run after the commit, and whether the client waits for each.
     pub jobs: Vec<(JobKey, bool)>,
     /// Pending constraint checks.
@@ -293,7 +293,7 @@ impl OpenTxn {
             call_state: parts.call_state.take().unwrap_or_default(),
             alone: false,
             change: None,
-            dry_run: None,
+            dry_run: BTreeMap::new(),
             jobs: Vec::new(),
             constraints: std::mem::take(&mut parts.constraints),
             below: 0,

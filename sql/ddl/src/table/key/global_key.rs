@@ -12,7 +12,7 @@ use sql_values::error::SqlResult;
 
 use super::check_covers;
 use crate::catalog::Catalog;
-use crate::change::Table;
+use crate::change::{self, Table};
 use crate::checks::partition::cannot;
 use crate::columns::column_name;
 use crate::rows::duplicated_key;
@@ -52,6 +52,11 @@ pub(crate) async fn check_new(
     }
 }
 
+/// Returns whether a new index of a partitioned table is a global key.
+pub(crate) fn is_global(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
+    index.unique && check_covers(table, &index.key, "UNIQUE").is_err()
+}
+
 /// A schema change of one partition could otherwise give its rows new values.
 fn check_columns(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResult<()> {
     let is_computed = |(id, _): &(ColumnId, bool)| {
@@ -87,6 +92,11 @@ pub(crate) async fn check_part(
     child: TableId,
 ) -> SqlResult<()> {
     if parent.global_keys().all(|key| key.oid != whole.oid) {
+        return Ok(());
+    }
+    if let Some(dry_run) = change::dry_run(cx.open, child) {
+        // A job compares no rows of different partitions.
+        dry_run.is_beyond_jobs = true;
         return Ok(());
     }
     let child = cx.begin_change(child).await?;
