@@ -47,6 +47,8 @@ pub struct NodeInfo {
     pub leases: u64,
     /// Last reported bytes of versions.
     pub bytes: u64,
+    /// Last reported free space above the disk's reserve, or zero if it is unknown.
+    pub spare_bytes: u64,
     /// The version of its build.
     pub build: String,
     /// The locality, such as `region=eu,zone=a`. Empty if unset.
@@ -86,7 +88,7 @@ impl NodesAnswer {
         let NodesAnswer { nodes, reports, suspects, .. } = self;
         let info = |node: NodeDescriptor| {
             let report = reports.iter().find(|report| report.node_id == node.node_id);
-            let NodeReport { replicas, leases, bytes, is_draining, .. } =
+            let NodeReport { replicas, leases, bytes, spare_bytes, is_draining, .. } =
                 report.cloned().unwrap_or_default();
             let condition = match (node.membership_status(), node.silence(now_ms)) {
                 (MembershipStatus::Removed, _) => Condition::Gone,
@@ -109,6 +111,7 @@ impl NodesAnswer {
                 replicas,
                 leases,
                 bytes,
+                spare_bytes,
                 build,
                 locality,
             }

@@ -651,6 +651,9 @@ pub struct NodeReport {
     /// See [`NodeHealth::is_slow`].
     #[prost(bool, tag = "12")]
     pub is_slow: bool,
+    /// The free space above the disk's reserve, which is at least 1, or zero if it is unknown.
+    #[prost(uint64, tag = "13")]
+    pub spare_bytes: u64,
     /// In a join request, the cluster versions that the binary supports.
     #[prost(message, optional, tag = "20")]
     pub supported: Option<VersionRange>,

@@ -293,6 +293,7 @@ mod tests {
             replicas: 12,
             leases: 3,
             bytes: 5 << 20,
+            spare_bytes: 0,
             build: "0.1.0".into(),
             locality: if id == 2 { String::new() } else { "region=eu,zone=a".into() },
         };

@@ -97,6 +97,7 @@ mod tests {
             replicas: *replicas,
             leases: 0,
             bytes: 0,
+            spare_bytes: 0,
             build: String::new(),
             locality: String::new(),
         };

@@ -411,6 +411,7 @@ impl StoreHandle {
             is_draining: self.is_draining(),
             room: self.shared.room().into(),
             is_slow: self.shared.is_slow(),
+            spare_bytes: self.shared.spare_bytes.load(Ordering::Relaxed),
             ..own.clone()
         }
     }

@@ -8,6 +8,9 @@
 //!   commits. The claim merely decides when another node discards.
 //! - STAGING-3. Staged IDs are random. A counter in the descriptor would roll back with a failed
 //!   transaction and hand out a span that still holds its data.
+//! - STAGING-4. A job's indexes outlast its runner. The job's steps extend their claim, and its end
+//!   shortens it. A runner cannot know whether another has published them, so it discards only what
+//!   is still listed.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,12 +20,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor};
-use sql_records::claim::{self, Claim, Heartbeat, Kind};
+use sql_records::claim::{self, Claim, Heartbeat, Kind, Record, Term};
 use sql_records::keys::{self, StagingRow};
 use sql_rows::{OrSql, Spans, pages, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::Timestamp;
 use txn::db::{Condition, Db, KeyRole, OwnWrites, TxnError, TxnHandle, TxnOptions};
+use txn::{Timestamp, garbage};
 
 use crate::codec;
 use crate::lease::Leases;
@@ -32,6 +35,8 @@ use crate::pending_drops;
 const STAGED_IDS: Range<u32> = 1 << 30..1 << 31;
 /// Delay before the owner discards its spans, so that runs in flight arrive first.
 const IN_FLIGHT: Duration = Duration::from_secs(15);
+/// How long a job without steps, such as a paused one, keeps its indexes and the table's history.
+const KEPT_FOR_JOB: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum claims per sweep.
 const MAX_SWEPT: usize = 1_000;
 
@@ -60,6 +65,8 @@ pub struct Staging {
     /// Their replacements, in the same order.
     pub staged: Vec<IndexId>,
     may_be_published: AtomicBool,
+    /// See STAGING-4.
+    is_of_job: bool,
 }
 
 impl Staging {
@@ -70,27 +77,84 @@ impl Staging {
         table: &TableDescriptor,
         replaced: Vec<IndexId>,
     ) -> SqlResult<Arc<Staging>> {
-        let staged = unused_ids(leases, table, replaced.len()).await.or_sql()?;
+        let staging = Staging::list(leases, table, replaced, false).await?;
+        staging.claim.keep_alive();
+        Ok(staging)
+    }
+
+    /// Like [`Staging::begin`], but only [`Staging::keep`] renews the claim (STAGING-4).
+    #[txn::boxed]
+    pub async fn begin_for_job(
+        leases: &Arc<Leases>,
+        table: &TableDescriptor,
+        replaced: Vec<IndexId>,
+    ) -> SqlResult<Arc<Staging>> {
+        Staging::list(leases, table, replaced, true).await
+    }
+
+    /// Takes over the indexes that an earlier runner of a job has staged.
+    pub fn of_job(
+        leases: &Arc<Leases>,
+        table: &TableDescriptor,
+        ids: (Vec<IndexId>, Vec<IndexId>),
+        owner: u64,
+    ) -> Arc<Staging> {
+        Staging::new(leases, table, ids, owner, true)
+    }
+
+    fn new(
+        leases: &Arc<Leases>,
+        table: &TableDescriptor,
+        (replaced, staged): (Vec<IndexId>, Vec<IndexId>),
+        owner: u64,
+        is_of_job: bool,
+    ) -> Arc<Staging> {
         let mut table = table.clone();
         replace_ids(&mut table, &replaced, &staged);
-        let owner = leases.env().rng.next_u64();
         let heartbeat = keys::staging(StagingRow::Heartbeat, owner);
-        let staging = Arc::new(Staging {
+        Arc::new(Staging {
             leases: leases.clone(),
             claim: leases.claims.claim(Kind::STAGING, heartbeat, owner),
             table: Arc::new(table),
             replaced,
             staged,
             may_be_published: AtomicBool::new(false),
-        });
+            is_of_job,
+        })
+    }
+
+    async fn list(
+        leases: &Arc<Leases>,
+        table: &TableDescriptor,
+        replaced: Vec<IndexId>,
+        is_of_job: bool,
+    ) -> SqlResult<Arc<Staging>> {
+        let staged = unused_ids(leases, table, replaced.len()).await.or_sql()?;
+        let owner = leases.env().rng.next_u64();
+        let staging = Staging::new(leases, table, (replaced, staged), owner, is_of_job);
         let key = keys::staging(StagingRow::Spans, owner);
-        let spans = staging.spans();
-        let created = staging.claim.create(key, codec::encode(&spans)).await;
-        match created {
+        match staging.claim.create_once(key, codec::encode(&staging.spans())).await {
             // The caller's own transaction is not in doubt if this one is.
             Err(TxnError::Ambiguous) => Err(lost()),
-            created => created.or_sql().map(|_| staging),
+            created => {
+                leases.env().clock.reach(created.or_sql()?).await;
+                Ok(staging)
+            }
         }
+    }
+
+    /// Returns the ID under which the indexes are listed.
+    pub fn owner(&self) -> u64 {
+        self.claim.owner
+    }
+
+    /// Keeps a job's indexes, and the table's history from `as_of` on, until [`release`] (STAGING-4).
+    pub fn keep(&self, txn: &mut TxnHandle, as_of: Timestamp) -> SqlResult<()> {
+        let until = self.leases.env().clock.now().saturating_add(KEPT_FOR_JOB);
+        let term = self.claim.term(until);
+        let spans = Spans::of_table(&self.table);
+        garbage::protect_spans(txn, &term.key, &spans, as_of, until).or_sql()?;
+        term.put_heartbeat(txn).or_sql()
     }
 
     fn spans(&self) -> StagedSpans {
@@ -103,8 +167,13 @@ impl Staging {
     /// Fails with 40001 if the spans have been discarded at the transaction's timestamp.
     #[txn::boxed]
     pub async fn check_claimed(&self, txn: &mut TxnHandle) -> SqlResult<()> {
-        let spans = txn.get(keys::staging(StagingRow::Spans, self.claim.owner)).await.or_sql()?;
-        spans.map(drop).ok_or_else(lost)
+        self.is_claimed(txn).await?.then_some(()).ok_or_else(lost)
+    }
+
+    /// Returns false if the spans have been discarded or published at the transaction's timestamp.
+    #[txn::boxed]
+    pub async fn is_claimed(&self, txn: &mut TxnHandle) -> SqlResult<bool> {
+        Ok(txn.get(keys::staging(StagingRow::Spans, self.claim.owner)).await.or_sql()?.is_some())
     }
 
     /// Deletes the list in the publishing transaction (STAGING-2), and puts the staged IDs into
@@ -143,6 +212,10 @@ impl Drop for Staging {
     fn drop(&mut self) {
         let leases = self.leases.clone();
         let owner = self.claim.owner;
+        if self.is_of_job {
+            let task = Box::pin(discard_if_released(leases, owner));
+            return self.leases.claims.clean_up(Kind::STAGING, task);
+        }
         // A sweep may have discarded the spans while this node was still ingesting.
         let unpublished = (!*self.may_be_published.get_mut()).then(|| self.spans());
         let task = async move {
@@ -152,6 +225,28 @@ impl Drop for Staging {
             discard(&leases, owner, unpublished).await
         };
         self.leases.claims.clean_up(Kind::STAGING, Box::pin(task));
+    }
+}
+
+/// Ends [`Staging::keep`]. Indexes that are still listed are discarded once runs in flight have
+/// arrived.
+pub fn release(leases: &Leases, txn: &mut TxnHandle, owner: u64) -> SqlResult<()> {
+    let key = keys::staging(StagingRow::Heartbeat, owner);
+    garbage::release(txn, &key).or_sql()?;
+    let until = leases.env().clock.now().saturating_add(Kind::STAGING.lifetime);
+    Term { key, owner, until }.put_heartbeat(txn).or_sql()
+}
+
+/// Spares a job's released indexes the wait for a sweep.
+async fn discard_if_released(leases: Arc<Leases>, owner: u64) -> Result<(), TxnError> {
+    let clock = &leases.env().clock;
+    clock.sleep(IN_FLIGHT).await;
+    let mut txn = leases.db().begin(TxnOptions::default());
+    let found = codec::get::<Heartbeat>(&mut txn, keys::staging(StagingRow::Heartbeat, owner));
+    let soon = clock.now().saturating_add(Kind::STAGING.lifetime);
+    match found.await?.is_some_and(|heartbeat| heartbeat.has_expired(soon)) {
+        true => discard(&leases, owner, None).await,
+        false => Ok(()),
     }
 }
 

@@ -184,13 +184,18 @@ impl Claim {
     /// Creates a heartbeat that has no rival, together with the row that it protects, and keeps it
     /// alive. Returns a local time at which both exist.
     pub async fn create(self: &Arc<Self>, key: Bytes, value: Bytes) -> Result<Timestamp, TxnError> {
+        let at = self.create_once(key, value).await?;
+        self.keep_alive();
+        Ok(self.node.env.clock.reach(at).await)
+    }
+
+    /// Like [`Claim::create`], but neither renews the heartbeat nor waits for the local clock.
+    pub async fn create_once(&self, key: Bytes, value: Bytes) -> Result<Timestamp, TxnError> {
         let written = self.write(TxnOptions::default(), move |txn, term| {
             let put = txn.put(key.clone(), value.clone());
             Box::pin(std::future::ready(put.and_then(|()| term.put_heartbeat(txn)).map(Some)))
         });
-        let (_, at) = written.await?;
-        self.keep_alive();
-        Ok(self.node.env.clock.reach(at).await)
+        Ok(written.await?.1)
     }
 
     /// Renews a heartbeat. Returns false if it has expired or has another owner (CLAIM-4).

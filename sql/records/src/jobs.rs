@@ -17,6 +17,7 @@
 //! - JOBS-5. Whoever waits for an advisory lock of the session that awaits a job also waits for the
 //!   job. Each runner therefore reports its waits as that session's.
 
+mod checkpoint;
 pub mod parts;
 pub mod progress;
 
@@ -32,6 +33,7 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::cut_bytes;
 use txn::db::{Access, Db, TxnError, TxnHandle, TxnMeta, TxnOptions};
 
+pub use self::checkpoint::Checkpoint;
 use crate::claim::{Claim, Claims, Heartbeat, Kind, Record};
 use crate::codec::{self, decode_in_txn};
 use crate::keys;
@@ -311,6 +313,9 @@ pub struct Progress {
     /// The uncompressed size of the entries that a backup or a copy has processed.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
+    /// The state of a build by ingestion.
+    #[prost(message, optional, boxed, tag = "6")]
+    pub checkpoint: Option<Box<Checkpoint>>,
 }
 
 /// The stored form of a job's error.
@@ -486,6 +491,24 @@ pub fn put(txn: &mut TxnHandle, job: &Job) -> Result<(), TxnError> {
 pub async fn lock(txn: &mut TxnHandle, key: JobKey) -> Result<Option<Job>, TxnError> {
     let found = txn.read(keys::job(key.table, key.id), Access::FOR_UPDATE).await?;
     found.map(|bytes| decode_in_txn(&bytes)).transpose()
+}
+
+/// Records in `txn` that the job's staged indexes reflect a later time. Fails with 40001 unless its
+/// runner still owns it (JOBS-2), and no other transaction has advanced the checkpoint.
+#[txn::boxed]
+pub async fn advance_checkpoint(
+    txn: &mut TxnHandle,
+    job: &Job,
+    from: &Checkpoint,
+    as_of: u64,
+) -> SqlResult<()> {
+    let lost = || SqlError::new(SqlState::SERIALIZATION_FAILURE, "runner no longer owns the job");
+    let found = lock(txn, job.key()).await.or_sql()?.filter(|found| found.runner == job.runner);
+    let mut found = found.ok_or_else(lost)?;
+    let stored = found.progress.checkpoint.as_mut();
+    let stored = stored.filter(|it| (it.staging, it.as_of) == (from.staging, from.as_of));
+    stored.ok_or_else(lost)?.as_of = as_of;
+    put(txn, &found).or_sql()
 }
 
 /// Reads the current state of an active or finished job.

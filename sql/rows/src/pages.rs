@@ -44,6 +44,11 @@ impl Pages {
         Pages { loader: Some(loader), ..self }
     }
 
+    /// Returns the key at which the scan continues, unless it is known to have ended.
+    pub fn position(&self) -> Option<&Bytes> {
+        self.unread.first().map(|span| &span.start)
+    }
+
     /// Returns the next page, or `None` at the end. An error leaves the position unchanged.
     #[txn::boxed]
     pub async fn next(&mut self, txn: &mut TxnHandle) -> SqlResult<Option<Rows>> {

@@ -3,7 +3,7 @@
 
 use sql_catalog::descriptor::{ColumnDescriptor, Descriptor, TableId};
 use sql_catalog_store::level::Level;
-use sql_catalog_store::staging::change_log_of;
+use sql_catalog_store::staging::{self, change_log_of};
 use sql_records::jobs::{Job, Task};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlResult, SqlState};
@@ -146,9 +146,16 @@ pub(super) fn drop_change_log(catalog: &mut Catalog<'_>, job: &Job) -> SqlResult
     catalog.store.update(catalog.txn, &old, table)
 }
 
+/// Gives up what the job's checkpoint keeps: unpublished indexes, and the table's history.
+pub(super) fn release_checkpoint(cx: &mut CatalogEditor<'_>, job: &Job) -> SqlResult<()> {
+    let Some(checkpoint) = &job.progress.checkpoint else { return Ok(()) };
+    staging::release(&cx.session.engine.leases, &mut cx.open.txn, checkpoint.staging)
+}
+
 /// Undoes any remaining effects of the job's statement.
 #[txn::boxed]
 pub async fn revert_job(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
+    release_checkpoint(cx, job)?;
     if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
         return Ok(());
     }

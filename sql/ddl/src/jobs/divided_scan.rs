@@ -1,4 +1,4 @@
-//! Divides the scan of an online index build among nodes (`sql_records::division`).
+//! Divides the scan of an online build among nodes (`sql_records::division`).
 //!
 //! Each part sorts and ingests the entries of its own rows, so the runs of different parts overlap.
 //! Further rounds read the index back.
@@ -22,8 +22,8 @@ use sql_catalog_store::codec;
 use sql_catalog_store::staging::Staging;
 use sql_exec::bulk::{self, BulkWriter, KeyColumns};
 use sql_records::division::{Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker};
-use sql_records::jobs::Job;
 use sql_records::jobs::progress::Phase;
+use sql_records::jobs::{Checkpoint, Job};
 use sql_rows::Spans;
 use sql_rows::large::Loader;
 use sql_rows::pages::{self, Pages};
@@ -200,47 +200,45 @@ pub(super) struct DividedScan {
     /// The load ID of the last round of the scan, if that round has finished.
     load: Option<u64>,
     is_prepared: bool,
-    /// The sum of the finished rounds.
-    pub(super) totals: Totals,
 }
 
 impl DividedScan {
-    /// Plans the scan of a table as of `at`. Returns `None` if no other node can help.
+    /// Plans the rest of the scan of a table. Returns `None` if no other node can help.
     pub(super) async fn plan(
         cx: &mut CatalogEditor<'_>,
         table: &Table,
         staging: &Staging,
-        at: Timestamp,
+        checkpoint: &Checkpoint,
     ) -> SqlResult<Option<DividedScan>> {
         let engine = cx.session.engine;
         let Some(team) = Team::new(&engine.db, &engine.env) else { return Ok(None) };
-        let unread = Spans::of_rows(table);
-        if !team.can_share(&team.cut_coarsely(&unread).await?.parts) {
+        let unread = Spans::of_rows(table).starting_at(checkpoint.unread.as_ref());
+        if unread.is_empty() || !team.can_share(&team.cut_coarsely(&unread).await?.parts) {
             return Ok(None);
         }
         let staged = staging.table.maintained().filter(|it| staging.staged.contains(&it.id));
         let secondary = staged.filter(|index| !staging.table.holds_rows(index));
         let secondary = secondary.map(|index| Spans::of_index(&staging.table, index.id)).collect();
         let arguments = IndexArguments {
-            at: at.raw(),
+            at: checkpoint.as_of,
             table: codec::encode_table(&Descriptor::from(table)),
             staged_table: codec::encode_table(&Descriptor::from(&staging.table)),
             staged: staging.staged.iter().map(|id| id.0).collect(),
             load: None,
         };
-        let totals = Totals { written: at.raw(), ..Totals::default() };
         let load = None;
-        let is_prepared = false;
-        Ok(Some(DividedScan { team, arguments, unread, secondary, load, is_prepared, totals }))
+        let is_prepared = checkpoint.totals.rows > 0;
+        Ok(Some(DividedScan { team, arguments, unread, secondary, load, is_prepared }))
     }
 
-    /// Scans the next rows, or else checks the index. Returns the timestamp of the entries once they
-    /// are complete. A failed step can be repeated (DIVIDED-SCAN-1).
+    /// Scans the next rows, or else checks the index. Advances the checkpoint. A failed
+    /// step can be repeated (DIVIDED-SCAN-1).
     pub(super) async fn step(
         &mut self,
         cx: &mut CatalogEditor<'_>,
         job: &Job,
-    ) -> SqlResult<Option<Timestamp>> {
+        checkpoint: &mut Checkpoint,
+    ) -> SqlResult<()> {
         if !self.unread.is_empty() {
             let at = self.arguments.at;
             let unread = self.unread.clone();
@@ -251,12 +249,14 @@ impl DividedScan {
             self.arguments.load = Some(load);
             let (totals, unread) = self.round(cx, job, (Work::IndexScan, at), unread).await?;
             self.load = Some(load);
-            self.totals.add(&totals);
+            checkpoint.totals.add(&totals);
+            let next = unread.first().map_or(self.unread.cover().end, |span| span.start.clone());
+            checkpoint.unread = Some(next);
             self.unread = unread;
-            return Ok(None);
+            return Ok(());
         }
         cx.session.engine.monitor.tallies.set_phase(job, Phase::Verifying);
-        let written = self.totals.written;
+        let Totals { written, entries, checksum, .. } = checkpoint.totals;
         let mut found = Totals::default();
         for mut unread in self.secondary.clone() {
             while !unread.is_empty() {
@@ -266,11 +266,13 @@ impl DividedScan {
                 unread = rest;
             }
         }
-        if (found.entries, found.checksum) != (self.totals.entries, self.totals.checksum) {
+        if (found.entries, found.checksum) != (entries, checksum) {
             let text = "the ingested entries of an index do not match its rows";
             return Err(SqlError::new(SqlState::DATA_CORRUPTED, text));
         }
-        Ok(Some(cx.session.engine.env.clock.reach(Timestamp::from_raw(written)).await))
+        cx.session.engine.env.clock.reach(Timestamp::from_raw(written)).await;
+        checkpoint.unread = None;
+        Ok(())
     }
 
     /// Runs a round at the start of `spans`. Returns its totals and the rest of them.

@@ -46,6 +46,7 @@ pub(super) struct IndexWriter {
     pub(super) spans: Spans,
     /// The index was split in advance, and the ingester does not know its ranges yet.
     is_unaligned: bool,
+    is_repeatable: bool,
     /// The last key, for as long as all keys have ascended.
     ascending: Option<Vec<u8>>,
     /// The greatest key of earlier passes.
@@ -76,6 +77,7 @@ impl IndexWriter {
             ingester,
             spans,
             is_unaligned: false,
+            is_repeatable: false,
             ascending: Some(Vec::new()),
             highest: Vec::new(),
             is_exclusive: false,
@@ -87,6 +89,7 @@ impl IndexWriter {
 
     pub(super) fn make_repeatable(&mut self, source_ts: Timestamp, source: Option<RunSource>) {
         self.is_unaligned = true;
+        self.is_repeatable = true;
         self.ingester = self.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
         self.ingester.keep_within(&self.spans);
         self.ingester.set_source_ts(source_ts);
@@ -194,7 +197,8 @@ impl IndexWriter {
                 let keys: Vec<Bytes> = unchecked.iter().map(|entry| entry.key.clone()).collect();
                 let found = txn.read_many(&keys, Access::Plain).await.or_sql()?;
                 for (entry, found) in unchecked.drain(..).zip(found) {
-                    match found {
+                    // An equal entry is that of the same row, from another attempt.
+                    match found.filter(|found| !self.is_repeatable || *found != entry.value) {
                         Some(_) => self.note_duplicate(entry),
                         None => {
                             self.ingester.push(&entry.key, &entry.value).map_err(from_ingest)?

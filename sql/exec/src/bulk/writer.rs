@@ -256,10 +256,10 @@ impl BulkWriter {
         self.held.clear();
         self.kept = 0;
         let mut ts = source.read_ts();
-        for (index, writer) in &mut self.indexes {
+        for (_, writer) in &mut self.indexes {
             let ingested = writer.flush().await?;
             if writer.duplicate.is_none() {
-                check_totals(index, writer.totals, (ingested.count, ingested.checksum))?;
+                check_totals(&self.table, writer.totals, (ingested.count, ingested.checksum))?;
             }
             ts = ts.max(ingested.max_ts);
         }
@@ -275,37 +275,34 @@ impl BulkWriter {
         Ok(Err(Box::new(Duplicate { index, row, number: entry.row })))
     }
 
-    /// Reads the finished secondary indexes at `ts` and compares them with the rows that were
-    /// added. The rows themselves are much larger, and are checked only as acknowledged (BULK-2).
+    /// Reads the finished secondary indexes at `ts`, and compares them with the `secondary_totals` of
+    /// all their writers. The rows themselves are much larger, and are checked only as acknowledged
+    /// (BULK-2).
     #[txn::boxed]
     pub async fn verify(
         &mut self,
         env: &Env,
-        ts: Timestamp,
+        (ts, expected): (Timestamp, (u64, Checksum)),
         interrupt: &Interrupt,
     ) -> SqlResult<()> {
-        for (index, writer) in &mut self.indexes {
-            if self.table.holds_rows(index) {
-                continue;
-            }
-            let parts =
-                writer.spans.iter().flat_map(|span| writer.cuts.divide(span.clone())).collect();
-            let stored = read_back::totals((env, &self.db), parts, ts, interrupt).await?;
-            check_totals(index, writer.totals, stored)?;
+        let mut parts = Vec::new();
+        for (_, writer) in self.indexes.iter().filter(|(index, _)| !self.table.holds_rows(index)) {
+            parts.extend(writer.spans.iter().flat_map(|span| writer.cuts.divide(span.clone())));
         }
-        Ok(())
+        let stored = read_back::totals((env, &self.db), parts, ts, interrupt).await?;
+        check_totals(&self.table, expected, stored)
     }
 }
 
 fn check_totals(
-    index: &IndexDescriptor,
+    table: &TableDescriptor,
     expected: (u64, Checksum),
     stored: (u64, Checksum),
 ) -> SqlResult<()> {
     if expected == stored {
         return Ok(());
     }
-    let text = format!("the ingested entries of index \"{}\" do not match its rows", index.name);
+    let text = format!("the ingested entries of table \"{}\" do not match its rows", table.name);
     let [expected, stored] =
         [expected, stored].map(|(count, sum)| format!("{count} entries with checksum {:x}", sum.0));
     Err(SqlError::new(SqlState::DATA_CORRUPTED, text)
