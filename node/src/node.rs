@@ -20,7 +20,6 @@ use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, Rp
 use kv::store::{OpenError, Store, StoreConfig, StoreHandle, Tuner};
 use kv_fjall::FjallOptions;
 use sql::auth::audit::AuditLog;
-use sql::catalog::descriptor::colocation;
 use txn::api::BatchProtocol;
 use txn::db::{Config, Db};
 use txn::garbage::{Collector, GarbageConfig};
@@ -57,9 +56,7 @@ impl SplitKeyPolicy for EveryKey {
 
     fn table(&self, key: &[u8]) -> Option<u64> {
         let table = sql::row::table_of_key(key)?;
-        // The groups of a database spread like the ranges of one table.
-        let id = table.id.0.min(colocation::REGION.start);
-        Some((u64::from(table.database.0) << 32) | u64::from(id))
+        Some((u64::from(table.database.0) << 32) | u64::from(table.id.0))
     }
 }
 

@@ -130,6 +130,15 @@ fn check_store(release: &Release) {
     let node = Node::start_alone(directory.path(), &addresses);
     assert_whole(release, &node);
     expect("upgrade-status", &addresses[1], "cluster version: 5");
+    if release.cluster_version == 4 {
+        let range = |table| {
+            let shown = node.sql(&format!("\\c butik\nSHOW RANGES FROM TABLE {table}"));
+            shown.lines().last().unwrap().split('\t').nth(2).unwrap().to_owned()
+        };
+        wait_until("each colocation group has its own range", || {
+            range("member_0") != range("member_1")
+        });
+    }
     assert_eq!(node.terminate(), Some(0));
 
     let node = Node::start_alone(directory.path(), &addresses);

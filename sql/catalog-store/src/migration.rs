@@ -19,8 +19,10 @@ mod names;
 mod records;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
+use sql_catalog::descriptor::colocation::block_of;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::{Site, references};
 use sql_catalog::descriptor::extension::types_in;
@@ -65,6 +67,8 @@ pub enum Step {
     LinkRowTypes,
     /// Gives a table's zone configuration to its partitions.
     PassOnZones,
+    /// Makes permanent range boundaries around the IDs of a table's colocation group.
+    KeepGroupApart(Range<u32>),
     /// Makes a domain over an array count as one element in an ARRAY constructor.
     MakeElement,
     /// Moves rows to the partitions that the operators of their key select (FAMILY-3).
@@ -89,6 +93,7 @@ impl Step {
                 "its partition bounds are out of order, so it takes no new rows: create the table \
                  again, and copy its rows"
             }
+            Step::KeepGroupApart(_) => "its colocation group may merge with others: use SPLIT AT",
             _ => "create it again",
         }
     }
@@ -195,6 +200,7 @@ fn of_table(table: &TableDescriptor, existing: &BTreeSet<TableId>) -> Vec<Step> 
         lacks_keys.then_some(Step::RebuildKeys),
         (has_rows && lacks_copies).then_some(Step::StoreIncludedColumns),
         table.is_partitioned().then_some(Step::PassOnZones),
+        block_of(table.id.0).map(Step::KeepGroupApart),
     ];
     steps.into_iter().flatten().collect()
 }

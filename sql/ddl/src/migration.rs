@@ -97,6 +97,14 @@ pub async fn run(cx: &mut QueryEditor<'_>, plan: &Plan, step: Option<&Step>) -> 
             }
             Ok(())
         }
+        Step::KeepGroupApart(ids) => {
+            for id in [ids.start, ids.end] {
+                let boundary = sql_rows::row::table_prefix(found.database.place(TableId(id)));
+                let split = cx.session.engine.db.split(boundary.into()).await;
+                split.map_err(sql_rows::from_txn)?;
+            }
+            Ok(())
+        }
         Step::MakeElement => {
             let old = lock(cx, id, Level::Structure).await?;
             let Some(UserType::Domain(domain)) = old.user_type() else { return Ok(()) };

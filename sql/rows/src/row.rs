@@ -48,9 +48,8 @@ pub use slots::{
 };
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::{
-    ColumnId, IndexDescriptor, IndexId, TableDescriptor, TableId, colocation,
-};
+use sql_catalog::descriptor::distribution::Slot;
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat, canonical};
 pub(crate) use value::large::{IN_ROW, Replacement, with_replacements};
@@ -147,20 +146,18 @@ fn take_id(rest: &mut &[u8]) -> Option<u32> {
     u32::try_from(ordered::take_integer(next).ok()?).ok()
 }
 
-/// Returns the keys that stay in one range with `key`: those of its slot or its colocation group, or
-/// else of its database's other tables.
+/// Returns the keys that stay in one range with `key`: those of its slot, or else its database's keys
+/// outside the slots.
 pub fn colocated_span(key: &[u8]) -> Option<Range<Bytes>> {
     if let Some(slot) = slots::prefix_of_key(key) {
         return Some(prefix_span(slot));
     }
-    let table = table_of_key(key);
-    let database =
-        if key.first() == Some(&DATA_PREFIX) { DatabaseId::FIRST } else { table?.database };
-    let prefix = |id| Bytes::from(reserved_prefix(database, TableId(id)));
-    let span = match table.and_then(|table| colocation::block_of(table.id.0)) {
-        Some(block) => prefix(block.start)..prefix(block.end),
-        None => Bytes::from(database_prefix(database))..prefix(colocation::REGION.start),
+    let database = match key.first() {
+        Some(&DATA_PREFIX) => DatabaseId::FIRST,
+        _ => table_of_key(key)?.database,
     };
+    let slots = slot_prefix(database, Slot::first_of(0));
+    let span = Bytes::from(database_prefix(database))..Bytes::from(slots);
     (span.start[..] <= *key && *key < span.end[..]).then_some(span)
 }
 
