@@ -147,10 +147,13 @@ async fn expected(table: &str, turns: i32, change: &str) -> (Vec<String>, usize)
 
 #[tokio::test(start_paused = true)]
 async fn a_conversion_and_its_reversal_keep_concurrent_writes() {
-    for (table, threshold) in [(PLAIN, 0), (PLAIN, 40), (PARTITIONED, 0), (PARTITIONED, 40)] {
+    let parent = format!("{PLAIN}; create table t_child () inherits (t)");
+    let all = [PLAIN, PARTITIONED, &parent];
+    for (table, threshold) in all.into_iter().flat_map(|table| [(table, 0), (table, 40)]) {
         let (cluster, there, mut one) = start(table, threshold).await;
         let turns = under_writes((&cluster, &there), DISTRIBUTE, 0).await;
-        assert!(turns > 5, "{turns}");
+        let jobs = ok(&mut one, "show jobs").await.join(" ");
+        assert!(turns > 5 && jobs.contains("REDISTRIBUTE"), "{turns} {jobs}");
         let (rows, undistributed) = expected(table, turns, "select").await;
         assert_eq!(contents(&mut one).await, rows, "{table} {threshold}");
         // Each row of `t` and `p` has gained the entry of its declared key.

@@ -159,8 +159,11 @@ pub async fn revert_job(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
     if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
         return Ok(());
     }
-    // Statements lock a parent before its partitions too.
-    for part in job.of_each_table() {
+    let parts = job.of_each_table();
+    if matches!(job.task, Some(Task::Transition(_))) {
+        lock_when_unused(cx, &parts).await?;
+    }
+    for part in parts {
         if let Some(old) = lock(cx, part.current_table()).await? {
             undo_statement(cx, &old, &part).await?;
             drop_change_log(&mut Catalog::of(cx), &part)?;

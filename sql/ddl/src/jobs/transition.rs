@@ -98,7 +98,9 @@ async fn tables_of(
     old: &Table,
     alter: &AlterTable,
 ) -> SqlResult<Option<Vec<Table>>> {
-    let tables = if old.family.children.is_empty() {
+    // These actions concern only the table's own rows.
+    let moves_own = alter.actions.iter().all(|it| matches!(it, AlterAction::Distribution(_)));
+    let tables = if old.family.children.is_empty() || moves_own && !old.is_partitioned() {
         online::needs_job(cx, old).await?.then(|| vec![old.clone()])
     } else if !alter.only && alter.actions.iter().any(reaches_rows) {
         let tables = partition_jobs::tables_of_job(cx, old).await?;
