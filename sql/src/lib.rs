@@ -63,7 +63,7 @@ pub use sql_exec::bulk::entries as index_entries;
 pub use sql_monitoring as monitoring;
 pub use sql_monitoring::events;
 pub use sql_plan as plan;
-pub use sql_records::credentials;
+pub use sql_records::{credentials, jobs};
 pub use sql_rows::row;
 pub use sql_settings::settings::cluster as cluster_settings;
 pub use sql_settings::settings::fixed as fixed_settings;

@@ -6,6 +6,7 @@ mod bulk_load;
 mod clock_steps;
 mod cluster_settings;
 mod commits;
+mod conversion;
 mod costs;
 mod forwarding;
 mod hot_rows;
