@@ -59,7 +59,7 @@ impl Release {
     pub(crate) fn output(&self, script: &str) -> String {
         let output = std::fs::read_to_string(self.path(script, "out")).unwrap();
         // A table loses this parameter, so that its dump loads.
-        output.replace("{colocate=tenants}\n", "\n")
+        output.replace("{colocate=tenants}\n", "NULL\n")
     }
 }
 
