@@ -482,7 +482,6 @@ async fn run_workloads(
 ) -> SeedOutcome {
     let (seed, through) = (options.seed, options.through());
     let mut violations = Vec::new();
-
     let is_long = options.is_long();
     let (workloads, model) = (options.chosen_workloads(), options.model());
     let loads = {

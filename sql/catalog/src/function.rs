@@ -511,7 +511,7 @@ pub enum SizeTarget {
         /// The numbers of the indexes.
         indexes: Vec<u32>,
         /// The slots in which the table has keys.
-        slots: Vec<crate::descriptor::distribution::Slot>,
+        slots: Vec<u16>,
     },
     /// All tables of the database with this id.
     Database(u32),

@@ -59,10 +59,11 @@ pub mod profile;
 
 pub mod access;
 mod authorized;
-pub mod by_parent;
 pub mod changes;
 mod column_uses;
 pub mod route;
+
+pub mod by_parent;
 
 mod context;
 mod eval;

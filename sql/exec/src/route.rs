@@ -126,7 +126,7 @@ pub fn slots_of_range(
         return Ok(Vec::from_iter(row::slot_of_tenant(table, tenant)?));
     }
     let sets_apart = |(at, value): (usize, &Datum)| value.is_null() && index.sets_apart(at);
-    // An entry that no other can conflict with lies with its row (SLOTS-2).
+    // An entry that no other can conflict with lies with its row (SLOT-KEYS-2).
     if !row::is_global(table, index) || equal.iter().enumerate().any(sets_apart) {
         return Ok(of_rows.map_or_else(|| shards.slots(), <[Slot]>::to_vec));
     }

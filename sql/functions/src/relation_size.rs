@@ -43,7 +43,7 @@ fn parts(
         database: table.database.0,
         table: table.id.0,
         indexes,
-        slots: table.relation().map(|table| table.slots()).unwrap_or_default(),
+        slots: table.relation().iter().flat_map(|table| table.slots()).map(|it| it.0).collect(),
     }))
 }
 

@@ -20,7 +20,7 @@ async fn distributed() -> (Session, Session) {
 
 async fn insert(client: &mut Session, account: &str) -> i64 {
     let text = format!("insert into t (account) values ({account}) returning id");
-    first(client, &text).await.parse().unwrap()
+    first(client, &text).await.parse().expect("an ID")
 }
 
 #[tokio::test(start_paused = true)]

@@ -189,22 +189,22 @@ async fn check_changes(table: &str, threshold: u32) {
 
 #[tokio::test(start_paused = true)]
 async fn a_distributed_table_is_changed_in_batches() {
-    check_changes(PLAIN, 0).await;
+    Box::pin(check_changes(PLAIN, 0)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_distributed_table_is_changed_by_ingestion() {
-    check_changes(PLAIN, 40).await;
+    Box::pin(check_changes(PLAIN, 40)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn distributed_partitions_are_changed_in_batches() {
-    check_changes(PARTITIONED, 0).await;
+    Box::pin(check_changes(PARTITIONED, 0)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn distributed_partitions_are_changed_by_ingestion() {
-    check_changes(PARTITIONED, 40).await;
+    Box::pin(check_changes(PARTITIONED, 40)).await;
 }
 
 /// The equal values belong to different tenants.

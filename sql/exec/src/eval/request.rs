@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::{IndexId, TableId};
 use sql_catalog::function::{
     ExecutorRequest, Function, FunctionRef, RequestFn, SetRows, SizeTarget, SlotCall, SlotFunction,
@@ -103,6 +104,7 @@ impl Run<'_> {
             SizeTarget::Nothing => return Ok(Datum::Null),
             SizeTarget::Indexes { database, table, indexes, slots } => {
                 let place = DatabaseId(database).place(TableId(table));
+                let slots: Vec<Slot> = slots.into_iter().map(Slot).collect();
                 let ids = indexes.into_iter().map(IndexId).flat_map(|id| [id, id.side()]);
                 ids.flat_map(|id| Spans::around_slots(row::index_span(place, id), &slots)).collect()
             }

@@ -4,9 +4,9 @@
 //!  database ‖ e0 ‖ slot ‖ table ‖ index ‖ [bucket] ‖ columns
 //! ```
 //!
-//! - SLOTS-1. Apart from the slot, which has a fixed length, a key is that of an undistributed
+//! - SLOT-KEYS-1. Apart from the slot, which has a fixed length, a key is that of an undistributed
 //!   table. Scans merge the slots in that order, as they do buckets (BUCKETS-2).
-//! - SLOTS-2. A unique index that lacks the tenant is *global*: an entry that may conflict with
+//! - SLOT-KEYS-2. A unique index that lacks the tenant is *global*: an entry that may conflict with
 //!   another lies in the slot of its own value. Every other entry lies with its row.
 
 use std::borrow::Cow;
@@ -147,7 +147,7 @@ pub fn tenant_position(table: &TableDescriptor, index: &IndexDescriptor) -> Opti
         .then_some(at)
 }
 
-/// True if an index is global (SLOTS-2).
+/// True if an index is global (SLOT-KEYS-2).
 pub fn is_global(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
     index.unique && table.shards_for(index).is_some() && tenant_position(table, index).is_none()
 }

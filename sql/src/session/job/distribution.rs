@@ -11,8 +11,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
 
 use super::distribution_placement::{await_zones, choose_references};
-use super::record_alone;
 use super::statements::execute;
+use super::{record_alone, scheduled};
 use crate::session::SqlEngine;
 use crate::session::retry::is_transient;
 
@@ -31,8 +31,12 @@ pub(super) async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()>
         let mut txn = Box::new(engine.db.begin(TxnOptions::default()));
         sql_ddl::misplaced_tables(&mut txn, DatabaseId(job.database)).await
     };
+    let threshold = ingest_threshold(engine, &job).await;
     let settings = [("lock_timeout", LOCK_TIMEOUT), ("search_path", MAINTENANCE_PATH)];
-    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let settings =
+        settings.into_iter().chain(threshold.as_deref().map(|it| ("ingest_threshold", it)));
+    let settings: Vec<_> =
+        settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let Some(table) = misplaced().await?.into_iter().next() else {
         // The statements about one tenant or table leave the other tables alone.
         let chosen = match job.description.starts_with("ALTER DATABASE") {
@@ -68,6 +72,16 @@ pub(super) async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()>
         Ok(()) => job.progress.rows += 1,
     }
     record_alone(engine, &job).await
+}
+
+/// Returns the one default of the job's role and database that applies to it. Others, such as a timeout,
+/// would only make it fail. The statement reports why no session opens.
+async fn ingest_threshold(engine: &Arc<SqlEngine>, job: &Job) -> Option<String> {
+    let session = Box::pin(scheduled::connect(engine, job, &[])).await.ok()?;
+    let mut session = Box::pin(session.with_stored_defaults()).await;
+    let threshold = session.settings.present().ingest_threshold;
+    session.close();
+    Some(threshold.to_string())
 }
 
 /// Returns whether the job must try again after an error.

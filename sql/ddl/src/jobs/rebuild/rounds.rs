@@ -18,7 +18,7 @@ use sql_rows::{OrSql, Row, pages, row};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Access, Db, Flush, LockTimeout, Txn, TxnHandle, TxnOptions, WaitLink};
+use txn::db::{Access, Db, Flush, LockTimeout, TxnHandle, TxnOptions, WaitLink};
 use txn::feed::{Feed, FeedOptions};
 
 use super::recipe::Recipe;
@@ -98,7 +98,8 @@ impl Rounds {
         }
         let lock_timeout = Some(LockTimeout(Some(BRIEF_TIMEOUT)));
         let options = TxnOptions { lock_timeout, ..TxnOptions::default() };
-        let mut entries = Entries { recipe, staging, txn: engine.db.begin(options) };
+        let mut txn = engine.db.begin(options);
+        let mut entries = Entries { recipe, staging, txn: &mut txn };
         if job.awaited_by.is_some() {
             entries.txn.link_waits(WaitLink::Session(job.awaited_by.clone()));
         }
@@ -113,7 +114,7 @@ impl Rounds {
         }
         let reached = feed.resolved();
         let token = pages::snapshot(&engine.db, reached).get(recipe.log.clone()).await.or_sql()?;
-        if token != Some(checkpoint.token()) || !staging.is_claimed(&mut entries.txn).await? {
+        if token != Some(checkpoint.token()) || !staging.is_claimed(entries.txn).await? {
             return Ok(Round::Impossible);
         }
         if is_whole {
@@ -125,8 +126,8 @@ impl Rounds {
                 entries.write(cx, &keys, reached, true).await?;
             }
         }
-        jobs::advance_checkpoint(&mut entries.txn, job, checkpoint, reached.raw()).await?;
-        let committed = engine.env.clock.reach(entries.txn.commit().await.or_sql()?).await;
+        jobs::advance_checkpoint(entries.txn, job, checkpoint, reached.raw()).await?;
+        let committed = engine.env.clock.reach(txn.commit().await.or_sql()?).await;
         checkpoint.as_of = reached.raw();
         checkpoint.totals.written = committed.raw();
         self.feed = Some(feed);
@@ -138,7 +139,7 @@ impl Rounds {
 struct Entries<'b> {
     recipe: &'b Recipe,
     staging: &'b Staging,
-    txn: Txn,
+    txn: &'b mut TxnHandle,
 }
 
 impl Entries<'_> {
@@ -163,7 +164,7 @@ impl Entries<'_> {
                 let stored: Vec<&[u8]> = group.iter().map(|stored| &stored[..]).collect();
                 let rows = self.recipe.convert(cx, &stored).await?;
                 for index in table.maintained().filter(|index| staged.contains(&index.id)) {
-                    write_entries(&mut self.txn, table, index, &rows, adds).await?;
+                    write_entries(self.txn, table, index, &rows, adds).await?;
                 }
             }
             cx.session.interrupt.give_way().await?;

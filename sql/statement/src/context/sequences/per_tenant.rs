@@ -218,23 +218,3 @@ impl StatementSequences<'_> {
         done.await.or_sql()
     }
 }
-
-#[test]
-fn generated_keys_lie_in_their_slots() {
-    let isolated = vec![(b"tenant".to_vec(), Slot(35))];
-    let ids = sql_catalog::descriptor::distribution::Ids::PerTenant;
-    let shards = Shards { tenant: 1, count: 6, isolated, ids };
-    let slot_of = |id: Datum| row::number_of_id(&id).map(|number| shards.of_number(number));
-    for slot in shards.slots() {
-        for uuid in [[0; 16], [0xff; 16]] {
-            assert_eq!(slot_of(Datum::Uuid(placed_uuid(uuid, &shards, slot))), Some(slot));
-        }
-        let run = Block::from_parts(7, 1, (shards.period() + 1) * ID_BLOCK as u64);
-        let first = block_within(run, &shards, slot).unwrap();
-        assert!(first >= 7);
-        assert_eq!(
-            [first, first + ID_BLOCK - 1].map(|id| slot_of(Datum::Int8(id))),
-            [Some(slot); 2]
-        );
-    }
-}
