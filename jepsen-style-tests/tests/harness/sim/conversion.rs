@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::{Either, join, select};
 use jepsen_style_tests::sim::cluster::Cluster;
-use jepsen_style_tests::sim::settings::NODES;
+use jepsen_style_tests::sim::settings::{Growth, NODES};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
 use sql::jobs::{self, Job};
@@ -41,8 +41,8 @@ async fn value(client: &mut WireClient, query: &str) -> String {
     answer.rows.pop().and_then(|mut row| row.remove(0)).unwrap_or_default()
 }
 
-async fn start() -> Cluster {
-    let cluster = Cluster::start(plain_seed(), None, None).await;
+async fn start(growth: Option<Growth>) -> Cluster {
+    let cluster = Cluster::start_with(plain_seed(), None, None, growth).await;
     super::holder(&cluster).await;
     let script = format!(
         "ALTER DATABASE defaultdb SET ingest_threshold = 40;
@@ -111,7 +111,7 @@ async fn active_jobs(cluster: &Cluster, at: NodeId) -> Option<Vec<Job>> {
 #[tokio::test(start_paused = true)]
 async fn a_conversion_fails_no_write_and_delays_none_for_long() {
     in_the_world(async {
-        let cluster = start().await;
+        let cluster = Box::pin(start(None)).await;
         let mut writes = Writes::default();
         for change in CHANGES {
             let is_done = Cell::new(false);
@@ -133,7 +133,7 @@ async fn a_conversion_fails_no_write_and_delays_none_for_long() {
 #[tokio::test(start_paused = true)]
 async fn a_conversion_and_its_reversal_survive_their_node_in_each_phase() {
     in_the_world(async {
-        let cluster = start().await;
+        let cluster = Box::pin(start(None)).await;
         let mut writes = Writes::default();
         for ((phase, is_reached), change) in PHASES.iter().flat_map(|it| CHANGES.map(|to| (it, to)))
         {
@@ -178,7 +178,8 @@ async fn a_conversion_and_its_reversal_survive_their_node_in_each_phase() {
 #[tokio::test(start_paused = true)]
 async fn a_conversion_is_refused_if_its_copy_would_fill_the_disks() {
     in_the_world(async {
-        let cluster = start().await;
+        // Only nodes with placement report their space.
+        let cluster = Box::pin(start(Some(Growth::of_size(3, true)))).await;
         // The disks have a reserve of 1 GiB.
         NODES.into_iter().for_each(|id| cluster.disk(id).set_free(Some((1 << 30) + 10_000)));
         sleep(Duration::from_secs(20)).await;
