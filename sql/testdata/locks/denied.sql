@@ -159,6 +159,9 @@ drop database postgres
 -- == 42501, only in Meridian
 alter table secret split at values (5)
 alter table secret configure zone using gc.ttlseconds = 600
+alter table secret set distribution shared
+alter database defaultdb distribute by n
+alter tenant 8 isolate
 alter system set hba_rules = 'host all all all reject'
 pause job :job
 resume job :job

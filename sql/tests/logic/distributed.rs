@@ -6,7 +6,7 @@ use super::{BASIC, Record, records, run_scripts};
 
 /// Scripts about how rows are stored or placed, or in which order they are read, and those whose
 /// tenants would be too long for a key.
-const PHYSICAL: [&str; 9] = [
+const PHYSICAL: [&str; 10] = [
     "analyze_expressions",
     "buckets",
     "distribution",
@@ -16,6 +16,7 @@ const PHYSICAL: [&str; 9] = [
     "unread_errors",
     "zone_configurations",
     "zone_dumps",
+    "zone_partitions",
 ];
 
 /// Returns a name that the script often gives to integer and text columns. Half of the scripts get the
