@@ -10,7 +10,7 @@ use kv::ids::NodeId;
 use kv::mutant::Mutant;
 use tokio::time::sleep;
 
-use super::{Client, DATABASE, Wan, round_trips};
+use super::{Client, DATABASE, Wan, round_trips, setup};
 use crate::sim::costs::plain_seed;
 use crate::sim::in_the_world;
 
@@ -88,12 +88,22 @@ async fn check_goal(survives: &str, commit_cost: u64) {
     for client in &mut clients[..2] {
         check_inserts(client, commit_cost).await;
     }
+    let mut rate = 3;
     for writer in 0..clients.len() {
-        clients[writer].run("UPDATE rates SET rate = rate + 1 WHERE id = 3").await;
-        for client in clients.iter_mut().rev() {
-            assert_eq!(client.run(READS[0].0).await, [(4 + writer).to_string()]);
+        // A move of a replica also ends the read leases, so a write counts only if none has moved.
+        for attempt in 1.. {
+            assert!(attempt <= 4, "the replicas do not settle");
+            let placement = setup::leases(&wan.cluster);
+            clients[writer].run("UPDATE rates SET rate = rate + 1 WHERE id = 3").await;
+            rate += 1;
+            for client in clients.iter_mut().rev() {
+                assert_eq!(client.run(READS[0].0).await, [rate.to_string()]);
+            }
+            sleep(WARM_UP).await;
+            if setup::leases(&wan.cluster) == placement {
+                break;
+            }
         }
-        sleep(WARM_UP).await;
         for client in &mut clients {
             assert_eq!(client.cost(&[READS[0].0]).await, 0, "{} after a write", client.region);
         }
