@@ -15,7 +15,9 @@ use crate::slot::{self, Snapshot};
 use crate::state::{FINAL, IDENTITIES, Phase, SET_ASIDE, State};
 use crate::tables::Table;
 use crate::text::print;
-use crate::{copy, fallback, history, large_objects, mismatch, read_only, recovery, unlogged};
+use crate::{
+    copy, distribution, fallback, history, large_objects, mismatch, read_only, recovery, unlogged,
+};
 
 /// Writes stop once catching up takes no longer than this.
 const CAUGHT_UP: Duration = Duration::from_millis(500);
@@ -250,6 +252,8 @@ async fn release_source(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     history::remove(source, &state.name()).await?;
     slot::restore_identities(source, IDENTITIES.read(target).await?).await?;
     recovery::validate_checks(target).await?;
+    // The changes were applied without their foreign keys, which makes scans by those read all shards.
+    distribution::apply(target, state).await?;
     state.enter(target, Phase::Done).await
 }
 

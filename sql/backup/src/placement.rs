@@ -156,8 +156,8 @@ impl Placement {
                     table.layout.stale = stale_columns(table).iter().map(|it| it.id).collect();
                 }
             }
-            if plan.tenant().is_some() {
-                selection::forget_other_tenants(&mut contents);
+            if let Some(tenant) = plan.tenant() {
+                selection::forget_other_tenants(&mut contents, tenant)?;
             }
             contents.check_names(&existing).map_err(|error| {
                 error.hint("Drop it, or restore under another name or into another database.")
@@ -241,7 +241,7 @@ impl Placement {
     }
 
     /// Fails if the cluster cannot give a database its regions. Returns a warning for each home
-    /// region of tables that their database will lack.
+    /// region of tables that their database will lack, and for each tenant whose zone cannot be had.
     pub(crate) async fn check_regions(
         &self,
         db: &Db,
@@ -268,6 +268,7 @@ impl Placement {
                 None if homes.is_empty() => {}
                 None => config = regions::read(txn, placed.database.id).await?,
             }
+            warnings.extend(unplaced_tenants(db, &placed.contents).await?);
             let config = config.unwrap_or_default();
             for region in homes.keys().filter(|region| !config.contains(region)) {
                 let text = format!("database \"{name}\" has no region \"{region}\"");
@@ -331,6 +332,10 @@ impl Placement {
             }
             if let Some(found) = contents.descriptors.values().find_map(Descriptor::distribution) {
                 sql_catalog_store::shards::write(txn, database.id, Some(found)).await?;
+                for (slot, label) in &found.zones {
+                    let span = row::slot_span(database.id, *slot);
+                    regions::write_explicit(txn, span, parse_zone(label)?).await?;
+                }
             }
             for (place, comment) in comments {
                 comments::put(txn, SHARED, *place, Some(comment.clone()))?;
@@ -360,6 +365,24 @@ fn check_numbered(rewriter: &Rewriter, numbering: Numbering<'_>) -> SqlResult<()
         true => Err(refused("an object that the restore needs was dropped while it ran")),
         false => Ok(()),
     }
+}
+
+/// Returns a warning for each tenant whose zone the cluster's nodes cannot satisfy.
+async fn unplaced_tenants(db: &Db, contents: &Contents) -> SqlResult<Vec<SqlError>> {
+    let found = contents.descriptors.values().find_map(Descriptor::distribution);
+    let Some(found) = found.filter(|it| !it.zones.is_empty()) else { return Ok(Vec::new()) };
+    let nodes = regions::localities(db).await?;
+    let mut warnings = Vec::new();
+    for (tenant, slot) in &found.isolated {
+        let Some(label) = found.zones.get(slot) else { continue };
+        let unmet = db.default_zone_config().with(&parse_zone(label)?).unmet(&nodes);
+        if !unmet.is_empty() {
+            let text =
+                format!("the zone of tenant {tenant} cannot be had for now: {}", unmet.join(", "));
+            warnings.push(warning(text).detail("Its rows move there when such nodes join."));
+        }
+    }
+    Ok(warnings)
 }
 
 async fn check_copied_regions(txn: &mut TxnHandle, config: &RegionConfig) -> SqlResult<()> {

@@ -1,9 +1,11 @@
 //! Reads a source's rows of one table, or of one tenant in it.
 
+use std::sync::Arc;
+
 use sql_catalog::descriptor::TableDescriptor;
 use sql_rows::large::{Chunks, Loader};
 use sql_rows::{Row, Spans, row};
-use sql_statement::context::tenant_rows::TenantTable;
+use sql_statement::context::tenant_rows::{Keys, Owner, TenantTable};
 use sql_values::error::SqlResult;
 use txn::rows::Rows;
 
@@ -29,7 +31,8 @@ impl<'s> RowScan<'s> {
         let mut rows = Spans::of_rows(table);
         // The table may not have been converted yet.
         if let Some(only) = only.filter(|it| table.tenant() == Some(table.columns[it.column].id))
-            && let Some(slot) = row::slot_of_tenant(table, &only.tenant)?
+            && let Owner::Tenant(tenant) = &only.owner
+            && let Some(slot) = row::slot_of_tenant(table, tenant)?
         {
             rows = Spans::in_slots(&row::index_span(table.place(), table.primary_id()), &[slot]);
         }
@@ -78,6 +81,24 @@ impl<'s> RowScan<'s> {
         };
         wanted.into_iter().map(decode).collect::<SqlResult<_>>().map(Some)
     }
+}
+
+/// Returns the values that a source's rows of a tenant have at this position.
+pub(crate) async fn keys_of(
+    source: &Source<'_>,
+    part: &TenantTable,
+    key: usize,
+) -> SqlResult<Arc<Keys>> {
+    let mut memory = source.engine.memory.statement(usize::MAX).reserve();
+    let mut keys = Vec::new();
+    let mut scan = RowScan::new(source, &part.table, Some(part)).await?;
+    while let Some(rows) = scan.next().await? {
+        for row in rows {
+            memory.grow_row(&row[key..=key])?;
+            keys.push(row[key..=key].to_vec());
+        }
+    }
+    Ok(Keys::new(keys, part.table.columns[key].ty, memory))
 }
 
 /// True if a stored row of the table belongs to the tenant.

@@ -10,6 +10,8 @@ use sql_catalog::descriptor::{
 };
 use sql_catalog::system::LARGE_OBJECT_COMMENT;
 use sql_catalog_store::image::Contents;
+use sql_rows::row;
+use sql_statement::context::tenant_rows::{Owner, TenantTable, distribution_in};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::cut_bytes;
 
@@ -182,22 +184,35 @@ pub(crate) fn with_dependencies(
 }
 
 /// Removes what a database's catalog tells of tenants whose rows are not copied.
-pub(crate) fn forget_other_tenants(contents: &mut Contents) {
+pub(crate) fn forget_other_tenants(contents: &mut Contents, tenant: &str) -> SqlResult<()> {
+    // The tenant keeps its own slot if it has a zone there.
+    let zones = distribution_in(contents.descriptors.values())?.zones;
+    let mut own = None;
+    for part in TenantTable::all_in(contents.descriptors.values(), tenant)? {
+        if let Owner::Tenant(value) = &part.owner
+            && part.table.tenant() == Some(part.table.columns[part.column].id)
+        {
+            own = own
+                .or(row::slot_of_tenant(&part.table, value)?.filter(|it| zones.contains_key(it)));
+        }
+    }
     contents.forget_statistics();
     contents.comments.retain(|(_, column), _| *column != LARGE_OBJECT_COMMENT);
     for object in contents.descriptors.values_mut() {
         if let Some(ObjectDefinition::Distribution(distribution)) = object.definition_mut() {
-            distribution.isolated.clear();
+            distribution.isolated.retain(|(_, slot)| Some(*slot) == own);
+            distribution.zones.retain(|slot, _| Some(*slot) == own);
         }
         let Some(table) = object.relation_mut() else { continue };
         if let RelationKind::MaterializedView(view) = &mut table.kind {
             view.populated = false;
         }
         for shards in table.indexes.iter_mut().filter_map(|index| index.shards.as_mut()) {
-            Arc::make_mut(shards).isolated.clear();
+            Arc::make_mut(shards).isolated.retain(|(_, slot)| Some(*slot) == own);
         }
         table.renew_collation_version();
     }
+    Ok(())
 }
 
 /// Renames a table and its parts, so that they can exist beside the originals.

@@ -28,7 +28,7 @@ use txn::ingest::{Existing, IngestOptions, Ingester};
 
 use crate::errors::ingest_error;
 use crate::placement::Placement;
-use crate::row_scan::{RowScan, is_of_tenant};
+use crate::row_scan::{RowScan, is_of_tenant, keys_of};
 use crate::source::Source;
 use crate::state::JobState;
 
@@ -64,8 +64,14 @@ pub(crate) async fn load(
     let mut ingester = engine.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
     ingester.set_source_ts(source_ts);
     let tables = placement.tables();
-    let parts = TenantTable::all_in(placement.originals(), tenant)?;
-    let distribution = distribution_in(placement.originals())?;
+    let mut parts = TenantTable::all_in(placement.originals(), tenant)?;
+    for at in 0..parts.len() {
+        let Some(key) = parts[at].key_for(&parts) else { continue };
+        let keys = Box::pin(keys_of(source, &parts[at], key)).await?;
+        let parent = parts[at].table.id;
+        TenantTable::give_keys(&mut parts, parent, &keys);
+    }
+    let distribution = &distribution_in(placement.originals())?;
     let mut export = Export {
         state,
         source,

@@ -70,5 +70,6 @@ pub async fn with_zones(
     stored: Option<Distribution>,
 ) -> SqlResult<Option<Distribution>> {
     let Some(stored) = stored else { return Ok(None) };
-    Ok(Some(Distribution { zoned: zoned_tables(txn, database).await?, ..stored }))
+    let zoned = zoned_tables(txn, database).await?;
+    Ok(Some(Distribution { zoned, followers: Default::default(), ..stored }))
 }

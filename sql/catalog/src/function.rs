@@ -342,6 +342,17 @@ pub struct TenantId {
     pub table: u32,
 }
 
+/// A request for the tenant of the row that a new row refers to (DISTRIBUTION-5).
+#[derive(Clone, Debug, PartialEq)]
+pub struct ParentTenant {
+    /// The parent's primary key.
+    pub key: Datum,
+    /// The parent's table.
+    pub table: u32,
+    /// The type of the result.
+    pub ty: SqlType,
+}
+
 /// An advisory lock key. Different variants never conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AdvisoryKey {
@@ -453,6 +464,8 @@ pub enum ExecutorRequest {
     Sequence(SequenceRequest),
     /// Generates a primary key whose entry lies with its row.
     TenantId(Box<TenantId>),
+    /// The tenant of a new row's parent.
+    ParentTenant(Box<ParentTenant>),
     /// An advisory lock operation.
     Advisory(AdvisoryRequest),
     /// Sleeps for this many microseconds.

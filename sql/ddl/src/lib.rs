@@ -82,7 +82,7 @@ mod nested;
 pub use access::login::set_initial_root_password;
 pub use dispatch::{changes_schemas, run, runs_alone};
 pub use distribution::database::{
-    explain as explain_distribution, misplaced_tables, reference_changes,
+    explain as explain_distribution, final_changes, misplaced_tables,
 };
 pub use first_step::{has_first_step, run_first_step};
 pub use jobs::backfill::{validate_batch, write_batch};

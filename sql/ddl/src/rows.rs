@@ -11,6 +11,7 @@ use sql_catalog_store::store::commit_mark::Step;
 use sql_catalog_store::store::schema_notes::SchemaNote;
 use sql_exec::{bulk, search, store};
 use sql_plan::Expr;
+use sql_planner::bind::tenant_copy;
 use sql_rows::large::Loader;
 use sql_rows::recorder::Recorder;
 use sql_rows::{OrSql, Row, Spans, notes, pages, row};
@@ -222,14 +223,16 @@ async fn add_entries(
     put_all(txn, entries).await
 }
 
-/// Returns expressions that copy each column from the old row and generate any new hidden key.
+/// Returns expressions that copy each column from the old row and generate any new hidden key or tenant.
 pub(crate) fn values_of_rows(old: &TableDescriptor, new: &TableDescriptor) -> SqlResult<Vec<Expr>> {
     let uuid = sql_functions::registry().function(ROW_ID);
     let uuid = uuid.ok_or_else(|| SqlError::internal("row ID function not found"))?;
-    let value = |column: &ColumnDescriptor| match old.position(column.id) {
-        Some(at) => Expr::Slot(at, old.columns[at].ty),
-        None => Expr::Call { function: uuid.into(), args: Vec::new(), ty: SqlType::Uuid },
+    let slot = |column: &ColumnDescriptor| {
+        old.position(column.id).map(|at| Expr::Slot(at, old.columns[at].ty))
     };
+    let row_id = || Expr::Call { function: uuid.into(), args: Vec::new(), ty: SqlType::Uuid };
+    let value =
+        |column| slot(column).or_else(|| tenant_copy(new, column, slot)).unwrap_or_else(row_id);
     Ok(new.columns.iter().map(value).collect())
 }
 

@@ -254,18 +254,20 @@ pub(crate) async fn inherit(
     Ok(())
 }
 
+/// Returns the parameters of a rule as text, if it has any.
+pub(crate) fn label(rule: &ZoneConfig) -> Option<String> {
+    let set =
+        PARAMETERS.iter().filter_map(|one| Some(format!("{} = {}", one.name, (one.show)(rule)?)));
+    (rule.explicit() != ZoneConfig::default()).then(|| set.collect::<Vec<_>>().join(", "))
+}
+
 /// Stores a rule as text beside the object's comments, where the system tables find it for dumps.
 fn publish(
     catalog: &mut Catalog<'_>,
     (class, oid): (u32, u32),
     rule: &ZoneConfig,
 ) -> SqlResult<()> {
-    let label = (rule.explicit() != ZoneConfig::default()).then(|| {
-        let set = PARAMETERS
-            .iter()
-            .filter_map(|one| Some(format!("{} = {}", one.name, (one.show)(rule)?)));
-        Comment { class, text: set.collect::<Vec<_>>().join(", ") }
-    });
+    let label = label(rule).map(|text| Comment { class, text });
     let database = if class == PG_DATABASE { comments::SHARED } else { catalog.store.database() };
     catalog.store.forget_comments();
     comments::put(catalog.txn, database, (oid, ZONE_LABEL), label)

@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{
-    AdvisoryRequest, EvalContext, LargeObjectRequest, LogicalMessage, SequenceRequest,
-    SettingChange, TenantId, UserFunctionCall,
+    AdvisoryRequest, EvalContext, LargeObjectRequest, LogicalMessage, ParentTenant,
+    SequenceRequest, SettingChange, TenantId, UserFunctionCall,
 };
 use sql_plan::Node;
 use sql_rows::Row;
@@ -89,6 +89,25 @@ pub trait Sequences: Send + Sync {
         _: TenantId,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async { Err(SqlError::internal("sequences are not available in this context")) })
+    }
+
+    /// Returns the tenant with which a new row should lie (DISTRIBUTION-5).
+    fn parent_tenant<'f>(
+        &'f self,
+        _: &'f mut TxnHandle,
+        _: ParentTenant,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async { Err(SqlError::internal("tables are not available in this context")) })
+    }
+
+    /// Reads the parents with these keys together, for the calls of [`Self::parent_tenant`] that follow.
+    fn expect_parents<'f>(
+        &'f self,
+        _: &'f mut TxnHandle,
+        _: TableId,
+        _keys: Vec<Datum>,
+    ) -> BoxFuture<'f, SqlResult<()>> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Announces `nextval` calls that follow unless the statement fails.
@@ -449,6 +468,8 @@ pub(crate) struct Shared {
     pub(crate) likely_demand: u64,
     /// Other statements run between the fetches ([`crate::Execution::pause`]).
     pub(crate) is_paused: bool,
+    /// The keys of the last locked batch whose rows were followed to other tenants (RELOCATED-2).
+    pub(crate) followed: std::collections::BTreeSet<bytes::Bytes>,
     /// The statement reads one row by its key, and nothing else.
     pub(crate) is_single_read: bool,
     /// While a query's LockSources reads its input: whether the scans take the locks instead.
@@ -529,6 +550,7 @@ impl Shared {
             demand: u64::MAX,
             likely_demand: u64::MAX,
             is_paused: false,
+            followed: Default::default(),
             is_single_read: false,
             scans_lock: None,
             selections: None,

@@ -15,16 +15,17 @@ use sql_values::types::{Datum, SqlType};
 use txn::db::TxnHandle;
 
 /// The encoded tenant of the row that a session has used last, or nothing. It is only a guess for the next.
-/// The flag says that a row was used since [`LastTenant::take_used`].
-pub struct LastTenant(Option<Mutex<Vec<u8>>>, AtomicBool);
+/// The flags are those of [`LastTenant::take_used`] and [`LastTenant::take_read_all`].
+pub struct LastTenant(Option<Mutex<Vec<u8>>>, AtomicBool, AtomicBool);
 
 /// For work without a session. It never has a tenant.
-pub(crate) static NO_TENANT: LastTenant = LastTenant(None, AtomicBool::new(false));
+pub(crate) static NO_TENANT: LastTenant =
+    LastTenant(None, AtomicBool::new(false), AtomicBool::new(false));
 
 impl LastTenant {
     /// Creates the state of a new session.
     pub fn of_session() -> Self {
-        LastTenant(Some(Mutex::default()), AtomicBool::new(false))
+        LastTenant(Some(Mutex::default()), AtomicBool::new(false), AtomicBool::new(false))
     }
 
     fn lock(&self) -> Option<MutexGuard<'_, Vec<u8>>> {
@@ -43,6 +44,17 @@ impl LastTenant {
             self.1.store(false, Ordering::Relaxed);
             self.get()
         })
+    }
+
+    /// Returns whether a scan has looked in all shards since the last call.
+    #[inline]
+    pub fn take_read_all(&self) -> bool {
+        self.2.load(Ordering::Relaxed) && self.2.swap(false, Ordering::Relaxed)
+    }
+
+    /// Notes that nothing has told a scan its shards.
+    pub(crate) fn note_read_all(&self) {
+        self.2.store(true, Ordering::Relaxed);
     }
 
     /// Replaces the tenant.

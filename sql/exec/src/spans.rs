@@ -167,7 +167,7 @@ pub(crate) async fn keys_by(
         slots = Box::pin(by_parent::slots((&scan.table, index), &ranges, guides, reader)).await?;
     }
     let route = (first_bucket_only, slots.as_deref());
-    encode_all((table, index), ranges, route, run.ctx.eval.interrupt)
+    encode_all((table, index), ranges, route, (run.ctx.eval.interrupt, run.ctx.tenant))
 }
 
 /// Reads the parents of an operator's scan.
@@ -212,7 +212,7 @@ pub(crate) fn encode_all(
     (table, index): (&TableDescriptor, &IndexDescriptor),
     ranges: Vec<KeyRange>,
     (first_bucket_only, slots): (bool, Option<&[Slot]>),
-    interrupt: &Interrupt,
+    (interrupt, session): (&Interrupt, &route::LastTenant),
 ) -> SqlResult<Vec<Keys>> {
     let is_point = |equal: &[Datum]| {
         index.unique && equal.len() == index.key.len() && !equal.iter().any(Datum::is_null)
@@ -252,8 +252,12 @@ pub(crate) fn encode_all(
             spans.truncate(1);
         }
         if let Some((shards, _)) = shards {
+            let is_routed = slots.is_some();
             let slots =
                 route::slots_of_range((table, index, shards), &equal, first_bucket_only, slots)?;
+            if !is_routed && slots.len() > 1 {
+                session.note_read_all();
+            }
             interrupt.spend(slots.len() as u32)?;
             let within = |slot: Slot| spans.iter().map(move |span| row::span_in_slot(span, slot));
             spans = slots.into_iter().flat_map(within).collect();

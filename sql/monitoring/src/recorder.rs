@@ -162,6 +162,8 @@ impl Recorder {
     #[inline]
     pub fn count_tenant(&mut self, last: &LastTenant) {
         if self.pid != 0 {
+            // A statement that has failed does not count.
+            last.take_read_all();
             let used = last.take_used().map(|tenant| (self.identity.database_id, tenant));
             self.tenants.count((&self.monitor, self.pid), used, self.transaction_started.is_some());
         }
@@ -324,8 +326,9 @@ impl Recorder {
     }
 
     /// Ends the running statement successfully. `is_idle` says that no transaction is open.
-    pub fn succeed(&mut self, is_idle: bool) {
-        self.finish(None, is_idle);
+    pub fn succeed(&mut self, is_idle: bool, last: &LastTenant) {
+        let entry = self.finish(None, is_idle);
+        entry.filter(|_| last.take_read_all()).inspect(|entry| entry.count_all_shards());
     }
 
     /// Notes an error, which ends the running statement if there is one.

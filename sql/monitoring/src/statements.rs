@@ -80,6 +80,9 @@ pub struct StatementInfo {
     /// Round trips between nodes.
     #[prost(uint64, tag = "30")]
     pub node_trips: u64,
+    /// Calls that have read all shards of a table.
+    #[prost(uint64, tag = "31")]
+    pub all_shard_calls: u64,
 }
 
 type Key = (u32, u32, i64);
@@ -95,6 +98,7 @@ impl StatementInfo {
         self.retries += other.retries;
         self.round_trips += other.round_trips;
         self.node_trips += other.node_trips;
+        self.all_shard_calls += other.all_shard_calls;
         self.total_micros += other.total_micros;
         self.min_micros = self.min_micros.min(other.min_micros);
         self.max_micros = self.max_micros.max(other.max_micros);
@@ -130,6 +134,7 @@ pub(crate) struct Entry {
     retries: AtomicU64,
     round_trips: AtomicU64,
     node_trips: AtomicU64,
+    all_shard_calls: AtomicU64,
     total: AtomicU64,
     min: AtomicU64,
     max: AtomicU64,
@@ -171,6 +176,10 @@ impl Entry {
 
     pub(crate) fn count_retry(&self) {
         self.retries.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn count_all_shards(&self) {
+        self.all_shard_calls.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn count_round_trips(&self, count: txn::trips::Trips) {
@@ -232,6 +241,7 @@ impl Entry {
             retries: self.retries.load(Relaxed),
             round_trips: self.round_trips.load(Relaxed),
             node_trips: self.node_trips.load(Relaxed),
+            all_shard_calls: self.all_shard_calls.load(Relaxed),
             total_micros: self.total.load(Relaxed),
             min_micros: self.min.load(Relaxed),
             max_micros: self.max.load(Relaxed),

@@ -27,7 +27,7 @@ impl Effects {
         match (&function.body, &*function.name) {
             (Body::UserFunction(_), _) => Effects::Tables,
             (_, "pg_blocking_pids" | "pg_isolation_test_session_is_blocked") => Effects::None,
-            (_, "nextval" | "tenant_uuid") => Effects::Sequence,
+            (_, "nextval" | "tenant_uuid" | "parent_tenant") => Effects::Sequence,
             (Body::Request(_), _) | (_, "pg_notify" | "setseed") => Effects::Session,
             _ if SlotFunction::of_set(function.oid).is_some() => Effects::Session,
             _ => Effects::None,

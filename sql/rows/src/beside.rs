@@ -3,7 +3,7 @@
 //! ```text
 //!  slot ‖ table ‖ side ‖ 1                          the slot's block of generated IDs
 //!  slot ‖ table ‖ side ‖ 2 ‖ foreign key            all strays of that key are marked (first slot only)
-//!  slot ‖ table ‖ side ‖ 3 ‖ 0 ‖ writer             any row may have strays
+//!  slot ‖ table ‖ side ‖ 3 ‖ 0 ‖ number ‖ writer    any row may have strays
 //!  slot ‖ table ‖ side ‖ 3 ‖ 1 ‖ key ‖ writer       this row may have strays
 //! ```
 //!

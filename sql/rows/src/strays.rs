@@ -8,7 +8,10 @@
 //! - STRAYS-2. A transaction that skips the check of a foreign key marks the whole parent table.
 //! - STRAYS-3. Older strays are marked by a scan, which ends by writing a *certificate*. That names the
 //!   foreign key and the indexes of both tables, so a rewrite of either needs another.
-//! - STRAYS-4. No mark is ever removed. Each has a key of its own, so its writers never conflict.
+//! - STRAYS-4. No mark of a row is ever removed. Each mark has a key of its own, so its writers never conflict.
+//! - STRAYS-5. The marks of a whole table are removed only by a schema change that raises its *generation*.
+//!   Certificates name that too, so new scans find the strays that these marks stood for. So does a mark's
+//!   key, lest a writer rely on a removed one that its snapshot still has.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,6 +35,8 @@ const OF_TABLE: u8 = 0;
 const OF_ROW: u8 = 1;
 /// More marks are written without looking for older ones, which takes a request for each.
 const MAX_COMPARED: usize = 8;
+/// The most marks of a whole table that one transaction removes from a slot.
+const MAX_REMOVED: usize = 1_000;
 
 /// True if equal values of two types have equal keys.
 pub fn are_alike(a: SqlType, b: SqlType) -> bool {
@@ -179,11 +184,41 @@ pub async fn mark(txn: &mut TxnHandle, parents: &[Parent]) -> SqlResult<()> {
     Ok(())
 }
 
+/// Returns the generation of a table's marks (STRAYS-5).
+pub fn generation(table: &TableDescriptor) -> u32 {
+    table.shards().map_or(0, |shards| shards.generation)
+}
+
+/// Returns the prefix of a whole table's marks in each slot.
+fn table_marks(table: &TableDescriptor) -> Vec<Vec<u8>> {
+    let slots = table.shards().map(|shards| shards.slots()).unwrap_or_default();
+    let prefixes = slots.into_iter().filter_map(|slot| beside::prefix(table, slot, Record::Mark));
+    prefixes.map(|prefix| [&prefix[..], &[OF_TABLE]].concat()).collect()
+}
+
+/// True if a whole table is marked.
+pub async fn is_table_marked(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<bool> {
+    match table_marks(table).first() {
+        Some(first) => has_mark(txn, first).await,
+        None => Ok(false),
+    }
+}
+
+/// Removes the marks of a whole table. The transaction must also raise its generation (STRAYS-5).
+pub async fn unmark_table(txn: &mut TxnHandle, table: &TableDescriptor) -> SqlResult<()> {
+    for Range { start, end } in table_marks(table).iter().map(|it| row::prefix_span(it)) {
+        // Only concurrent writers add a second mark, so there are few.
+        for mark in txn.peek_span((start, end), MAX_REMOVED).await.or_sql()?.to_vec() {
+            txn.delete(mark.key).or_sql()?;
+        }
+    }
+    Ok(())
+}
+
 /// Marks a whole table (STRAYS-2). One transaction writes the marks of all slots.
 pub async fn mark_table(txn: &mut TxnHandle, parent: &TableDescriptor) -> SqlResult<()> {
-    let slots = parent.shards().map(|shards| shards.slots()).unwrap_or_default();
-    let prefixes = slots.into_iter().filter_map(|slot| beside::prefix(parent, slot, Record::Mark));
-    let prefixes: Vec<_> = prefixes.map(|prefix| [&prefix[..], &[OF_TABLE]].concat()).collect();
+    let mut prefixes = table_marks(parent);
+    prefixes.iter_mut().for_each(|prefix| prefix.extend(generation(parent).to_be_bytes()));
     match prefixes.first() {
         Some(first) if !has_mark(txn, first).await? => {
             prefixes.into_iter().try_for_each(|prefix| put_mark(txn, prefix))
@@ -200,7 +235,7 @@ pub fn certificate(
 ) -> Option<Bytes> {
     let mut out = beside::prefix(parent, Slot::first_of(0), Record::Certificate)?;
     let ids = [key.oid, child.id.0, child.primary_id().0, parent.id.0, parent.locator()?.id.0];
-    out.extend(ids.into_iter().flat_map(u32::to_be_bytes));
+    out.extend(ids.into_iter().chain([generation(parent)]).flat_map(u32::to_be_bytes));
     Some(out.into())
 }
 

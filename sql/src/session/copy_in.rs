@@ -453,7 +453,7 @@ impl Session {
         }
         sink.complete(&format!("COPY {}", copy.rows))?;
         self.recorder.note_rows(copy.rows);
-        self.recorder.succeed(matches!(self.state, State::Idle));
+        self.recorder.succeed(matches!(self.state, State::Idle), &self.resources.tenant);
         self.settle_locks().await;
         Ok(())
     }

@@ -274,7 +274,7 @@ impl Session {
         }
         if is_alone && let Some(count) = self.read_alone(&prepared, sink).await? {
             self.recorder.note_rows(count);
-            self.recorder.succeed(true);
+            self.recorder.succeed(true, &self.resources.tenant);
             if self.resources.advisory.is_used() {
                 self.settle_locks().await;
             }
@@ -330,7 +330,7 @@ impl Session {
             }
         }
         tag.iter().for_each(|tag| self.recorder.note_tag(tag));
-        self.recorder.succeed(matches!(self.state, State::Idle));
+        self.recorder.succeed(matches!(self.state, State::Idle), &self.resources.tenant);
         self.settle_locks().await;
         match tag {
             Some(tag) => sink.complete(&tag)?,

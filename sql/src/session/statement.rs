@@ -128,7 +128,7 @@ impl Session {
                         parsed,
                     );
                     if step == Step::Done {
-                        self.recorder.succeed(is_committed);
+                        self.recorder.succeed(is_committed, &self.resources.tenant);
                     }
                     self.settle_locks().await;
                     return Ok(step);

@@ -20,8 +20,8 @@ const MAX_KNOWN: usize = 50_000;
 /// The time between a failed scan and the next.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// The child, its primary index, its foreign key and the parent's locator.
-type Route = (QualifiedTableId, IndexId, u32, IndexId);
+/// The child, its primary index, its foreign key, and the parent's locator with its generation.
+type Route = (QualifiedTableId, IndexId, u32, (IndexId, u32));
 
 /// For each route, a time at which its certificate existed. There is none while a task seeks it.
 #[derive(Default)]
@@ -38,7 +38,8 @@ impl Certificates {
         (db, env): (&Db, &Env),
         (child, key, parent): (&Arc<TableDescriptor>, &ForeignKeyDescriptor, &Arc<TableDescriptor>),
     ) -> Option<Timestamp> {
-        let route = (child.place(), child.primary_id(), key.oid, parent.locator()?.id);
+        let locator = (parent.locator()?.id, strays::generation(parent));
+        let route = (child.place(), child.primary_id(), key.oid, locator);
         if let Some(since) = self.known.read().unwrap_or_else(PoisonError::into_inner).get(&route) {
             return *since;
         }

@@ -14,9 +14,7 @@ use sql_values::types::Datum;
 use super::{Builder, oids, text, user_objects};
 
 /// Returns what follows DISTRIBUTE. Isolation suits one cluster's load, and is left out.
-fn of_database(
-    Distribution { column, tenants, shards, ids, isolated: _, zoned: _ }: &Distribution,
-) -> String {
+fn of_database(Distribution { column, tenants, shards, ids, .. }: &Distribution) -> String {
     let references = tenants.as_ref().map_or_else(String::new, |(schema, name)| {
         format!(" REFERENCES {}.{}", quoted_identifier(schema), quoted_identifier(name))
     });
@@ -30,6 +28,10 @@ fn of_database(
 /// Returns what follows SET DISTRIBUTION, unless the table needs no such statement.
 fn of_table(table: &TableDescriptor, distribution: Option<&Distribution>) -> Option<String> {
     let by = |kind: &str, column: &str| format!("{kind} ({})", quoted_identifier(column));
+    let through = table.shards().and_then(|shards| table.position(shards.through?));
+    if let (Some(at), Some(Choice::Through(_)) | None) = (through, table.choice()) {
+        return Some(by("THROUGH", &table.columns[at].name));
+    }
     Some(match table.choice() {
         Some(Choice::Reference) => "REFERENCE".to_owned(),
         Some(Choice::AutomaticReference) => "REFERENCE AUTOMATIC".to_owned(),

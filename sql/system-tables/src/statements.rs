@@ -31,6 +31,7 @@ pub(super) fn rows(tables: &SystemTables<'_>, cluster: &Snapshot, rows: &mut Bui
             ("sample_plan", if has_plan { text(statement.plan.as_str()) } else { Datum::Null }),
             ("cross_region_round_trips", Datum::Int8(statement.round_trips as i64)),
             ("node_round_trips", Datum::Int8(statement.node_trips as i64)),
+            ("all_shard_calls", Datum::Int8(statement.all_shard_calls as i64)),
         ];
         rows.add(&[&values[..], &zeros].concat());
     }

@@ -55,6 +55,25 @@ async fn the_stream_is_that_of_an_undistributed_database() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_stream_of_a_table_does_not_show_that_it_lies_with_its_parent() {
+    let tables = format!(
+        "{TABLES}
+        create table c (id int primary key, a int not null references a on delete cascade)
+        create table d (c int not null references c on delete cascade)
+        alter table d replica identity full
+        insert into c select g, g % 9 + 1 from generate_series(1, 120) g; insert into d values (1), (2)"
+    );
+    let text = "insert into c values (200, 1); insert into d values (200)
+        update a set tenant = 7 where id = 1
+        update c set a = 5 where id = 200; update d set c = 3 where c = 2
+        delete from c where id = 200";
+    let expected = World::new(&tables).await.changes_of(text).await;
+    assert_eq!(expected.len(), 7, "{expected:?}");
+    let converted = format!("{DISTRIBUTE}\n{text}\nalter database postgres distribute none");
+    assert_eq!(World::new(&tables).await.changes_of(&converted).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
 async fn unnumbered_changes_and_loads_arrive_from_every_shard() {
     let mut world = World::unrecorded(&format!("{TABLES}\n{DISTRIBUTE}")).await;
     let mut changes = world.changes_of("update a set v = 'x'").await;

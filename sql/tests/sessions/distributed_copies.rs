@@ -109,6 +109,40 @@ async fn a_copy_and_a_restore_keep_the_rows_and_the_distribution() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn copies_and_restores_keep_the_zones_of_tenants() {
+    let store = MemoryStore::default();
+    let (old, mut app) = app_in(&store).await;
+    for text in [
+        DISTRIBUTE,
+        "alter tenant 3 configure zone using constraints = '[+region=eu]'",
+        "alter tenant 4 configure zone using num_replicas = 5",
+        "alter tenant 5 configure zone using num_replicas = 7",
+        "alter tenant 5 configure zone discard",
+        "alter tenant 6 configure zone using num_replicas = 7",
+        "alter tenant 6 rejoin",
+        "backup database app into '/b'",
+        "create database copy template app",
+        "create database acme template app tenant '03'",
+    ] {
+        ok(&mut app, text).await;
+    }
+    let zones = async |engine, name| {
+        rows(&mut session_in(engine, name).await, "show zone configurations").await
+    };
+    let expected = zones(&old, "app").await;
+    assert_eq!(expected.len(), 2, "{expected:?}");
+    let (new, mut root) = new_cluster(&store);
+    ok(&mut root, "restore from '/b'").await;
+    assert_eq!(zones(&new, "app").await, expected);
+    assert_eq!(zones(&old, "copy").await, expected);
+    let pinned = Vec::from_iter(expected.into_iter().filter(|zone| zone.contains("region=eu")));
+    assert_eq!(zones(&old, "acme").await, pinned);
+    let acme = &mut session_in(&old, "acme").await;
+    assert_eq!(rows(acme, "select tenant from meridian_tenants where isolated").await, ["3"]);
+    assert_eq!(first(acme, "select count(*) from tickets where account_id = 3").await, "7");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_chains_of_a_database_and_of_a_table_cover_a_conversion() {
     let (engine, mut app) = app_in(&MemoryStore::default()).await;
     let backups =

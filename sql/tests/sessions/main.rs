@@ -32,6 +32,7 @@ mod distributed_copies;
 mod distributed_ids;
 mod distributed_jobs;
 mod distributed_reads;
+mod distributed_through;
 mod divided;
 mod enums;
 mod explain;

@@ -3,6 +3,7 @@
 use super::postgres::psql;
 use super::proxy::Fault;
 use super::{Servers, assert_has};
+use crate::harness::wait_until;
 
 /// Returns the tables whose rows lie in shards.
 fn distributed(servers: &Servers) -> Vec<String> {
@@ -46,6 +47,27 @@ fn tables_are_distributed_before_their_rows_arrive() {
     servers.migrate(&["--cutover"]).exits_with(0);
     servers.assert_equal();
     assert_eq!(distributed(&servers), ["public.accounts", "public.tickets"]);
+}
+
+#[test]
+fn scans_follow_foreign_keys_after_the_cutover() {
+    let servers = with_tenants();
+    servers.in_source(
+        "CREATE TABLE notes (id serial PRIMARY KEY, ticket int NOT NULL REFERENCES tickets); \
+         CREATE INDEX ON notes (ticket); INSERT INTO notes (ticket) SELECT id FROM tickets",
+    );
+    servers.migrate(&["--distribute-by=Account", "--exit-when-ready"]).exits_with(0);
+    // The migration applies this without the check of the key.
+    servers.in_source("INSERT INTO notes (ticket) VALUES (1)");
+    servers.migrate(&["--cutover"]).exits_with(0);
+    servers.assert_equal();
+    assert!(distributed(&servers).contains(&"public.notes".to_owned()));
+    wait_until("a scan by the key reads one shard", || {
+        psql(&servers.target, "SELECT pg_stat_statements_reset()");
+        assert_eq!(psql(&servers.target, "SELECT count(*) FROM notes WHERE ticket = 1"), "2");
+        let calls = "SELECT all_shard_calls FROM pg_stat_statements WHERE query ~ 'FROM notes'";
+        psql(&servers.target, calls) == "0"
+    });
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! RESTORE TENANT: reads a tenant's rows from a backup or from the cluster's history, and gives them to
 //! `sql_statement::context::tenant_rows`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnDescriptor, Descriptor, TableDescriptor};
@@ -9,7 +10,7 @@ use sql_parse::{BackupCommand, BackupTargets, RestoreTenant};
 use sql_rows::Row;
 use sql_statement::context::StatementContext;
 use sql_statement::context::roles::authority::denied_for;
-use sql_statement::context::tenant_rows::{self, TenantTable};
+use sql_statement::context::tenant_rows::{self, Keys, Owner, TenantTable};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat};
@@ -20,7 +21,7 @@ use crate::errors::{listed, warning};
 use crate::repository::Repository;
 use crate::retries::Retries;
 use crate::rewrite::holds;
-use crate::row_scan::RowScan;
+use crate::row_scan::{RowScan, keys_of};
 use crate::source::Source;
 
 const NAME: &str = "RESTORE TENANT";
@@ -61,15 +62,19 @@ pub async fn restore_tenant(
     let then = past.contents(database.id)?.descriptors;
     let roles = past.roles()?.seen_from(database);
     let mut pairs = Vec::new();
-    let mut later = Vec::new();
+    let mut later = BTreeMap::new();
     for part in &parts {
         let table = &part.table;
         // The IDs in a backup may be those of another cluster.
         let same = then.get(&table.id).filter(|_| source.is_cluster());
         let is_namesake = |it: &&Descriptor| it.schema == table.schema && it.name == table.name;
         let old = same.or_else(|| then.values().find(is_namesake)).and_then(Descriptor::relation);
-        let Some(old) = old.filter(|old| old.is_stored() && !old.is_partitioned()) else {
-            later.push(quoted_identifier(&table.name));
+        // Without its parent, nothing shows whose a row was.
+        let has_parent =
+            !matches!(part.owner, Owner::Parent((id, _), _) if later.contains_key(&id));
+        let Some(old) = old.filter(|old| old.is_stored() && !old.is_partitioned() && has_parent)
+        else {
+            later.insert(table.id, quoted_identifier(&table.name));
             continue;
         };
         if let Some(role) = &cx.current_role.bound
@@ -80,11 +85,26 @@ pub async fn restore_tenant(
         pairs.push(Pair::new(part, old, source.is_cluster())?);
     }
     let mut count = 0;
+    // The keys that the tenant's parents had then.
+    let mut parents = BTreeMap::<_, Arc<Keys>>::new();
     for pair in pairs {
+        let part = pair.part;
+        let only = match part.owner {
+            // An earlier type of the tenant column may have been too narrow for the tenant.
+            Owner::Tenant(_) => TenantTable::new(pair.old, pair.old_tenant, &statement.tenant).ok(),
+            Owner::Parent(parent, _) => parents.get(&parent.0).map(|keys| TenantTable {
+                table: pair.old.clone(),
+                column: pair.old_tenant,
+                owner: Owner::Parent(parent, keys.clone()),
+            }),
+        };
         let mut memory = tenant_rows::hold(cx);
         let mut rows = Vec::new();
-        // An earlier type of the tenant column may have been too narrow for the tenant.
-        if let Ok(only) = TenantTable::new(pair.old, pair.old_tenant, &statement.tenant) {
+        if let Some(only) = only {
+            if let Some(key) = part.key_for(&parts) {
+                let key = pair.earlier(&part.table.columns[key])?;
+                parents.insert(part.table.id, Box::pin(keys_of(&source, &only, key)).await?);
+            }
             let mut scan = RowScan::new(&source, pair.old, Some(&only)).await?;
             while let Some(page) = scan.next().await? {
                 for old in page {
@@ -99,6 +119,7 @@ pub async fn restore_tenant(
         count += pair.part.replace(cx, &columns, rows).await?;
     }
     tenant_rows::finish(cx).await?;
+    let later = Vec::from_iter(later.into_values());
     let text = format!("these tables did not exist then, and keep their rows: {}", listed(&later));
     Ok((count, (!later.is_empty()).then(|| warning(text))))
 }
@@ -107,46 +128,55 @@ pub async fn restore_tenant(
 struct Pair<'t> {
     part: &'t TenantTable,
     old: &'t Arc<TableDescriptor>,
-    /// The position that the tenant column had.
+    /// An ID or OID means the same in both versions.
+    has_ids: bool,
+    /// The position that the column had which shows whose a row is.
     old_tenant: usize,
     /// The positions of the restored columns, each with the one that it had.
     columns: Vec<(usize, usize)>,
 }
 
 impl<'t> Pair<'t> {
-    /// Matches the columns. With `has_ids`, an ID or OID means the same in both versions.
+    /// Matches the columns.
     fn new(part: &'t TenantTable, old: &'t Arc<TableDescriptor>, has_ids: bool) -> SqlResult<Self> {
-        let table = &part.table;
-        let earlier = |column: &ColumnDescriptor| {
-            let same = old.position(column.id).filter(|_| has_ids && old.id == table.id);
-            let is_namesake = |it: &ColumnDescriptor| {
-                it.name == column.name
-                    && !(has_ids && old.id == table.id && table.position(it.id).is_some())
-            };
-            same.or_else(|| old.columns.iter().position(is_namesake))
-                .filter(|at| !old.columns[*at].is_computed_on_read)
-        };
-        let refuse = |column: &ColumnDescriptor, reason: &str| {
-            let (column, table) = (&column.name, &table.name);
-            let text = format!("cannot restore column \"{column}\" of table \"{table}\": {reason}");
-            SqlError::new(SqlState::DATATYPE_MISMATCH, text)
-                .hint("Restore the table under another name, and copy the tenant's rows.")
-        };
-        let tenant = &table.columns[part.column];
-        let old_tenant = earlier(tenant).ok_or_else(|| refuse(tenant, "it did not exist then"))?;
-        let mut columns = Vec::new();
-        for (at, column) in table.columns.iter().enumerate() {
+        let mut pair = Pair { part, old, has_ids, old_tenant: 0, columns: Vec::new() };
+        pair.old_tenant = pair.earlier(&part.table.columns[part.column])?;
+        for (at, column) in part.table.columns.iter().enumerate() {
             let is_assigned = !column.hidden && column.generated.is_none();
-            let Some(from) = earlier(column).filter(|_| is_assigned) else { continue };
+            let Some(from) = pair.position(column).filter(|_| is_assigned) else { continue };
             let ty = old.columns[from].ty;
             if !is_alike(ty, column.ty) {
-                return Err(refuse(column, &format!("its type was {}", ty.name())));
+                return Err(pair.refuse(column, &format!("its type was {}", ty.name())));
             } else if !has_ids && holds(ty, &SqlType::is_named) {
-                return Err(refuse(column, "the objects in a backup may have other OIDs"));
+                return Err(pair.refuse(column, "the objects in a backup may have other OIDs"));
             }
-            columns.push((at, from));
+            pair.columns.push((at, from));
         }
-        Ok(Pair { part, old, old_tenant, columns })
+        Ok(pair)
+    }
+
+    /// Returns the position that a column had, if it was stored.
+    fn position(&self, column: &ColumnDescriptor) -> Option<usize> {
+        let (old, table) = (self.old, &self.part.table);
+        let has_ids = self.has_ids && old.id == table.id;
+        let same = old.position(column.id).filter(|_| has_ids);
+        let is_namesake = |it: &ColumnDescriptor| {
+            it.name == column.name && !(has_ids && table.position(it.id).is_some())
+        };
+        same.or_else(|| old.columns.iter().position(is_namesake))
+            .filter(|at| !old.columns[*at].is_computed_on_read)
+    }
+
+    /// Like [`Self::position`], for a column that the restore cannot do without.
+    fn earlier(&self, column: &ColumnDescriptor) -> SqlResult<usize> {
+        self.position(column).ok_or_else(|| self.refuse(column, "it did not exist then"))
+    }
+
+    fn refuse(&self, column: &ColumnDescriptor, reason: &str) -> SqlError {
+        let (column, table) = (&column.name, &self.part.table.name);
+        let text = format!("cannot restore column \"{column}\" of table \"{table}\": {reason}");
+        SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+            .hint("Restore the table under another name, and copy the tenant's rows.")
     }
 
     /// Returns the restored values of an old row. Those of another type, or of a user's type, which may

@@ -1,6 +1,9 @@
 //! The stored forms of a database's distribution and of a table's shards.
 
+use std::collections::BTreeMap;
+
 use prost::Message;
+use sql_catalog::descriptor::ColumnId;
 use sql_catalog::descriptor::distribution::{
     Distribution, Ids, MAX_SHARDS, SLOTS_PER_SHARD, Shards, Slot,
 };
@@ -27,6 +30,10 @@ pub(super) struct StoredShards {
     isolated: Vec<Isolated>,
     #[prost(bool, tag = "4")]
     has_ids_per_tenant: bool,
+    #[prost(uint32, optional, tag = "5")]
+    through: Option<u32>,
+    #[prost(uint32, tag = "6")]
+    generation: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -43,6 +50,8 @@ pub(super) struct StoredDistribution {
     tenants_schema: Option<String>,
     #[prost(string, optional, tag = "6")]
     tenants_table: Option<String>,
+    #[prost(btree_map = "uint32, string", tag = "7")]
+    zones: BTreeMap<u32, String>,
 }
 
 fn decode_count(count: u32) -> SqlResult<u16> {
@@ -54,9 +63,13 @@ fn decode_ids(is_per_tenant: bool) -> Ids {
     if is_per_tenant { Ids::PerTenant } else { Ids::Ordered }
 }
 
+fn decode_slot(slot: u32, count: u16) -> SqlResult<Slot> {
+    let slot = u16::try_from(slot).ok().filter(|slot| *slot < count * SLOTS_PER_SHARD);
+    slot.map(Slot).ok_or_else(|| corrupted("an invalid slot"))
+}
+
 fn decode_isolated(stored: Isolated, count: u16) -> SqlResult<(Vec<u8>, Slot)> {
-    let slot = u16::try_from(stored.slot).ok().filter(|slot| *slot < count * SLOTS_PER_SHARD);
-    Ok((stored.tenant, Slot(slot.ok_or_else(|| corrupted("an invalid slot"))?)))
+    Ok((stored.tenant, decode_slot(stored.slot, count)?))
 }
 
 pub(super) fn encode_shards(shards: &Shards) -> StoredShards {
@@ -64,6 +77,8 @@ pub(super) fn encode_shards(shards: &Shards) -> StoredShards {
     StoredShards {
         tenant: shards.tenant as u32,
         count: shards.count.into(),
+        generation: shards.generation,
+        through: shards.through.map(|id| id.0.into()),
         has_ids_per_tenant: shards.ids == Ids::PerTenant,
         isolated: isolated.map(|(tenant, slot)| Isolated { tenant, slot: slot.0.into() }).collect(),
     }
@@ -78,7 +93,16 @@ pub(super) fn decode_shards(stored: StoredShards, columns: usize) -> SqlResult<S
     let count = decode_count(stored.count)?;
     let isolated = stored.isolated.into_iter().map(|it| decode_isolated(it, count));
     let ids = decode_ids(stored.has_ids_per_tenant);
-    Ok(Shards { tenant, count, ids, isolated: isolated.collect::<SqlResult<_>>()? })
+    let through = stored.through.map(|id| u16::try_from(id).map(ColumnId)).transpose();
+    let through = through.map_err(|_| corrupted("an invalid column ID"))?;
+    Ok(Shards {
+        tenant,
+        count,
+        ids,
+        through,
+        generation: stored.generation,
+        isolated: isolated.collect::<SqlResult<_>>()?,
+    })
 }
 
 pub(super) fn encode_distribution(distribution: &Distribution) -> StoredDistribution {
@@ -91,6 +115,11 @@ pub(super) fn encode_distribution(distribution: &Distribution) -> StoredDistribu
         tenants_schema,
         tenants_table,
         column: distribution.column.clone(),
+        zones: distribution
+            .zones
+            .iter()
+            .map(|(slot, text)| (slot.0.into(), text.clone()))
+            .collect(),
         shards: distribution.shards.into(),
         isolated: distribution.isolated.iter().map(isolated).collect(),
         has_ids_per_tenant: distribution.ids == Ids::PerTenant,
@@ -103,12 +132,15 @@ pub(super) fn decode_distribution(stored: StoredDistribution) -> SqlResult<Distr
         let (tenant, slot) = decode_isolated(stored, shards)?;
         Ok((String::from_utf8(tenant).map_err(|_| corrupted("an invalid tenant"))?, slot))
     });
+    let zones = stored.zones.into_iter().map(|(slot, text)| Ok((decode_slot(slot, shards)?, text)));
     Ok(Distribution {
+        zones: zones.collect::<SqlResult<_>>()?,
         column: stored.column,
         tenants: stored.tenants_schema.zip(stored.tenants_table),
         shards,
         ids: decode_ids(stored.has_ids_per_tenant),
         zoned: Default::default(),
+        followers: Default::default(),
         isolated: isolated.collect::<SqlResult<_>>()?,
     })
 }

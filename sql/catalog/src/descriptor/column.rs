@@ -95,7 +95,12 @@ impl ColumnDescriptor {
     /// Returns whether this is the automatic, unique row ID of a table without a declared primary
     /// key.
     pub fn is_row_id(&self) -> bool {
-        self.hidden && self.generated.is_none() && self.id != layout::XMIN
+        self.hidden && self.generated.is_none() && self.id != layout::XMIN && !self.is_tenant_copy()
+    }
+
+    /// Returns whether this is the hidden copy of the parent's tenant (DISTRIBUTION-5).
+    pub fn is_tenant_copy(&self) -> bool {
+        self.name == layout::TENANT_COPY
     }
 
     /// Returns whether every stored row must have a value for the column.

@@ -408,7 +408,7 @@ impl TableDescriptor {
     /// Returns the index whose expression or predicate a hidden column stores.
     pub fn index_computing(&self, id: ColumnId) -> Option<&IndexDescriptor> {
         let column = &self.columns[self.position(id)?];
-        if !column.hidden || column.is_row_id() || self.layout.shadow_column(id).is_some() {
+        if !column.hidden || column.generated.is_none() || self.layout.shadow_column(id).is_some() {
             return None;
         }
         self.maintained().find(|index| index.key.iter().any(|(key, _)| *key == id))

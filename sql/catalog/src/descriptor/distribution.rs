@@ -19,19 +19,22 @@
 //! - DISTRIBUTION-3. Tables may differ in their [`Shards`]. That costs time and changes no result,
 //!   so a conversion can stop between any two tables.
 //! - DISTRIBUTION-4. A locator directly follows its primary index in the descriptor.
+//! - DISTRIBUTION-5. A table without a tenant column may lie *through* a foreign key. A row then has a
+//!   hidden copy of its parent's tenant, which no update changes. The copy only places the row: which
+//!   tenant the row belongs to is always decided by its present parent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use sql_values::types::{Form, SqlType};
 
-use super::foreign_key::ForeignKeyDescriptor;
+use super::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use super::locality::TableLocality;
 use super::ttl::parameter;
 use super::{
-    ColumnId, Descriptor, IndexDescriptor, IndexId, ObjectDefinition, RelationKind,
-    TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, IndexId, ObjectDefinition,
+    RelationKind, TableDescriptor, TableId,
 };
 
 /// The first slot of a shard has its ordinary tenants, and each of the others one isolated tenant.
@@ -79,11 +82,20 @@ pub struct Shards {
     pub count: u16,
     /// The isolated tenants, as that key encodes them, and their slots.
     pub isolated: Vec<(Vec<u8>, Slot)>,
-    /// How the keys of new rows are generated. Unlike the other fields, it places no entry.
+    /// How the keys of new rows are generated. It places no entry.
     pub ids: Ids,
+    /// The column of the foreign key, if the tenant is a hidden copy (DISTRIBUTION-5).
+    pub through: Option<ColumnId>,
+    /// Rises when the marks of the whole table are removed (STRAYS-5). It places no entry.
+    pub generation: u32,
 }
 
 impl Shards {
+    /// Returns shards without an isolated tenant, whose position of the tenant is yet to be set.
+    pub fn new(count: u16, ids: Ids) -> Self {
+        Shards { tenant: 0, count, isolated: Vec::new(), ids, through: None, generation: 0 }
+    }
+
     /// True if both place all entries in the same slots.
     pub fn places_as(&self, other: &Shards) -> bool {
         (self.tenant, self.count, &self.isolated) == (other.tenant, other.count, &other.isolated)
@@ -149,8 +161,12 @@ pub struct Distribution {
     pub ids: Ids,
     /// The isolated tenants, as text, and their slots.
     pub isolated: Vec<(String, Slot)>,
+    /// The zone configurations of some of these slots, as text. Backups and copies restore them from here.
+    pub zones: BTreeMap<Slot, String>,
     /// The tables with a zone configuration. It is not stored: whoever classifies tables reads it first.
     pub zoned: BTreeSet<TableId>,
+    /// The kinds that [`Self::follow_keys`] has found, each with its [`Self::depth`]. They are not stored.
+    pub followers: BTreeMap<TableId, (Kind, usize)>,
 }
 
 /// The kind that a statement has chosen for a table. Other tables are classified by their columns.
@@ -202,6 +218,8 @@ impl fmt::Display for Choice<'_> {
 pub enum Kind {
     /// In the slot of this column's value.
     Tenant(ColumnId),
+    /// With the row that this column refers to. The copy of that row's tenant has this type.
+    Through(ColumnId, SqlType),
     /// Outside the shards, and readable on every node.
     Reference,
     /// Outside the shards.
@@ -218,6 +236,7 @@ impl Kind {
     pub fn name(self) -> &'static str {
         match self {
             Kind::Tenant(_) => "tenant",
+            Kind::Through(..) => "through",
             Kind::Reference => "reference",
             Kind::Shared => "shared",
         }
@@ -232,28 +251,136 @@ pub fn is_tenant_type(ty: SqlType) -> bool {
     matches!(ty.form(), Form::Int2 | Form::Int4 | Form::Int8 | Form::Uuid | Form::Text)
 }
 
+/// Returns the type that holds the values of a type of tenants, and those of its wider forms.
+pub fn widest(ty: SqlType) -> SqlType {
+    if matches!(ty.form(), Form::Int2 | Form::Int4) { SqlType::Int8 } else { ty.base() }
+}
+
+fn with_id(table: &TableDescriptor, id: ColumnId) -> Option<&ColumnDescriptor> {
+    table.columns.get(table.position(id)?)
+}
+
 impl Distribution {
-    /// Returns the kind of a table, and the reason for it.
+    /// Returns the kind of a table, and the reason for it. Foreign keys count after [`Self::follow_keys`].
     pub fn classify(&self, table: &TableDescriptor) -> (Kind, &'static str) {
+        let by_key = || match (self.followers.get(&table.id), table.choice()) {
+            (Some((kind, _)), Some(_)) => (*kind, "SET DISTRIBUTION"),
+            (Some((kind @ Kind::Tenant(_), _)), None) => (*kind, "it refers to the tenant"),
+            (Some((kind, _)), None) => (*kind, "it refers to a tenant's row"),
+            (None, Some(_)) => (Kind::Shared, "its column refers to no tenant's row"),
+            (None, None) => (Kind::Shared, "it has no tenant column"),
+        };
+        self.by_own_columns(table).unwrap_or_else(by_key)
+    }
+
+    /// True if a table's kind depends on the tables that it refers to.
+    pub fn depends_on_parents(&self, table: &TableDescriptor) -> bool {
+        self.by_own_columns(table).is_none()
+    }
+
+    /// Returns a number that is greater for a table than for the parent that gives it its kind.
+    pub fn depth(&self, table: TableId) -> usize {
+        self.followers.get(&table).map_or(0, |(_, depth)| *depth)
+    }
+
+    /// Finds the tables whose kind follows from a foreign key. The result for one table depends only on
+    /// those that it reaches by such keys, so the others need not be given.
+    pub fn follow_keys<'t>(&mut self, tables: impl IntoIterator<Item = &'t TableDescriptor>) {
+        let tables = BTreeMap::from_iter(tables.into_iter().map(|table| (table.id, table)));
+        let mut open = Vec::from_iter(tables.values().filter(|it| self.depends_on_parents(it)));
+        self.followers.clear();
+        let mut depth = 0;
+        // A table keeps its present key if it can, so that no other change moves its rows.
+        for keeps_key in [true, false] {
+            loop {
+                depth += 1;
+                let follower = |table: &&&TableDescriptor| {
+                    Some((table.id, (self.by_parents(table, &tables, keeps_key)?, depth)))
+                };
+                let found = Vec::from_iter(open.iter().filter_map(follower));
+                if found.is_empty() {
+                    break;
+                }
+                self.followers.extend(found);
+                open.retain(|table| !self.followers.contains_key(&table.id));
+            }
+        }
+    }
+
+    /// Returns the kind that a table gets from the best of its foreign keys, if any leads to a tenant.
+    fn by_parents(
+        &self,
+        table: &TableDescriptor,
+        tables: &BTreeMap<TableId, &TableDescriptor>,
+        keeps_key: bool,
+    ) -> Option<Kind> {
+        let present = table.shards().and_then(|shards| shards.through);
+        let required = match table.choice() {
+            // The column may have another name by now.
+            Some(Choice::Through(name)) => {
+                let named = table.columns.iter().find(|it| it.name == name && !it.hidden);
+                Some(named.map(|column| column.id).or(present)?)
+            }
+            _ => present.filter(|_| keeps_key),
+        };
+        let candidates = table.columns.iter().filter_map(|column| {
+            let key = table.key_of_column(column.id)?;
+            if !required.map_or(column.not_null && key.validated, |id| id == column.id) {
+                return None;
+            }
+            let kind = self.by_parent(column, key, tables.get(&key.target)?)?;
+            // The parent that owns a row deletes it, and an index leads from that parent to it.
+            let is_indexed =
+                table.indexes.iter().any(|it| it.key.iter().take(1).any(|it| it.0 == column.id));
+            let is_copied = matches!(kind, Kind::Through(..));
+            Some(((is_copied, key.on_delete != ReferentialAction::Cascade, !is_indexed), kind))
+        });
+        candidates.min_by_key(|(rank, _)| *rank).map(|(_, kind)| kind)
+    }
+
+    /// Returns the kind that one foreign key would give its table.
+    fn by_parent(
+        &self,
+        column: &ColumnDescriptor,
+        key: &ForeignKeyDescriptor,
+        parent: &TableDescriptor,
+    ) -> Option<Kind> {
+        let target = with_id(parent, *key.target_columns.first()?)?;
+        if column.is_computed_on_read || !is_tenant_type(column.ty) || !is_tenant_type(target.ty) {
+            return None;
+        }
+        let ty = match self.classify(parent).0 {
+            Kind::Tenant(tenant) if tenant == target.id => return Some(Kind::Tenant(column.id)),
+            Kind::Tenant(tenant) => widest(with_id(parent, tenant)?.ty),
+            Kind::Through(_, ty) => ty,
+            Kind::Reference | Kind::Shared => return None,
+        };
+        // Only a locator leads from a key to its tenant.
+        let is_located = !parent.is_partitioned() && parent.primary_key()?.oid == key.target_index;
+        is_located.then_some(Kind::Through(column.id, ty))
+    }
+
+    /// Like [`Self::classify`], but returns `None` if the foreign keys decide.
+    fn by_own_columns(&self, table: &TableDescriptor) -> Option<(Kind, &'static str)> {
         let named = |name: &str| table.columns.iter().find(|it| it.name == name && !it.hidden);
         let is_tenants =
             |(schema, name): &(String, String)| table.schema == *schema && table.name == *name;
         let chosen = match table.choice() {
-            Some(Choice::Shared) => return (Kind::Shared, "SET DISTRIBUTION"),
-            Some(Choice::Reference) => return (Kind::Reference, "SET DISTRIBUTION"),
+            Some(Choice::Shared) => return Some((Kind::Shared, "SET DISTRIBUTION")),
+            Some(Choice::Reference) => return Some((Kind::Reference, "SET DISTRIBUTION")),
             Some(Choice::Tenant(Some(column))) => named(column),
             Some(Choice::Tenant(None) | Choice::Through(_) | Choice::AutomaticReference) | None => {
                 None
             }
         };
         if table.kind != RelationKind::Table || table.is_temporary() {
-            return (Kind::Shared, "it is no lasting table");
+            return Some((Kind::Shared, "it is no lasting table"));
         }
         let parent = table.family.parents.iter().filter(|_| table.family.is_partition);
         if parent.chain([&table.id]).any(|id| self.zoned.contains(id)) {
-            return (Kind::Shared, "it has a zone configuration");
+            return Some((Kind::Shared, "it has a zone configuration"));
         }
-        let with_id = |id: ColumnId| Some(&table.columns[table.position(id)?]);
+        let with_id = |id: ColumnId| with_id(table, id).filter(|column| !column.hidden);
         let key = table.primary_key().filter(|_| self.tenants.iter().any(is_tenants));
         let key = key.filter(|index| index.key.len() == 1).and_then(|it| with_id(it.key[0].0));
         let found = [
@@ -263,17 +390,17 @@ impl Distribution {
             // A new name of the table or the column moves no rows.
             (table.tenant().and_then(with_id), "it is distributed by this column"),
         ];
-        match found.into_iter().find_map(|(column, reason)| Some((column?, reason))) {
-            None if table.choice() == Some(Choice::AutomaticReference) => AUTOMATIC_REFERENCE,
-            None => (Kind::Shared, "it has no tenant column"),
-            Some((column, _)) if !is_tenant_type(column.ty) || column.is_computed_on_read => {
+        let found = found.into_iter().find_map(|(column, reason)| Some((column?, reason)));
+        Some(match (found, table.choice()) {
+            (None, Some(Choice::AutomaticReference)) => AUTOMATIC_REFERENCE,
+            (None, Some(Choice::Tenant(_))) => (Kind::Shared, "it has no tenant column"),
+            _ if table.locality() != TableLocality::Primary => (Kind::Shared, "it has a locality"),
+            (None, _) | (_, Some(Choice::Through(_))) => return None,
+            (Some((column, _)), _) if !is_tenant_type(column.ty) || column.is_computed_on_read => {
                 (Kind::Shared, "its tenant column is no stored integer, text or UUID")
             }
-            Some(_) if table.locality() != TableLocality::Primary => {
-                (Kind::Shared, "it has a locality")
-            }
-            Some((column, reason)) => (Kind::Tenant(column.id), reason),
-        }
+            (Some((column, reason)), _) => (Kind::Tenant(column.id), reason),
+        })
     }
 }
 
@@ -353,6 +480,20 @@ impl TableDescriptor {
         self.locator().filter(|locator| locator.key.len() == 1 && !locator.stores_include)
     }
 
+    /// Returns the first foreign key that has only this column.
+    pub fn key_of_column(&self, column: ColumnId) -> Option<&ForeignKeyDescriptor> {
+        self.foreign_keys.iter().find(|key| key.columns == [column])
+    }
+
+    /// Returns the column of the foreign key, if `copy` holds the parents' tenants for the present primary
+    /// index or for the next (DISTRIBUTION-5).
+    pub fn source_of_copy(&self, copy: ColumnId) -> Option<ColumnId> {
+        self.maintained().find_map(|index| {
+            let shards = index.shards.as_ref()?;
+            shards.through.filter(|_| index.key[shards.tenant].0 == copy)
+        })
+    }
+
     /// Returns the column of a foreign key that may lead to the table's tenant (`sql_rows::strays`).
     pub fn column_of_route(&self, key: &ForeignKeyDescriptor) -> Option<ColumnId> {
         let [column] = key.columns[..] else { return None };
@@ -389,7 +530,7 @@ mod tests {
 
     #[test]
     fn isolation_moves_only_the_numbers_of_the_new_slot() {
-        let before = Shards { tenant: 0, count: 6, isolated: Vec::new(), ids: Ids::Ordered };
+        let before = Shards::new(6, Ids::Ordered);
         let after = Shards { isolated: vec![(b"tenant".to_vec(), Slot(35))], ..before.clone() };
         let moved: Vec<u64> = (0..before.period())
             .filter(|it| before.of_number(*it) != after.of_number(*it))

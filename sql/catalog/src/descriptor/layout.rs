@@ -23,6 +23,9 @@ pub const FIRST_HIDDEN: u16 = 2_048;
 /// reference them.
 pub const CARRIER_SIGN: char = '\0';
 
+/// The name of the hidden column that holds the tenant of a row's parent (DISTRIBUTION-5).
+pub const TENANT_COPY: &str = "\0tenant";
+
 /// Metadata needed, besides the column list, to read and write rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {

@@ -196,6 +196,7 @@ impl TableDescriptor {
         match (self.layout.shadow_column(column.id), &column.generated) {
             (Some(shadow_column), _) => Cow::Borrowed(&shadow_column.shown),
             (None, Some(expression)) if column.hidden => definition::without_ids(expression),
+            (None, _) if column.is_tenant_copy() => Cow::Borrowed("(tenant)"),
             (None, _) => Cow::Borrowed(&column.name),
         }
     }

@@ -48,6 +48,7 @@ impl Run for AlterTenant {
                     notices.push(notice(format!("tenant {tenant} is not isolated")));
                 }
                 wanted.isolated.retain(|it| it.0 != tenant);
+                wanted.zones.retain(|slot, _| Some(*slot) != own);
                 "REJOIN"
             }
             AlterTenantAction::ConfigureZone(change) => {
@@ -55,6 +56,9 @@ impl Run for AlterTenant {
                 if change.parameters.is_some() || own.is_some() {
                     let slot = isolate(&mut wanted, &tenant, shard)?;
                     notices = Box::pin(zone::configure(cx, change, zone_of(slot))).await?.1;
+                    let rule = zone::config_at(cx, &zone_of(slot).span.start).await?;
+                    wanted.zones.remove(&slot);
+                    wanted.zones.extend(rule.as_ref().and_then(zone::label).map(|it| (slot, it)));
                 }
                 "CONFIGURE ZONE"
             }
@@ -84,12 +88,7 @@ async fn lock(cx: &mut CatalogEditor<'_>) -> SqlResult<Distribution> {
 
 /// Returns a tenant's canonical text and its shard, by the first distributed table that can hold it.
 fn resolve(distribution: &Distribution, tables: &[Table], text: &str) -> SqlResult<(String, u16)> {
-    let shards = Shards {
-        tenant: 0,
-        count: distribution.shards,
-        isolated: Vec::new(),
-        ids: distribution.ids,
-    };
+    let shards = Shards::new(distribution.shards, distribution.ids);
     let mut refusal = None;
     for table in tables {
         let Some(at) = table.tenant().and_then(|id| table.position(id)) else { continue };

@@ -13,7 +13,7 @@ use sql_catalog_store::shards;
 use sql_catalog_store::store::descriptors_of;
 use sql_exec::sink::Notice;
 use sql_parse::{Distribute, DistributeBy};
-use sql_rows::row;
+use sql_rows::{row, strays};
 use sql_statement::context::editor::CatalogEditor;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -74,22 +74,40 @@ pub async fn misplaced_tables(txn: &mut TxnHandle, database: DatabaseId) -> SqlR
     moving(distribution.as_ref(), &tables)
 }
 
-/// Returns the actions of ALTER TABLE that make or undo the automatic choice of reference tables.
+/// Returns the actions of ALTER TABLE that end a conversion. They make or undo the automatic choice of
+/// reference tables, and let scans follow the foreign keys again whose checks were skipped (STRAYS-5).
 #[txn::boxed]
-pub async fn reference_changes(
+pub async fn final_changes(
     engine: &SqlEngine,
     database: DatabaseId,
 ) -> SqlResult<Vec<(Table, &'static str)>> {
     let mut txn = Box::new(engine.db.begin(TxnOptions::default()));
     let (distribution, tables) = read(&mut txn, database).await?;
-    references::changes(engine, distribution, tables).await
+    let mut changes = Vec::new();
+    for table in &tables {
+        if strays::is_table_marked(&mut txn, table).await? {
+            changes.push((table.clone(), "REDISTRIBUTE"));
+        }
+    }
+    let distribution = distribution.map(|it| following(it, &tables));
+    changes.extend(references::changes(engine, distribution, tables).await?);
+    Ok(changes)
+}
+
+/// Lets a distribution classify the tables by their foreign keys too.
+fn following(mut distribution: Distribution, tables: &[Table]) -> Distribution {
+    distribution.follow_keys(tables.iter().map(|table| &**table));
+    distribution
 }
 
 fn moving(distribution: Option<&Distribution>, tables: &[Table]) -> SqlResult<Vec<Table>> {
+    let distribution = distribution.map(|it| following(it.clone(), tables));
     let mut moving = Vec::new();
     for table in tables {
-        moving.extend(relaid(table, distribution, 0)?.map(|_| table.clone()));
+        moving.extend(relaid(table, distribution.as_ref(), 0)?.map(|_| table.clone()));
     }
+    // A row finds its place through its parent's.
+    moving.sort_by_key(|table| distribution.as_ref().map(|it| it.depth(table.id)));
     Ok(moving)
 }
 
@@ -158,6 +176,8 @@ async fn resolve(
         shards: DEFAULT_SHARDS,
         ids: Ids::Ordered,
         isolated: Vec::new(),
+        zones: BTreeMap::new(),
+        followers: BTreeMap::new(),
     });
     for (name, value) in &by.options {
         set_option(&mut wanted, name, value)?;
@@ -256,6 +276,7 @@ fn advice(wanted: &Distribution, change: &Distribute, tables: &[Table]) -> Optio
 pub async fn explain(cx: &mut CatalogEditor<'_>, change: &Distribute) -> SqlResult<Vec<String>> {
     change::enter(cx).await?;
     let (wanted, mut tables) = resolve(cx, change).await?;
+    let wanted = wanted.map(|it| following(it, &tables));
     tables.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
     let mut lines = vec![match &wanted {
         Some(it) => {
@@ -277,7 +298,11 @@ pub async fn explain(cx: &mut CatalogEditor<'_>, change: &Distribute) -> SqlResu
         let moves = new.as_ref().is_some_and(|new| !keeps_rows(table, new));
         let work = if moves { "; its rows move" } else { "" };
         let name = [&table.schema, &table.name].map(|it| quoted_identifier(it)).join(".");
-        lines.push(format!("  {name}: {} ({reason}){work}", kind.name()));
+        let source = match kind {
+            Kind::Through(id, _) => format!(" {}", quoted_identifier(column_name(table, id))),
+            _ => String::new(),
+        };
+        lines.push(format!("  {name}: {}{source} ({reason}){work}", kind.name()));
         let table = new.as_ref().unwrap_or(table);
         for index in table.indexes.iter().filter(|_| table.shards().is_some()) {
             let name = quoted_identifier(&index.name);

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::distribution::{Distribution, Kind, Shards};
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
+use sql_catalog::descriptor::layout::TENANT_COPY;
+use sql_catalog::descriptor::{
+    ColumnDescriptor, ColumnId, IndexDescriptor, IndexId, TableDescriptor,
+};
 use sql_rows::row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
@@ -50,6 +53,35 @@ pub(crate) fn spread(table: &mut TableDescriptor, (tenant, shards): Placement, s
     table.indexes[0].shards = Some(shards);
 }
 
+/// Gives `new` the hidden copy of a tenant if its kind needs one, and removes any other. Returns the tenant
+/// column, and the column that it is copied through.
+fn tenant_for(
+    new: &mut TableDescriptor,
+    old: &TableDescriptor,
+    kind: Kind,
+) -> Option<(ColumnId, Option<ColumnId>)> {
+    let serves = |copy: &ColumnDescriptor| {
+        old.source_of_copy(copy.id).is_some_and(|source| kind == Kind::Through(source, copy.ty))
+    };
+    new.columns.retain(|column| !column.is_tenant_copy() || serves(column));
+    match kind {
+        Kind::Tenant(column) => Some((column, None)),
+        Kind::Through(source, ty) => {
+            let kept = new.columns.iter().find(|column| column.is_tenant_copy()).map(|it| it.id);
+            let id = kept.unwrap_or_else(|| {
+                let id = new.take_hidden_id();
+                // A transition computes a new column that has a default once for each row.
+                let default = Some("NULL".to_owned());
+                let column = ColumnDescriptor::new(id, TENANT_COPY, ty);
+                new.columns.push(ColumnDescriptor { hidden: true, default, ..column });
+                id
+            });
+            Some((id, Some(source)))
+        }
+        Kind::Reference | Kind::Shared => None,
+    }
+}
+
 /// Returns the descriptor with which a table would lie as it should, unless it does. Also returns the ID
 /// of a locator that it loses. A hidden primary index gets the OID `spare`.
 pub(crate) fn relaid(
@@ -59,18 +91,18 @@ pub(crate) fn relaid(
 ) -> SqlResult<Option<(TableDescriptor, Option<IndexId>)>> {
     // A partitioned table has no rows.
     let distribution = distribution.filter(|_| table.is_stored() && !table.is_partitioned());
-    let wanted = distribution.and_then(|it| match it.classify(table).0 {
-        Kind::Tenant(column) => Some((it, column)),
-        Kind::Reference | Kind::Shared => None,
-    });
-    if wanted.is_none() && table.shards().is_none() {
+    let kind = distribution.map_or(Kind::Shared, |it| it.classify(table).0);
+    if !kind.is_spread() && table.shards().is_none() {
         return Ok(None);
     }
     let mut new = table.clone();
     let (_, locator) = gather(&mut new);
-    if let Some((distribution, column)) = wanted {
-        let Distribution { shards: count, ids, .. } = distribution;
-        let shards = Shards { tenant: 0, count: *count, isolated: Vec::new(), ids: *ids };
+    if let Some((distribution, (column, through))) =
+        distribution.zip(tenant_for(&mut new, table, kind))
+    {
+        let generation = table.shards().map_or(0, |shards| shards.generation);
+        let shards =
+            Shards { through, generation, ..Shards::new(distribution.shards, distribution.ids) };
         spread(&mut new, (column, shards), spare);
         let mut isolated = Vec::new();
         for (tenant, slot) in &distribution.isolated {

@@ -203,7 +203,10 @@ impl Planner<'_> {
         let is_it = |known: &IndexDescriptor| {
             known.key == self.key(index)
                 && known.buckets == index.buckets
-                && known.shards == index.shards
+                && match (&known.shards, &index.shards) {
+                    (Some(known), Some(wanted)) => known.places_as(wanted),
+                    (known, wanted) => known == wanted,
+                }
                 && self.copied(index).iter().all(|id| self.before.is_copied(known, *id))
         };
         !self.before.index(index.id).is_some_and(is_it)

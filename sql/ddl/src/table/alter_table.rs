@@ -100,11 +100,17 @@ impl Run<WithRows> for AlterTable {
         {
             return Ok((tag, Vec::new()));
         }
-        if let Some(notices) = Box::pin(cx.alter_by_transition(&old, self)).await? {
-            return Ok((tag, notices));
+        let notices = match Box::pin(cx.alter_by_transition(&old, self)).await? {
+            Some(notices) => notices,
+            None => {
+                cx.open.alone &= old.family.children.is_empty();
+                take_actions(cx, &old, self).await?
+            }
+        };
+        if self.actions.iter().any(crate::level::adds_foreign_key) {
+            Box::pin(placed::follow_new_key(cx, old.id)).await?;
         }
-        cx.open.alone &= old.family.children.is_empty();
-        Ok((tag, take_actions(cx, &old, self).await?))
+        Ok((tag, notices))
     }
 
     fn runs_alone(&self) -> Option<&'static str> {

@@ -128,6 +128,7 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
     if let Some((parent, bound)) = partition {
         partition::enter_partition(cx, parent, id, bound).await?;
     }
+    Box::pin(distribution::table::follow_first_keys(&mut Catalog::of(cx), id)).await?;
     Box::pin(ttl::apply(cx, id, None)).await?;
     Ok(("CREATE TABLE".into(), notices))
 }

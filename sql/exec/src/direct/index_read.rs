@@ -194,7 +194,7 @@ impl<'p> IndexRead<'p> {
             (&self.scan.table, self.index),
             ranges,
             (is_proven, slots.as_deref()),
-            frame.inputs.interrupt,
+            (frame.inputs.interrupt, frame.inputs.tenant),
         );
         keys.map_err(Stop::of_call)
     }

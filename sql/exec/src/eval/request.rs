@@ -175,6 +175,10 @@ impl Run<'_> {
                 let txn = &mut *self.txn.with((OwnWrites::ALL, At::Transaction));
                 self.ctx.sequences.tenant_id(txn, *request).await
             }
+            ExecutorRequest::ParentTenant(request) => {
+                let txn = &mut *self.txn.with((OwnWrites::ALL, At::Transaction));
+                self.ctx.sequences.parent_tenant(txn, *request).await
+            }
             ExecutorRequest::Setting(change) => {
                 self.ctx.routines.set_config(self.txn, *change).await
             }

@@ -34,6 +34,7 @@ mod materialize;
 mod merge_join;
 mod one_row;
 mod ordered;
+mod parent_tenants;
 mod parts;
 mod project;
 mod pushed_joins;

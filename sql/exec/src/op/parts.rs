@@ -13,6 +13,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
 use sql_values::types::{Datum, SqlType};
 
+use super::parent_tenants;
 use crate::batch::column::ColumnBuilder;
 use crate::batch::{Batch, FULL_BYTES, MAX_ROWS};
 use crate::context::{AHEAD_ROWS, Run};
@@ -53,6 +54,13 @@ impl Parts {
     ) -> SqlResult<Option<Part>> {
         if let Some(error) = self.failure.take() {
             return Err(error);
+        }
+        if done == 0
+            && batch.len() > 1
+            && let Some((key, table)) = exprs.clone().find_map(parent_tenants::source_of)
+            && key.is_pure()
+        {
+            Box::pin(expect_parents(batch, (key, table), run)).await?;
         }
         let pool = run.shared.pool.clone();
         let before = pool.scratch();
@@ -97,6 +105,19 @@ impl Parts {
             }
         }
     }
+}
+
+async fn expect_parents(
+    batch: &Batch,
+    (key, table): (&Expr, TableId),
+    run: &mut Run<'_>,
+) -> SqlResult<()> {
+    let mut keys = Vec::with_capacity(batch.len());
+    for at in 0..batch.len() {
+        // An error recurs in its row's turn.
+        keys.extend(run.eval(key, &batch.row(at)?).await.ok());
+    }
+    parent_tenants::expect(table, keys, run).await
 }
 
 /// Evaluates the expressions for a batch or a prefix of it. Sets `has_asked` before a call that may

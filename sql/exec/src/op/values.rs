@@ -3,6 +3,7 @@
 use sql_plan::node;
 use sql_values::error::SqlResult;
 
+use super::parent_tenants;
 use super::parts::announce_nextval;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
@@ -26,6 +27,15 @@ impl Values {
         let node::Values { rows, types } = node;
         if self.at == 0 && !run.shared.pace.has_effects() {
             rows.iter().flatten().for_each(|expr| announce_nextval(expr, 1, run));
+        }
+        let source = |row| <[_]>::iter(row).find_map(parent_tenants::source_of);
+        if self.at == 0
+            && let [first, _, ..] = &rows[..]
+            && let Some((_, table)) = source(first)
+        {
+            let keys =
+                rows.iter().filter_map(|row| run.eval_leaf(source(row)?.0, &[])?.ok()).collect();
+            Box::pin(parent_tenants::expect(table, keys, run)).await?;
         }
         let mut builder = BatchBuilder::new(types, &run.shared.pool);
         while let Some(exprs) = rows.get(self.at)

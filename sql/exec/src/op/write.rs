@@ -9,7 +9,7 @@ use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::Datum;
 use txn::db::{Validate, WithPolicy, WriteView, Writers};
 
-use super::{Input, bulk_change, one_row};
+use super::{Input, bulk_change, one_row, parent_tenants};
 use crate::batch::{Batch, next_batch};
 use crate::bulk::{Load, SortedWriter};
 use crate::context::{AHEAD_ROWS, ExecContext, Run, Subplan};
@@ -173,6 +173,13 @@ pub(crate) async fn write_each(
 ) -> Result<u64, (usize, SqlError)> {
     let input = input_of(root).map_err(|error| (0, error))?;
     run.begin_write(root).await.map_err(|error| (0, error))?;
+    if let (Node::Values(values), [_, _, ..]) = (input, params)
+        && let Some((Expr::Param(at, _), table)) =
+            values.rows.iter().flatten().find_map(parent_tenants::source_of)
+    {
+        let keys = params.iter().filter_map(|list| list.get(*at).cloned()).collect();
+        Box::pin(parent_tenants::expect(table, keys, run)).await.map_err(|error| (0, error))?;
+    }
     let mut rows = Vec::with_capacity(params.len());
     let mut failed = None;
     let mut bytes = 0;

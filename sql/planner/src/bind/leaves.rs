@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{IndexId, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, IndexId, TableDescriptor};
 use sql_plan::{Expr, Leaf, Leaves, Part, PartitionRouting};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::family::Family;
+use super::tenant_id::tenant_copy;
 use super::trigger::WriteEvents;
 use super::write_rules::BoundRules;
 use super::{Binder, Resolver};
@@ -50,7 +51,13 @@ impl Binder<'_> {
                     Some(at) => Expr::Slot(at, column.ty),
                     // The leaf needs its own row ID. Generated columns are computed later.
                     None if column.is_row_id() => self.default_of(column)?,
-                    None => Expr::Const(Datum::Null, column.ty),
+                    None => {
+                        let slot = |own: &ColumnDescriptor| {
+                            Some(Expr::Slot(root.counterpart(own)?, own.ty))
+                        };
+                        let copy = tenant_copy(&table, column, slot);
+                        copy.unwrap_or(Expr::Const(Datum::Null, column.ty))
+                    }
                 });
             }
             let arbiter = match arbiter {

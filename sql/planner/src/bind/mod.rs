@@ -135,6 +135,7 @@ pub use standalone::{
 };
 pub use target::Writable;
 pub(crate) use target::writable;
+pub use tenant_id::tenant_copy;
 pub use trigger::{DOCUMENT_TRIGGERS, bind_trigger_condition, columns_of_condition};
 pub use type_name::{ROW_TYPE, find_type};
 pub use udf::{Arguments, bind_cast, bind_free};

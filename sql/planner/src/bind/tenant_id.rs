@@ -1,11 +1,13 @@
-//! Lets the default of a primary key depend on the row's tenant, under `ids = per_tenant`.
+//! Gives a new row of a distributed table the values that depend on its tenant: the hidden copy of its
+//! parent's tenant (DISTRIBUTION-5), and under `ids = per_tenant` the default of its primary key.
 
 use std::borrow::Cow;
 
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::distribution::Ids;
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
 use sql_catalog::function::{
-    Body, EvalContext, ExecutorRequest, Function, FunctionRef, ParamType, TenantId, Volatility,
+    Body, EvalContext, ExecutorRequest, Function, FunctionRef, ParamType, ParentTenant, TenantId,
+    Volatility,
 };
 use sql_plan::{Expr, Node, node};
 use sql_values::error::{SqlError, SqlResult};
@@ -15,22 +17,26 @@ use sql_values::types::{Datum, SqlType};
 const UUIDS: [&str; 4] = ["gen_random_uuid", "uuid_generate_v4", "uuidv4", "uuidv7"];
 
 /// No statement can name these functions. Their names decide their effects.
-static INTEGER: Function = generator(1574, "nextval", SqlType::Int8);
-static UUID: Function = generator(3432, "tenant_uuid", SqlType::Uuid);
+static INTEGER: Function =
+    generator(1574, "nextval", ParamType::Exact(SqlType::Int8), Body::Request(request));
+static UUID: Function =
+    generator(3432, "tenant_uuid", ParamType::Exact(SqlType::Uuid), Body::Request(request));
+static PARENT: Function =
+    generator(0, "parent_tenant", ParamType::AnyElement, Body::Request(request_of_parent));
 
-const fn generator(oid: u32, name: &'static str, result: SqlType) -> Function {
+const fn generator(oid: u32, name: &'static str, result: ParamType, body: Body) -> Function {
     Function {
         oid,
         name: Cow::Borrowed(name),
         args: Cow::Borrowed(&[ParamType::AnyElement; 3]),
         variadic: false,
-        result: ParamType::Exact(result),
+        result,
         columns: Cow::Borrowed(&[]),
         with_values: false,
         with_type: false,
         strict: false,
         volatility: Volatility::Volatile,
-        body: Body::Request(request),
+        body,
         kernel: None,
     }
 }
@@ -41,6 +47,30 @@ fn request(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     };
     let request = TenantId { source: source.clone(), tenant: tenant.clone(), table: *table };
     Ok(ExecutorRequest::TenantId(Box::new(request)))
+}
+
+fn request_of_parent(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
+    let incomplete = || SqlError::internal("a parent without its table");
+    let [key, Datum::Oid(table), Datum::Oid(ty)] = args else { return Err(incomplete()) };
+    let ty = SqlType::from_oid(*ty).ok_or_else(incomplete)?;
+    let request = ParentTenant { key: key.clone(), table: *table, ty };
+    Ok(ExecutorRequest::ParentTenant(Box::new(request)))
+}
+
+/// Returns the value of a column of `table` in a new row, if it is a copy of the parent's tenant. `source`
+/// gives the value of the foreign key's column.
+pub fn tenant_copy(
+    table: &TableDescriptor,
+    copy: &ColumnDescriptor,
+    source: impl FnOnce(&ColumnDescriptor) -> Option<Expr>,
+) -> Option<Expr> {
+    let column = table.source_of_copy(copy.id)?;
+    // A table keeps its shards when it loses the key, and no table has the OID zero.
+    let parent = table.key_of_column(column).map_or(0, |key| key.target.0);
+    let oid = |oid: u32| Expr::Const(Datum::Oid(oid), SqlType::Oid);
+    let key = source(&table.columns[table.position(column)?])?;
+    let args = vec![key, oid(parent), oid(copy.ty.oid())];
+    Some(Expr::Call { function: FunctionRef::from(&PARENT), args, ty: copy.ty })
 }
 
 /// Returns the positions of a table's key and tenant, if its IDs are generated for each tenant.
@@ -71,10 +101,20 @@ fn is_repeatable(expr: &Expr) -> bool {
     })
 }
 
+/// Returns the position of the column whose value decides a row's tenant.
+fn source(table: &TableDescriptor) -> Option<usize> {
+    table.position(table.shards()?.through.or_else(|| table.tenant())?)
+}
+
 /// Changes the values of a new row, unless its tenant cannot be evaluated twice.
 pub(super) fn in_row(table: &TableDescriptor, row: &mut [Expr]) {
+    let Some(source) = source(table).filter(|at| is_repeatable(&row[*at])) else { return };
+    if let Some(at) = table.tenant().and_then(|id| table.position(id))
+        && let Some(copy) = tenant_copy(table, &table.columns[at], |_| Some(row[source].clone()))
+    {
+        row[at] = copy;
+    }
     if let Some((key, tenant)) = columns(table)
-        && is_repeatable(&row[tenant])
         && let Some(call) = replaced(table, &row[key], row[tenant].clone())
     {
         row[key] = call;
@@ -83,22 +123,30 @@ pub(super) fn in_row(table: &TableDescriptor, row: &mut [Expr]) {
 
 /// Changes the input of an INSERT.
 pub(super) fn in_input(table: &TableDescriptor, mut input: Node) -> Node {
-    let Some((key, tenant)) = columns(table) else { return input };
+    let Some(source) = source(table) else { return input };
     let mut rows: Vec<&mut Vec<Expr>> = match &mut input {
         Node::Values(values) => values.rows.iter_mut().collect(),
         Node::Project(project) => vec![&mut project.exprs],
         _ => Vec::new(),
     };
     let slot = |at: usize| Expr::Slot(at, table.columns[at].ty);
-    let needs_layer = rows.iter().any(|row| !is_repeatable(&row[tenant]))
-        && rows.iter().all(|row| row[key] == rows[0][key]);
-    let call = needs_layer.then(|| replaced(table, &rows[0][key], slot(tenant))).flatten();
-    let Some(call) = call else {
+    let is_generated = |key: &usize| {
+        *key != source
+            && rows.iter().all(|row| row[*key] == rows[0][*key])
+            && rows.iter().any(|row| replaced(table, &row[*key], slot(source)).is_some())
+    };
+    let key = columns(table).map(|(key, _)| key).filter(is_generated);
+    let has_copy = table.shards().is_some_and(|shards| shards.through.is_some());
+    if key.is_none() && !has_copy || rows.iter().all(|row| is_repeatable(&row[source])) {
         rows.into_iter().for_each(|row| in_row(table, row));
         return input;
-    };
-    rows.iter_mut().for_each(|row| row[key] = Expr::Const(Datum::Null, table.columns[key].ty));
+    }
+    // Another layer evaluates the source only once.
     let mut exprs: Vec<Expr> = (0..table.columns.len()).map(slot).collect();
-    exprs[key] = call;
+    if let Some(key) = key {
+        let null = Expr::Const(Datum::Null, table.columns[key].ty);
+        rows.iter_mut().for_each(|row| exprs[key] = std::mem::replace(&mut row[key], null.clone()));
+    }
+    in_row(table, &mut exprs);
     Node::Project(node::Project { input: Box::new(input), exprs })
 }

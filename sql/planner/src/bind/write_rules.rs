@@ -12,12 +12,15 @@ use sql_values::types::SqlType;
 
 use super::Binder;
 use super::target::Target;
+use super::tenant_id::tenant_copy;
 use super::trigger::{WriteEvents, transition_layout};
 
 /// Returns the value to write to generated column `at`. A generate-once column keeps its existing
-/// value.
+/// value. The shadow of a parent's tenant has no expression that SQL could state.
 pub fn as_generated(table: &TableDescriptor, at: usize, value: Expr) -> Expr {
     let column = &table.columns[at];
+    let slot = |source: &ColumnDescriptor| Some(Expr::Slot(table.position(source.id)?, source.ty));
+    let value = tenant_copy(table, column, slot).unwrap_or(value);
     match table.is_generated_once(column) {
         true => Expr::Coalesce(vec![Expr::Slot(at, column.ty), value], column.ty),
         false => value,

@@ -10,7 +10,7 @@ use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
 
-use super::distribution_placement::{await_zones, choose_references};
+use super::distribution_placement::{await_zones, finish_conversion};
 use super::statements::execute;
 use super::{record_alone, scheduled};
 use crate::session::SqlEngine;
@@ -40,7 +40,7 @@ pub(super) async fn step(engine: &Arc<SqlEngine>, mut job: Job) -> SqlResult<()>
     let Some(table) = misplaced().await?.into_iter().next() else {
         // The statements about one tenant or table leave the other tables alone.
         let chosen = match job.description.starts_with("ALTER DATABASE") {
-            true => choose_references(engine, &job, &settings).await,
+            true => finish_conversion(engine, &job, &settings).await,
             false => Ok(()),
         };
         match chosen {

@@ -55,13 +55,13 @@ pub(super) async fn await_zones(engine: &SqlEngine, database: DatabaseId) -> Sql
     Ok(())
 }
 
-/// Stores the automatic choice of reference tables, or removes it after DISTRIBUTE NONE.
-pub(super) async fn choose_references(
+/// Runs the [`sql_ddl::final_changes`].
+pub(super) async fn finish_conversion(
     engine: &Arc<SqlEngine>,
     job: &Job,
     settings: &[(String, String)],
 ) -> SqlResult<()> {
-    for (table, action) in sql_ddl::reference_changes(engine, DatabaseId(job.database)).await? {
+    for (table, action) in sql_ddl::final_changes(engine, DatabaseId(job.database)).await? {
         let text = format!("ALTER TABLE ONLY {} {action}", quoted(&table));
         match execute(engine, job, settings, &text).await {
             // The table of another owner stays as it is, which changes no result.

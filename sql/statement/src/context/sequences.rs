@@ -32,6 +32,7 @@
 //! must therefore wait for nothing but its sequence.
 
 mod moved;
+mod parent_tenant;
 mod per_tenant;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -45,7 +46,7 @@ use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::{Block, SequenceState};
 use sql_catalog::descriptor::{Descriptor, TableId};
-use sql_catalog::function::{SequenceRequest, TenantId};
+use sql_catalog::function::{ParentTenant, SequenceRequest, TenantId};
 use sql_catalog_store::sequence::{self, Place, Stored, not_a_sequence};
 use sql_catalog_store::store::TxnCatalog;
 use sql_exec::Sequences;
@@ -197,6 +198,7 @@ pub(crate) struct StatementSequences<'a> {
     taken: Mutex<BTreeMap<TableId, Taken>>,
     /// The unused values of each slot (`per_tenant`), and how many the statement has drawn there.
     in_slots: Mutex<BTreeMap<(TableId, Slot), (Block, u64)>>,
+    parents: parent_tenant::Parents,
     /// The announced `nextval` calls that have not run yet.
     announced: Mutex<BTreeMap<TableId, u64>>,
     /// The objects that the statement's functions have changed, which `catalog` does not show yet.
@@ -232,6 +234,7 @@ impl<'a> StatementSequences<'a> {
             bound,
             taken: Mutex::default(),
             in_slots: Mutex::default(),
+            parents: Default::default(),
             announced: Mutex::default(),
             changed_by_calls: Mutex::default(),
         }
@@ -766,6 +769,23 @@ impl Sequences for StatementSequences<'_> {
         request: TenantId,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(self.generate(txn, request))
+    }
+
+    fn parent_tenant<'f>(
+        &'f self,
+        txn: &'f mut TxnHandle,
+        request: ParentTenant,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(self.parents.tenant(txn, (self.catalog, &self.resources.tenant), request))
+    }
+
+    fn expect_parents<'f>(
+        &'f self,
+        txn: &'f mut TxnHandle,
+        table: TableId,
+        keys: Vec<Datum>,
+    ) -> BoxFuture<'f, SqlResult<()>> {
+        Box::pin(self.parents.expect(txn, self.catalog, (table, keys)))
     }
 
     fn announce(&self, id: TableId, calls: u64) {

@@ -5,14 +5,16 @@
 //!   in any order.
 //! - TENANT-ROWS-3. The role owns the database and all tables of its tenants. The statements
 //!   therefore need no privilege, and see all rows.
+//! - TENANT-ROWS-4. The parents of the tables that lie through a foreign key are locked and listed before
+//!   any write. Their children thus go with them, wherever they lie.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::CatalogPreload;
-use sql_catalog::descriptor::distribution::{Distribution, Kind};
-use sql_catalog::descriptor::{Descriptor, TableDescriptor};
+use sql_catalog::descriptor::distribution::{Distribution, Kind, widest};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableDescriptor, TableId};
 use sql_catalog_store::databases;
 use sql_exec::sink::ResultSink;
 use sql_plan::{Node, node};
@@ -34,10 +36,40 @@ const MAX_VALUES: usize = 30_000;
 pub struct TenantTable {
     /// The table.
     pub table: Arc<TableDescriptor>,
-    /// The position of its tenant column.
+    /// The position of the column that shows whose a row is.
     pub column: usize,
-    /// The value of that column.
-    pub tenant: Datum,
+    /// The values that the tenant's rows have there.
+    pub owner: Owner,
+}
+
+/// What a tenant's rows have in one column.
+pub enum Owner {
+    /// The tenant itself.
+    Tenant(Datum),
+    /// The key of one of the tenant's rows in this column of this table (DISTRIBUTION-5).
+    Parent((TableId, ColumnId), Arc<Keys>),
+}
+
+/// The keys of a tenant's rows in one table.
+#[derive(Default)]
+pub struct Keys {
+    values: Vec<Datum>,
+    /// Their memory stays accounted for.
+    _memory: Option<Reservation>,
+}
+
+/// Converts a key to its [`widest`] type.
+fn widened(value: &Datum) -> Datum {
+    value.as_i64().map_or_else(|| value.clone(), Datum::Int8)
+}
+
+impl Keys {
+    /// Takes the first values of some rows, which `memory` accounts for. The column has this type.
+    pub fn new(rows: Vec<Row>, ty: SqlType, memory: Reservation) -> Arc<Keys> {
+        let mut values = Vec::from_iter(rows.iter().filter_map(|row| row.first()).map(widened));
+        values.sort_unstable_by(|a, b| widest(ty).compare(a, b));
+        Arc::new(Keys { values, _memory: Some(memory) })
+    }
 }
 
 impl TenantTable {
@@ -45,17 +77,51 @@ impl TenantTable {
     /// cannot hold.
     pub fn new(table: &Arc<TableDescriptor>, column: usize, tenant: &str) -> SqlResult<Self> {
         let ty = table.columns[column].ty.base();
-        let tenant = Datum::parse_text(ty, tenant, &TextFormat::UTC)?;
-        Ok(TenantTable { table: table.clone(), column, tenant })
+        let owner = Owner::Tenant(Datum::parse_text(ty, tenant, &TextFormat::UTC)?);
+        Ok(TenantTable { table: table.clone(), column, owner })
     }
 
-    /// True if a value of the tenant column is the tenant.
+    /// Returns the part of a table that lies through a column. It has no rows until it gets its keys.
+    fn through(table: &Arc<TableDescriptor>, column: ColumnId) -> Option<Self> {
+        let key = table.key_of_column(column)?;
+        let owner = Owner::Parent((key.target, key.target_columns[0]), Arc::default());
+        Some(TenantTable { table: table.clone(), column: table.position(column)?, owner })
+    }
+
+    /// True if a row with this value in the column belongs to the tenant.
     pub fn matches(&self, value: &Datum) -> bool {
-        !value.is_null() && self.table.columns[self.column].ty.compare(value, &self.tenant).is_eq()
+        let ty = self.table.columns[self.column].ty;
+        !value.is_null()
+            && match &self.owner {
+                Owner::Tenant(tenant) => ty.compare(value, tenant).is_eq(),
+                Owner::Parent(_, keys) => {
+                    let value = widened(value);
+                    keys.values.binary_search_by(|key| widest(ty).compare(key, &value)).is_ok()
+                }
+            }
+    }
+
+    /// Returns the position of this table's key, if any of `parts` belongs to the tenant through it.
+    pub fn key_for(&self, parts: &[TenantTable]) -> Option<usize> {
+        parts.iter().find_map(|part| match part.owner {
+            Owner::Parent((table, key), _) if table == self.table.id => self.table.position(key),
+            _ => None,
+        })
+    }
+
+    /// Gives the keys of the tenant's rows in a table to those of `parts` that belong to it through them.
+    pub fn give_keys(parts: &mut [TenantTable], parent: TableId, keys: &Arc<Keys>) {
+        for part in parts {
+            if let Owner::Parent((table, _), own) = &mut part.owner
+                && *table == parent
+            {
+                *own = keys.clone();
+            }
+        }
     }
 
     /// Returns the tables among a database's objects that may have rows of a tenant. Those that others
-    /// refer to come first.
+    /// refer to come first, and a parent always precedes the tables that lie through it.
     pub fn all_in<'d>(
         objects: impl Iterator<Item = &'d Descriptor>,
         tenant: &str,
@@ -66,16 +132,20 @@ impl TenantTable {
         let mut refusal = None;
         for table in objects.iter().filter_map(|it| it.relation()).filter(|it| !it.is_partitioned())
         {
-            if let (Kind::Tenant(id), _) = distribution.classify(table)
-                && let Some(column) = table.position(id)
-            {
-                match TenantTable::new(table, column, tenant) {
-                    Ok(part) => remaining.push(part),
-                    Err(error) => refusal = Some(error),
+            match distribution.classify(table).0 {
+                Kind::Tenant(id) if let Some(column) = table.position(id) => {
+                    match TenantTable::new(table, column, tenant) {
+                        Ok(part) => remaining.push(part),
+                        Err(error) => refusal = Some(error),
+                    }
                 }
+                Kind::Through(id, _) => remaining.extend(TenantTable::through(table, id)),
+                _ => {}
             }
         }
-        if let Some(error) = refusal.filter(|_| remaining.is_empty()) {
+        remaining.sort_by_key(|part| distribution.depth(part.table.id));
+        let has_tenant = remaining.iter().any(|part| matches!(part.owner, Owner::Tenant(_)));
+        if let Some(error) = refusal.filter(|_| !has_tenant) {
             return Err(error);
         }
         let mut ordered = Vec::new();
@@ -108,10 +178,38 @@ impl TenantTable {
 
     /// Returns the condition for the tenant's rows in `t`.
     fn condition(&self) -> String {
-        format!("t.{} = $1", self.name(self.column))
+        match self.owner {
+            Owner::Tenant(_) => format!("t.{} = $1", self.name(self.column)),
+            Owner::Parent(..) => {
+                format!("t.{} in (select pg_catalog.unnest($1))", self.name(self.column))
+            }
+        }
     }
 
-    /// Runs a statement whose first parameter is the tenant, and leaves its checks queued. The further
+    /// Returns the parameter of [`Self::condition`].
+    fn parameter(&self) -> SqlResult<(SqlType, Datum)> {
+        let ty = self.table.columns[self.column].ty;
+        Ok(match &self.owner {
+            Owner::Tenant(tenant) => (ty.base(), tenant.clone()),
+            Owner::Parent(_, keys) => {
+                let ty =
+                    widest(ty).array_of().ok_or_else(|| SqlError::internal("no array type"))?;
+                (ty, Datum::Array(keys.values.iter().cloned().collect()))
+            }
+        })
+    }
+
+    /// Locks the tenant's rows, and returns the columns at these positions.
+    async fn lock(&self, cx: &mut StatementContext<'_>, columns: &[usize]) -> SqlResult<Held> {
+        let list = joined(columns, ", ", |at| self.name(*at));
+        let query =
+            format!("select {list} from {} where {} for update", self.target(), self.condition());
+        let mut found = Held { rows: Vec::new(), memory: hold(cx) };
+        Box::pin(self.run(cx, &query, (&[], &[]), &mut found)).await?;
+        Ok(found)
+    }
+
+    /// Runs a statement whose first parameter is that of [`Self::condition`], and leaves its checks queued. The further
     /// parameters are `rows`, which have these `columns`.
     async fn run(
         &self,
@@ -122,9 +220,9 @@ impl TenantTable {
     ) -> SqlResult<u64> {
         let ty = |at: &usize| self.table.columns[*at].ty.base();
         let of_rows = rows.iter().flat_map(|_| columns);
-        let types: Vec<SqlType> = [&self.column].into_iter().chain(of_rows).map(ty).collect();
-        let values =
-            Vec::from_iter([&self.tenant].into_iter().chain(rows.iter().flatten()).cloned());
+        let (first_type, first) = self.parameter()?;
+        let types = Vec::from_iter([first_type].into_iter().chain(of_rows.map(ty)));
+        let values = Vec::from_iter([first].into_iter().chain(rows.iter().flatten().cloned()));
         let cx = &mut exempt(cx, Exemption::NamedTables);
         let bound = cx.bind(&sql_parse::parse_query(text)?, &types).await;
         let mut plan = bound.map_err(|error| SqlError { position: None, ..error })?;
@@ -186,9 +284,7 @@ impl TenantTable {
     ) -> SqlResult<u64> {
         let list = joined(columns, ", ", |at| self.name(*at));
         let (target, condition) = (self.target(), self.condition());
-        let mut present = Held { rows: Vec::new(), memory: hold(cx) };
-        let query = format!("select {list} from {target} where {condition} for update");
-        Box::pin(self.run(cx, &query, (&[], &[]), &mut present)).await?;
+        let present = self.lock(cx, columns).await?;
         let place = |id| columns.iter().position(|at| self.table.columns[*at].id == id);
         let declared = self.table.primary_key().map(|index| &index.key);
         let key: Option<Vec<usize>> =
@@ -238,13 +334,16 @@ impl TenantTable {
 
 /// Returns the distribution among a database's objects. Fails with 55000 if there is none.
 pub fn distribution_in<'d>(
-    mut objects: impl Iterator<Item = &'d Descriptor>,
-) -> SqlResult<&'d Distribution> {
-    objects.find_map(Descriptor::distribution).ok_or_else(|| {
+    objects: impl Iterator<Item = &'d Descriptor>,
+) -> SqlResult<Distribution> {
+    let objects = Vec::from_iter(objects);
+    let mut found = objects.iter().find_map(|it| it.distribution()).cloned().ok_or_else(|| {
         let text = "the database is not distributed by tenant";
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
             .hint("Use ALTER DATABASE ... DISTRIBUTE BY first.")
-    })
+    })?;
+    found.follow_keys(objects.iter().filter_map(|it| it.relation()).map(|table| &**table));
+    Ok(found)
 }
 
 /// Begins the statement `name`: checks TENANT-ROWS-3, and returns the tenant's tables.
@@ -265,8 +364,19 @@ pub async fn begin(
     cx.current_role
         .check_owner(&rights.unwrap_or_default(), &format!("database {}", database.name))?;
     cx.open.catalog.browse(&mut cx.open.txn).await?;
-    let tables = TenantTable::all_in(cx.open.catalog.known(), tenant)?;
+    let mut tables = TenantTable::all_in(cx.open.catalog.known(), tenant)?;
     tables.iter().try_for_each(|it| cx.current_role.check_owns(&it.table))?;
+    // TENANT-ROWS-4.
+    for at in 0..tables.len() {
+        let Some(key) = tables[at].key_for(&tables) else { continue };
+        let Held { rows, memory } = tables[at].lock(cx, &[key]).await?;
+        let parent = tables[at].table.clone();
+        TenantTable::give_keys(
+            &mut tables,
+            parent.id,
+            &Keys::new(rows, parent.columns[key].ty, memory),
+        );
+    }
     Ok(tables)
 }
 

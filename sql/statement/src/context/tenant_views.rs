@@ -61,11 +61,13 @@ async fn classified(engine: &SqlEngine) -> SqlResult<Vec<(Arc<TableDescriptor>, 
     let mut txn = Box::new(engine.db.begin(TxnOptions::default()));
     let objects = descriptors_of(&mut txn, engine.database).await?;
     let stored = objects.iter().find_map(Descriptor::distribution).cloned();
-    let Some(distribution) = shards::with_zones(&mut txn, engine.database, stored).await? else {
+    let Some(mut distribution) = shards::with_zones(&mut txn, engine.database, stored).await?
+    else {
         return Ok(Vec::new());
     };
     let tables = objects.iter().filter_map(Descriptor::relation);
     let tables = tables.filter(|it| it.kind == RelationKind::Table && !it.is_temporary());
+    distribution.follow_keys(tables.clone().map(|table| &**table));
     let row = |table: &Arc<TableDescriptor>| {
         let (kind, reason) = distribution.classify(table);
         let is_there = table.is_partitioned() || kind.is_spread() == table.shards().is_some();

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexId};
 use sql_catalog_store::staging::change_log_of;
+use sql_planner::bind::as_generated;
 use sql_records::jobs::Job;
 use sql_rows::{Row, row};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
@@ -89,12 +90,12 @@ impl Recipe {
     /// Returns whether converting a row again yields the same entries.
     pub(super) async fn is_repeatable(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<bool> {
         let table = &self.table;
-        for column in &table.columns {
+        for (at, column) in table.columns.iter().enumerate() {
             if self.computed.contains(&column.id)
                 && let Some(text) = table.generation(column)
             {
                 let value = rows::generated_value(cx, table, &text, &column.name, column.ty);
-                if !value.await?.is_immutable() {
+                if !as_generated(table, at, value.await?).is_immutable() {
                     return Ok(false);
                 }
             }
