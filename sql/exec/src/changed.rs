@@ -18,7 +18,8 @@
 //!   above selects rows, that node would test only the new version. The statement then restarts if
 //!   it can, and otherwise stays at its snapshot.
 //! - RECHECK-3. A row that has moved to another primary key or partition restarts the statement,
-//!   and one that another row has replaced is skipped (`moves`).
+//!   and one that another row has replaced is skipped (`moves`). A statement that cannot restart
+//!   follows a row that has only changed its tenant (`relocated`).
 //! - RECHECK-4. A `ctid` that the statement has read stands for one version, but encodes only the
 //!   key. A newer version therefore restarts the statement.
 //! - RECHECK-5. FOR KEY SHARE admits updates that keep the keys, so it uses the snapshot's version
@@ -31,6 +32,7 @@ mod locking;
 mod lookup;
 mod moves;
 mod outcome;
+mod relocated;
 mod scan;
 mod selected;
 mod sources;

@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
+use sql_catalog::descriptor::distribution::Slot;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
@@ -219,6 +220,14 @@ pub fn reuse_tombstone(key: &[u8]) -> Option<Bytes> {
     tombstone(&tombstone(key)?)
 }
 
+/// Returns a key in a slot of a table that stands for a key of a reference table (PROXIES-1). It lies among
+/// the move tombstones, where no row can have one.
+pub fn proxy(table: &TableDescriptor, slot: Slot, name: &[u8]) -> Bytes {
+    let prefix = row::index_prefix(table.place(), TOMBSTONES);
+    let id = &prefix[row::table_prefix(table.place()).len()..];
+    row::in_slot(&[&prefix[..], id, id, name].concat(), Some(slot)).into()
+}
+
 /// The error that makes the session run a statement again.
 pub fn restart_error() -> SqlError {
     let text = "could not serialize access due to concurrent update";
@@ -243,6 +252,11 @@ pub(crate) fn is_exclusive(
 /// with the locator.
 pub(crate) fn is_located(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
     table.locator_of(index).is_some()
+}
+
+/// True for the primary index and for its locator, to whose keys MOVES-6 applies (RELOCATED-1).
+pub(crate) fn identifies_rows(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
+    index.id == table.primary_id() || table.locator().is_some_and(|it| it.id == index.id)
 }
 
 /// True if the key is the hidden row ID of a table without a primary key. The ID is a timestamp

@@ -42,9 +42,9 @@ pub use key::{decode_key_datum, encode_key_datum};
 pub use ordered::steps;
 pub use pointer::PointerDecoder;
 pub use slots::{
-    SLOT_BYTES, absolute, after_prefix, database_span_of_key, encode_tenant, in_slot, is_global,
-    located_at, number_of_id, relative, slot_of_key, slot_of_tenant, slot_prefix, slot_span,
-    span_in_slot, tenant_of_entry, tenant_position, without_slot,
+    SLOT_BYTES, absolute, after_prefix, anchor_of, database_span_of_key, encode_tenant, in_slot,
+    is_global, located_at, number_of_id, relative, slot_of_key, slot_of_tenant, slot_prefix,
+    slot_span, span_in_slot, tenant_of_entry, tenant_position, without_slot,
 };
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;

@@ -31,6 +31,7 @@ mod denials;
 mod distributed_copies;
 mod distributed_ids;
 mod distributed_jobs;
+mod distributed_locks;
 mod distributed_reads;
 mod distributed_through;
 mod divided;

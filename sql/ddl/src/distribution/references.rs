@@ -1,7 +1,6 @@
 //! Chooses the reference tables of a distributed database.
 //!
-//! A write of such a table waits for all nodes, and can fail a concurrent transaction that refers to the
-//! row. A doubtful table therefore stays shared.
+//! A write of such a table waits for all nodes. A doubtful table therefore stays shared.
 
 use std::collections::BTreeSet;
 

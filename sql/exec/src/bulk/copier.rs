@@ -46,7 +46,7 @@ pub async fn copy_staged(
             bulk::write_sorted(txn, part).await.or_sql()?;
             continue;
         }
-        if index.id == table.primary_id() {
+        if store::identifies_rows(table, index) {
             mark_reused_keys(&part, txn).await?;
         }
         let entries = part.into_iter().map(|(key, value)| (key, value.unwrap_or_default()));

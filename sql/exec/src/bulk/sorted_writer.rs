@@ -38,6 +38,7 @@ struct Unsent {
     prefix: Vec<u8>,
     is_checked: bool,
     is_primary: bool,
+    identifies_rows: bool,
     /// An empty value stands for a deletion. No entry has one.
     sorter: EntrySorter,
     count: usize,
@@ -108,7 +109,17 @@ impl SortedWriter {
             let sorter = EntrySorter::within(&Spans::of_index(table, index.id));
             let ascending = Some(Vec::new());
             let is_primary = index.id == table.primary_id();
-            Unsent { prefix, is_checked, is_primary, sorter, count: 0, ascending, repeat: None }
+            let identifies_rows = store::identifies_rows(table, index);
+            Unsent {
+                prefix,
+                is_checked,
+                is_primary,
+                identifies_rows,
+                sorter,
+                count: 0,
+                ascending,
+                repeat: None,
+            }
         };
         let indexes = indexes.map(unsent).collect();
         let held = pool.reserve();
@@ -263,7 +274,7 @@ impl SortedWriter {
         self.confirm(txn).await?;
         self.has_sent = true;
         if self.indexes[position].is_checked {
-            if self.indexes[position].is_primary {
+            if self.indexes[position].identifies_rows {
                 mark_reused_keys(&writes, txn).await?;
             }
             let entries = writes.into_iter().map(|(key, value)| (key, value.unwrap_or_default()));

@@ -19,7 +19,7 @@ use txn::db::{
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
-use super::{moves, outcome};
+use super::{moves, outcome, relocated};
 use crate::context::Run;
 use crate::spans::rest_after;
 use crate::store;
@@ -102,6 +102,7 @@ async fn lock_batch(
     source: Source,
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Option<Bytes>>> {
+    run.shared.followed.clear();
     let mut outcome = lock_wanted(keys, (lock, batch), source, run).await;
     if let Ok(values) = &mut outcome {
         if run.txn.reads().is_snapshot_behind {
@@ -132,6 +133,10 @@ async fn compare_with_snapshot(
     // This comes first, because it advances the snapshot over a commit that may have preceded it.
     if outcome::tracks_pages(lock, run) && source.needs_read(lock) {
         run.txn.read_many(keys, Access::Plain).await.or_sql()?;
+    }
+    if keys.iter().any(|key| relocated::applies(key, run)) {
+        let wanted = of_row(lock, run);
+        run.shared.followed = relocated::follow(keys, values, wanted, run).await?;
     }
     // A cursor locks only rows that it has seen. SKIP LOCKED has not locked the absent keys.
     let frees_absent = (source == Source::Snapshot || run.shared.is_paused)
@@ -266,7 +271,9 @@ pub(crate) async fn lock_page(
     if outcome::tracks_pages(lock, run) {
         StatementSnapshot::track_read(run.txn, (covered.start.clone(), covered.end.clone()));
     }
-    moves::check_span(covered, lock, run).await.or_sql()?;
+    if !relocated::applies(&covered.start, run) {
+        moves::check_span(covered, lock, run).await.or_sql()?;
+    }
     Ok((rows, rest.filter(|rest| !rest.is_empty())))
 }
 
@@ -282,7 +289,12 @@ async fn span(
     // A locking scan reads at the transaction's timestamp. Others could still insert rows between
     // that and a later snapshot.
     let is_ahead = tracks && run.txn.reads().snapshot_ts > Some(run.txn.read_ts());
-    if !is_ahead && let Some(page) = lock_span(span.clone(), (order, limit), lock, run).await? {
+    // Only the keys of the snapshot lead to the rows that have left them.
+    let follows = relocated::applies(&span.0, run);
+    if !is_ahead
+        && !follows
+        && let Some(page) = lock_span(span.clone(), (order, limit), lock, run).await?
+    {
         return Ok(page);
     }
     // A locking scan would also wait for the rows that others are inserting.
@@ -294,6 +306,9 @@ async fn span(
     let keys = outcome::keys_of(&seen);
     let batch = moves::begin_batch(lock, run);
     let values = Box::pin(seen_keys(&keys, (lock, batch), run)).await?;
+    if follows {
+        moves::check_keys(&keys, &values, lock, run).await.or_sql()?;
+    }
     for ((key, old), value) in seen.iter().zip(&values) {
         run.shared.superseded.note(key, Some(old), value.as_deref());
     }

@@ -44,19 +44,34 @@ use crate::store::{self, TOMBSTONES, reuse_tombstone, tombstone};
 /// rows would always fail.
 pub const MAX_WATCHED_ATTEMPTS: u32 = 3;
 
-/// Records that the statement moves the row with this key (MOVES-1).
-pub(crate) fn record_move(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
+/// Records that the statement moves the row with the key `from` to another key of its table, or else to
+/// another partition (MOVES-1, RELOCATED-1).
+pub(crate) fn record_move(
+    table: &TableDescriptor,
+    (from, to): (&[u8], Option<&[u8]>),
+    run: &mut Run<'_>,
+) -> SqlResult<()> {
+    if let Some(anchor) = row::anchor_of(table, from)?
+        && to.map(|to| row::anchor_of(table, to)).transpose()?.flatten().as_ref() != Some(&anchor)
+    {
+        delete_tombstone(&anchor, run)?;
+    }
+    delete_tombstone(from, run)
+}
+
+fn delete_tombstone(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
     match tombstone(key) {
         Some(tombstone) => run.shared.pending.delete_tombstone(&tombstone),
         None => Ok(()),
     }
 }
 
-/// Call when a row takes a primary key (MOVES-6). `is_freed` says that the statement itself frees it.
+/// Call when a row takes a primary key or an anchor (MOVES-6). `is_freed` says that the statement itself
+/// frees it.
 pub(crate) fn record_reuse(key: &Bytes, is_freed: bool, run: &mut Run<'_>) -> SqlResult<()> {
     let is_reused = written::take_own_deletion(run.txn, key) || is_freed;
     match is_reused.then(|| tombstone(key)).flatten() {
-        Some(tombstone) => record_move(&tombstone, run),
+        Some(tombstone) => delete_tombstone(&tombstone, run),
         None => Ok(()),
     }
 }
@@ -118,6 +133,15 @@ async fn find_lost(keys: Vec<Bytes>, since: Timestamp, txn: &mut TxnHandle) -> S
     Ok(lost)
 }
 
+/// True if a key with a value has lost the row that it had at `since`, other than by a move.
+pub(super) async fn is_replaced(
+    key: Bytes,
+    since: Timestamp,
+    txn: &mut TxnHandle,
+) -> SqlResult<bool> {
+    Ok(!find_lost(vec![key], since, txn).await?.deleted.is_empty())
+}
+
 /// Enforces MOVES-5 and MOVES-2 for the keys with values that a batch has locked, and with
 /// `frees_absent` MOVES-7 for the others. The statement must have read them at its snapshot, which is
 /// behind.
@@ -129,6 +153,7 @@ pub(super) async fn skip_replaced(
 ) -> SqlResult<()> {
     let Some(since) = run.txn.reads().snapshot_ts else { return Ok(()) };
     let found = keys.iter().zip(&*values).filter(|it| it.1.is_some()).map(|it| it.0.clone());
+    let found = found.filter(|key| !run.shared.followed.contains(key));
     let lost = find_lost(found.collect(), since, run.txn).await?;
     if !lost.moved.is_empty() {
         return Err(store::restart_error());
@@ -283,11 +308,12 @@ pub(super) async fn check_keys(
 ) -> Result<(), TxnError> {
     let Some(since) = selected_at(lock, run) else { return Ok(()) };
     let absent = keys.iter().zip(values).filter(|it| it.1.is_none()).map(|it| it.0);
+    let unfollowed = |key: &Bytes| tombstone(key).filter(|_| !run.shared.followed.contains(key));
     let checked: Vec<Bytes> = if skips_replaced(lock, run) {
         // `skip_replaced` has checked the others.
-        absent.filter_map(|key| tombstone(key)).collect()
+        absent.filter_map(unfollowed).collect()
     } else {
-        keys.iter().filter_map(|key| tombstone(key)).collect()
+        keys.iter().filter_map(unfollowed).collect()
     };
     let spans = checked.iter().map(|key| key.clone()..row::after(key)).collect();
     let now = run.txn.read_ts();

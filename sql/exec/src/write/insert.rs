@@ -129,7 +129,7 @@ impl Run<'_> {
             if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                 return Err(self.duplicate(table, index, &row));
             }
-            if entry.exclusive && index.id == table.primary_id() {
+            if entry.exclusive && store::identifies_rows(table, index) {
                 let is_freed = self.shared.pending.contains(&claimed.key);
                 crate::changed::record_reuse(&claimed.key, is_freed, self)?;
             }

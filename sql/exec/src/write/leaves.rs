@@ -182,7 +182,7 @@ impl Run<'_> {
                 return Ok(None);
             }
             self.remove_entries(&leaf.table, &old).await?;
-            changed::record_move(&row_key(&leaf.table, &old)?, self)?;
+            changed::record_move(&leaf.table, (&row_key(&leaf.table, &old)?, None), self)?;
             self.note_after(own, Event::Delete, (Some(&old), None), |_| Ok(())).await?;
             let shows = leaf.rules.shows.as_ref();
             self.ctx.changes.show(shows, Event::Update, Some(&old), None)?;

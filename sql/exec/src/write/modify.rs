@@ -273,7 +273,7 @@ impl Run<'_> {
                 successor = self.successor((table, index), &before).await?;
             }
             if position == 0 && before != after.key {
-                changed::record_move(&before, self)?;
+                changed::record_move(table, (&before, Some(&after.key)), self)?;
             }
             if before != after.key || standing == EntryState::Absent {
                 if standing == EntryState::Entered
@@ -295,7 +295,7 @@ impl Run<'_> {
                     self.shared.pending.contest(after.key.clone(), error)?;
                     self.ctx.changes.note_contested();
                 }
-                if position == 0 {
+                if store::identifies_rows(table, index) {
                     let pending = &self.shared.pending;
                     let is_freed = pending.contains(&after.key) || pending.is_contested(&after.key);
                     changed::record_reuse(&after.key, is_freed, self)?;

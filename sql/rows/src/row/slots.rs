@@ -21,7 +21,7 @@ use sql_values::types::{Datum, Form};
 
 use super::{
     DATA_PREFIX, DATABASES_PREFIX, VALUE_VERSION, columns_in, database_prefix, decode_key_datum,
-    encode_column, index_prefix, key_column, ordered, primary_key_of_entry,
+    encode_column, index_prefix, key_column, ordered, place, primary_key_of_entry,
 };
 
 /// Begins a slot. It follows all table IDs, and no index ID, bucket or key column begins with it.
@@ -220,6 +220,22 @@ pub fn located_at(table: &TableDescriptor, entry: &[u8], tenant: &[u8]) -> Optio
     let mut key = [&index_prefix(table.place(), table.primary_id())[..], identity, tenant].concat();
     insert(&mut key, table.shards()?.of_tenant(tenant));
     Some(([&[VALUE_VERSION], identity, tenant].concat().into(), key.into()))
+}
+
+/// Returns a key that identifies the row with this key whatever its tenant, unless the table's declared key
+/// has the tenant. It is the row's entry in the locator, or else its row ID outside all slots.
+pub fn anchor_of(table: &TableDescriptor, key: &[u8]) -> SqlResult<Option<Bytes>> {
+    let found = table.primary().zip(table.shards()).filter(|(it, _)| it.identity() != it.key);
+    let Some((primary, shards)) = found else { return Ok(None) };
+    let columns = columns_in(table, primary, key)?;
+    let tenant = column_at(table, primary, columns, shards.tenant)?;
+    let identity = &columns[..columns.len() - tenant.len()];
+    let index = table.locator().unwrap_or(primary);
+    let mut anchor = [&index_prefix(table.place(), index.id)[..], identity].concat();
+    if index.id != primary.id {
+        place(&mut anchor, index_prefix(table.place(), index.id).len(), table, index)?;
+    }
+    Ok(Some(anchor.into()))
 }
 
 /// Encodes a tenant as the keys of a distributed table do. The value must have the column's type.

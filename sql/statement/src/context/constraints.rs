@@ -17,9 +17,10 @@
 //!   therefore fenced or written as an intent, and referencing rows are read at a later timestamp
 //!   (ISOLATION-5). If that is impossible, the commit validates that none remain, even after an
 //!   action.
-//! - CONSTRAINTS-5. A key of a reference table is not locked, because that would leave the region.
+//! - CONSTRAINTS-5. A key of a GLOBAL table is not locked, because that would leave the region.
 //!   Both sides' commits validate their checks instead, at every isolation level. A change of
-//!   locality waits for the table's readers, so both sides agree on the method.
+//!   locality waits for the table's readers, so both sides agree on the method. The keys of a
+//!   distributed database's reference tables are locked through their `proxies`.
 //! - CONSTRAINTS-6. Constraints and AFTER triggers take turns in the order in which the rows queued
 //!   them. The changes between two triggers form one batch. A check that only reads first tries all
 //!   its turns at once: if it passes, a trigger could break it only by a write that is checked too.
@@ -29,6 +30,8 @@ mod constraint_keys;
 mod derived_constraints;
 pub(super) mod moved;
 pub(super) mod parents;
+mod proxies;
+mod queries;
 pub(super) mod queue;
 mod removals;
 mod stale;
@@ -40,6 +43,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
+use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::{
     ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
 };
@@ -47,19 +51,15 @@ use sql_catalog_store::level::Level;
 use sql_catalog_store::store::TableUse;
 use sql_exec::changes::{AffectedConstraint, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
-use sql_parse::{Name, Statement};
-use sql_plan::{Node, node};
-use sql_rows::{OrSql, Row};
+use sql_parse::Name;
+use sql_rows::OrSql;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
-use txn::db::{At, Flush, Isolation, Validate, WithPolicy, Writers};
+use txn::db::{Flush, Isolation};
 
 use self::actions::{by_partition, conditions, listed, most_listed, pick};
-use super::roles::exemption::{Exemption, exempt};
-use super::{RunMode, StatementContext, by_id, quote};
-use crate::plan_cache::Shape;
-use crate::sinks::Collected;
+use super::{StatementContext, by_id, quote};
 use constraint_keys::{CheckedKeys, Key, arrays, encoded};
 use derived_constraints::add_partition_constraints;
 use removals::{is_easy_to_validate, row_spans};
@@ -166,6 +166,17 @@ impl Sides<'_> {
     }
 }
 
+/// What keeps the keys that a check of references has found.
+#[derive(Clone, Copy, PartialEq)]
+enum Guard {
+    /// The query's own locks, if it has any.
+    Query,
+    /// The commit checks them (CONSTRAINTS-5).
+    Validation,
+    /// The transaction has locked their proxies (PROXIES-1).
+    Proxies,
+}
+
 /// A foreign key with the columns on both sides.
 struct Link {
     key: ForeignKeyDescriptor,
@@ -178,7 +189,7 @@ struct Link {
 impl Link {
     /// Returns false if references take no lock on their keys (CONSTRAINTS-5).
     fn uses_locks(&self) -> bool {
-        !self.referred.table.is_reference()
+        self.referred.table.locality() != TableLocality::Global
     }
 }
 
@@ -489,6 +500,7 @@ impl StatementContext<'_> {
                 // A schema change may have moved the rows, and a deferred check may not know their
                 // partitions.
                 let may_fence = link.uses_locks()
+                    && !link.has_proxies()
                     && self.open.catalog.is_committed_catalog()
                     && (link.key.deferral == Deferral::Never
                         || !link.referred.table.is_partitioned());
@@ -671,9 +683,16 @@ impl StatementContext<'_> {
             }
         }
         let referred = own(&link.referred.table);
-        let validates = holds && !link.uses_locks();
+        let guard = match holds {
+            true if !link.uses_locks() => Guard::Validation,
+            true if link.has_proxies() => Guard::Proxies,
+            _ => Guard::Query,
+        };
+        if guard == Guard::Proxies {
+            Box::pin(self.share_proxies(link, &distinct)).await?;
+        }
         let lock = match !holds
-            || validates
+            || guard != Guard::Query
             || self.session.engine.env.mutation(Mutant::ReferredKeyUnlocked)
         {
             true => "",
@@ -695,7 +714,7 @@ impl StatementContext<'_> {
                         format!("select 1 from {referred} where {}{lock}", tests.join(" or "));
                     let types = types.repeat(tests.len());
                     let values = listed(&keys);
-                    if self.count_referred(&text, &types, &values, validates).await? != keys.len() {
+                    if self.count_referred(&text, &types, &values, guard).await? != keys.len() {
                         doubted.extend(&group[number * most..]);
                         break;
                     }
@@ -712,15 +731,15 @@ impl StatementContext<'_> {
             {
                 let among = link.referred.among();
                 let text = format!("select 1 from {referred} where {among}{lock}");
-                if self.count_referred(&text, &types, &values, validates).await? == keys.len() {
+                if self.count_referred(&text, &types, &values, guard).await? == keys.len() {
                     continue;
                 }
             }
             for key in keys {
-                if self.count_referred(&one, &types, key, validates).await? > 0
+                if self.count_referred(&one, &types, key, guard).await? > 0
                     || !self.still_refers(link, &types, key, holds).await?
                     // The statement's snapshot may be newer than the first look was.
-                    || self.open.is_read_committed() && self.count_referred(&one, &types, key, validates).await? > 0
+                    || self.open.is_read_committed() && self.count_referred(&one, &types, key, guard).await? > 0
                 {
                     continue;
                 }
@@ -756,18 +775,21 @@ impl StatementContext<'_> {
         Ok(!Box::pin(self.look(&text, types, key)).await?.is_empty())
     }
 
-    /// Counts the rows of a query for referenced keys. With `validates`, the commit checks them
-    /// (CONSTRAINTS-5).
+    /// Counts the rows of a query for referenced keys.
     async fn count_referred(
         &mut self,
         text: &str,
         types: &[SqlType],
         values: &[Datum],
-        validates: bool,
+        guard: Guard,
     ) -> SqlResult<usize> {
-        Ok(match validates {
-            true => Box::pin(self.ask_with(text, types, values, false)).await?.len(),
-            false => self.look(text, types, values).await?.len(),
+        Ok(match guard {
+            Guard::Validation => Box::pin(self.ask_with(text, types, values, false)).await?.len(),
+            // The other levels have failed if the proxy is newer than their snapshot.
+            Guard::Proxies if self.open.is_read_committed() => {
+                Box::pin(self.ask_held(text, types, values)).await?.len()
+            }
+            Guard::Proxies | Guard::Query => self.look(text, types, values).await?.len(),
         })
     }
 
@@ -811,143 +833,6 @@ impl StatementContext<'_> {
     fn key_format(&self) -> TextFormat {
         let present = self.session.settings.present();
         TextFormat::new(&present.time_zone, self.session.statement_time).with_style(present.style)
-    }
-
-    /// At READ COMMITTED, waits for the writers of the rows that a check has just found in violation,
-    /// whose buffered deletions it cannot see. Those rows are in the read set, so a change restarts
-    /// the statement. `clauses` limit and lock them.
-    async fn await_removal(
-        &mut self,
-        columns: &Columns,
-        types: &[SqlType],
-        key: &Key,
-        clauses: &str,
-    ) -> SqlResult<()> {
-        let is_loading = self.open.constraints.loading == Some(columns.table.id);
-        if is_loading || !self.open.can_repeat_statement() {
-            return Ok(());
-        }
-        let table = own(&columns.table);
-        let equal = columns.not_distinct(key);
-        let text = format!("select 1 from {table} where {equal} {clauses}");
-        Box::pin(self.look(&text, types, key)).await.map(drop)
-    }
-
-    /// Returns whether a row has these values, treating NULLs as equal. See
-    /// [`StatementContext::ask_with`].
-    async fn has(
-        &mut self,
-        columns: &Columns,
-        types: &[SqlType],
-        key: &Key,
-        is_held: bool,
-    ) -> SqlResult<bool> {
-        // The key comes from a row of the COPY, and nothing can have changed that row.
-        if self.open.constraints.loading == Some(columns.table.id) {
-            return Ok(true);
-        }
-        let table = own(&columns.table);
-        if !key.iter().any(Datum::is_null) {
-            let text = format!("select 1 from {table} where {} limit 1", columns.equal(1));
-            return Ok(!self.ask_with(&text, types, key, is_held).await?.is_empty());
-        }
-        let mut parts = Vec::new();
-        let mut given = Vec::new();
-        let mut values = Vec::new();
-        for (((name, _), ty), value) in columns.all().zip(types).zip(key) {
-            if value.is_null() {
-                parts.push(format!("{} is null", quote(name)));
-                continue;
-            }
-            given.push(*ty);
-            values.push(value.clone());
-            parts.push(format!("{} = ${}", quote(name), given.len()));
-        }
-        let text = format!("select 1 from {table} where {} limit 1", parts.join(" and "));
-        Ok(!self.ask_with(&text, &given, &values, is_held).await?.is_empty())
-    }
-
-    /// `Key (a, b)=(1, 2)`.
-    fn shown(&self, columns: &Columns, key: &Key) -> String {
-        let format = self.key_format();
-        let shown = columns.types().into_iter().zip(key).map(|(ty, value)| match value {
-            Datum::Null => "null".to_owned(),
-            value => value.to_text(ty, &format),
-        });
-        format!("Key ({})=({})", columns.names(), shown.collect::<Vec<_>>().join(", "))
-    }
-
-    /// Runs a query about keys that the transaction has locked or written as intents. A conflicting
-    /// writer either waits or came first (CONSTRAINTS-4). At READ COMMITTED the query sees all such
-    /// writers, so the commit does not validate it; otherwise two transactions could not both write
-    /// a table that lacks a suitable index. Other levels validate it at commit (CONSTRAINTS-2).
-    async fn ask_held(
-        &mut self,
-        text: &str,
-        types: &[SqlType],
-        values: &[Datum],
-    ) -> SqlResult<Vec<Row>> {
-        self.ask_with(text, types, values, true).await
-    }
-
-    /// Runs a check query. Unless `is_held`, the commit validates its reads at every isolation
-    /// level.
-    async fn ask_with(
-        &mut self,
-        text: &str,
-        types: &[SqlType],
-        values: &[Datum],
-        is_held: bool,
-    ) -> SqlResult<Vec<Row>> {
-        self.ask(text, (types, values), is_held, false).await
-    }
-
-    /// Like [`Self::ask_with`]. With `must_pass`, even a validated query passes open writers.
-    async fn ask(
-        &mut self,
-        text: &str,
-        (types, values): (&[SqlType], &[Datum]),
-        is_held: bool,
-        must_pass: bool,
-    ) -> SqlResult<Vec<Row>> {
-        // Others may have committed while the statement waited for its locks.
-        let sees_all =
-            self.open.is_read_committed() && self.open.txn.try_catch_up().await.or_sql()?;
-        let validate = if sees_all && is_held { Validate::ByLevel } else { Validate::AtCommit };
-        // Under CONSTRAINTS-4, an open writer's intents matter no more than its buffered writes. A
-        // wait for them would, without an index, be a wait for every writer of the table.
-        let passes = sees_all && is_held && self.open.can_repeat_statement();
-        let writers = if passes || must_pass { Writers::Pass } else { Writers::Wait };
-        self.with_policy((At::Latest, validate, writers)).look(text, types, values).await
-    }
-
-    /// Runs a query whose rows are protected by locks. Its writes are queued for later checks.
-    async fn look(
-        &mut self,
-        text: &str,
-        types: &[SqlType],
-        values: &[Datum],
-    ) -> SqlResult<Vec<Row>> {
-        let no_query = || SqlError::internal("one query was expected");
-        let parse = |text: &str| sql_parse::parse(text)?.pop().ok_or_else(no_query);
-        let parsed = self.session.engine.parsed_statements.get(text, parse)?;
-        let Statement::Query(query) = &parsed.statement else { return Err(no_query()) };
-        let plan = exempt(self, Exemption::NamedTables)
-            .plan_run((query, text), (types, values), Shape::Plain)
-            .await?;
-        let mut rows = Collected::default();
-        // A referential action runs BEFORE triggers and defaults as the table's owner.
-        let owner = match &plan.root {
-            Node::Update(node::Update { table, .. }) | Node::Delete(node::Delete { table, .. }) => {
-                Box::pin(self.owner_of(table)).await?
-            }
-            _ => None,
-        };
-        let mut cx = self.as_role(owner.as_ref());
-        // A foreign key requires no SELECT on either table.
-        let mut cx = exempt(&mut cx, Exemption::NamedTables);
-        cx.execute_plan(values, &plan, RunMode::Run(&mut rows)).await?;
-        Ok(rows.0)
     }
 }
 

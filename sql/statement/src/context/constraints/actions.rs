@@ -103,6 +103,9 @@ impl StatementContext<'_> {
         part: &ConstraintChanges,
         is_deleted: bool,
     ) -> SqlResult<()> {
+        if link.has_proxies() {
+            Box::pin(self.remove_proxies(link, part)).await?;
+        }
         let is_safe = self.shut_out_referring(link).await?;
         let width = link.referred.ids.len();
         let nulled = nulled_column(link, action, is_deleted);
