@@ -64,6 +64,7 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
         sources.push(parent);
     }
     let Inherited { parents, mut columns, mut constraints, only, checks, mut notices } = inherited;
+    notices.extend(super::storage_parameters::colocation_warning(create));
     if table.options.iter().any(|(name, _)| locality::is_parameter(name)) {
         notices.extend(Box::pin(locality::apply(cx, &mut table)).await?);
     }

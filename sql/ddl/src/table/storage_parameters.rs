@@ -5,7 +5,7 @@
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::ttl::is_reserved;
 use sql_parse::{ConstraintKind, ConstraintSpec, CreateTable};
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::index_method;
@@ -140,12 +140,22 @@ fn find_in(known: &[(&str, Values)], name: &str) -> Option<Values> {
     known.iter().find(|(known, _)| *known == name).map(|(_, values)| *values)
 }
 
+/// The parameter of release 0.3.0's colocation groups.
+const COLOCATE: &str = "colocate";
+const INSTEAD_OF_COLOCATE: &str =
+    "Remove it, and keep each tenant's rows together with ALTER DATABASE ... DISTRIBUTE BY.";
+
+/// Returns a warning if CREATE TABLE names a colocation group, as the dumps of release 0.3.0 do.
+pub(super) fn colocation_warning(create: &CreateTable) -> Option<SqlError> {
+    create.options.iter().find(|(name, _)| name == COLOCATE)?;
+    let warning = SqlError::new(SqlState::WARNING, "parameter \"colocate\" has no effect");
+    Some(warning.hint(INSTEAD_OF_COLOCATE))
+}
+
 /// Checks parameters of a table or materialized view.
 pub(super) fn check_table(parameters: &[(String, String)], is_partitioned: bool) -> SqlResult<()> {
-    if parameters.iter().any(|(name, _)| name == "colocate") {
-        return Err(invalid_value("unrecognized parameter \"colocate\"").hint(
-            "Remove it, and keep each tenant's rows together with ALTER DATABASE ... DISTRIBUTE BY.",
-        ));
+    if parameters.iter().any(|(name, _)| name == COLOCATE) {
+        return Err(invalid_value("unrecognized parameter \"colocate\"").hint(INSTEAD_OF_COLOCATE));
     }
     let is_own = |name: &str| is_reserved(name) || super::locality::is_parameter(name);
     check(parameters, is_own, |name| match name.strip_prefix("toast.") {
@@ -191,6 +201,7 @@ pub(super) fn of_new_table(create: &CreateTable) -> SqlResult<Vec<(String, Strin
             return Err(not_supported("tables declared WITH OIDS are not supported"));
         }
     }
+    parameters.retain(|(name, _)| name != COLOCATE);
     check_table(&parameters, create.partition_by.is_some())?;
     check_keys(&create.constraints)?;
     // There are no TOAST tables to hold parameters.
