@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jepsen_style_tests::sim::cluster::Cluster;
 use jepsen_style_tests::sim::settings::Growth;
+use jepsen_style_tests::sim::sickness::Sickness;
 use jepsen_style_tests::sim::wire_client::WireClient;
 use jepsen_style_tests::world::LinkProfile;
 use kv::ids::NodeId;
@@ -113,6 +114,22 @@ async fn shards_stay_spread_under_the_load_of_one_gateway_and_without_any() {
         assert!(holders(&mut client).await <= 4);
         sleep(60 * SECOND).await;
         assert_eq!(await_spread(&mut client, 8, 3).await, ranges);
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_leave_a_full_disk_and_return_when_it_has_room() {
+    in_the_world(async {
+        let (cluster, mut client) = Box::pin(distributed(Growth::of_size(4, true))).await;
+        let ranges = await_spread(&mut client, 16, 4).await;
+        let full = Sickness::Full(100 << 20).inflict(&cluster, NodeId(4));
+        assert_eq!(await_spread(&mut client, 16, 3).await, ranges);
+        let shown = query(&mut client, "SHOW RANGES FROM TABLE tickets").await;
+        assert!(shown.iter().all(|range| !nodes(&range[5]).contains(&4)), "{shown:?}");
+        full.heal(&cluster);
+        assert_eq!(await_spread(&mut client, 16, 4).await, ranges);
         stop(cluster).await;
     })
     .await;
