@@ -69,6 +69,7 @@ pub(super) const STEPS: &[Step] = &[
     step("sim-single-node", Background, "", &["sim --single-node --seed SEED --seeds 50"]),
     step("sim-hot-rows", Background, "", &["sim --hot-rows --seed SEED --seeds 50"]),
     step("sim-growth", Background, "", &["sim --grow --seed SEED --seeds 10"]),
+    step("sim-distribution", Background, "", &["sim --distribute --seed SEED --seeds 20"]),
     step("sim-isolation", Background, "", &[
         "sim --strict --seed SEED --seeds 6",
         "sim --isolation read-committed --seed SEED --seeds 6",
@@ -85,7 +86,10 @@ pub(super) const STEPS: &[Step] = &[
     step("fixtures", Foreground, "", &["fixtures"]),
     step("compare-postgres", Foreground, "psql", &["compare-postgres --seed SEED", "compare-postgres --seed SEED --expressions"]),
     step("compare-costs", Foreground, "psql", &["compare-postgres --costs --seed SEED --statements 2000"]),
-    step("concurrent", Background, "psql", &["concurrent --seed SEED --schedules 50000"]),
+    step("concurrent", Background, "psql", &[
+        "concurrent --seed SEED --schedules 50000",
+        "concurrent --distribute --seed SEED --schedules 5000",
+    ]),
     step("concurrent-faults", Background, "", &["concurrent-faults --seed SEED --schedules 5000"]),
     step("compare-streams", Foreground, "psql", &["compare-streams --seed SEED --histories 30"]),
     step("regress", Foreground, "psql apt-get", &["regress"]),
