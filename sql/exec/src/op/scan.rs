@@ -101,12 +101,14 @@ impl Scan {
         Self::default()
     }
 
-    /// Takes over an OFFSET before the first batch, if that saves fetching the skipped rows.
+    /// Takes over an OFFSET before the first batch, if that saves fetching or decoding the skipped rows.
     pub(super) fn try_skip(&mut self, node: &node::Scan, rows: u64) -> bool {
         let fetches_rows =
             node.table.index(node.index).is_some_and(|index| !node.table.holds_rows(index))
                 && !node.is_index_only();
-        let applies = fetches_rows && node.filter.is_none() && !node.is_locking();
+        // A pushed scan passes many rows faster than pages do.
+        let pays = fetches_rows || rows <= LAST_PAGE as u64 && node.search.is_none();
+        let applies = pays && node.filter.is_none() && !node.is_locking();
         if applies {
             self.skip = rows;
         }
@@ -170,7 +172,7 @@ impl Scan {
                         self._held = Some(held);
                     }
                 }
-                let prefetched = prefetched_rows(node, &keys, run);
+                let prefetched = prefetched_rows(node, &keys, run).filter(|_| self.skip == 0);
                 if prefetched.is_some() {
                     keys.clear();
                 }
@@ -269,6 +271,7 @@ impl Scan {
                 if let Some(pushed) = started.pushed.as_mut().filter(|pushed| pushed.is_due())
                     && started.merge.is_none()
                     && !started.is_locking
+                    && self.skip == 0
                 {
                     let keys = &mut started.keys;
                     let failure = &mut self.failure;
@@ -295,6 +298,9 @@ impl Scan {
                     let most = usize::try_from(self.skip).unwrap_or(usize::MAX);
                     let skipped = started.read.take(most).len() as u64;
                     self.skip -= skipped;
+                    if table.holds_rows(index) || node.is_index_only() {
+                        run.ctx.changes.count_reads(node, 0, skipped as usize);
+                    }
                     started.left = started.left.saturating_sub(skipped);
                     run.step().await?;
                     continue;
