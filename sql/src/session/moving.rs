@@ -205,10 +205,15 @@ impl Session {
 
     /// Gives up the transaction without ending its settings, because another node continues it.
     pub(super) fn replace_block(&mut self, block: Option<Block>) {
+        let is_blank = self.movable_block().is_some();
         self.portals.clear();
         self.retry.end_transaction(true);
         self.retry.scope = None;
         self.recorder.hand_over();
+        // The transaction that takes its place, here or after the session's return, uses its allocations.
+        if is_blank && let State::Open(open) = std::mem::take(&mut self.state) {
+            self.spare.keep(open);
+        }
         self.state = block
             .map_or(State::Idle, |block| State::Open(block.open(&self.engine, &mut self.spare)));
     }

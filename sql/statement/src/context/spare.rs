@@ -12,7 +12,7 @@ use crate::engine::SqlEngine;
 pub struct SpareTxn(Parts);
 
 impl SpareTxn {
-    /// Drops a transaction whose commit has succeeded, and keeps its allocations.
+    /// Drops a transaction that has committed or has only read, and keeps its allocations.
     pub fn keep(&mut self, mut open: Box<OpenTxn>) {
         let catalog = open.catalog.take_buffers();
         let constraints = open.constraints.take_buffers();
