@@ -36,6 +36,7 @@ use crate::api::{
     BatchRequest, CollectTxn, EndTxn, QueryTxn, RECEIPT_AGE, Recover, RequestKind, Resolve, Span,
     TxnMeta, TxnRecord, TxnStatus,
 };
+use crate::task::Start;
 
 /// Maximum keys resolved together with the record, since a client may be waiting.
 const RESOLVED_WITH_RECORD: usize = 256;
@@ -97,13 +98,16 @@ impl Unresolved {
         };
         // The record does not show whether it has a warrant (WARRANT-5).
         let is_old = min_ts <= sender.env.clock.now().saturating_sub(RECEIPT_AGE).raw();
-        Unresolved { meta, keys: record.keys, spans, outcome, intents: true }
-            .spawn_until(sender, (!is_old).then(|| future::ready(false).boxed()))
+        Unresolved { meta, keys: record.keys, spans, outcome, intents: true }.spawn_until(
+            sender,
+            Start::Apart,
+            (!is_old).then(|| future::ready(false).boxed()),
+        )
     }
 
     /// Spawns the cleanup. The receiver signals completion.
     pub(crate) fn spawn(self, sender: &Sender) -> Shared<oneshot::Receiver<()>> {
-        self.spawn_until(sender, None)
+        self.spawn_until(sender, Start::Apart, None)
     }
 
     /// Like [`Unresolved::spawn`], but collects a committed record only if `may_collect` gives true.
@@ -111,6 +115,7 @@ impl Unresolved {
     pub(super) fn spawn_until(
         mut self,
         sender: &Sender,
+        start: Start,
         may_collect: Option<BoxFuture<'static, bool>>,
     ) -> Shared<oneshot::Receiver<()>> {
         let owned = sender.clone();
@@ -125,7 +130,7 @@ impl Unresolved {
                 self.collect(&owned).await;
             }
         };
-        sender.env.tasks.spawn("txn-cleanup", Background::Cleanup.task(Box::pin(clean)));
+        start.spawn(&sender.env, "txn-cleanup", Background::Cleanup.task(Box::pin(clean)));
         cleaned.shared()
     }
 

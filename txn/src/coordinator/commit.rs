@@ -87,6 +87,7 @@ use crate::api::{
     BatchError, BatchRequest, Commit, DeleteSpan, EndTxn, ErrorKind, Put, QueryTxn, Receipt,
     RequestKind, Resolve, Restock, Span, TxnMeta, TxnStatus,
 };
+use crate::task::Start;
 
 /// After a slower refresh, the new timestamp is nearly closed (`StoreConfig::closed_lag`), so every
 /// one-phase attempt could arrive too late. A two-phase commit avoids this by writing intents
@@ -599,7 +600,7 @@ impl TxnHandle {
         };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
         // The commit is durable, so the client need not wait for intent resolution.
-        drop(self.clean_up(unresolved));
+        drop(self.clean_up(unresolved, Start::Apart));
         Ok(ts)
     }
 

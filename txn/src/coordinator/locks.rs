@@ -22,6 +22,7 @@ use crate::api::{
     Announcement, BatchResponse, HeldLock, LockMode, LockNumbers, LockStrength, Put, Resolve,
     SequenceRange, Span, TxnMeta,
 };
+use crate::task::Start;
 
 /// Completes when the locks are released, or the release has failed and they stay until their owner
 /// ends.
@@ -333,6 +334,7 @@ pub(super) fn release_after(
     let of_task = sender.clone();
     let keys = std::mem::take(&mut rollback.keys);
     let spans = std::mem::take(&mut rollback.spans);
+    let start = if spans.is_empty() { Start::for_release(keys.len()) } else { Start::Apart };
     let release = async move {
         if let Some(writes) = after {
             // The channel only ever closes.
@@ -349,7 +351,7 @@ pub(super) fn release_after(
         // The receiver may have been dropped.
         let _ = done.send(());
     };
-    sender.env.tasks.spawn("release-locks", Background::Cleanup.task(Box::pin(release)));
+    start.spawn(&sender.env, "release-locks", Background::Cleanup.task(Box::pin(release)));
     released.shared()
 }
 

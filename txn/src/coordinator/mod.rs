@@ -162,6 +162,7 @@ pub use written::change_tag;
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadSeries, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
 use crate::observer::{self, TxnEvent};
+use crate::task::Start;
 use budget::BufferGrant;
 use buffer::WriteBuffer;
 use certainty::Certainty;
@@ -561,6 +562,11 @@ impl TxnHandle {
     /// Releases the locks and intents of an unfinished transaction. If a commit was sent, the
     /// record decides (CLEANUP-3).
     fn abandon(&mut self) {
+        self.clean_up_from(Start::Apart);
+    }
+
+    /// Like [`TxnHandle::abandon`], for a caller that may begin the cleanup itself.
+    fn clean_up_from(&mut self, start: Start) {
         // A successor may have the locks by now (SUCCESSION-3).
         if self.commit.warrants.as_ref().is_some_and(|gateway| gateway.has_taken_over()) {
             self.locks.asynchronous.stop();
@@ -587,7 +593,7 @@ impl TxnHandle {
             false => Outcome::Aborted,
         };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: self.flushed };
-        self.locks.releasing = Some(self.clean_up(unresolved));
+        self.locks.releasing = Some(self.clean_up(unresolved, start));
     }
 
     async fn unless_aborted<T>(&self, future: impl Future<Output = T>) -> Result<T, TxnError> {

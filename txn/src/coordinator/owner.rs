@@ -17,6 +17,7 @@ use super::phase::Phase;
 use super::policy::{LockTimeout, OnDeadlock};
 use super::{Isolation, TxnHandle, commit_wait};
 use crate::observer::{self, TxnEvent};
+use crate::task::Start;
 
 /// A transaction, as its owner holds it. Dropping it rolls it back.
 pub struct Txn(pub(crate) TxnHandle);
@@ -158,7 +159,8 @@ impl Txn {
                 let awaited = self.commit_wait_target(ts).await;
                 // Without writes, no commit protocol ran, so release the locks here.
                 if !self.has_writes() {
-                    self.abandon();
+                    let start = Start::for_release(self.locks.keys.len());
+                    self.clean_up_from(start);
                     self.end_as(Phase::Ended);
                     self.released().await;
                 }

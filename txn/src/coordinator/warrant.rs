@@ -29,6 +29,7 @@ use super::sender::Sender;
 use super::state::new_id;
 use super::{Txn, TxnHandle};
 use crate::api::{QueryTxn, Receipt, TxnMeta, TxnRecord, TxnStatus};
+use crate::task::Start;
 
 /// A larger output would weigh on the log, so the host sends it to the gateway before the commit.
 const MAX_RECEIPT_BYTES: usize = 8 << 10;
@@ -115,9 +116,9 @@ fn known_range(sender: &Sender, key: &Bytes) -> Option<RangeDescriptor> {
 
 impl TxnHandle {
     /// Begins the cleanup, which keeps the record of a commit for as long as the gateway may ask.
-    pub(super) fn clean_up(&self, unresolved: Unresolved) -> Released {
+    pub(super) fn clean_up(&self, unresolved: Unresolved, start: Start) -> Released {
         let conclusion = self.commit.warrants.as_ref().map(|source| source.conclusion());
-        unresolved.spawn_until(&self.sender, conclusion)
+        unresolved.spawn_until(&self.sender, start, conclusion)
     }
 
     /// Waits until the gateway knows of the next commit, which is a one-phase commit if it has a `range`
