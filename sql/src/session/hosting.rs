@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_exec::sink::ResultSink;
 use sql_plan::Plan;
 use sql_statement::context::callback::Callbacks;
-use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity};
+use sql_statement::context::forwarding::{Changes, Destination, Draws, Identity, Layouts};
 use sql_statement::context::transaction::State;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::SqlResult;
@@ -45,7 +45,8 @@ pub struct Report {
     pub checkpoint: Option<Checkpoint>,
     /// A transaction has committed since the last report.
     pub has_committed: bool,
-    /// A transaction that came here by its first keys has needed another node's.
+    /// A transaction that came here by its first keys has needed another node's. Any other came here
+    /// for outdated [`Layouts`].
     pub has_strayed: bool,
 }
 
@@ -105,11 +106,16 @@ impl Session {
         Ok(session)
     }
 
-    /// Takes the session over from its gateway. Returns true if the settings have changed.
-    pub fn arrive(&mut self, changes: Changes, is_chosen_by_key: bool) -> SqlResult<bool> {
+    /// Takes the session over from its gateway, which has relied on `layouts`. Returns true if the
+    /// settings have changed.
+    pub fn arrive(
+        &mut self,
+        changes: Changes,
+        (is_chosen_by_key, layouts): (bool, &Layouts),
+    ) -> SqlResult<bool> {
         let Some(mut hosting) = self.hosting.take() else { return Ok(false) };
         hosting.is_chosen_by_key = is_chosen_by_key;
-        hosting.has_strayed = false;
+        hosting.has_strayed = layouts.are_outdated(&self.engine);
         let has_user_schema = changes.has_user_schema;
         let imported = self.import(changes, &mut hosting.peer);
         self.resources.user_schemas.adopt(&self.engine, self.settings.user(), has_user_schema);

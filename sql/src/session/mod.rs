@@ -119,7 +119,9 @@ pub use sql_monitoring::activity::{
 };
 pub use sql_settings::settings::Keepalive;
 pub use sql_statement::context::callback;
-pub use sql_statement::context::forwarding::{Changes, Destination, Draws, Holdings, Identity};
+pub use sql_statement::context::forwarding::{
+    Changes, Destination, Draws, Holdings, Identity, Layouts,
+};
 pub use sql_statement::context::roles::authority::{Login, login};
 pub use sql_statement::context::sequences::return_reserves;
 pub use sql_statement::engine::SqlEngine;

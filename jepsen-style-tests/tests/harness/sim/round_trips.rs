@@ -3,6 +3,7 @@
 //! Only the links take simulated time, so a request's duration gives its count. The nodes' own count
 //! in `pg_stat_statements` and `EXPLAIN ANALYZE` must agree with it.
 
+mod moved;
 mod spread;
 
 use std::time::Duration;

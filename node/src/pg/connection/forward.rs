@@ -56,7 +56,9 @@ where
         mirror.guarantor = session.guarantor(None);
         let changes = Some(Box::new(changes));
         let is_chosen_by_key = route.by_key.is_some();
-        let mut request = Request { opening, changes, is_chosen_by_key, ..Request::default() };
+        let layouts = route.known.destination.layouts.clone();
+        let mut request =
+            Request { opening, changes, is_chosen_by_key, layouts, ..Request::default() };
         let mut away = Away::new(mirror, is_in_block);
         loop {
             let mut exchange = self.next_exchange(&mut away).await?;
@@ -82,7 +84,11 @@ where
                 self.import(changes, &mut away)?;
             }
             if let Some(query) = last_query {
-                route.by_key.iter().for_each(|known| known.note_block(has_strayed));
+                match &route.by_key {
+                    Some(known) => known.note_block(has_strayed),
+                    None if has_strayed => route.known.expire(),
+                    None => {}
+                }
                 self.come_back(&query);
                 self.keep_mirror(away.mirror);
                 if self.session.notification_signal().is_some() {

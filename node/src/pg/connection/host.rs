@@ -152,10 +152,11 @@ where
             return Ok(());
         };
         let ((prelude, has_input), mut has_settings) = (link.before_message(), false);
-        if let Some(Prelude { changes, is_chosen_by_key, trip, unused }) = prelude {
+        if let Some(Prelude { changes, is_chosen_by_key, layouts, trip, unused }) = prelude {
             // The gateway runs a session that does not fit here.
             if let Some(changes) = changes {
-                has_settings = session.arrive(*changes, is_chosen_by_key).map_err(|_| End::Gone)?;
+                let arrived = session.arrive(*changes, (is_chosen_by_key, &layouts));
+                has_settings = arrived.map_err(|_| End::Gone)?;
             }
             session.begin_exchange(trip, unused);
         }

@@ -140,7 +140,9 @@ where
         // After a host's failure, the gateway could not tell how far such a batch has got.
         let key = key.filter(|_| !batch.outlasts_commit)?;
         let is_idle = session.status() == TxnStatus::Idle;
-        let Some(known) = forwarding.destinations.get(key, now) else {
+        let is_current = |known: &Arc<Known>| !known.destination.layouts.are_outdated(engine);
+        let entry = forwarding.destinations.get(key, now);
+        let Some(known) = entry.filter(|entry| entry.as_ref().is_none_or(is_current)) else {
             // Each step of a cold write would cross the regions, so its first run follows a guess.
             if batch.first == Verb::Write
                 && is_idle

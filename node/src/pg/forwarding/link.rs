@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use kv::clock::Clock;
 use prost::Message;
 use sql::session::callback::{Answer, Callback, Callbacks, Guarantees, NumberedCallback};
-use sql::session::{Addresses, Changes, Gateway, Remote, TlsInfo};
+use sql::session::{Addresses, Changes, Gateway, Layouts, Remote, TlsInfo};
 use sql::types::tid::aliases::RowAliases;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Notify, oneshot, watch};
@@ -34,6 +34,7 @@ const MAX_ENDING_BYTES: usize = 4 * CHUNK_BYTES;
 pub(crate) struct Prelude {
     pub changes: Option<Box<Changes>>,
     pub is_chosen_by_key: bool,
+    pub layouts: Layouts,
     pub trip: Trips,
     pub unused: Option<Warrant>,
 }
@@ -232,7 +233,9 @@ impl Link {
                     let unused = warrant.clone().filter(|_| is_warrant_unused);
                     let trip = Trips::one(true, request.is_distant);
                     let is_chosen_by_key = request.is_chosen_by_key;
-                    state.prelude = Some(Prelude { changes, is_chosen_by_key, trip, unused });
+                    let layouts = request.layouts;
+                    state.prelude =
+                        Some(Prelude { changes, is_chosen_by_key, layouts, trip, unused });
                     state.commit = Commit { warrant, ..Commit::default() };
                     state.effect = None;
                     state.is_waiting = false;

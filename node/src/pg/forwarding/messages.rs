@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql::session::callback::{Answer, NumberedCallback, Renewal};
-use sql::session::{Addresses, Changes, ClientCertificate, Draws, Identity, TlsInfo, TxnStatus};
+use sql::session::{
+    Addresses, Changes, ClientCertificate, Draws, Identity, Layouts, TlsInfo, TxnStatus,
+};
 use txn::db::{Checkpoint, Warrant};
 
 /// The name under which a host serves requests. Only authenticated peers reach it.
@@ -79,6 +81,9 @@ pub(crate) struct Request {
     /// See CALLBACK-2.
     #[prost(message, optional, boxed, tag = "12")]
     pub renewal: Option<Box<Renewal>>,
+    /// Those of the destination that has led to the host.
+    #[prost(message, required, tag = "13")]
+    pub layouts: Layouts,
 }
 
 /// A session's client.

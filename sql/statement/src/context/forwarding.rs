@@ -5,7 +5,7 @@ mod destination;
 mod draws;
 mod state;
 
-pub use destination::Destination;
+pub use destination::{Destination, Layouts};
 pub use draws::Draws;
 pub(super) use draws::Tape;
 pub use state::{Block, Changes, Holdings, Identity, MovedStatement};

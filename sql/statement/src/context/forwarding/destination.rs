@@ -17,9 +17,32 @@ use txn::db::{Db, Leaseholders};
 use super::bound_keys::{BoundKeys, new_entries};
 use crate::context::transaction::OpenTxn;
 use crate::context::{SessionContext, StatementContext};
+use crate::engine::SqlEngine;
 
 /// A whole scan of more rows runs on all their leaseholders anyway, and is costly to repeat.
 const LARGE_TABLE_ROWS: u64 = 100_000;
+
+/// A schema change seldom rewrites only the later tables of a longer plan.
+const MAX_LAYOUTS: usize = 8;
+
+/// The tables of a plan, each with the index that held its rows. A rewrite gives the rows another
+/// index, and may move them to other ranges.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Layouts {
+    #[prost(uint32, repeated, tag = "1")]
+    ids: Vec<u32>,
+}
+
+impl Layouts {
+    /// True if this node has leased a later layout of a table.
+    pub fn are_outdated(&self, engine: &SqlEngine) -> bool {
+        self.ids.as_chunks().0.iter().any(|&[table, index]| {
+            let leased = engine.leases.peek(engine.database.place(TableId(table)));
+            let table = leased.as_ref().and_then(|it| it.relation());
+            table.is_some_and(|it| it.primary_id().0 > index)
+        })
+    }
+}
 
 /// The keys that a statement may use. Each caller looks up their present leaseholders.
 #[derive(Clone, Debug)]
@@ -31,13 +54,16 @@ pub struct Destination {
     pub writes: bool,
     /// The statement only reads one index, which takes no more requests from the gateway.
     pub is_one_read: bool,
+    /// What the keys depend on, if they hold for all runs.
+    pub layouts: Layouts,
 }
 
 impl Destination {
     /// Returns all keys of a database.
     pub fn of_database(database: DatabaseId) -> Destination {
         let cover = row::prefix_span(&row::database_prefix(database));
-        Destination { spans: vec![cover.clone()], cover, writes: true, is_one_read: false }
+        let layouts = Layouts::default();
+        Destination { spans: vec![cover.clone()], cover, writes: true, is_one_read: false, layouts }
     }
 
     /// True if a plan may lock or write rows.
@@ -104,12 +130,15 @@ impl Destination {
         }
         let is_one_read = is_one_read && spans.len() == 1 && plan.pruned_parents.is_empty();
         let found = Destination::of_spans(spans, writes);
-        Ok(Destination { is_one_read, ..found.ok_or("the statement uses no table with a home")? })
+        let found = found.ok_or("the statement uses no table with a home")?;
+        let tables = objects().filter_map(|object| object.relation()).filter(|it| it.is_stored());
+        let ids = tables.take(MAX_LAYOUTS).flat_map(|it| [it.id.0, it.primary_id().0]).collect();
+        Ok(Destination { is_one_read, layouts: Layouts { ids }, ..found })
     }
 
     fn of_spans(spans: Vec<Range<Bytes>>, writes: bool) -> Option<Destination> {
         let cover = spans.iter().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))?;
-        Some(Destination { spans, cover, writes, is_one_read: false })
+        Some(Destination { spans, cover, writes, is_one_read: false, layouts: Layouts::default() })
     }
 
     /// Returns the keys of one run of a plan. Evaluates the stable expressions that select them. The

@@ -1,0 +1,57 @@
+//! A gateway's choice of a host follows the rows when a schema change moves them.
+
+use std::time::Duration;
+
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::NODES;
+use jepsen_style_tests::sim::wire_client::WireClient;
+use tokio::time::sleep;
+
+use super::super::costs::plain_seed;
+use super::super::in_the_world;
+use super::{deal_leases, run};
+
+const TENANTS: u32 = 40;
+
+/// Updates a row of each tenant, and returns the mean of the round trips.
+async fn update_all(client: &mut WireClient) -> f64 {
+    run(client, "SELECT pg_stat_statements_reset()").await;
+    for n in 1..=TENANTS {
+        run(client, &format!("UPDATE notes SET n = n + 1 WHERE account = {n} AND id = {n}")).await;
+    }
+    let trips = "SELECT sum(node_round_trips)::float8 / sum(calls) FROM pg_stat_statements
+        WHERE query LIKE 'UPDATE notes%'";
+    run(client, trips).await.unwrap().parse().unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_gateway_finds_the_shards_of_a_database_that_it_has_known_whole() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let mut clients = Vec::new();
+        for id in NODES {
+            clients.push(WireClient::open(&cluster, id).await.unwrap());
+        }
+        let schema = format!(
+            "CREATE TABLE notes (account int, id int, n int, PRIMARY KEY (account, id));
+            INSERT INTO notes SELECT g, g, 0 FROM generate_series(1, {TENANTS}) g"
+        );
+        run(&mut clients[0], &schema).await;
+        for client in &mut clients {
+            run(client, "SET default_transaction_isolation = 'read committed'").await;
+            update_all(client).await;
+        }
+        run(&mut clients[0], "ALTER DATABASE defaultdb DISTRIBUTE BY account").await;
+        sleep(Duration::from_secs(30)).await;
+        deal_leases(&cluster, &NODES).await;
+        let mut means = Vec::new();
+        for client in &mut clients {
+            update_all(client).await;
+            means.push(update_all(client).await);
+        }
+        cluster.stop().await;
+        // Consensus takes one, and about two thirds of the tenants lie on another node.
+        assert!(means.iter().all(|mean| (1.3..2.0).contains(mean)), "{means:?}");
+    })
+    .await;
+}
