@@ -22,7 +22,7 @@ const CALM: Duration = Duration::from_secs(5);
 const MAX_LOOKS: u32 = 36;
 /// Sums the round trips of the requests, without those of the workload's first and last query.
 const ROUND_TRIPS: &str = "SELECT coalesce(sum(node_round_trips), 0) FROM pg_stat_statements \
-    WHERE query !~ 'loaded|count|pg_stat'";
+    WHERE query !~ 'FROM loaded|count[(]|pg_stat'";
 
 /// Returns the counts of six nodes as `LAYOUT/VARIANT/ACTION/COUNT`, where the action `both` is an even
 /// mix, and the capacities as `capacity/NODES`.
