@@ -1,6 +1,7 @@
 //! Finds the node that should run a session's next transaction (`docs/internals/calls.md`).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::FutureExt;
 use sql_parse::{Parsed, Query, Statement};
@@ -11,6 +12,7 @@ use sql_statement::context::transaction::State;
 use sql_values::types::{Datum, SqlType};
 use txn::NodeId;
 use txn::db::Leaseholders;
+use txn::trips::Trips;
 
 use super::context::session_context;
 use super::portal::parameters::{self, Value};
@@ -29,6 +31,9 @@ pub(super) enum Survey {
     /// That of the first plan that had one, and the session's count of commits before that plan.
     Found(Box<Destination>, u64),
 }
+
+/// No timeout or cancel request ends the read of a parent, because its statement has not begun.
+const PARENT_WAIT: Duration = Duration::from_millis(250);
 
 /// The most statements whose guesses a session remembers as wrong.
 const MAX_WRONG_GUESSES: usize = 256;
@@ -146,6 +151,21 @@ impl Session {
     ) -> Option<Destination> {
         let prepared = self.statements.named(name).ok()?;
         self.locate(statement, prepared.parsed.as_ref()?, &prepared.types, values)
+    }
+
+    /// Narrows a destination that [needs a parent](Destination::needs_parent), and makes that row's
+    /// tenant the session's last. Gives up on any error, which the query then meets here.
+    pub async fn locate_parent(&mut self, run: Destination) -> Option<Destination> {
+        let read = std::pin::pin!(run.beside_parent(&self.engine.db));
+        let read = self.recorder.meter().measure(read);
+        let (found, tenant) = self.engine.env.clock.timeout(PARENT_WAIT, read).await??;
+        self.resources.tenant.set(tenant);
+        Some(found)
+    }
+
+    /// Returns the round trips that locating the next batch has taken.
+    pub fn trips_of_locating(&self) -> Trips {
+        self.recorder.round_trips()
     }
 
     /// Plans a query in a transaction of its own, which leaves no trace in the session. Gives up on any

@@ -7,6 +7,7 @@ use sql::session::callback::{Callback, Effect, NumberedCallback};
 use sql::session::{Changes, TxnStatus};
 use tokio::io::{AsyncRead, AsyncWrite};
 use txn::db::Warrant;
+use txn::trips::Trips;
 
 use super::route::{Route, sql_of};
 use super::{Connection, End, Role, terminated};
@@ -51,14 +52,22 @@ where
         let opening = (mirror.exchanges == 0)
             .then(|| Box::new(Opening::new(session, &*forwarding.client, mirror.key.clone())));
         let is_in_block = session.status() != TxnStatus::Idle;
+        let Trips { nodes: node_trips, regions: region_trips } = session.trips_of_locating();
         let changes = session.leave(&mut mirror.peer);
         forwarding.lacks_user_schema = changes.has_user_schema.is_none();
         mirror.guarantor = session.guarantor(None);
         let changes = Some(Box::new(changes));
         let is_chosen_by_key = route.by_key.is_some();
         let layouts = route.known.destination.layouts.clone();
-        let mut request =
-            Request { opening, changes, is_chosen_by_key, layouts, ..Request::default() };
+        let mut request = Request {
+            opening,
+            changes,
+            is_chosen_by_key,
+            layouts,
+            node_trips,
+            region_trips,
+            ..Request::default()
+        };
         let mut away = Away::new(mirror, is_in_block);
         loop {
             let mut exchange = self.next_exchange(&mut away).await?;

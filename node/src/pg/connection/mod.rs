@@ -440,7 +440,7 @@ where
                 return Err(End::Fatal(error));
             }
             if self.ready
-                && let Some(route) = self.route(&frame)
+                && let Some(route) = self.route(&frame).await
             {
                 self.wire.reader.unread_frame(&frame);
                 return Ok(Some(route));

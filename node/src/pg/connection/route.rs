@@ -112,7 +112,7 @@ where
     S: PgSession,
 {
     /// Returns the host of the batch that begins with `first`, unless it should run here.
-    pub(super) fn route(&mut self, first: &Frame) -> Option<Route> {
+    pub(super) async fn route(&mut self, first: &Frame) -> Option<Route> {
         let Role::Gateway(forwarding) = &mut self.role else { return None };
         let session = sql_of(&mut self.session);
         let placement = session.placement();
@@ -171,6 +171,9 @@ where
                 return None;
             }
             let mut run = locate(session, key, all(), self.values.encoding)?;
+            if run.needs_parent() {
+                run = Box::pin(session.locate_parent(run)).await?;
+            }
             run.writes |= known.destination.writes;
             found = run.leaseholders(&session.engine().db);
             by_key = (!is_alone).then_some(known);

@@ -231,7 +231,8 @@ impl Link {
                 state.taken = 0;
                 if !input.is_empty() {
                     let unused = warrant.clone().filter(|_| is_warrant_unused);
-                    let trip = Trips::one(true, request.is_distant);
+                    let before = Trips { nodes: request.node_trips, regions: request.region_trips };
+                    let trip = before.then(Trips::one(true, request.is_distant));
                     let is_chosen_by_key = request.is_chosen_by_key;
                     let layouts = request.layouts;
                     state.prelude =

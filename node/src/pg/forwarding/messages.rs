@@ -84,6 +84,11 @@ pub(crate) struct Request {
     /// Those of the destination that has led to the host.
     #[prost(message, required, tag = "13")]
     pub layouts: Layouts,
+    /// The round trips that the gateway has taken to choose the host, and those that left its region.
+    #[prost(uint64, tag = "14")]
+    pub node_trips: u64,
+    #[prost(uint64, tag = "15")]
+    pub region_trips: u64,
 }
 
 /// A session's client.

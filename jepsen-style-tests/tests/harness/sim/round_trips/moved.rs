@@ -1,4 +1,4 @@
-//! A gateway's choice of a host follows the rows when a schema change moves them.
+//! A gateway's choice of a host follows the rows of a distributed database.
 
 use std::time::Duration;
 
@@ -52,6 +52,43 @@ async fn every_gateway_finds_the_shards_of_a_database_that_it_has_known_whole() 
         cluster.stop().await;
         // Consensus takes one, and about two thirds of the tenants lie on another node.
         assert!(means.iter().all(|mean| (1.3..2.0).contains(mean)), "{means:?}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_that_begins_with_a_child_runs_on_its_parents_shard() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let mut client = WireClient::open(&cluster, NODES[0]).await.unwrap();
+        let schema = format!(
+            "CREATE TABLE tickets (id int PRIMARY KEY, account int NOT NULL, replies int);
+            CREATE TABLE notes (id uuid PRIMARY KEY DEFAULT gen_random_uuid(),
+                ticket int NOT NULL REFERENCES tickets);
+            INSERT INTO tickets SELECT g + 1000, g, 0 FROM generate_series(1, {TENANTS}) g"
+        );
+        run(&mut client, &schema).await;
+        run(&mut client, "SET default_transaction_isolation = 'read committed'").await;
+        run(&mut client, "ALTER DATABASE defaultdb DISTRIBUTE BY account WITH (ids = per_tenant)")
+            .await;
+        sleep(Duration::from_secs(30)).await;
+        deal_leases(&cluster, &NODES).await;
+        for _ in 0..3 {
+            run(&mut client, "SELECT pg_stat_statements_reset()").await;
+            for id in 1001..=1000 + TENANTS {
+                let insert = format!("INSERT INTO notes (ticket) VALUES ({id})");
+                let update = format!("UPDATE tickets SET replies = replies + 1 WHERE id = {id}");
+                for statement in ["BEGIN", &insert, &update, "COMMIT"] {
+                    run(&mut client, statement).await;
+                }
+            }
+        }
+        let trips = "SELECT sum(node_round_trips) FROM pg_stat_statements";
+        let trips: f64 = run(&mut client, trips).await.unwrap().parse().unwrap();
+        cluster.stop().await;
+        // Consensus takes one. The parent's entry and three statements are remote two times in three.
+        let mean = trips / f64::from(TENANTS);
+        assert!((3.1..4.2).contains(&mean), "{mean}");
     })
     .await;
 }

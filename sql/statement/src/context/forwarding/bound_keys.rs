@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::distribution::{Shards, Slot};
 use sql_catalog::descriptor::family::KeyRestriction;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
 use sql_catalog::function::{Body, Volatility};
 use sql_exec::{by_parent, route};
 use sql_plan::node::{Append, Insert, Scan, Values};
@@ -87,7 +87,9 @@ pub(super) struct BoundKeys<'a> {
     /// The stable expressions that the pass has met, and their values if an earlier pass has found them.
     stable: Vec<Expr>,
     values: Vec<Datum>,
-    spans: Vec<Range<Bytes>>,
+    pub(super) spans: Vec<Range<Bytes>>,
+    /// The table and key of the row beside which an INSERT puts its first row, if nothing shows the tenant.
+    pub(super) parent: Option<(TableId, Datum)>,
 }
 
 impl<'a> BoundKeys<'a> {
@@ -96,7 +98,8 @@ impl<'a> BoundKeys<'a> {
         stable: Vec<Expr>,
         values: Vec<Datum>,
     ) -> Self {
-        let mut keys = BoundKeys { plan, params, tenant, stable, values, spans: Vec::new() };
+        let mut keys =
+            BoundKeys { plan, params, tenant, stable, values, spans: Vec::new(), parent: None };
         plan.ctes.iter().chain([&plan.root]).for_each(|root| keys.add(root));
         keys
     }
@@ -110,20 +113,20 @@ impl<'a> BoundKeys<'a> {
     /// Returns the keys, after evaluating the stable expressions.
     pub(super) async fn evaluated(
         cx: &mut StatementContext<'_>,
-        plan: &Plan,
-        params: &[Datum],
-        tenant: &[u8],
-    ) -> SqlResult<Vec<Range<Bytes>>> {
-        let BoundKeys { stable, spans, .. } =
-            BoundKeys::of((plan, params, tenant), Vec::new(), Vec::new());
-        if stable.is_empty() {
-            return Ok(spans);
+        plan: &'a Plan,
+        params: &'a [Datum],
+        tenant: &'a [u8],
+    ) -> SqlResult<Self> {
+        let keys = BoundKeys::of((plan, params, tenant), Vec::new(), Vec::new());
+        if keys.stable.is_empty() {
+            return Ok(keys);
         }
+        let stable = keys.stable;
         let types = stable.iter().map(Expr::ty).collect();
         let mut rows = Collected::default();
         let values = Plan::of(Node::Values(Values { rows: vec![stable.clone()], types }));
         cx.run(&values, params, &mut rows).await?;
-        Ok(BoundKeys::of((plan, params, tenant), stable, rows.0.pop().unwrap_or_default()).spans)
+        Ok(BoundKeys::of((plan, params, tenant), stable, rows.0.pop().unwrap_or_default()))
     }
 
     fn value(&mut self, expr: &Expr) -> Option<Datum> {
@@ -294,7 +297,15 @@ impl<'a> BoundKeys<'a> {
             };
             let slots = row_count(&insert.input).map(|rows| Vec::from_iter((0..rows).map(slot_of)));
             let slots = slots.and_then(|slots| slots.into_iter().collect());
-            return self.add_slots(table, slots.or_else(|| self.guessed(shards)));
+            let slots = slots.or_else(|| self.guessed(shards));
+            if slots.is_none()
+                && let Some(column) = shards.through
+                && let Some(key) = table.key_of_column(column)
+                && let Some(at) = table.position(column).and_then(source)
+            {
+                self.parent = self.inserted(&insert.input, 0, at).map(|value| (key.target, value));
+            }
+            return self.add_slots(table, slots);
         }
         for index in &table.indexes {
             let entry_of = |row: usize| {

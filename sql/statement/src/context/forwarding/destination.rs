@@ -1,18 +1,20 @@
 //! Finds the node that has a plan's data. A wrong choice costs only time.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_plan::node::Insert;
 use sql_plan::{Effects, Node, Plan};
+use sql_rows::strays::{self, Parent};
 use sql_rows::{Spans, row};
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 use txn::NodeId;
-use txn::db::{Db, Leaseholders};
+use txn::db::{Access, Db, Leaseholders, TxnOptions};
 
 use super::bound_keys::{BoundKeys, new_entries};
 use crate::context::transaction::OpenTxn;
@@ -56,14 +58,15 @@ pub struct Destination {
     pub is_one_read: bool,
     /// What the keys depend on, if they hold for all runs.
     pub layouts: Layouts,
+    /// The table and the locator's entry of a row whose shard the keys lie in.
+    parent: Option<(Arc<TableDescriptor>, Bytes)>,
 }
 
 impl Destination {
     /// Returns all keys of a database.
     pub fn of_database(database: DatabaseId) -> Destination {
         let cover = row::prefix_span(&row::database_prefix(database));
-        let layouts = Layouts::default();
-        Destination { spans: vec![cover.clone()], cover, writes: true, is_one_read: false, layouts }
+        Destination::of_spans(vec![cover], true).expect("there is a span")
     }
 
     /// True if a plan may lock or write rows.
@@ -138,7 +141,8 @@ impl Destination {
 
     fn of_spans(spans: Vec<Range<Bytes>>, writes: bool) -> Option<Destination> {
         let cover = spans.iter().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))?;
-        Some(Destination { spans, cover, writes, is_one_read: false, layouts: Layouts::default() })
+        let layouts = Layouts::default();
+        Some(Destination { spans, cover, writes, is_one_read: false, layouts, parent: None })
     }
 
     /// Returns the keys of one run of a plan. Evaluates the stable expressions that select them. The
@@ -150,8 +154,36 @@ impl Destination {
         params: &[Datum],
         tenant: &[u8],
     ) -> Option<Destination> {
-        let spans = BoundKeys::evaluated(cx, plan, params, tenant).await.ok()?;
-        Destination::of_spans(spans, Destination::is_writer(plan))
+        let BoundKeys { spans, parent, .. } =
+            BoundKeys::evaluated(cx, plan, params, tenant).await.ok()?;
+        let mut found = Destination::of_spans(spans, Destination::is_writer(plan))?;
+        if let Some((id, key)) = parent {
+            // The parent is read for the role, and decides what its session does next.
+            cx.check_needs(plan).await.ok()?;
+            let engine = cx.session.engine;
+            let table = engine.leases.peek(engine.database.place(id))?.into_relation()?;
+            found.parent = strays::entry_of(&table, &key).map(|entry| (table, entry));
+        }
+        Some(found)
+    }
+
+    /// True if only [`Destination::beside_parent`] can narrow the keys.
+    pub fn needs_parent(&self) -> bool {
+        self.parent.is_some()
+    }
+
+    /// Reads the parent of the rows that the run inserts. Returns its shard, and its encoded tenant.
+    pub async fn beside_parent(self, db: &Db) -> Option<(Destination, Vec<u8>)> {
+        let (table, entry) = self.parent?;
+        let read = db.run(TxnOptions::default(), |txn| {
+            let entry = entry.clone();
+            Box::pin(async move { txn.read(entry, Access::Peek).await })
+        });
+        let value = read.await.ok()??;
+        let Parent { tenant, .. } = Parent::of(&table, (&entry, &value)).ok()?;
+        let rows = row::index_span(table.place(), table.primary_id());
+        let shard = row::span_in_slot(&rows, table.shards()?.of_tenant(&tenant));
+        Some((Destination::of_spans(vec![shard], self.writes)?, tenant))
     }
 
     /// True if the constants and parameters show that a run needs another node than `own`.
