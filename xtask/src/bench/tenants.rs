@@ -130,12 +130,14 @@ impl Cluster<'_> {
     fn counts(&self) -> Result<Measurements> {
         let mut measured = Measurements::default();
         measured.nest("plain/both", self.mix()?);
+        // Counts vary less than times.
+        let seconds = self.options.seconds.div_ceil(5);
         for variant in VARIANTS {
             let flag = format!("--variant={variant}");
             // The first statements of a node read definitions, and reserve IDs.
-            self.run(&[&flag], self.options.seconds.div_ceil(5))?;
+            self.run(&[&flag], seconds)?;
             for action in ["show", "reply"] {
-                let costs = self.costs(&[&flag, &format!("--action={action}")])?;
+                let costs = self.costs(&[&flag, &format!("--action={action}")], seconds)?;
                 measured.nest(&format!("{variant}/{action}"), costs);
             }
         }
@@ -145,7 +147,7 @@ impl Cluster<'_> {
     /// Measures both actions together, after a warm-up in which leases can follow the load.
     fn mix(&self) -> Result<Measurements> {
         self.run(&[], self.options.seconds)?;
-        self.costs(&[])
+        self.costs(&[], self.options.seconds)
     }
 
     /// Runs the workload on all nodes, and returns the number of its requests.
@@ -161,14 +163,14 @@ impl Cluster<'_> {
 
     /// Returns what one request costs: `trips`, `entries`, the microseconds of all nodes as `cpu` and of
     /// one as `busiest`, and that node's percentage as `share`.
-    fn costs(&self, flags: &[&str]) -> Result<Measurements> {
+    fn costs(&self, flags: &[&str], seconds: u32) -> Result<Measurements> {
         if !self.options.is_trial {
             wait_until_all_idle(&[&self.server])?;
         }
         self.server.root.sql("SELECT pg_stat_statements_reset()")?;
         let earlier_entries = self.entries()?;
         let earlier_cpu = self.server.cpu_seconds_of_each()?;
-        let requests = self.run(flags, self.options.seconds)?;
+        let requests = self.run(flags, seconds)?;
         let cpu = self.server.cpu_seconds_of_each()?.into_iter().zip(earlier_cpu);
         let micros = Vec::from_iter(cpu.map(|(new, old)| (new - old) * 1e6 / requests));
         let total: f64 = micros.iter().sum();
