@@ -52,7 +52,11 @@ fn nodes(list: &str) -> Vec<u64> {
 
 /// Waits until the tickets lie in `count` ranges, of which each of `size` nodes has its share of the
 /// leases and the replicas. Returns the ranges' IDs.
-async fn await_spread(client: &mut WireClient, count: usize, size: usize) -> Vec<String> {
+pub(super) async fn await_spread(
+    client: &mut WireClient,
+    count: usize,
+    size: usize,
+) -> Vec<String> {
     let start = Instant::now();
     loop {
         let ranges = query(client, "SHOW RANGES FROM TABLE tickets").await;

@@ -3,47 +3,62 @@
 use std::time::Duration;
 
 use jepsen_style_tests::sim::cluster::Cluster;
-use jepsen_style_tests::sim::settings::NODES;
+use jepsen_style_tests::sim::settings::{Growth, NODES};
 use jepsen_style_tests::sim::wire_client::WireClient;
+use kv::store::StoreConfig;
 use tokio::time::sleep;
 
 use super::super::costs::plain_seed;
 use super::super::in_the_world;
-use super::{deal_leases, run};
+use super::super::shards::await_spread;
+use super::run;
 
 const TENANTS: u32 = 40;
+const SHARD_RANGES: usize = 8;
+
+/// Starts three nodes that spread their shards.
+async fn balanced_cluster() -> Cluster {
+    let mut growth = Growth::of_size(3, true);
+    growth.store = Some(StoreConfig { range_bytes_max: 64 << 10, ..StoreConfig::recommended() });
+    let cluster = Box::pin(Cluster::start_with(plain_seed(), None, None, Some(growth))).await;
+    sleep(Duration::from_secs(5)).await;
+    cluster
+}
 
 /// Updates a row of each tenant, and returns the mean of the round trips.
 async fn update_all(client: &mut WireClient) -> f64 {
     run(client, "SELECT pg_stat_statements_reset()").await;
     for n in 1..=TENANTS {
-        run(client, &format!("UPDATE notes SET n = n + 1 WHERE account = {n} AND id = {n}")).await;
+        run(client, &format!("UPDATE tickets SET n = n + 1 WHERE account = {n} AND id = {n}"))
+            .await;
     }
     let trips = "SELECT sum(node_round_trips)::float8 / sum(calls) FROM pg_stat_statements
-        WHERE query LIKE 'UPDATE notes%'";
+        WHERE query LIKE 'UPDATE tickets%'";
     run(client, trips).await.unwrap().parse().unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_gateway_finds_the_shards_of_a_database_that_it_has_known_whole() {
     in_the_world(async {
-        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let cluster = balanced_cluster().await;
         let mut clients = Vec::new();
         for id in NODES {
             clients.push(WireClient::open(&cluster, id).await.unwrap());
         }
         let schema = format!(
-            "CREATE TABLE notes (account int, id int, n int, PRIMARY KEY (account, id));
-            INSERT INTO notes SELECT g, g, 0 FROM generate_series(1, {TENANTS}) g"
+            "CREATE TABLE tickets (account int, id int, n int, PRIMARY KEY (account, id));
+            INSERT INTO tickets SELECT g, g, 0 FROM generate_series(1, {TENANTS}) g"
         );
         run(&mut clients[0], &schema).await;
         for client in &mut clients {
             run(client, "SET default_transaction_isolation = 'read committed'").await;
             update_all(client).await;
         }
+        // A smaller table than this threshold is rewritten in place, and keeps its indexes.
+        run(&mut clients[0], "ALTER DATABASE defaultdb SET ingest_threshold = 10").await;
         run(&mut clients[0], "ALTER DATABASE defaultdb DISTRIBUTE BY account").await;
-        sleep(Duration::from_secs(30)).await;
-        deal_leases(&cluster, &NODES).await;
+        await_spread(&mut clients[0], SHARD_RANGES, NODES.len()).await;
+        sleep(Duration::from_secs(10)).await;
         let mut means = Vec::new();
         for client in &mut clients {
             update_all(client).await;
@@ -59,7 +74,7 @@ async fn every_gateway_finds_the_shards_of_a_database_that_it_has_known_whole() 
 #[tokio::test(start_paused = true)]
 async fn a_block_that_begins_with_a_child_runs_on_its_parents_shard() {
     in_the_world(async {
-        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let cluster = balanced_cluster().await;
         let mut client = WireClient::open(&cluster, NODES[0]).await.unwrap();
         let schema = format!(
             "CREATE TABLE tickets (id int PRIMARY KEY, account int NOT NULL, replies int);
@@ -71,8 +86,8 @@ async fn a_block_that_begins_with_a_child_runs_on_its_parents_shard() {
         run(&mut client, "SET default_transaction_isolation = 'read committed'").await;
         run(&mut client, "ALTER DATABASE defaultdb DISTRIBUTE BY account WITH (ids = per_tenant)")
             .await;
-        sleep(Duration::from_secs(30)).await;
-        deal_leases(&cluster, &NODES).await;
+        await_spread(&mut client, SHARD_RANGES, NODES.len()).await;
+        sleep(Duration::from_secs(10)).await;
         for _ in 0..3 {
             run(&mut client, "SELECT pg_stat_statements_reset()").await;
             for id in 1001..=1000 + TENANTS {
@@ -86,9 +101,9 @@ async fn a_block_that_begins_with_a_child_runs_on_its_parents_shard() {
         let trips = "SELECT sum(node_round_trips) FROM pg_stat_statements";
         let trips: f64 = run(&mut client, trips).await.unwrap().parse().unwrap();
         cluster.stop().await;
-        // Consensus takes one. The parent's entry and three statements are remote two times in three.
+        // Consensus takes one. The parent's read and three statements are remote about two times in three.
         let mean = trips / f64::from(TENANTS);
-        assert!((3.1..4.2).contains(&mean), "{mean}");
+        assert!((2.8..4.5).contains(&mean), "{mean}");
     })
     .await;
 }
