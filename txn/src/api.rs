@@ -28,7 +28,7 @@ pub use self::amend::Amend;
 pub use self::call::*;
 pub use self::commit::Commit;
 pub use self::leaseholder::{
-    Committed, Leaseholder, LockOn, MustWait, ReadBy, ReadFor, Scanned, Values,
+    Committed, Leaseholder, LockOn, MustWait, ReadBy, ReadFor, Scanned, Unlock, Values,
 };
 pub use self::locks::{
     HeldLock, KeyLocks, LockCondition, LockMode, LockStrength, NumberedLock, WaitPolicy,

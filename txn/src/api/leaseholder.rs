@@ -12,7 +12,8 @@ use kv::rpc::RangeError;
 use smallvec::SmallVec;
 
 use super::{
-    BatchError, Commit, ContendedLock, Draw, Drawn, LockMode, ReadSeries, Scan, Span, TxnMeta,
+    BatchError, Commit, ContendedLock, Draw, Drawn, LockMode, LockNumbers, ReadSeries, Scan, Span,
+    TxnMeta,
 };
 use crate::rows::Rows;
 
@@ -48,6 +49,17 @@ pub enum LockOn {
     Row,
     /// A key that is never written, so that it needs no lookup.
     Name,
+}
+
+/// Why a transaction releases its locks on a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unlock {
+    /// It needs none of them, and has sent no request that could still take one.
+    Unused,
+    /// It has returned to a savepoint, which undoes these locks.
+    RolledBack(LockNumbers),
+    /// It has ended.
+    Ended,
 }
 
 /// The result of a scan.
@@ -90,6 +102,15 @@ pub trait Leaseholder: Send + Sync {
     /// not reached its limit.
     fn scan(&self, by: ReadBy<'_>, scan: Scan) -> Result<Scanned, MustWait>;
 
+    /// Reads a span of one range as a scan with a lock mode does. If it must wait, it has still locked
+    /// the keys that it has appended to `locked` (SERVER-2).
+    fn scan_locking(
+        &self,
+        by: ReadBy<'_>,
+        scan: Scan,
+        locked: &mut Vec<Bytes>,
+    ) -> Result<Scanned, MustWait>;
+
     /// Reads ascending keys, takes an unreplicated lock on each, and appends their values to `found`.
     /// It ends with the first key's range, or before a key that must wait. The earlier values in
     /// `found` count as locks of the same bulk operation.
@@ -103,7 +124,7 @@ pub trait Leaseholder: Send + Sync {
     ) -> Result<(), MustWait>;
 
     /// Releases a transaction's unreplicated locks on a key.
-    fn unlock(&self, txn: &TxnMeta, key: &Bytes) -> Result<(), MustWait>;
+    fn unlock(&self, txn: &TxnMeta, key: &Bytes, why: Unlock) -> Result<(), MustWait>;
 
     /// Draws from a stock.
     fn draw(&self, draw: &Draw) -> Result<Drawn, MustWait>;

@@ -273,9 +273,9 @@ impl Latches {
         self.enter_passing(spans, Passes::Nothing)
     }
 
-    /// Like [`Latches::enter`], for a request that neither waits nor proposes.
-    pub(crate) fn try_enter(&self, spans: &[LatchSpan]) -> Option<LatchGuard> {
-        let (guard, wait) = self.enter_as(spans, Passes::Nothing, true);
+    /// Like [`Latches::enter_passing`], for a request that neither waits nor proposes.
+    pub(crate) fn try_enter(&self, spans: &[LatchSpan], passes: Passes) -> Option<LatchGuard> {
+        let (guard, wait) = self.enter_as(spans, passes, true);
         wait.is_none().then_some(guard)
     }
 

@@ -20,7 +20,7 @@ use super::sender::Sender;
 use super::spans::SpanSet;
 use crate::api::{
     Announcement, BatchResponse, HeldLock, LockMode, LockNumbers, LockStrength, Put, Resolve,
-    SequenceRange, Span, TxnMeta,
+    SequenceRange, Span, TxnMeta, Unlock,
 };
 use crate::task::Start;
 
@@ -272,11 +272,11 @@ impl HeldLocks {
     }
 
     /// Releases the locks taken since a savepoint and the intents of the `undone` writes, in the
-    /// background.
+    /// background. A transaction that `is_stored` may have intents, which hold locks too.
     pub(super) fn release_since(
         &mut self,
         savepoint: Savepoint,
-        undone: Option<SequenceRange>,
+        (undone, is_stored): (Option<SequenceRange>, bool),
         sender: &Sender,
         meta: &TxnMeta,
     ) {
@@ -285,7 +285,10 @@ impl HeldLocks {
         let spans = self.numbers.take_spans(savepoint);
         let Some(numbers) = self.numbers.roll_back(savepoint) else { return };
         self.asynchronous.roll_back(numbers.first);
-        let keys = self.forget_since(numbers.first);
+        let mut keys = self.forget_since(numbers.first);
+        if !is_stored {
+            unlock_here(sender, meta, &mut keys, Unlock::RolledBack(numbers));
+        }
         if !keys.is_empty() || !spans.is_empty() {
             let txn_id = meta.id.clone();
             let rolled_back = Some(numbers);
@@ -314,6 +317,13 @@ impl HeldLocks {
         if self.releasing.is_some() {
             clock.timeout(RELEASE, self.all_released()).await;
         }
+    }
+}
+
+/// Releases the locks on few keys that this node serves, and removes those keys.
+pub(super) fn unlock_here(sender: &Sender, meta: &TxnMeta, keys: &mut Vec<Bytes>, why: Unlock) {
+    if let Some(here) = sender.here().filter(|_| Start::for_release(keys.len()) == Start::Here) {
+        keys.retain(|key| here.unlock(meta, key, why).is_err());
     }
 }
 

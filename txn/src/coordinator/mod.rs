@@ -159,7 +159,7 @@ pub use wait::{LockWaitObserver, SuspendedWait, WaitLink};
 pub use warrant::{Settled, Warrant, WarrantSource, Warrants};
 pub use written::change_tag;
 
-use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadSeries, Span, TxnMeta};
+use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadSeries, Span, TxnMeta, Unlock};
 use crate::coordinator::config::TxnOptions;
 use crate::observer::{self, TxnEvent};
 use crate::task::Start;
@@ -434,7 +434,7 @@ impl TxnHandle {
         if let Some(undone) = undone {
             self.state.ignore(undone);
         }
-        self.locks.release_since(savepoint, undone, &self.sender, &self.state.meta);
+        self.locks.release_since(savepoint, (undone, self.flushed), &self.sender, &self.state.meta);
         if undone.is_some() {
             self.doubt_announcements();
         }
@@ -579,10 +579,11 @@ impl TxnHandle {
         self.locks.reads_ahead = None;
         self.locks.asynchronous.stop();
         // Without heartbeats, nothing was locked or written (TXN-5), or cleanup has begun.
-        if self.heartbeater.take().is_none() {
-            return;
-        }
-        let keys = self.held_keys(self.flushed).into_iter().collect();
+        let Some(heartbeater) = self.heartbeater.take() else { return };
+        let is_unrecorded =
+            heartbeater.is_first_beat_queued() && heartbeater.lasts().get() == Timestamp::ZERO;
+        drop(heartbeater);
+        let mut keys = self.held_keys(self.flushed).into_iter().collect();
         let meta = self.state.meta.clone();
         let spans = self.sent_spans.clone();
         let is_in_doubt = self.commit.staged.is_some() || matches!(self.phase, Phase::InDoubt);
@@ -592,6 +593,14 @@ impl TxnHandle {
             false if self.commit.warrants.is_some() => Outcome::Contested,
             false => Outcome::Aborted,
         };
+        // Without a record or an intent, the locks are all that others can know of the transaction.
+        let has_only_locks = is_unrecorded && !self.flushed && spans.is_empty();
+        if has_only_locks && outcome == Outcome::Aborted && start == Start::Here {
+            locks::unlock_here(&self.sender, &meta, &mut keys, Unlock::Ended);
+            if keys.is_empty() {
+                return;
+            }
+        }
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: self.flushed };
         self.locks.releasing = Some(self.clean_up(unresolved, start));
     }

@@ -232,7 +232,8 @@ impl TxnHandle {
             match (lock, look) {
                 (Some(lock), _) => self.lock_here(chunk, lock, &mut found),
                 (None, None) => found.extend(self.read_many_here(chunk).into_iter().flatten()),
-                (None, Some(_)) => {}
+                (None, Some(look)) if look.look_mode().is_some() => {}
+                (None, Some(_)) => found.extend(self.peek_here(chunk).into_iter().flatten()),
             }
             let chunk = &chunk[found.len() - done..];
             rest = &rest[found.len() - done..];
@@ -379,14 +380,12 @@ impl TxnHandle {
             let locked = lock.map(|lock| (lock, self.lock_replication()));
             // The next iteration makes up for rows hidden by buffered deletions.
             let page = (limit - rows.len()).min(page_rows) as u32;
-            let is_plain = lock.or(look).is_none();
-            let local = is_plain.then(|| self.scan_here((&start, &end), order, page)).flatten();
-            let (found, covered) = match local {
+            let mode = locked
+                .map(|(lock, replication)| lock.mode(number, replication))
+                .or(look.and_then(RowLock::look_mode));
+            let (found, covered) = match self.scan_here((&start, &end), order, page, (lock, mode)) {
                 Some(read) => (read.rows, read.covered),
                 None => {
-                    let mode = locked
-                        .map(|(lock, replication)| lock.mode(number, replication))
-                        .or(look.and_then(RowLock::look_mode));
                     let read = self.request_page((&start, &end), order, page, (lock, mode)).await;
                     let can_shrink = lock.is_some() && self.locks.are_stored && page > 1;
                     if can_shrink && matches!(read, Err(TxnError::TooLarge)) {
@@ -553,7 +552,7 @@ impl TxnHandle {
             let span = &spans[order[done]];
             if order.len() <= SEPARATE_SPANS
                 && let Some(read) =
-                    self.scan_here((&span.start, &span.end), Order::Ascending, limit)
+                    self.scan_here((&span.start, &span.end), Order::Ascending, limit, (None, None))
             {
                 pages[at] = self.page_of(read.rows, read.covered, span, Order::Ascending, limit);
                 (done, bytes) = (done + 1, bytes + pages[at].0.bytes());

@@ -45,7 +45,7 @@ use super::state::TxnState;
 use super::wait::{LockWait, report_wait};
 use crate::api::{
     BatchRequest, ErrorKind, Get, Heartbeat, LockInfo, LockMode, LockNumbers, LockOn, RequestKind,
-    Resolve, ShowLocks, Span, TxnMeta,
+    Resolve, ShowLocks, Span, TxnMeta, Unlock,
 };
 use crate::observer::{self, TxnEvent};
 use crate::sync::{Mutex, MutexGuard};
@@ -411,7 +411,8 @@ impl SessionLocks {
             && let Some(here) = self.sender.here()
         {
             observer::report(&self.sender.env, || TxnEvent::Abandoned(state.meta.id.clone()));
-            if state.locks.values().all(|key| here.unlock(&state.meta, key).is_ok()) {
+            if state.locks.values().all(|key| here.unlock(&state.meta, key, Unlock::Unused).is_ok())
+            {
                 state.locks.clear();
                 state.pending.clear();
                 state.has_locked = false;

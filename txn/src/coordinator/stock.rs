@@ -45,8 +45,12 @@ pub async fn read(
     keys.sort_unstable();
     let read = |key: &Bytes| Draw { key: key.clone(), count: 0, label: None };
     let batch = |keys: &[Bytes]| batch_of(keys.iter().map(read));
-    let answers = txn.sender.fan_out(keys, txn.fan_out_deadline(), batch).await;
     let mut stocks = BTreeMap::new();
+    keys.retain(|key| {
+        let drawn = txn.sender.here().and_then(|here| here.draw(&read(key)).ok());
+        drawn.map(|drawn| stocks.insert(key.clone(), drawn)).is_none()
+    });
+    let answers = txn.sender.fan_out(keys, txn.fan_out_deadline(), batch).await;
     for (keys, answer) in answers.map_err(TxnError::from_send)? {
         if let Some(error) = &answer.response.error {
             return Err(TxnError::from_server(error));

@@ -140,7 +140,8 @@ impl ServerState {
         let mut shares = SmallVec::<[Share<'_>; 1]>::new();
         for (part, eval) in parts.iter().zip(&evals) {
             let terms = Terms::of_commit(commit, attempt.arrived);
-            let mut evaluation = Evaluation::new(self, eval, terms, plan, Some(attempt), times);
+            let mut evaluation =
+                Evaluation::new(self, eval, terms, plan.puts, Some(attempt), times);
             evaluation.predecessors = &predecessors;
             shares.push(Share { evaluation, part, replaced: SmallVec::new() });
         }

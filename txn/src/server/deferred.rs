@@ -479,7 +479,7 @@ impl ServerState {
         let terms = Terms::of_batch(self, request, now);
         let zero = Timestamp::ZERO;
         let times = Times { now, read_ts: zero, write_ts: zero };
-        let mut evaluation = Evaluation::new(self, &eval, terms, &plan, None, times);
+        let mut evaluation = Evaluation::new(self, &eval, terms, plan.puts, None, times);
         let responses = evaluation.run(&request.requests).await.ok()?;
         let Evaluation { batch, batch_ts, mut effects, .. } = evaluation;
         // Either would make the store refuse the carrier.

@@ -32,16 +32,17 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
 use smallvec::SmallVec;
 
-use super::plan::after;
+use super::evaluation::{Evaluation, Terms};
+use super::plan::{Times, after};
 use super::read::{FEW_LOCKS, answer};
 use super::remnants::Creation;
 use super::view::{Leased, View};
 use super::wait::alone;
-use super::{ServerState, scan_load};
+use super::{ServerState, command, provisional, scan_load};
 use crate::api::{
     Commit, Committed, ContendedLock, Draw, Drawn, Get, Leaseholder, LockMode, LockOn,
     LockStrength, MustWait, ReadBy, ReadFor, ReadSeries, RequestKind, Scan, Scanned, Span, TxnMeta,
-    Values,
+    Unlock, Values,
 };
 use crate::concurrency::{LatchGuard, LatchSpan, LeaseEpoch, Newest, Passes};
 use crate::mvcc::{Order, Outcome, Reader};
@@ -158,6 +159,63 @@ impl Leaseholder for ServerState {
         Ok(Scanned { rows, covered })
     }
 
+    fn scan_locking(
+        &self,
+        by: ReadBy<'_>,
+        scan: Scan,
+        locked: &mut Vec<Bytes>,
+    ) -> Result<Scanned, MustWait> {
+        self.may_read(&by, &scan.span.start)?;
+        require(scan.mode.is_some_and(|mode| !mode.replicated))?;
+        let (txn, span, is_reverse) = (by.txn, scan.span.clone(), scan.reverse);
+        let latched =
+            [LatchSpan { start: span.start.clone(), end: span.end.clone(), write: scan.lock }];
+        let scan = RequestKind::Scan(scan);
+        let passes =
+            if provisional::skips_writers(&scan) { Passes::Unpublished } else { Passes::Nothing };
+        let latch = self.latches.try_enter(&latched, passes).ok_or(MustWait)?;
+        let predecessors = latch.predecessors();
+        let eval = self.admit_latched(txn, (&span.start, &span.end), None)?;
+        let read_ts = Timestamp::from_raw(txn.read_ts);
+        let write_ts = Timestamp::from_raw(txn.write_ts).max(read_ts);
+        // The lease check has just read the clock.
+        let times = Times { now: self.env.clock.latest(), read_ts, write_ts };
+        let terms = Terms {
+            txn: Some(txn),
+            can_forward: false,
+            packs_rows: true,
+            observed: by.observed.unwrap_or(times.now),
+            only_writes: false,
+        };
+        let mut evaluation = Evaluation::new(self, &eval, terms, false, None, times);
+        // Locking beside spilled locks may need a command.
+        require(!evaluation.has_spilled)?;
+        evaluation.predecessors = &predecessors;
+        let response = command::evaluate(&scan, &mut evaluation);
+        debug_assert!(evaluation.batch.is_empty() && evaluation.effects.is_empty());
+        let is_current = evaluation.refresh_ts == Timestamp::ZERO;
+        let Some(mut response) = response.ok().filter(|_| is_current) else {
+            locked.extend(evaluation.locked);
+            return Err(MustWait);
+        };
+        for (start, end) in &evaluation.reads {
+            self.reads.add(start, end, read_ts, Some(&txn.id));
+        }
+        if let Some(server) = self.env.tasks.observer().and_then(|_| self.own.upgrade()) {
+            let request = alone(Some(txn.clone()), scan);
+            let answered = Ok(std::slice::from_ref(&response));
+            server.report_evaluation(&eval, &request, (times.now, read_ts), answered);
+        }
+        let covered = match std::mem::take(&mut response.resume) {
+            resume if resume.is_empty() => span,
+            resume if is_reverse => Span { start: resume, ..span },
+            resume => Span { end: resume, ..span },
+        };
+        let rows = response.into_rows().expect("the evaluation has packed them");
+        scan_load::note_bytes(&*self.ranges, eval.descriptor.id(), rows.bytes() as u64);
+        Ok(Scanned { rows, covered })
+    }
+
     fn lock(
         &self,
         txn: &TxnMeta,
@@ -215,11 +273,21 @@ impl Leaseholder for ServerState {
         Ok(())
     }
 
-    fn unlock(&self, txn: &TxnMeta, key: &Bytes) -> Result<(), MustWait> {
+    fn unlock(&self, txn: &TxnMeta, key: &Bytes, why: Unlock) -> Result<(), MustWait> {
+        require(!self.is_served_elsewhere(key, None))?;
         let _latched = self.try_write_latch(txn, std::slice::from_ref(key))?;
         // A drain stores locks without telling their owners.
         require(!self.locks.is_replicated(key, &txn.id) && !self.locks.may_be_spilled(key))?;
-        self.locks.release(key, &txn.id);
+        // A lock request that is still on its way must find itself undone.
+        match why {
+            Unlock::Unused => {}
+            Unlock::Ended => self.ended.add(&txn.id),
+            Unlock::RolledBack(numbers) => self.ended.add_numbers(&txn.id, numbers),
+        }
+        match why {
+            Unlock::Unused | Unlock::Ended => self.locks.release(key, &txn.id),
+            Unlock::RolledBack(numbers) => self.locks.roll_back(key, &txn.id, numbers),
+        }
         Ok(())
     }
 
@@ -274,7 +342,7 @@ impl ServerState {
         let (first, last) = keys.first().zip(keys.last()).ok_or(MustWait)?;
         let spans: SmallVec<[_; 4]> =
             keys.iter().map(|it| LatchSpan::key(it.clone(), true)).collect();
-        let latch = self.latches.try_enter(&spans).ok_or(MustWait)?;
+        let latch = self.latches.try_enter(&spans, Passes::Nothing).ok_or(MustWait)?;
         Ok((latch, self.admit_latched(txn, (first, &after(last)), None)?))
     }
 

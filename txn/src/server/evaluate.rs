@@ -83,7 +83,7 @@ impl ServerState {
         let access = plan.access((&plan.start, &plan.end), times, plan.puts, is_passive);
         let eval = self.begin(range, &access).await?;
         let terms = Terms::of_batch(self, request, attempt.arrived);
-        let mut evaluation = Evaluation::new(self, &eval, terms, plan, Some(attempt), times);
+        let mut evaluation = Evaluation::new(self, &eval, terms, plan.puts, Some(attempt), times);
         evaluation.predecessors = &predecessors;
         let result = evaluation.run(&request.requests).await;
         let read_ts = evaluation.read_ts;

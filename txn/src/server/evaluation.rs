@@ -11,7 +11,7 @@ use kv::mutant::Mutant;
 use kv::rpc::RangeError;
 use smallvec::SmallVec;
 
-use super::plan::{Plan, Times};
+use super::plan::Times;
 use super::prefetch::Window;
 use super::stock::{Refill, Stock};
 use super::view::{Leased, NO_OWNERS};
@@ -301,7 +301,7 @@ impl<'a> Evaluation<'a> {
         server: &'a ServerState,
         eval: &'a Leased,
         terms: Terms<'a>,
-        plan: &Plan,
+        puts: bool,
         attempt: Option<&'a Attempt>,
         Times { now, read_ts, write_ts }: Times,
     ) -> Self {
@@ -318,7 +318,7 @@ impl<'a> Evaluation<'a> {
             dependencies: Vec::new(),
             has_spilled: server.may_have_spilled(&eval.descriptor),
             spill: Spill::default(),
-            shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
+            shortage: puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),
             owner: None,
             now,

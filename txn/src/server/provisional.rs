@@ -50,10 +50,10 @@ pub(super) fn is_small(commit: &Commit) -> bool {
 
 /// Returns whether a request leaves out every row that another transaction is writing
 /// (SERVER-PROVISIONAL-6).
-fn skips_writers(request: &Request) -> bool {
-    let mode = match &request.kind {
-        Some(RequestKind::Get(get)) => get.mode,
-        Some(RequestKind::Scan(scan)) => scan.mode,
+pub(super) fn skips_writers(request: &RequestKind) -> bool {
+    let mode = match request {
+        RequestKind::Get(get) => get.mode,
+        RequestKind::Scan(scan) => scan.mode,
         _ => None,
     };
     mode.is_some_and(|it| {
@@ -99,6 +99,7 @@ impl ServerState {
     /// Returns which released commits a batch need not wait for (SERVER-PROVISIONAL-2).
     pub(super) fn passes(&self, request: &BatchRequest, plan: &Plan) -> Passes {
         let is_refresh = |one: &Request| matches!(one.kind, Some(RequestKind::Refresh(_)));
+        let skips = |one: &Request| one.kind.as_ref().is_some_and(skips_writers);
         match (&request.requests[..], plan.refreshes_from) {
             _ if request.takes_provisional && is_next_writer(request) => Passes::All,
             ([Request { kind: Some(RequestKind::Get(_)) }], _)
@@ -106,7 +107,7 @@ impl ServerState {
             {
                 Passes::All
             }
-            (all, _) if !plan.writes && all.iter().all(skips_writers) => Passes::Unpublished,
+            (all, _) if !plan.writes && all.iter().all(skips) => Passes::Unpublished,
             // A refresh that takes a lock has a write latch.
             (all, Some(from))
                 if all.iter().all(is_refresh) && plan.spans.iter().all(|it| !it.write) =>

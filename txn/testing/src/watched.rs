@@ -13,7 +13,7 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RangeError, RangeErrorReason};
 use txn::api::{
     Commit, Committed, ContendedLock, Draw, Drawn, Leaseholder, LockMode, LockOn, MustWait, ReadBy,
-    ReadFor, Scan, Scanned, TxnMeta, Values,
+    ReadFor, Scan, Scanned, TxnMeta, Unlock, Values,
 };
 use txn::rows::Rows;
 
@@ -93,8 +93,17 @@ impl Leaseholder for LocalCluster {
         self.leaseholder().lock(txn, keys, mode, on, found)
     }
 
-    fn unlock(&self, txn: &TxnMeta, key: &Bytes) -> Result<(), MustWait> {
-        self.leaseholder().unlock(txn, key)
+    fn scan_locking(
+        &self,
+        by: ReadBy<'_>,
+        scan: Scan,
+        locked: &mut Vec<Bytes>,
+    ) -> Result<Scanned, MustWait> {
+        self.leaseholder().scan_locking(by, scan, locked)
+    }
+
+    fn unlock(&self, txn: &TxnMeta, key: &Bytes, why: Unlock) -> Result<(), MustWait> {
+        self.leaseholder().unlock(txn, key, why)
     }
 
     fn draw(&self, draw: &Draw) -> Result<Drawn, MustWait> {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use super::{SpanPage, UNYIELDING_KEYS};
-use crate::api::{LockOn, MAX_KEY_BYTES, ReadBy, ReadFor, Scan, Scanned, Span, Values};
+use crate::api::{LockMode, LockOn, MAX_KEY_BYTES, ReadBy, ReadFor, Scan, Scanned, Span, Values};
 use crate::coordinator::error::TxnError;
 use crate::coordinator::policy::At;
 use crate::coordinator::row_lock::{Replication, RowLock};
@@ -122,7 +122,7 @@ impl TxnHandle {
             return Ok(None);
         }
         self.read_locally(|txn| {
-            let read = txn.scan_here((&span.start, &span.end), order, limit)?;
+            let read = txn.scan_here((&span.start, &span.end), order, limit, (None, None))?;
             Some(txn.page_of(read.rows, read.covered, span, order, limit))
         })
     }
@@ -163,17 +163,24 @@ impl TxnHandle {
     /// Like [`TxnHandle::read_here`] for as many of the ascending keys as possible, from the first on. A
     /// transaction with intents needs a request, because only a response identifies its own writes.
     pub(super) fn read_many_here(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
-        if self.flushed || self.state.is_historical() || self.must_end_uncertainty() {
-            return None;
-        }
-        let values = self.sender.here()?.read_many(self.read_by(), keys);
-        let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
+        let values = self.peek_here(keys)?;
+        let keys = &keys[..values.len()];
         if keys.len() > 1 && self.records_in_read_set_only() {
             let read = keys.iter().map(|key| (key, b"")).collect();
             self.state.reads.insert_keys(read, &self.sender.config);
         } else {
             keys.iter().for_each(|key| self.note_key_read(key, None));
         }
+        Some(values)
+    }
+
+    /// Like [`TxnHandle::read_many_here`], outside the read set.
+    pub(super) fn peek_here(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
+        if self.flushed || self.state.is_historical() || self.must_end_uncertainty() {
+            return None;
+        }
+        let values = self.sender.here()?.read_many(self.read_by(), keys);
+        let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
         if let Some(log) = &mut self.read_log {
             log.note_reads_here(&self.sender, keys.iter().zip(values.iter().map(Option::as_ref)));
         }
@@ -233,13 +240,14 @@ impl TxnHandle {
         ReadBy { txn: &self.state.meta, observed, series: self.series.as_deref_mut() }
     }
 
-    /// Reads up to `limit` stored rows from one end of a span, without locks. Returns `None` if a
+    /// Reads up to `limit` stored rows from one end of a span. Returns `None` if a
     /// request is needed. The caller adds the covered part to the read set.
     pub(super) fn scan_here(
         &mut self,
         (start, end): (&Bytes, &Bytes),
         order: Order,
         limit: u32,
+        (lock, mode): (Option<RowLock>, Option<LockMode>),
     ) -> Option<Scanned> {
         if limit > ROWS_HERE || self.state.is_historical() || self.must_end_uncertainty() {
             return None;
@@ -261,8 +269,18 @@ impl TxnHandle {
         let span =
             Span { start: start.max(&range.start).clone(), end: end.min(&range.end).clone() };
         let reverse = order == Order::Descending;
-        let scan = Scan { span, limit, lock: false, mode: None, reverse };
-        let read = server.scan(self.read_by(), scan).ok()?;
+        let scan = Scan { span, limit, lock: lock.is_some(), mode, reverse };
+        let mut locked = Vec::new();
+        let read = match mode {
+            None => server.scan(self.read_by(), scan),
+            // A request must find out about an abort before it takes any lock (TXN-READ-3).
+            Some(_) if self.flushed => return None,
+            Some(_) => server.scan_locking(self.read_by(), scan, &mut locked),
+        };
+        if let Some(lock) = lock {
+            locked.into_iter().for_each(|key| self.locks.add(key, lock.strength));
+        }
+        let read = read.ok()?;
         // The transaction may have been aborted and lost its intents. A request can find that out
         // (TXN-READ-3).
         if !self.has_its_intents() {

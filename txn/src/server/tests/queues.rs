@@ -72,7 +72,7 @@ async fn a_worker_does_not_wait_for_commits_that_a_window_holds() {
 async fn a_wait_for_an_evaluation_closes_no_window() {
     let cluster = queue(None).await;
     let (latches, row) = (&cluster.server().0.latches, [LatchSpan::key(key("k1"), true)]);
-    let lock = latches.try_enter(&row).expect("the row is free");
+    let lock = latches.try_enter(&row, Passes::Nothing).expect("the row is free");
     let (commit, _wait) = latches.enter_passing(&row, Passes::All);
     let evaluate = async {
         tokio::task::yield_now().await;

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::keys::Space;
-use txn::api::{LockStrength, RequestKind};
+use txn::api::{LockStrength, RequestKind, WaitPolicy};
 use txn::coordinator::RowLock;
 use txn::db::{
     Access, Condition, Db, Isolation, StatementOptions, Txn, TxnOptions, Unlocked, bulk,
 };
+use txn::mvcc::Order;
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -123,6 +124,53 @@ async fn a_lock_of_many_rows_keeps_the_free_ones_and_waits_for_the_holder_of_the
     txn.rollback();
     txn.released().await;
     assert_eq!(cluster.server().locked_keys(), 0);
+}
+
+/// Returns the keys of the first two rows.
+async fn first_rows(txn: &mut Txn, access: Access) -> Vec<Bytes> {
+    let span = (Bytes::from_static(b"a"), Bytes::from_static(b"z"));
+    let rows = txn.read_span(span, Order::Ascending, 2, access).await.unwrap();
+    rows.to_vec().into_iter().map(|row| row.key).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn locking_scans_peeks_and_releases_need_no_request() {
+    let (cluster, here) = node().await;
+    let sent = cluster.sent().len();
+    let skipping = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
+    let (mut holder, mut txn) =
+        (here.begin(TxnOptions::default()), here.begin(TxnOptions::default()));
+    holder.read(PARENT, Access::FOR_UPDATE).await.unwrap();
+    assert_eq!(txn.read(PARENT, Access::Peek).await, Ok(Some(bytes(1))));
+    assert_eq!(first_rows(&mut txn, Access::Peek).await, [PARENT, ROW]);
+    assert_eq!(first_rows(&mut txn, Access::Look(skipping)).await, [ROW]);
+    assert_eq!(cluster.server().locked_keys(), 1);
+    let savepoint = txn.savepoint().unwrap();
+    assert_eq!(first_rows(&mut txn, Access::Lock(skipping)).await, [ROW]);
+    assert_eq!(cluster.server().locked_keys(), 2);
+    txn.rollback_to(savepoint).unwrap();
+    assert_eq!(cluster.server().locked_keys(), 1);
+    holder.commit().await.unwrap();
+    assert_eq!(cluster.server().locked_keys(), 0);
+    assert_eq!(first_rows(&mut txn, Access::FOR_UPDATE).await, [PARENT, ROW]);
+    txn.commit().await.unwrap();
+    assert_eq!((cluster.sent().len(), cluster.server().locked_keys()), (sent, 0));
+}
+
+/// SERVER-2.
+#[tokio::test(start_paused = true)]
+async fn the_locks_of_a_scan_that_had_to_wait_end_with_its_transaction() {
+    let (cluster, here) = node().await;
+    let (mut holder, mut txn) =
+        (here.begin(TxnOptions::default()), here.begin(TxnOptions::default()));
+    holder.read(ROW, Access::FOR_UPDATE).await.unwrap();
+    let span = (Bytes::from_static(b"a"), Bytes::from_static(b"z"));
+    let at_once = Access::Lock(RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE });
+    assert!(txn.read_span(span, Order::Ascending, 2, at_once).await.is_err());
+    assert_eq!(cluster.server().locked_keys(), 2);
+    txn.rollback();
+    txn.released().await;
+    assert_eq!(cluster.server().locked_keys(), 1);
 }
 
 /// CHECKED-COMMIT-3.
