@@ -263,16 +263,17 @@ impl Reader<'_, '_> {
     }
 
     fn string(&mut self) -> SqlResult<Vec<u8>> {
-        let mut out = Vec::new();
+        let (mut out, invert) = (Vec::new(), self.invert);
         loop {
+            let escape = self.rest.iter().position(|byte| *byte == ESCAPE ^ invert);
+            let escape = escape.ok_or_else(|| corrupted("a key is cut short"))?;
+            out.extend(self.rest[..escape].iter().map(|byte| byte ^ invert));
+            *self.rest = &self.rest[escape + 1..];
             match self.byte()? {
-                ESCAPE => match self.byte()? {
-                    ESCAPED_ZERO => out.push(0x00),
-                    ESCAPED_ONE => out.push(0x01),
-                    TERMINATOR => return Ok(out),
-                    _ => return Err(corrupted("a key has an unknown escape")),
-                },
-                byte => out.push(byte),
+                ESCAPED_ZERO => out.push(0x00),
+                ESCAPED_ONE => out.push(0x01),
+                TERMINATOR => return Ok(out),
+                _ => return Err(corrupted("a key has an unknown escape")),
             }
         }
     }
